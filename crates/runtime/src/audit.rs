@@ -1,7 +1,7 @@
-//! The audit log (`audit.enable`): who changed what, and with which result, in files of limited size.
+//! The audit log (`audit.enable`): records each change with its user and result, in files of limited size.
 //!
-//! Threads that serve clients hand over entries and go on. A thread of its own writes them, so a slow disk slows nobody.
-//! Entries that find the queue full, or that cannot be written, are lost. Their lines are counted, and a line tells how many.
+//! Threads that serve clients only queue entries. A dedicated thread writes them, so a slow disk delays no client.
+//! Entries are lost if the queue is full or a write fails. Lost lines are counted, and the count is written to the log.
 
 mod files;
 mod line;
@@ -21,16 +21,16 @@ use parking_lot::Mutex;
 use self::files::{LostLines, RotatingFile};
 use self::line::LineFormatter;
 
-/// Memory of an act besides its texts, bytes.
+/// Memory of an `AuditedAct` without its strings, in bytes.
 const ACT_BYTES: usize = size_of::<AuditedAct>() + 32;
-/// Failed logins that are written in a minute; the others are counted. Anybody can cause them, and they must not push everything else
-/// out of the files.
+/// Maximum number of failed logins written per minute; the rest are only counted. Unauthenticated clients can cause
+/// them, and they must not rotate all other entries out of the files.
 const LOGINS_PER_MINUTE: u64 = 100;
 const MINUTE_MS: i64 = 60_000;
-/// The last entries have this long to be written when the server stops.
+/// Timeout for writing the remaining entries at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why there would be no audit log.
+/// The audit log could not be opened.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the audit log {} cannot be written: {source}; create its directory, grant this user write permission, \
@@ -41,10 +41,10 @@ pub struct AuditError {
     source: std::io::Error,
 }
 
-/// What other threads share with the one that writes.
+/// Counters shared between the writer thread and the other threads.
 #[derive(Debug, Default)]
 pub struct AuditStats {
-    /// Bytes of entries that wait.
+    /// Bytes of queued entries.
     queued_bytes: AtomicUsize,
     lost: AtomicU64,
 }
@@ -56,12 +56,12 @@ impl AuditStats {
     }
 }
 
-/// How entries get to the thread that writes them.
+/// Queues entries for the writer thread.
 #[derive(Debug)]
 pub struct AuditLog {
     messages: Sender<Message>,
     stats: Arc<AuditStats>,
-    /// Memory that entries may take while they wait to be written, bytes.
+    /// Memory limit for queued entries, in bytes.
     max_queued_bytes: usize,
 }
 
@@ -91,18 +91,18 @@ impl Audit for AuditLog {
 
     fn record_many(&self, entries: Box<dyn Iterator<Item = AuditEntry> + Send>, bytes: usize) {
         let before = self.stats.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
-        // One entry alone may be larger: the end of a session with very many ephemerals.
+        // A single entry may exceed the limit, such as the close of a session with very many ephemerals.
         if before > 0 && before + bytes > self.max_queued_bytes {
             self.stats.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.stats.lost.fetch_add(entries.map(|entry| entry.acts.len() as u64).sum(), Ordering::Relaxed);
             return;
         }
-        // The thread ends after everybody who has something to tell.
+        // The writer thread outlives all senders.
         let _ = self.messages.send(Message::Entry(Queued { at_ms: clock::wall_ms(), entries, bytes }));
     }
 }
 
-/// The memory of an entry, about. Identities are shared with the connection.
+/// Estimates the memory of an entry. Identities are shared with the connection and not counted.
 fn bytes_of(entry: &AuditEntry) -> usize {
     let texts = |act: &AuditedAct| {
         act.znode.as_ref().map_or(0, |path| path.len()) + act.acl.as_ref().map_or(0, |acl| acl.len())
@@ -114,22 +114,22 @@ fn bytes_of(entry: &AuditEntry) -> usize {
         + entry.acts.iter().map(|act| ACT_BYTES + texts(act)).sum::<usize>()
 }
 
-/// The running thread. When this is dropped, the last entries are written.
+/// Handle to the writer thread. Dropping it flushes the remaining entries.
 pub struct AuditThread {
     log: Arc<AuditLog>,
-    /// Hears nothing; it closes when the thread ends. In a mutex, so that threads may share the server.
+    /// Receives nothing, and disconnects when the thread exits. The mutex makes the server `Sync`.
     ended: Mutex<Receiver<()>>,
 }
 
 impl AuditThread {
-    /// Opens the file and starts the thread. The file may be the first in `dataDir`.
+    /// Opens the file and starts the thread. Creates `dataDir` if the file is in it and the configuration allows that.
     pub fn start(
         config: &AuditConfig,
         data: &DataConfig,
         max_queued_bytes: usize,
     ) -> Result<AuditThread, AuditError> {
         if data.create_missing && config.file.parent() == Some(&data.data_dir) {
-            // If it cannot be made, the file cannot either, and that says why.
+            // If this fails, opening the file fails too and reports the cause.
             let _ = std::fs::create_dir_all(&data.data_dir);
         }
         let (messages, received) = channel();
@@ -140,7 +140,7 @@ impl AuditThread {
         let lines = LineFormatter::new(config.format, ostler_platform::process::user_name());
         let mut writer = Writer::new(files, lines, stats.clone());
         let run = move || {
-            // Dropped with this closure, when the thread ends.
+            // Dropped with this closure when the thread exits.
             let _alive = &alive;
             writer.run(&received);
         };
@@ -155,13 +155,13 @@ impl AuditThread {
         self.log.clone()
     }
 
-    /// The server has been started, or could not be.
+    /// Records the start of the server, or the error that prevented it.
     pub fn started(&self, error: Option<String>) {
         let result = error.map_or(AuditResult::Success, |error| AuditResult::Failure(error.into()));
         self.log.record(AuditEntry::of_server("serverStart", result));
     }
 
-    /// The server is about to stop.
+    /// Records that the server is about to stop.
     pub fn stopping(&self) {
         self.log.record(AuditEntry::of_server("serverStop", AuditResult::Invoked));
     }
@@ -169,7 +169,7 @@ impl AuditThread {
 
 impl Drop for AuditThread {
     fn drop(&mut self) {
-        // It fails only if the thread has panicked.
+        // Fails only if the thread has panicked.
         let _ = self.log.messages.send(Message::End);
         if self.ended.get_mut().recv_timeout(FLUSH_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             tracing::error!("timed out flushing the audit log; its last lines may be lost");
@@ -177,14 +177,14 @@ impl Drop for AuditThread {
     }
 }
 
-/// What the thread works with.
+/// State of the writer thread.
 struct Writer {
     files: RotatingFile,
     lines: LineFormatter,
     stats: Arc<AuditStats>,
-    /// Lost lines that the audit log tells of.
+    /// Number of lost lines already reported in the audit log.
     reported_lost: u64,
-    /// Since when failed logins are counted, Unix time, and how many there were.
+    /// Start of the current minute of failed logins (Unix time), and their count.
     logins_since_ms: i64,
     logins: u64,
 }
@@ -231,9 +231,9 @@ impl Writer {
         }
     }
 
-    /// Tells how many failed logins were left out, when their minute is over.
+    /// If the current minute is over, writes the number of suppressed failed logins.
     fn end_minute(&mut self, now_ms: i64) {
-        // A clock that was set back ends it too.
+        // A clock that moved backwards also ends the minute.
         if (0..MINUTE_MS).contains(&now_ms.saturating_sub(self.logins_since_ms)) {
             return;
         }
@@ -252,7 +252,7 @@ impl Writer {
         self.count_lost(flushed);
     }
 
-    /// Counts what could not be written.
+    /// Counts and logs lines that could not be written.
     fn count_lost(&self, written: Result<(), LostLines>) {
         let Err(LostLines { lines, error }) = written else { return };
         self.stats.lost.fetch_add(lines, Ordering::Relaxed);
@@ -261,7 +261,7 @@ impl Writer {
         }
     }
 
-    /// Has the audit log say where lines are missing, once it can be written again.
+    /// Marks the gap in the audit log once the file is writable again.
     fn report_lost(&mut self) {
         let lost = self.stats.lost();
         if lost == self.reported_lost {
@@ -298,7 +298,7 @@ mod tests {
         let stats = Arc::<AuditStats>::default();
         let log = AuditLog { messages, stats: stats.clone(), max_queued_bytes: MAX_QUEUED_BYTES };
         let path = "x".repeat(1 << 20);
-        // Nobody writes them.
+        // No thread drains the queue.
         for _ in 0..100 {
             log.record(entry(&path));
         }

@@ -1,9 +1,9 @@
-//! Who takes the core's turns.
+//! Decides which thread runs the core.
 //!
-//! The core has a thread of its own, for its timers and for what takes long. But to wake a thread takes longer than the core needs
-//! for a request. So whoever brings an event takes the turn himself while nobody else is at it: an I/O worker with a request, the
-//! log with a durable round, the peers' thread with frames. Under load somebody is always at it, and the events of the others
-//! wait for the next turn, as in any channel.
+//! The core has its own thread, for timers and slow work. But waking a thread takes longer than the core needs for a
+//! request. So the thread that produces an event runs the core inline if the core's lock is free: an I/O worker with a
+//! request, the log thread with a durable round, the peer thread with frames. Under load the lock is always held, and
+//! events from other threads wait in the channel for the next iteration.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -16,45 +16,46 @@ use parking_lot::Mutex;
 
 use crate::messages::CoreEvent;
 
-/// So many turns a visitor takes one after the other, as long as others bring events. Then the core's own thread goes on.
+/// Maximum consecutive inline iterations while events keep arriving. After that the core thread takes over.
 const MAX_INLINE_ITERATIONS: usize = 4;
 
-/// How the other threads reach the core.
+/// Handle through which other threads send events to the core and run it inline.
 #[derive(Clone)]
 pub struct CoreSender {
     events: Sender<CoreEvent>,
     shared: Arc<CoreLock>,
 }
 
-/// The core has ended, and with it the server.
+/// The core has stopped, and the server is shutting down.
 #[derive(Clone, Copy, Debug)]
 pub struct CoreStopped;
 
 #[derive(Default)]
 struct CoreLock {
-    /// Not before its thread runs, and not after its end.
+    /// `None` before the core thread starts and after it stops.
     core: Mutex<Option<Box<dyn CoreTask>>>,
-    /// Whether events may have come since the last turn began. Always swapped, so that who takes it back has seen the events.
+    /// Set if events may have arrived since the last iteration began. Always swapped, so that the thread that clears it
+    /// sees those events.
     has_new_events: AtomicBool,
-    /// When the core's thread looks by itself. Changed by whoever is at the core.
+    /// Time at which the core thread wakes by itself. Written only while `core` is locked.
     wakes_at: AtomicU64,
     thread: OnceLock<Thread>,
 }
 
-/// What a visitor's turns have left for him to do.
+/// Work that the caller must do after running the core inline.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FollowUp {
-    /// His own frontend has something in its inbox, and nobody else wakes it.
+    /// The caller's frontend has items in its inbox, and gets no wake-up for them.
     pub(crate) has_inbox_work: bool,
-    /// The log has rounds to write, and nobody else wakes it.
+    /// The log has rounds to write. An I/O worker must write them or wake the log thread.
     pub(crate) has_rounds: bool,
 }
 
-/// Who takes a turn.
+/// The thread that runs an iteration of the core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunBy {
     OwnThread,
-    /// Another thread. An I/O worker names its frontend: it sees to its inbox and to the log itself.
+    /// Another thread. An I/O worker passes its frontend, and then handles its inbox and the log itself.
     Inline(Option<FrontendId>),
 }
 
@@ -71,33 +72,34 @@ pub trait CoreTask: Send + 'static {
 }
 
 impl CoreSender {
-    /// With what the core will receive.
+    /// Returns a sender and the core's receiver.
     pub fn new() -> (CoreSender, Receiver<CoreEvent>) {
         let (events, receiver) = channel();
         (CoreSender { events, shared: Arc::default() }, receiver)
     }
 
-    /// Has the core's thread deal with an event.
+    /// Queues an event for the core thread and wakes it.
     ///
     /// # Errors
-    /// The core has ended.
+    /// The core has stopped.
     pub fn send(&self, event: CoreEvent) -> Result<(), CoreStopped> {
         self.enqueue(event)?;
         self.wake_if_idle();
         Ok(())
     }
 
-    /// Puts an event down. Whoever does must then [`run_inline`](Self::run_inline) or [`wake_if_idle`](Self::wake_if_idle).
+    /// Queues an event. The caller must then call [`run_inline`](Self::run_inline) or
+    /// [`wake_if_idle`](Self::wake_if_idle).
     ///
     /// # Errors
-    /// The core has ended.
+    /// The core has stopped.
     pub(crate) fn enqueue(&self, event: CoreEvent) -> Result<(), CoreStopped> {
         self.events.send(event).map_err(|_| CoreStopped)?;
         self.shared.has_new_events.swap(true, Ordering::SeqCst);
         Ok(())
     }
 
-    /// Wakes the core's thread, unless somebody is at the core. He looks for new events before he goes.
+    /// Wakes the core thread unless the core is locked. The lock holder checks for new events after unlocking.
     pub(crate) fn wake_if_idle(&self) {
         fence(Ordering::SeqCst);
         if !self.shared.core.is_locked() {
@@ -105,7 +107,8 @@ impl CoreSender {
         }
     }
 
-    /// Takes the core's turn here and now, if nobody else is at it. A visitor of this frontend does himself what is left.
+    /// Runs the core on this thread if its lock is free. An I/O worker passes its frontend, and performs the follow-up
+    /// itself.
     pub(crate) fn run_inline(&self, caller: Option<FrontendId>) -> FollowUp {
         let shared = &self.shared;
         let mut pending = FollowUp::default();
@@ -134,10 +137,10 @@ impl CoreSender {
         pending
     }
 
-    /// The core's own thread: puts the core in its place and sees to it until it is told to stop.
+    /// The body of the core thread: installs the core and runs it until it stops.
     pub fn run(&self, core: impl CoreTask) {
         let shared = &self.shared;
-        // There is one such thread.
+        // There is only one core thread.
         let _ = shared.thread.set(std::thread::current());
         *shared.core.lock() = Some(Box::new(core));
         loop {
@@ -148,7 +151,7 @@ impl CoreSender {
             if core.has_stopped() {
                 let core = guard.take();
                 drop(guard);
-                // Other threads end when it drops its senders.
+                // Dropping the core's senders stops the other threads.
                 drop(core);
                 return;
             }
@@ -163,8 +166,8 @@ impl CoreSender {
 }
 
 impl CoreLock {
-    /// Whether there may be events that the core has not taken, now that it was left. Either this sees them, or whoever brought them
-    /// has found nobody at the core.
+    /// Returns whether unhandled events may be queued. Call after unlocking the core: either this call sees an event,
+    /// or its sender finds the lock free.
     fn has_new_events(&self) -> bool {
         fence(Ordering::SeqCst);
         self.has_new_events.load(Ordering::SeqCst)
@@ -193,7 +196,7 @@ pub(crate) mod tests {
     }
 
     impl Sleeper {
-        /// In the place of another thread.
+        /// Registers the sleeper in place of a real thread.
         pub(crate) fn at(guard: &OnceLock<Thread>) -> Sleeper {
             let (wakes, woken) = channel();
             let sleep = move || {
@@ -222,7 +225,7 @@ pub(crate) mod tests {
             Sleeper::at(&self.shared.thread)
         }
 
-        /// Puts a core in its place, without a thread of its own.
+        /// Installs a core without starting the core thread.
         pub(crate) fn install_core(&self, core: impl CoreTask) {
             *self.shared.core.lock() = Some(Box::new(core));
         }
@@ -238,7 +241,7 @@ pub(crate) mod tests {
         let shared = sender.clone();
         let thread = std::thread::spawn(move || shared.run(core));
         replies.recv_timeout(FAILED).unwrap();
-        // Its turn is over then.
+        // Wait for the iteration to finish.
         drop(sender.shared.core.lock());
         assert!(!sender.shared.has_new_events() && sender.shared.wakes_at.load(Ordering::Relaxed) > 0);
         assert_eq!(sender.shared.thread.get().unwrap().id(), thread.thread().id());
@@ -282,7 +285,7 @@ pub(crate) mod tests {
     fn a_visitor_takes_a_few_turns_while_events_come_and_then_wakes_the_cores_thread() {
         let (Server { core, sender, .. }, most) = (Server::serving(), ostler_node::CoreTurns::events(true));
         sender.install_core(core);
-        // A turn waits for each reply to be taken.
+        // An iteration blocks until each reply is received.
         let ((reply, replies), thread) = (sync_channel(0), sender.sleeper());
         (0..MAX_INLINE_ITERATIONS * most)
             .for_each(|_| sender.enqueue(CoreEvent::Pulse(reply.clone())).unwrap());

@@ -23,13 +23,13 @@ use crate::tls_stream::TlsSession;
 pub enum CoreEvent {
     /// A frontend has requests.
     Frontend(FrontendRequests),
-    /// Something happened between this server and the others.
+    /// An event from the peer transport.
     Peer(PeerEvent),
     /// Rounds up to this number are durable.
     Persisted(u64),
-    /// The log writer was told to stop and found the disk full; it has ended.
+    /// The log writer found the disk full during shutdown, dropped its pending rounds and exited.
     LogAbandoned,
-    /// A snapshot is durable and validated, or failed; the next one may be begun.
+    /// A snapshot is durable and validated, or has failed. The next one may start.
     SnapshotDone {
         /// The snapshot that other servers can be offered, if it is durable.
         offer: Option<SnapshotOffer>,
@@ -38,100 +38,100 @@ pub enum CoreEvent {
     },
     /// The last snapshot failed, and another attempt may succeed.
     RetrySnapshot,
-    /// A client wants a snapshot of the present state.
+    /// A client requests a snapshot of the current state.
     SaveSnapshot(SnapshotRequester),
     /// A snapshot from another server is durable and restored, or has failed and was logged.
     SnapshotRestored { index: LogIndex, state: Option<Box<State>> },
-    /// When sessions expire, for `dump`: milliseconds from now.
+    /// Requests the milliseconds until each session expires, for `dump`.
     Deadlines(SyncSender<Vec<(Millis, SessionId)>>),
-    /// Answer, and nothing else.
+    /// A liveness probe: reply at once.
     Pulse(SyncSender<()>),
-    /// Forget what this server has proposed (`srst`).
+    /// Reset the proposal statistics (`srst`).
     ResetProposals,
-    /// Hand leadership to another server, if this one has it; answered when that is done or given up.
+    /// Transfer leadership if this server is the leader. The reply is sent on completion or timeout.
     HandOver(SyncSender<()>),
-    /// Every worker has ended; finish what is in the log and end.
+    /// All workers have exited: flush the log and stop.
     Stop,
 }
 
-/// What the thread is told.
+/// An event for the snapshot download thread.
 pub enum DownloadEvent {
-    /// A client wants something.
+    /// A request for a new snapshot, or for a part of one.
     Asked(SnapshotRequester, SnapshotRead),
     /// The requested snapshot is durable at this index, or could not be written.
     Written(Vec<SnapshotRequester>, Option<LogIndex>),
 }
 
-/// Somebody to be answered.
+/// The recipient of the reply to a snapshot request.
 pub enum SnapshotRequester {
     Client {
         frontend: FrontendId,
         connection: ConnToken,
     },
-    /// By HTTP.
+    /// An HTTP request or the backup thread.
     Operator(oneshot::Sender<Result<Vec<u8>, ErrorCode>>),
 }
 
-/// A connection on its way to a worker.
+/// An admitted connection that is being passed to a worker.
 pub struct AcceptedConnection {
     pub stream: std::net::TcpStream,
-    /// Where it comes from.
+    /// The client's address.
     pub peer: SocketAddr,
     pub place: ConnectionPermit,
-    /// Whether it came to the port for linearizable reads.
+    /// Whether the connection arrived on the port for linearizable reads.
     pub is_linearizable: bool,
-    /// Its TLS, if it has any.
+    /// The TLS session; `None` for plaintext.
     pub secured: Option<Box<TlsSession>>,
-    /// What the client has proved already: by its certificate, or over HTTP.
+    /// Identities that the client has already proved, by its certificate or over HTTP.
     pub identities: Vec<AuthId>,
 }
 
-/// Paths and how many sessions watch each, and the place to go on from.
+/// Paths with their number of watching sessions, and the cursor for the next page.
 pub(crate) type WatchedPaths = (Vec<(String, usize)>, Option<u32>);
 
-/// A four-letter word somebody sent.
+/// A four-letter word received on a client port.
 pub struct FourLetterRequest {
     pub frontend: FrontendId,
     pub connection: ConnToken,
     pub bytes: Vec<u8>,
 }
 
-/// What other threads ask of a worker.
+/// A request from another thread to a worker.
 pub enum WorkerMessage {
     /// Serve this connection.
     Accepted(AcceptedConnection),
     /// Answer a four-letter word.
     Answer(ConnToken, Vec<u8>),
-    /// Go on with a login.
+    /// Continue a SASL login with the result of a slow step.
     Login(LoginAnswer),
-    /// Answer a read of a snapshot.
+    /// Send the reply to a snapshot read.
     Snapshot(ConnToken, Result<Vec<u8>, ErrorCode>),
-    /// Describe the connections.
+    /// List the connections.
     Connections(SyncSender<Vec<ConnectionFacts>>),
-    /// Describe the watches.
+    /// List the watches.
     Watches(SyncSender<Vec<WatchFacts>>),
-    /// Describe who watches this path.
+    /// List the watchers of this path.
     WatchersOf(String, SyncSender<Vec<WatchFacts>>),
-    /// From this place on, name some of the paths that have at least so many watchers.
+    /// List a page of paths, starting at the cursor, that have at least the given number of watchers.
     WatchedMost(u32, usize, SyncSender<WatchedPaths>),
-    /// Describe what clients ask for.
+    /// Report the request statistics by path.
     Paths(SyncSender<Vec<PathFacts>>),
-    /// Tell who speaks TLS.
+    /// List the addresses of TLS clients.
     Encrypted(SyncSender<Vec<SocketAddr>>),
     /// Reset the connections' counters (`crst`).
     ResetConnections(SyncSender<()>),
-    /// Answer, and nothing else.
+    /// A liveness probe: reply at once.
     Pulse(SyncSender<()>),
-    /// Finish what is in flight, then end.
+    /// Finish the requests in flight, then exit.
     Stop,
 }
 
-/// How other threads reach a worker.
+/// Sends messages to a worker and wakes it.
 #[derive(Clone)]
 pub struct WorkerHandle {
     messages: Sender<WorkerMessage>,
     waker: Arc<Waker>,
-    /// Connections it has been given and has not closed.
+    /// Number of connections assigned to the worker and not yet closed.
     connections: Arc<AtomicUsize>,
 }
 
@@ -144,35 +144,35 @@ impl WorkerHandle {
         WorkerHandle { messages, waker, connections }
     }
 
-    /// Hands over a message. A worker that has ended drops it, as the whole server is ending then.
+    /// Sends a message and wakes the worker. The message is dropped if the worker has exited at shutdown.
     pub fn send(&self, message: WorkerMessage) {
         if self.messages.send(message).is_ok() {
             self.wake();
         }
     }
 
-    /// Hands over a connection, of which it learns when it [wakes](Self::wake).
+    /// Queues a connection. The worker picks it up after [`wake`](Self::wake).
     pub(crate) fn give(&self, arrival: AcceptedConnection) {
         self.connections.fetch_add(1, Ordering::Relaxed);
         // See `send`.
         let _ = self.messages.send(WorkerMessage::Accepted(arrival));
     }
 
-    /// How many connections it has, those included that it does not know of yet.
+    /// Returns the number of connections, including those still queued.
     pub fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
     }
 
-    /// There is something in the frontend's inbox, or a connection.
+    /// Wakes the worker to process its frontend's inbox and queued connections.
     pub fn wake(&self) {
-        // The waker is an eventfd in the worker's own poll; it fails only when that is gone.
+        // The waker is an eventfd in the worker's own poll, and fails only when that is closed.
         let _ = self.waker.wake();
     }
 }
 
 #[cfg(test)]
 impl WorkerHandle {
-    /// Of no worker: it wakes `poll`, and the test gets its messages.
+    /// Returns a handle without a worker. It wakes `poll`, and the test receives its messages.
     pub(crate) fn waking(poll: &mio::Poll) -> (WorkerHandle, std::sync::mpsc::Receiver<WorkerMessage>) {
         let waker = Arc::new(Waker::new(poll.registry(), mio::Token(usize::MAX)).unwrap());
         let (messages, receiver) = std::sync::mpsc::channel();

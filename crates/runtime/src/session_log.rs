@@ -10,8 +10,7 @@ use ostler_sasl::Failure;
 use ostler_tree::{EndCause, QuotaExceeded};
 use ostler_types::{LogIndex, ServerId};
 
-/// One line for every session that ends: why, and what was known about it. When very many end, the first of them; the
-/// records of sessions have all.
+/// Logs the end of a session with its cause and details. Rate-limited; the session records have every session.
 pub(crate) fn session_ended(end: &SessionEnd) {
     let SessionEnd { session, cause, zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals } = end;
     let cause = match cause {
@@ -27,7 +26,7 @@ pub(crate) fn session_ended(end: &SessionEnd) {
     tracing::info!(%session, cause, %zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals, "session ended");
 }
 
-/// Log lines for the core's news.
+/// Logs a notification from the core.
 pub fn news(news: &News) {
     match news {
         News::Leader { leader: Some(node), server, term } => {
@@ -102,17 +101,18 @@ pub fn news(news: &News) {
     }
 }
 
-/// Progress of a start that has a long log to apply.
+/// Logs the progress of a long log replay at startup.
 #[derive(Debug, Default)]
 pub struct ReplayProgress {
-    /// When the next line is due; none is before the first look.
+    /// Time of the next log line; `None` before the first call.
     log_at: Option<Millis>,
-    /// How far it was at the last look.
+    /// Applied index at the last check.
     applied: LogIndex,
 }
 
 impl ReplayProgress {
-    /// Logs the progress now and then, as long as there is any. Without a majority a server may wait at the last committed entry.
+    /// Logs the progress periodically, if there is any. Without a quorum, a server may wait at the last committed
+    /// entry.
     pub fn tell(&mut self, applied: LogIndex, last: LogIndex, now: Millis) {
         let log_at = *self.log_at.get_or_insert(now + PROGRESS_MS);
         if now < log_at {
@@ -125,17 +125,17 @@ impl ReplayProgress {
     }
 }
 
-/// Lines per minute for different causes; further ones are only counted.
+/// Rate limit for quota warnings over all paths; further ones are only counted.
 const OVER_QUOTA: Line = Line::event("a write went over a quota");
 /// Time between two lines about the same quota, milliseconds.
 const QUOTA_PAUSE_MS: Millis = 60_000;
-/// Most quotas with a line in that time.
+/// Maximum number of quotas logged in that time.
 const MAX_QUOTAS: usize = 1_000;
 
-/// Writes beyond a quota: one line per path and minute, the first write that does it.
+/// Logs writes that exceed a quota, at most once per path and minute.
 #[derive(Debug, Default)]
 pub(crate) struct QuotaLog {
-    /// When each path was last spoken of.
+    /// Time at which each path was last logged.
     logged_at: HashMap<Box<str>, Millis>,
 }
 
@@ -165,15 +165,14 @@ impl QuotaLog {
     }
 }
 
-/// Says why a client cannot log in by SASL, of which it is told nothing.
+/// Logs the reason for a failed SASL login, which the client does not receive.
 pub fn login_failed(peer: SocketAddr, failure: &Failure) {
     if let Some(text) = log_rate_limit::due(Line::warning("SASL authentication of a client failed")) {
         tracing::warn!(%peer, "{text}: {failure}");
     }
 }
 
-/// One line for a connection that ended for a reason an operator may be asked about; the ordinary ones are
-/// debug output.
+/// Logs a closed connection: as a warning if an operator may have to explain it, otherwise at debug level.
 pub(crate) fn connection_closed(closed: &ClosedConnection) {
     let ClosedConnection { peer, session, end, silent_ms, oversized } = closed;
     let session = session.map(|s| s.to_string());

@@ -1,4 +1,4 @@
-//! What lies between a socket and its plain text.
+//! The TLS record layer between a socket and its plaintext.
 
 use std::io::{self, ErrorKind, Read, Write};
 
@@ -9,45 +9,46 @@ use ostler_tls::rustls::unbuffered::{
 };
 use ostler_tls::rustls::{self, CommonState, ServerConfig};
 
-/// Plain bytes that become records at once: a few records.
+/// Plaintext bytes encrypted at once: a few records.
 const PLAINTEXT_BYTES: usize = 32 << 10;
-/// Room for them when they are encrypted. A record of 16 KiB grows by some 30 bytes, and a new key may go before them.
+/// Buffer size for their ciphertext. A record of 16 KiB grows by about 30 bytes, and a key update may precede the
+/// records.
 pub(crate) const CIPHERTEXT_BYTES: usize = PLAINTEXT_BYTES + 512;
 
-/// The TLS of one connection. An idle one holds keys and no buffers.
+/// TLS state of one connection. An idle connection holds keys but no buffers.
 pub struct TlsStream {
     connection: UnbufferedServerConnection,
-    /// The beginning of something whose end has not come yet.
+    /// An incomplete record or handshake message.
     received: Vec<u8>,
-    /// Records that the socket has not taken yet.
+    /// Records not yet written to the socket.
     ciphertext: Vec<u8>,
-    /// How many bytes of the connection's output are in them and not counted as sent.
+    /// Bytes of the connection's output that those records contain and that are not yet counted as sent.
     output_encrypted: usize,
     has_peer_closed: bool,
     is_closing: bool,
 }
 
-/// A connection whose handshake is over.
+/// A TLS connection with a completed handshake.
 pub struct TlsSession {
     pub encryption: TlsStream,
-    /// What the client has sent already, decrypted.
+    /// Plaintext that arrived with the end of the handshake.
     pub early: Vec<u8>,
 }
 
-/// What a read has brought.
+/// Result of one read from the socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadOutcome {
     /// The socket was empty.
     Nothing,
-    /// All that it held at that moment.
+    /// The read drained the socket.
     All,
-    /// There may be more.
+    /// The socket may hold more data.
     Part,
-    /// Nothing more will come after this.
+    /// End of the stream.
     End,
 }
 
-/// Why a connection cannot go on.
+/// A fatal error of a TLS connection.
 pub enum TlsStreamError {
     Socket,
     Tls(rustls::Error),
@@ -65,12 +66,13 @@ impl TlsStream {
         })
     }
 
-    /// What is known of the peer.
+    /// Returns the rustls state, including the peer's certificates.
     pub fn tls_state(&self) -> &CommonState {
         &self.connection
     }
 
-    /// Reads the socket once and adds what is in whole records to `plain`. `scratch` must hold a record and more.
+    /// Reads the socket once and appends the plaintext of complete records to `plain`. `scratch` must be larger than a
+    /// record.
     pub fn read(
         &mut self,
         socket: &mut impl Read,
@@ -94,7 +96,7 @@ impl TlsStream {
         Ok(if self.has_peer_closed { ReadOutcome::End } else { reading })
     }
 
-    /// Decrypts what has come, all of it since the last whole record.
+    /// Decrypts `bytes`, which must hold all input since the last complete record.
     pub fn open(&mut self, mut bytes: &mut [u8], plain: &mut Vec<u8>) -> Result<(), rustls::Error> {
         loop {
             let UnbufferedStatus { mut discard, state } = self.connection.process_tls_records(bytes);
@@ -130,9 +132,9 @@ impl TlsStream {
         Ok(())
     }
 
-    /// After an error there may be something to say about it.
+    /// Queues the alert that rustls may have produced for an error.
     fn queue_alert(&mut self, rest: &mut [u8]) {
-        // With nothing left to say, rustls would read the bad record again, which it does not expect.
+        // Without pending output, rustls would process the bad record again, which it does not expect.
         while self.connection.wants_write()
             && let Ok(ConnectionState::EncodeTlsData(data)) = self.connection.process_tls_records(rest).state
         {
@@ -140,20 +142,20 @@ impl TlsStream {
         }
     }
 
-    /// Whether the peer has said that it sends nothing more.
+    /// Returns whether the peer has sent `close_notify`.
     pub(crate) fn has_peer_closed(&self) -> bool {
         self.has_peer_closed
     }
 
-    /// Whether there are records that the socket has not taken.
+    /// Returns whether records are waiting to be written to the socket.
     pub(crate) fn has_unsent(&self) -> bool {
         !self.ciphertext.is_empty()
     }
 
-    /// Writes once, of what is left and otherwise of `output`. Returns how many bytes the socket has taken.
+    /// Writes once: pending records if there are any, otherwise `output`. Returns the number of bytes written.
     ///
-    /// Output counts as sent as the socket takes its records, and the last byte of it with the last of them: so nothing
-    /// is finished before it is on its way, and a slow client is known as one.
+    /// Output counts as sent as its records are written, and its last byte only with the end of the last record. So no
+    /// reply is considered complete early, and slow clients are detected.
     pub fn write(
         &mut self,
         socket: &mut impl Write,
@@ -166,7 +168,7 @@ impl TlsStream {
             let count = self.encrypt(plain, scratch)?;
             self.output_encrypted = plain.len();
             let taken = if self.ciphertext.is_empty() { socket.write(&scratch[..count]) } else { Ok(0) };
-            // What is encrypted must go out, whatever the socket says now.
+            // Encrypted records must be sent eventually, even if this write failed.
             self.ciphertext.extend_from_slice(&scratch[*taken.as_ref().unwrap_or(&0)..count]);
             self.count_sent(taken?, output)
         } else {
@@ -184,12 +186,12 @@ impl TlsStream {
             taken.min(self.output_encrypted.saturating_sub(1))
         };
         self.output_encrypted -= sent;
-        // Output that was given up is there no more.
+        // The output may have been discarded meanwhile.
         output.advance(sent.min(output.unsent().len()));
         Ok(taken)
     }
 
-    /// Writes a short text. It gets lost if the socket does not take all of it.
+    /// Writes a short text without waiting. It may be lost if the socket does not accept all of it.
     pub fn say(&mut self, socket: &mut impl Write, text: &[u8]) -> io::Result<()> {
         let mut record = vec![0; text.len() + CIPHERTEXT_BYTES - PLAINTEXT_BYTES];
         let count = self.encrypt(text, &mut record)?;
@@ -197,7 +199,7 @@ impl TlsStream {
         self.flush(socket).map(drop)
     }
 
-    /// Writes what is left. Returns whether that is all.
+    /// Writes pending records. Returns whether all were written.
     pub fn flush(&mut self, socket: &mut impl Write) -> io::Result<bool> {
         while !self.ciphertext.is_empty() {
             match socket.write(&self.ciphertext) {
@@ -211,7 +213,7 @@ impl TlsStream {
         Ok(true)
     }
 
-    /// Tells the peer that nothing more comes. Returns whether the socket has taken that.
+    /// Sends `close_notify`. Returns whether it has been written to the socket.
     pub fn end(&mut self, socket: &mut impl Write) -> bool {
         if !self.is_closing {
             self.is_closing = true;
@@ -220,11 +222,11 @@ impl TlsStream {
                 self.ciphertext.extend_from_slice(&alert[..count]);
             }
         }
-        // A client that is gone needs no goodbye.
+        // A disconnected client needs no alert.
         self.flush(socket).unwrap_or(true)
     }
 
-    /// Encrypts all of `plain`; returns how many bytes that makes.
+    /// Encrypts all of `plain`, and returns the length of the ciphertext.
     fn encrypt(&mut self, plain: &[u8], into: &mut [u8]) -> io::Result<usize> {
         self.with_keys(|traffic| traffic.encrypt(plain, into))
     }
@@ -238,7 +240,7 @@ impl TlsStream {
                 Ok(ConnectionState::WriteTraffic(mut traffic)) => {
                     return encrypt(&mut traffic).map_err(io::Error::other);
                 }
-                // The answer to a peer's new key, which goes before whatever is encrypted with ours.
+                // The response to a peer's key update, which must precede records encrypted with the new key.
                 Ok(ConnectionState::EncodeTlsData(data)) => encode(data, &mut self.ciphertext),
                 Ok(ConnectionState::TransmitTlsData(data)) => data.done(),
                 Ok(_) => return Err(ErrorKind::NotConnected.into()),
@@ -248,7 +250,7 @@ impl TlsStream {
     }
 }
 
-/// Adds a record that rustls has made.
+/// Appends a record produced by rustls.
 fn encode(mut data: EncodeTlsData<'_, ServerConnectionData>, ciphertext: &mut Vec<u8>) {
     let start = ciphertext.len();
     if let Err(EncodeError::InsufficientSize(error)) = data.encode(&mut []) {

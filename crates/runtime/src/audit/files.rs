@@ -1,4 +1,4 @@
-//! Files whose sizes together never go beyond what was promised.
+//! Log rotation with a fixed limit on the total size.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -7,23 +7,23 @@ use std::path::{Path, PathBuf};
 
 use ostler_config::AuditConfig;
 
-/// Lines are written together up to this size, bytes.
+/// Buffered lines are flushed at this size, in bytes.
 const BUFFER_BYTES: usize = 64 << 10;
-/// The owner writes. The group may read, for programs that collect logs.
+/// Writable by the owner, and readable by the group for log collectors.
 const MODE: u32 = 0o640;
 
-/// The newest file, and the older ones beside it: `NAME.1` is the newest of them.
+/// The current file and its rotated predecessors, of which `NAME.1` is the newest.
 ///
-/// Others may move or remove the newest, as logrotate does. Then there is a new one.
+/// If another program, such as logrotate, moves or removes the current file, a new one is created.
 pub(super) struct RotatingFile {
     path: PathBuf,
     /// `None` after a failure.
     file: Option<File>,
-    /// It is no file that could be put aside, such as `/dev/stdout`.
+    /// Set if the path cannot be rotated, such as `/dev/stdout`.
     is_stream: bool,
-    /// Of one file.
+    /// Size limit of one file.
     max_bytes: u64,
-    /// With the newest.
+    /// Number of files, including the current one.
     count: u32,
     buffer: Vec<u8>,
     /// Lines in the buffer.
@@ -32,7 +32,7 @@ pub(super) struct RotatingFile {
     written: u64,
 }
 
-/// Lines that are lost.
+/// Lines that could not be written, and the error.
 #[derive(Debug)]
 pub(super) struct LostLines {
     pub(super) lines: u64,
@@ -52,7 +52,7 @@ impl RotatingFile {
             written: 0,
         };
         let file = files.reopen()?;
-        // The name of a standard stream leads to a file if the stream does. That file is somebody else's.
+        // The name of a standard stream resolves to a file if the stream is redirected. That file must not be rotated.
         let is_link = files.path.starts_with("/dev") && files.path.is_symlink();
         files.is_stream = is_link || !file.metadata()?.is_file();
         files.file = Some(file);
@@ -63,7 +63,7 @@ impl RotatingFile {
         &self.path
     }
 
-    /// Adds a line, which a later [`flush`](Self::flush) writes at the latest.
+    /// Buffers a line. It is written by the next [`flush`](Self::flush) at the latest.
     pub(super) fn push(&mut self, line: &[u8]) -> Result<(), LostLines> {
         let after = self.written + (self.buffer.len() + line.len()) as u64;
         let is_full = after > self.max_bytes && !self.is_stream;
@@ -71,9 +71,9 @@ impl RotatingFile {
         if is_full || self.buffer.len() >= BUFFER_BYTES {
             result = self.flush();
         }
-        // Another process may have emptied the file meanwhile.
+        // Another process may have truncated the file meanwhile.
         if is_full && result.is_ok() && self.written + line.len() as u64 > self.max_bytes {
-            // A file that cannot be put aside gets no more.
+            // If rotation fails, the line is dropped so that the file does not grow.
             self.rotate().map_err(|error| LostLines { lines: 1, error })?;
         }
         self.buffer.extend_from_slice(line);
@@ -94,7 +94,7 @@ impl RotatingFile {
         let mut file = self.reopen()?;
         if let Err(error) = file.write_all(&self.buffer) {
             if !self.is_stream {
-                // No half line stays.
+                // Remove a partially written line.
                 let _ = file.set_len(self.written);
             }
             return Err(error);
@@ -104,7 +104,7 @@ impl RotatingFile {
         Ok(())
     }
 
-    /// Takes the file with this name, which may be another one than before, and notes its size.
+    /// Returns the file at the path, reopened if it was replaced, and records its size.
     fn reopen(&mut self) -> io::Result<File> {
         let identity = |of: &fs::Metadata| (of.dev(), of.ino());
         let current = self.file.take().filter(|file| {
@@ -119,7 +119,7 @@ impl RotatingFile {
         Ok(file)
     }
 
-    /// Puts the file aside and begins a new one. Removes the oldest files beyond the configured number.
+    /// Rotates the files and removes those beyond the configured number.
     fn rotate(&mut self) -> io::Result<()> {
         self.file = None;
         let oldest = self.count - 1;
@@ -187,7 +187,7 @@ mod tests {
             names.iter().map(|&(name, bytes)| (name.to_owned(), bytes)).collect::<Vec<_>>()
         };
         for run in 0..3 {
-            // It goes on in the file of the last run.
+            // Appends to the file of the previous run.
             let mut files = open(dir.path(), 100, 3);
             for number in 0..40 {
                 files.push(format!("{run} {number:027}\n").as_bytes()).unwrap();
@@ -214,7 +214,7 @@ mod tests {
     fn a_file_that_cannot_be_put_aside_does_not_grow() {
         let dir = tempfile::tempdir().unwrap();
         let mut files = open(dir.path(), 100, 2);
-        // The name for the older file is taken.
+        // A directory blocks the name of the rotated file.
         fs::create_dir(dir.path().join("audit.log.1")).unwrap();
         files.push(&[b'x'; 90]).unwrap();
         for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! The lines of the audit log: ZooKeeper's, which tools read, or JSON.
+//! Formats audit log lines as JSON, or in ZooKeeper's text format for existing tools.
 
 use ostler_config::AuditFormat;
 use ostler_engine::{AuditEntry, AuditResult, AuditedAct};
@@ -6,10 +6,9 @@ use ostler_types::AuthId;
 use serde::Serialize;
 use time::OffsetDateTime;
 
-/// Longest value that is written whole, characters. Of a longer one this much is left. So no line is longer than a file.
+/// Values are truncated to this many characters, so that a line always fits into a file.
 const MAX_VALUE_CHARS: usize = 8 << 10;
 
-/// Makes lines.
 pub(super) struct LineFormatter {
     format: AuditFormat,
     /// The user that the server runs as.
@@ -17,7 +16,7 @@ pub(super) struct LineFormatter {
     text: String,
 }
 
-/// The values of a line, under the names that ZooKeeper has for them, in its order. The last two are Ostler's.
+/// The fields of a line, with ZooKeeper's names and order. The last two are Ostler extensions.
 #[derive(Serialize)]
 struct Fields<'a> {
     timestamp: String,
@@ -37,7 +36,7 @@ struct Fields<'a> {
     result: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
-    /// In JSON only: `scheme:name`, which tells more than `user`.
+    /// JSON only: `scheme:name`, which is more specific than `user`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     identities: Vec<String>,
 }
@@ -47,7 +46,7 @@ impl LineFormatter {
         LineFormatter { format, server, text: String::new() }
     }
 
-    /// The line for one act of an entry, with its end.
+    /// Returns the line for one act of an entry, including the newline.
     pub(super) fn line(&mut self, at_ms: i64, entry: &AuditEntry, act: &AuditedAct) -> &[u8] {
         let fields = self.fields(at_ms, entry, act);
         self.text.clear();
@@ -90,7 +89,7 @@ impl LineFormatter {
 }
 
 impl Fields<'_> {
-    /// As ZooKeeper's own `logback.xml` has it: `time level logger: key=value`, with tabs between the pairs.
+    /// Writes the layout of ZooKeeper's `logback.xml`: `time level logger: key=value`, with tabs between the pairs.
     fn write(&self, line: &mut String) {
         *line += &format!("{} {} audit.Slf4jAuditLogger: ", self.timestamp, self.level);
         let pairs = [
@@ -115,7 +114,7 @@ impl Fields<'_> {
     }
 }
 
-/// What an identity is called: never the hash of a password. The super user has no name.
+/// Returns the name of an identity, without any password hash. The super user has no name.
 fn name(identity: &AuthId) -> Option<&str> {
     match &*identity.scheme {
         "super" => None,
@@ -124,7 +123,7 @@ fn name(identity: &AuthId) -> Option<&str> {
     }
 }
 
-/// Clients choose most texts. None of them may begin a new line or another value.
+/// Escapes control characters, so that client-supplied text cannot inject lines or fields.
 fn push_on_one_line(line: &mut String, text: &str) {
     for c in text.chars() {
         match c {

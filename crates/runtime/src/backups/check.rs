@@ -1,4 +1,4 @@
-//! Whether a snapshot in the store is good: it is read back, and restored as a server would restore it.
+//! Verifies a snapshot in the backup store by reading it back and restoring it as a server would.
 
 use std::io;
 use std::path::Path;
@@ -12,16 +12,16 @@ use ostler_node::DataError;
 use ostler_storage::{Disk, DiskFile, DiskLock, LockError, OpenMode, SnapshotInfo, SnapshotReader};
 use parking_lot::Mutex;
 
-/// How thoroughly a snapshot was checked.
+/// The extent to which a snapshot was verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CheckLevel {
-    /// All of it was restored.
+    /// The whole snapshot was restored.
     Restored,
-    /// Every byte was compared with its checksums; there was no memory for a second tree.
+    /// Only the checksums were verified, because there was no memory for a second tree.
     Read,
 }
 
-/// Reads a snapshot back from the store, `read_bytes` at a time. `may_restore` says whether there is memory for its tree.
+/// Reads a snapshot back from the store, `read_bytes` at a time. `may_restore` returns whether its tree fits in memory.
 pub(super) fn check(
     place: &Arc<dyn Place>,
     snapshot: &SavedSnapshot,
@@ -45,7 +45,7 @@ pub(super) fn check(
     Ok(CheckLevel::Restored)
 }
 
-/// One file of a store, as the readers of snapshots want to have it.
+/// Presents one file of a store as a read-only `Disk`, for the snapshot reader.
 struct StoredDisk {
     place: Arc<dyn Place>,
     bytes: u64,
@@ -57,7 +57,7 @@ struct StoredFile {
     name: String,
     bytes: u64,
     read_bytes: u64,
-    /// What was read last, and from where.
+    /// Offset and contents of the last range read.
     read: Mutex<(u64, Bytes)>,
 }
 

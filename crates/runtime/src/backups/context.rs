@@ -1,4 +1,4 @@
-//! What both threads of backups know.
+//! State shared by both backup threads.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -43,11 +43,11 @@ pub(super) struct BackupContext {
     /// Bytes of entries in one file, before compression and without the last entry. Also the size of reads from the store.
     pub(super) buffer_bytes: usize,
     log_dir: PathBuf,
-    /// Whether this server archives the log: a snapshot that is begun then is continued without a hole.
+    /// Whether this server archives the log. If so, the archived log continues a new snapshot without a gap.
     pub(super) is_writer: AtomicBool,
-    /// The store has a history of this cluster that is not this server's.
+    /// Set if the store holds a history of this cluster that diverges from this server's.
     pub(super) has_other_history: AtomicBool,
-    /// There is a hole in the archived log, behind which a snapshot is needed.
+    /// Set if the archived log has a gap, after which a snapshot is needed.
     is_snapshot_requested: AtomicBool,
 }
 
@@ -79,11 +79,11 @@ impl BackupContext {
         Store::at(&self.config.to, &self.config.settings)
     }
 
-    /// Fails if a file of so many bytes would take room from the server's own data.
+    /// Fails if a file of this size would take disk space that the server's own data needs.
     pub(super) fn check_free_space(&self, bytes: u64) -> Result<(), StoreError> {
         let StoreAddress::Directory(store) = &self.config.to else { return Ok(()) };
         let data = &self.server.config.data;
-        // If that cannot be told, the attempt will.
+        // If the estimate fails, the write itself reports the problem.
         let needed = RoomMaker::new(self.server.snapshots.clone(), data).needed().unwrap_or(0);
         check_free_space(store, [&data.data_dir, &data.data_log_dir], needed.saturating_add(bytes))
     }
@@ -107,22 +107,22 @@ impl BackupContext {
         role::decide(self.server.status.mode(), self.server.id, leader, &self.linked())
     }
 
-    /// The last entry that this server has applied: it is committed, and in the log on the disk.
+    /// Returns the index of the last applied entry, which is committed and durable in the local log.
     pub(super) fn applied(&self) -> u64 {
         self.server.state.read().applied_index().0
     }
 
-    /// Reads this server's log from this entry on.
+    /// Returns a reader of this server's log, starting at `next`.
     pub(super) fn log_from(&self, next: u64) -> LogReader {
         LogReader::new(Arc::new(RealDisk), &self.log_dir, self.identity, next)
     }
 
-    /// Whether there is memory for the tree of this snapshot, besides the one that is served.
+    /// Returns whether the tree of this snapshot fits in memory in addition to the live tree.
     pub(super) fn has_memory_for(&self, snapshot: &SnapshotInfo) -> bool {
         // ACLs take several times as much memory as their records.
         let needed =
             tree_bytes(snapshot.records, snapshot.raw_bytes).max(self.server.state.read().footprint());
-        // Clients must not notice: with less than this to spare the tree may not grow any more.
+        // Keep enough free memory that client writes are not refused meanwhile.
         let room = self.server.gate.memory().room();
         room.is_none_or(|room| needed <= room.left().saturating_sub(room.reserve() * 2))
     }
@@ -131,20 +131,19 @@ impl BackupContext {
         self.is_snapshot_requested.store(true, Ordering::Relaxed);
     }
 
-    /// Whether somebody wants one.
     pub(super) fn is_snapshot_requested(&self) -> bool {
         self.is_snapshot_requested.load(Ordering::Relaxed)
     }
 
-    /// A snapshot is about to be begun.
+    /// Clears the request, because a snapshot is about to start.
     pub(super) fn begin_snapshot(&self) {
         self.is_snapshot_requested.store(false, Ordering::Relaxed);
     }
 }
 
-/// Fails if a store is on the disk of one of these directories, and that has less than `needed` bytes.
+/// Fails if the store shares a disk with one of these directories and less than `needed` bytes are free.
 fn check_free_space(store: &Path, data: [&Path; 2], needed: u64) -> Result<(), StoreError> {
-    // The store's directory may not be there yet.
+    // The store's directory may not exist yet.
     let disk = |path: &Path| path.ancestors().find_map(|path| Some(path.metadata().ok()?.dev()));
     let beside = data.into_iter().find(|directory| disk(directory) == disk(store));
     match beside.and_then(|directory| RealDisk.free_bytes(directory).ok()) {

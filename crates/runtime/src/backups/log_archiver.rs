@@ -1,6 +1,7 @@
 //! Copies the committed entries of this server's log to the store, every few seconds.
 //!
-//! Many short files would make a store slow and dear. So while the newest file is short, a longer one takes its place.
+//! Many small files would make a store slow and expensive. So while the newest file is small, each upload replaces it
+//! with a longer one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,59 +14,59 @@ use ostler_storage::{ArchivedLog, Entry, LogReadError, LogReader};
 use super::context::BackupContext;
 use super::role::WriterRole;
 
-/// The newest file is replaced by a longer one until it has so many bytes, or is so old.
+/// The newest file is replaced by a longer one until it reaches this size or this age.
 const SHORT_BYTES: usize = 256 << 10;
 const SHORT_FOR: Duration = Duration::from_secs(600);
-/// How long another server may leave entries unarchived before this one takes over: intervals, and at least this time.
+/// Delay before this server takes over from a stalled writer: a number of intervals, and a minimum.
 const TAKEOVER_DELAY: (u32, Duration) = (4, Duration::from_secs(60));
-/// So many entries do not wait for the interval to be over: where much is written, the log is purged soon.
+/// This many pending entries are archived before the interval ends, because a busy log is purged soon.
 const MAX_PENDING_ENTRIES: u64 = 1_000;
-/// A server that has just joined has no log from before. The others have so many times that time to help out.
+/// A server that has just joined lacks older entries. It waits this many takeover delays for a peer to archive them.
 const PEER_WAIT_FACTOR: u32 = 3;
 
 pub(super) struct LogArchiver {
     context: Arc<BackupContext>,
     store: Option<Store>,
-    /// The last entry in the store, if it was looked.
+    /// Index of the last entry in the store; `None` before the first poll.
     end: Option<u64>,
-    /// The last file by name that was seen or written.
+    /// Greatest file name seen or written.
     last_name: String,
     reader: Option<LogReader>,
     newest: Option<ShortFile>,
-    /// The newest file at the first look, until it is known to have the entries of this server's log.
+    /// The newest file at the first poll, until its entries are verified against this server's log.
     unverified: Option<SavedLog>,
-    /// Since when this server lacks entries that are in the store.
+    /// Time since which this server has lacked entries that are in the store.
     behind: Option<Instant>,
-    /// Whether the store had a hole that no snapshot closes when it was first looked at.
+    /// Whether the first poll found a gap that no snapshot covers.
     has_found_gap: bool,
-    /// Since when this server cannot go on, because its log begins too late.
+    /// Time since which the next entry to archive has been missing from this server's log.
     stuck: Option<Instant>,
-    /// Whether this server writes although it is another one's turn.
+    /// Whether this server writes although its role is standby.
     has_taken_over: bool,
-    /// The last moment of which the store has to have everything soon.
+    /// The position that the store has to reach next.
     checkpoint: Checkpoint,
-    /// When the next turn is due.
+    /// Time of the next archiving run.
     next_iteration: Instant,
     has_failed: bool,
     /// The count of local snapshots at the last call.
     snapshots: u64,
 }
 
-/// A moment, and the last entry that was applied by then.
+/// A point in time, and the last entry applied by then.
 struct Checkpoint {
     at: Instant,
     wall_ms: i64,
     applied: u64,
 }
 
-/// The newest file, if this server has written it and it is short.
+/// The newest file, if this server wrote it and it is still small.
 struct ShortFile {
     file: SavedLog,
     begun: Instant,
     entries: Vec<Entry>,
 }
 
-/// Why the log was not archived.
+/// Reason for a failure to archive the log.
 #[derive(Debug, thiserror::Error)]
 enum ArchiveError {
     #[error(transparent)]
@@ -95,7 +96,7 @@ impl LogArchiver {
         }
     }
 
-    /// To be called about once a second.
+    /// Archives new entries if the interval has elapsed. Call about once a second.
     pub(super) fn tick(&mut self, now: Instant) {
         let is_writer = self.context.is_writer.load(Ordering::Relaxed) && !self.has_failed;
         let waiting = self.end.map_or(0, |end| self.context.applied().saturating_sub(end));
@@ -117,14 +118,14 @@ impl LogArchiver {
             Ok(true) => self.context.stats.log_succeeded(),
             Ok(false) => {}
             Err(error) => {
-                // What was read and is not in the store is read again.
+                // Entries that were read but not stored must be read again.
                 (self.reader, self.newest) = (None, None);
                 self.context.stats.log_failed(&error.to_string());
             }
         }
     }
 
-    /// Returns whether the store has caught up with the mark.
+    /// Returns whether the store has reached the checkpoint.
     fn archive(&mut self, is_mine: bool, now: Instant) -> Result<bool, ArchiveError> {
         let (read_ms, applied) = (clock::wall_ms(), self.context.applied());
         let store = match &self.store {
@@ -164,7 +165,7 @@ impl LogArchiver {
         Ok(has_caught_up)
     }
 
-    /// Looks for files that others have written, and returns the last entry in the store.
+    /// Lists files written by other servers, and returns the index of the last entry in the store.
     fn poll_store(&mut self, store: &Store, applied: u64) -> Result<u64, StoreError> {
         let cluster_id = self.context.identity.cluster_id;
         let Some(known) = self.end else {
@@ -172,9 +173,9 @@ impl LogArchiver {
             self.last_name = contents.log.last().map(SavedLog::name).unwrap_or_default();
             self.unverified = contents.log.iter().copied().max_by_key(|file| file.last);
             let is_new = contents.snapshots.is_empty() && contents.log.is_empty();
-            // Without any snapshot the first one is on its way.
+            // If there is no snapshot at all, the first one is about to be made.
             self.has_found_gap = !contents.snapshots.is_empty() && !contents.is_whole();
-            // The first snapshot comes after the first entry, so that there is nothing between them.
+            // The first snapshot is taken after archiving starts, so there is no gap between them.
             let end = if is_new { applied } else { contents.end() };
             self.end = Some(end);
             return Ok(end);
@@ -185,37 +186,37 @@ impl LogArchiver {
         }
         let end = files.iter().map(|file| file.last).max().unwrap_or(0).max(known);
         if end > known {
-            // Somebody else writes.
+            // Another server is writing.
             (self.reader, self.newest, self.stuck, self.has_taken_over) = (None, None, None, false);
             self.end = Some(end);
         }
         Ok(end)
     }
 
-    /// Whether the store goes on as this server's log does, as far as that can be told. It does not if the servers were started from an
-    /// old copy of their data.
+    /// Returns whether the store matches this server's log, as far as that can be checked. It does not match if the
+    /// servers were started from an old copy of their data.
     fn has_same_history(&mut self, store: &Store, applied: u64, now: Instant) -> Result<bool, ArchiveError> {
         let Some(file) = self.unverified else {
             return Ok(!self.context.has_other_history.load(Ordering::Relaxed));
         };
         if applied < file.last {
-            // A server that has just started hears of the last entries from the others.
+            // A server that has just started receives the last entries from its peers.
             let since = *self.behind.get_or_insert(now);
             return Ok(now.duration_since(since) < self.takeover_delay() * PEER_WAIT_FACTOR);
         }
         let archived = match store.read_log(&file) {
-            // A damaged one says nothing, nor does one that has been replaced by a longer one.
+            // A file that is corrupt, or was replaced by a longer one, proves nothing.
             Err(StoreError::Log { .. } | StoreError::Place(PlaceError::Missing(_))) => None,
             entries => entries?.pop(),
         };
-        // It may have been purged.
+        // The entry may have been purged.
         let own = self.context.log_from(file.last).read(applied, 1).ok();
         let own = own.and_then(|entries| entries.into_iter().next());
         self.unverified = None;
         Ok(archived.zip(own).is_none_or(|(archived, own)| archived == own))
     }
 
-    /// Writes what comes behind `end`, and returns the new end.
+    /// Archives the entries after `end`, and returns the new end.
     fn append_from(
         &mut self,
         store: &Store,
@@ -250,7 +251,7 @@ impl LogArchiver {
         Ok(end)
     }
 
-    /// Writes a file with these entries, and with those of the newest file if that is short.
+    /// Writes a file with these entries, merged with the newest file if that is small.
     fn write(&mut self, store: &Store, entries: Vec<Entry>, read_ms: i64) -> Result<u64, StoreError> {
         let newest = self.newest.take().filter(|newest| newest.begun.elapsed() < SHORT_FOR);
         let (replaced, begun, mut all) = match newest {
@@ -269,7 +270,7 @@ impl LogArchiver {
         if let Some(replaced) = replaced
             && let Err(error) = store.remove(&replaced.name())
         {
-            // It only takes room, until it is too old.
+            // The leftover file only takes space until it expires.
             tracing::debug!(%error, "failed to remove a superseded log file from the backup store");
         }
         let size: usize = log.entries.iter().map(|entry| entry.data.len() + size_of::<Entry>()).sum();

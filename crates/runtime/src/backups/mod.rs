@@ -1,14 +1,14 @@
-//! Backups that happen: snapshots at intervals, and between them the log, in a store that outlives the servers.
+//! Automatic backups: periodic snapshots and the log between them, copied to an external store.
 //!
 //! ```text
 //!  ostler-backup-log:  own log (LogReader) --committed entries--> store: log/          every few seconds
-//!  ostler-backup:      archive ("a snapshot, please") --its file--> store: snapshots/  every few hours
-//!                      then reads it back, restores it, and removes what is too old
+//!  ostler-backup:      requests a snapshot ----------its file-----> store: snapshots/  every few hours
+//!                      then reads it back, restores it, and removes expired backups
 //! ```
 //!
-//! Every server with `ostler.backup.to` has both threads, and one of them works ([`role`]). What the others see of the store
-//! tells them whether it does. Nobody needs to know what was done before: the names of the files say it. So a server takes over
-//! where the store ends, from its own log, which reaches back to its second newest snapshot. `docs/reference/log-and-snapshot.md` describes the store.
+//! Every server with `ostler.backup.to` runs both threads, but only one server writes ([`role`]). The others poll the
+//! store to check its progress. File names hold all state, so a server can take over where the store ends, using its
+//! own log, which reaches back to its second newest snapshot. `docs/reference/log-and-snapshot.md` describes the store.
 //!
 //! Neither thread holds a lock while it waits for the store, so a slow store delays backups and nothing else.
 
@@ -34,16 +34,16 @@ pub use context::BackupSources;
 use log_archiver::LogArchiver;
 use uploader::SnapshotUploader;
 
-/// Backups matter less than clients.
+/// Backups run at a lower priority than client requests.
 #[cfg(target_os = "linux")]
 const NICE: i32 = 10;
-/// How often it is looked whether there is something to do.
+/// Interval between checks for work.
 const TICK: Duration = Duration::from_secs(1);
-/// Each attempt may write a snapshot, so it must not follow at once.
+/// Delay before a retry after a panic. Each attempt may write a snapshot, so it must not be immediate.
 const RETRY_AFTER_PANIC: Duration = Duration::from_secs(60);
 
-/// Starts the threads, if the configuration has a store. They end soon after what is returned is dropped; nobody needs to wait for
-/// them.
+/// Starts the backup threads if a store is configured. They exit soon after the result is dropped, and need not be
+/// joined.
 pub fn start(
     server: BackupSources,
     identity: Identity,
@@ -66,7 +66,7 @@ pub fn start(
     Ok(vec![log_stop, stop])
 }
 
-/// Starts a side task. A panic is reported through `failed`, and `work` begins again with new state.
+/// Starts a side task. A panic is reported through `failed`, and `work` restarts with fresh state.
 fn spawn(
     name: &str,
     context: Arc<BackupContext>,
@@ -74,7 +74,7 @@ fn spawn(
     work: impl Fn(Arc<BackupContext>) + Send + 'static,
 ) -> std::io::Result<()> {
     let work = move || {
-        // On Linux this is about the calling thread alone.
+        // On Linux this affects only the calling thread.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::nice(NICE);
         while let Err(panicked) = side_task::catch(|| work(context.clone())) {
@@ -85,7 +85,7 @@ fn spawn(
     side_task::spawn(name, work).map(drop)
 }
 
-/// Works every second until the other end of `stopped` is gone.
+/// Calls `work` every second until the sender of `stopped` is dropped.
 fn repeat(stopped: &Receiver<()>, mut work: impl FnMut(&Receiver<()>)) {
     while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
         work(stopped);

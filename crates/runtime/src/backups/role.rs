@@ -1,8 +1,8 @@
-//! Which server of an ensemble writes the backups.
+//! Decides which server of an ensemble writes the backups.
 //!
-//! It is the one with the lowest id of those that are up, but not the leader, which has enough to do. Each server judges that by
-//! itself, from the links that it has. If two think that it is their turn, both write the same; if nobody does, or the one whose
-//! turn it is cannot write, the others notice that the store does not grow, and take over.
+//! The writer is the reachable server with the lowest id, excluding the leader, which is busy enough. Each server
+//! decides locally, from its own links. If two servers act as writer, both write the same data. If none does, or the
+//! writer fails, the others notice that the store does not grow and take over.
 
 use ostler_types::ServerId;
 
@@ -10,15 +10,15 @@ use crate::stats::Mode;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WriterRole {
-    /// It is this server's turn.
+    /// This server writes the backups.
     Writer,
-    /// It is another one's. This server writes if that one does not.
+    /// Another server is the writer. This server takes over if the writer makes no progress.
     Standby,
-    /// This server is out of touch, and what it knows may be old.
+    /// This server has no contact with a quorum, so its state may be stale.
     Inactive,
 }
 
-/// For the server `me`, which sees a leader and has links to some others.
+/// Returns the role of server `me`, given the current leader and the servers it has links to.
 pub(super) fn decide(
     mode: Option<Mode>,
     me: ServerId,

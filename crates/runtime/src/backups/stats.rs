@@ -1,4 +1,4 @@
-//! How backups are doing, for metrics and reports.
+//! Backup status, for metrics and reports.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,22 +8,22 @@ use ostler_platform::clock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// What fails for a shorter time may pass by itself.
+/// Failures are reported only after this time, because shorter ones may be transient.
 const REPORT_AFTER_MS: i64 = 300_000;
 
-/// Characters of an error that are told.
+/// Error messages are truncated to this many characters.
 const MAX_ERROR_CHARS: usize = 400;
 
-/// What one server knows of the store.
+/// This server's view of the backup store.
 #[derive(Debug)]
 pub struct BackupStats {
     /// `ostler.backup.interval`.
     interval: Duration,
     started_ms: i64,
-    /// When the newest good snapshot was begun; 0 if there is none.
+    /// Start time of the newest verified snapshot; 0 if there is none.
     newest_ms: AtomicI64,
     newest_bytes: AtomicU64,
-    /// Of the last one that this server has made, milliseconds.
+    /// Upload and verification time of this server's last snapshot, in milliseconds.
     copy_ms: AtomicU64,
     check_ms: AtomicU64,
     /// Everything committed before this time is in the store.
@@ -44,10 +44,10 @@ struct OngoingFailure {
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub struct BackupState {
-    /// When the newest good snapshot was begun, if there is one.
+    /// Start time of the newest verified snapshot, if any.
     pub(crate) snapshot_ms: Option<i64>,
     pub snapshot_bytes: u64,
-    /// Everything committed before this time can be brought back.
+    /// Everything committed before this time can be restored.
     pub archived_ms: i64,
 }
 
@@ -69,7 +69,7 @@ impl BackupStats {
         }
     }
 
-    /// There is a good snapshot in the store.
+    /// Records a verified snapshot found in the store.
     pub(super) fn seen(&self, snapshot: &SavedSnapshot) {
         self.newest_ms.store(snapshot.created_ms as i64, Ordering::Relaxed);
         self.newest_bytes.store(snapshot.bytes, Ordering::Relaxed);
@@ -81,7 +81,7 @@ impl BackupStats {
         self.check_ms.store(checked.as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// What was committed before this time is in the store, up to this entry.
+    /// Records that the store has everything committed before this time, up to this index.
     pub(super) fn archived(&self, before_ms: i64, index: u64) {
         self.archived_ms.fetch_max(before_ms, Ordering::Relaxed);
         self.archived_index.fetch_max(index, Ordering::Relaxed);
@@ -109,12 +109,12 @@ impl BackupStats {
 
     fn failed(&self, trouble: &Mutex<Option<OngoingFailure>>, what: &str, text: &str) {
         self.failures.fetch_add(1, Ordering::Relaxed);
-        // Answers of stores may have many lines, and reports have one for each thing.
+        // Errors from stores may span lines, but reports have one line per item.
         let text: String =
             text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(MAX_ERROR_CHARS).collect();
         let mut trouble = trouble.lock();
         if let Some(known) = &mut *trouble {
-            // Said once, until it works again. Reports have the newest cause.
+            // Warn once per outage. Reports show the latest cause.
             tracing::debug!(error = text, "{what}");
             known.text = text;
             return;
@@ -123,13 +123,13 @@ impl BackupStats {
         *trouble = Some(OngoingFailure { since_ms: clock::wall_ms(), text });
     }
 
-    /// Seconds since the newest good snapshot was begun, or since the start if there is none.
+    /// Returns the age of the newest verified snapshot in seconds, or the uptime if there is none.
     pub fn age_seconds(&self) -> i64 {
         let newest_ms = self.newest_ms.load(Ordering::Relaxed);
         seconds_since(if newest_ms == 0 { self.started_ms } else { newest_ms })
     }
 
-    /// Seconds of changes that would be lost with all servers.
+    /// Returns the seconds of changes that would be lost if all servers were destroyed.
     pub fn log_age_seconds(&self) -> i64 {
         seconds_since(self.archived_ms.load(Ordering::Relaxed))
     }
@@ -142,7 +142,7 @@ impl BackupStats {
         self.newest_bytes.load(Ordering::Relaxed)
     }
 
-    /// How long it took to copy the last snapshot, and to check it, in milliseconds.
+    /// Returns the upload and verification time of the last snapshot, in milliseconds.
     pub fn took_ms(&self) -> [u64; 2] {
         [&self.copy_ms, &self.check_ms].map(|took| took.load(Ordering::Relaxed))
     }
@@ -155,7 +155,7 @@ impl BackupStats {
         self.failures.store(0, Ordering::Relaxed);
     }
 
-    /// What has failed for some time.
+    /// Describes a failure that has lasted for at least `REPORT_AFTER_MS`.
     pub fn trouble(&self) -> Option<String> {
         let now_ms = clock::wall_ms();
         let lasts = |trouble: &OngoingFailure| now_ms - trouble.since_ms >= REPORT_AFTER_MS;

@@ -1,4 +1,4 @@
-//! Has a snapshot made when one is due, copies it to the store, checks it there, and removes what is too old.
+//! Requests a snapshot when one is due, uploads and verifies it, and removes expired backups.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -23,13 +23,13 @@ use super::context::BackupContext;
 use super::role::WriterRole;
 use crate::messages::{DownloadEvent, SnapshotRequester};
 
-/// Pause between two looks at the store.
+/// Interval between polls of the store.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
-/// Least pause between two snapshots, whatever asks for them, and after a look that has failed.
+/// Minimum delay between two snapshots, whatever triggers them, and after a failed poll.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
-/// Pauses after snapshots that were in vain.
+/// Initial and maximum delay after failed snapshots.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3_600));
-/// For how long a server whose turn it is not leaves a snapshot to the others: half an interval, and at least this time.
+/// A standby server takes over an overdue snapshot after half an interval, but no sooner than this.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(100);
 
@@ -37,41 +37,41 @@ pub(super) struct SnapshotUploader {
     context: Arc<BackupContext>,
     store: Option<Store>,
     started_ms: i64,
-    /// When to look next.
+    /// Time of the next poll.
     poll_at: Option<Instant>,
-    /// Whether this server wrote at the last look.
+    /// Whether this server was the writer at the last poll.
     was_writer: bool,
-    /// Snapshots that were in vain since the last good one.
+    /// Number of consecutive failed snapshots.
     failed: u32,
-    /// Since when a snapshot has been due and none was made, in Unix milliseconds.
+    /// Time at which the outstanding snapshot became due, in Unix milliseconds.
     due_since_ms: Option<u64>,
     /// Whether expired files remain to be removed after the last snapshot.
     must_prune: bool,
-    /// No snapshot is made before.
+    /// Earliest time for the next snapshot.
     not_before: Option<Instant>,
     pace: Pace,
 }
 
-/// Why there is no new backup.
+/// Reason for a failed backup.
 #[derive(Debug, thiserror::Error)]
 enum BackupError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Its log says why.
+    /// The server's log has the cause.
     #[error("this server could not write a snapshot ({0:?}); see its log for the cause")]
     NotWritten(ErrorCode),
     #[error("the snapshot cannot be read: {0}")]
     Snapshot(#[from] SnapshotError),
     #[error("the snapshot was purged before it was uploaded")]
     Gone,
-    /// What is in the store is not what was sent.
+    /// The uploaded copy failed verification.
     #[error("the uploaded snapshot failed verification and was removed: {0}")]
     Corrupt(DataError),
     #[error("the server is stopping")]
     Stopped,
 }
 
-/// What matters here of the description of a snapshot.
+/// The part of a snapshot's JSON description that is used here.
 #[derive(Deserialize)]
 struct SnapshotDescription {
     index: u64,
@@ -94,7 +94,7 @@ impl SnapshotUploader {
         }
     }
 
-    /// To be called about once a second.
+    /// Makes a backup if one is due. Call about once a second.
     pub(super) fn tick(&mut self, stopped: &Receiver<()>, now: Instant) {
         let is_writer = self.context.is_writer.load(Ordering::Relaxed);
         let is_triggered = is_writer && (!self.was_writer || self.context.is_snapshot_requested());
@@ -127,7 +127,7 @@ impl SnapshotUploader {
             None => self.store.insert(self.context.open()?).clone(),
         };
         let snapshots = store.snapshots(self.context.identity.cluster_id)?;
-        // One with a date to come would hold up the next one until then.
+        // Ignore snapshots dated in the future, which would delay the next one until that date.
         let now_ms = clock::wall_ms() as u64;
         let newest = snapshots.iter().filter(|saved| saved.is_checked && saved.is_dated_by(now_ms)).max();
         if let Some(newest) = newest {
@@ -142,7 +142,7 @@ impl SnapshotUploader {
             return Ok(newest.is_some_and(|newest| Some(newest.created_ms) >= self.due_since_ms));
         }
         self.due_since_ms.get_or_insert(now_ms);
-        // A store that is full may have old ones. If they cannot be removed, there may be room all the same.
+        // Prune first, in case the store is full. If pruning fails, the upload may still fit.
         let _ = self.prune(&store);
         self.context.check_free_space(newest.map_or(0, |newest| newest.bytes))?;
         self.context.begin_snapshot();
@@ -150,7 +150,7 @@ impl SnapshotUploader {
         let pause = match &saved {
             Ok(()) => MIN_PAUSE,
             Err(_) => {
-                // The hole, if there is one, is still there.
+                // A gap in the archived log, if any, still needs a snapshot.
                 self.context.request_snapshot();
                 self.failed += 1;
                 RETRY_BACKOFF.0.saturating_mul(2u32.saturating_pow(self.failed - 1)).min(RETRY_BACKOFF.1)
@@ -175,7 +175,7 @@ impl SnapshotUploader {
         }
     }
 
-    /// Makes a snapshot, copies it, and checks the copy.
+    /// Takes a snapshot, uploads it and verifies the copy.
     fn save(&mut self, store: &Store, stopped: &Receiver<()>) -> Result<(), BackupError> {
         let started = Instant::now();
         let file = self.snapshot(stopped)?;
@@ -183,7 +183,7 @@ impl SnapshotUploader {
         let saved = SavedSnapshot {
             cluster_id: meta.identity.cluster_id,
             index: meta.index,
-            // As its name tells it.
+            // Rounded to seconds, as in the file name.
             created_ms: meta.created_ms / 1_000 * 1_000,
             bytes: file_bytes,
             is_checked: true,
@@ -195,7 +195,7 @@ impl SnapshotUploader {
         }) {
             Ok(checked) => checked,
             Err(error) => {
-                // Nobody should trust it. If it cannot be removed it lacks the note that it is good.
+                // The copy must not be used. If removal fails, it still lacks the marker of a verified snapshot.
                 let _ = store.remove(&saved.name());
                 return Err(BackupError::Corrupt(error));
             }
@@ -219,7 +219,7 @@ impl SnapshotUploader {
         Ok(())
     }
 
-    /// A new snapshot of this server's state.
+    /// Requests a new snapshot of this server's state and waits for it.
     fn snapshot(&self, stopped: &Receiver<()>) -> Result<SnapshotFile, BackupError> {
         let (sender, mut answer) = oneshot::channel();
         let asked = DownloadEvent::Asked(SnapshotRequester::Operator(sender), SnapshotRead::New);
@@ -236,7 +236,7 @@ impl SnapshotUploader {
         self.context.server.snapshots.open_file_at(index)?.ok_or(BackupError::Gone)
     }
 
-    /// Removes what is too old.
+    /// Removes expired backups.
     fn prune(&self, store: &Store) -> Result<(), BackupError> {
         let contents = store.contents(self.context.identity.cluster_id)?;
         if !contents.is_whole() {
@@ -253,7 +253,7 @@ impl SnapshotUploader {
     }
 }
 
-/// Waits, unless the server stops.
+/// Sleeps for `time`, or returns an error if the server stops.
 fn pause(stopped: &Receiver<()>, time: Duration) -> Result<(), BackupError> {
     match stopped.recv_timeout(time) {
         Err(RecvTimeoutError::Timeout) => Ok(()),
@@ -261,7 +261,7 @@ fn pause(stopped: &Receiver<()>, time: Duration) -> Result<(), BackupError> {
     }
 }
 
-/// A snapshot file as a stream, no faster than it may be sent, which ends with an error when the server stops.
+/// Reads a snapshot file within the bandwidth limit. Returns an error when the server stops.
 struct ThrottledReader<'s> {
     file: SnapshotFile,
     at: u64,

@@ -1,4 +1,5 @@
-//! Waits until this server belongs to a cluster, and says what it waits for. [`ostler_node::Nursery`] has the rules.
+//! Waits until this server belongs to a cluster, and logs the reason for waiting. [`ostler_node::Nursery`] has the
+//! rules.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -12,19 +13,19 @@ use ostler_platform::startup::WaitsFor;
 
 use crate::messages::CoreEvent;
 
-/// Time between two looks at the operator's files, and at what is being waited for.
+/// Interval between checks of the operator's marker files and of the reason for waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// What is being waited for is told when it has been the same for this long: servers are rarely started all at once.
+/// A reason is logged once it has been unchanged for this long, because servers rarely start at the same time.
 const LOG_DELAY: Duration = Duration::from_secs(1);
-/// And told again after this long.
+/// Interval at which an unchanged reason is logged again.
 const LOG_REPEAT: Duration = Duration::from_secs(60);
 
-/// Introduces this server to the others until it is born. `events` has nothing but what the peers say. What is being
-/// waited for is logged and kept in `waits_for`; `announce` changes what the others are told, which is its
-/// [`introduction`](ostler_node::introduction) until then. `None` if somebody has brought other data meanwhile.
+/// Announces this server to its peers until it has bootstrapped or joined a cluster. `events` carries only peer events.
+/// The reason for waiting is logged and stored in `waits_for`. `announce` replaces the text sent to peers, which is
+/// initially the [`introduction`](ostler_node::introduction). Returns `None` if the data was replaced meanwhile.
 ///
 /// # Errors
-/// There is nobody to hear from any more: the server is stopping.
+/// The event channel is disconnected because the server is stopping.
 pub fn wait(
     (node, past): (u64, &Past),
     config: &EnsembleConfig,
@@ -41,7 +42,7 @@ pub fn wait(
         waits_for.lock().clone_from(&reason.text);
         let joined = match events.recv_timeout(POLL_INTERVAL) {
             Ok(CoreEvent::Peer(PeerEvent::Heard { hello, standing, .. })) => {
-                // Only a member knows what this server is.
+                // Only a cluster member can report this server's status.
                 let standing = standing.filter(|standing| *standing != Standing::Unborn);
                 discovery.heard(caller(hello), standing, clock::now())
             }
@@ -50,7 +51,7 @@ pub fn wait(
         };
         if polled_at.elapsed() >= POLL_INTERVAL {
             polled_at = Instant::now();
-            // Whoever brings data, as `ostler recover` does, removes the mark.
+            // Tools that supply data, such as `ostler recover`, remove the marker file.
             if matches!(past, Past::Lost(_)) && !LostData::is_marked(&*home.disk, &home.data_dir) {
                 return Ok(None);
             }
@@ -63,7 +64,7 @@ pub fn wait(
         }
         if let Some(outcome) = joined.or_else(|| discovery.found(&mut random_id)) {
             if matches!(outcome, Birth::Founded(..)) {
-                // Founding takes long with much data, and the others see here that it is under way.
+                // Bootstrapping takes long with much data. This shows the peers that it is in progress.
                 announce(discovery.introduction());
             }
             return Ok(Some(outcome));
@@ -77,11 +78,11 @@ fn caller(hello: Hello) -> Caller {
     Caller { server: from.server_id, node: from.node_id, cluster_id: from.cluster_id, says: from.members }
 }
 
-/// What is being waited for, and what the log says of it.
+/// The current reason for waiting, and its logging state.
 struct WaitReason {
     text: String,
     since: Instant,
-    /// When it was told, if it was.
+    /// Time at which the reason was last logged.
     logged_at: Option<Instant>,
 }
 
@@ -132,7 +133,7 @@ mod tests {
         Home { disk: Arc::new(disk), data_dir: dir.to_owned(), data_log_dir: dir.to_owned(), log }
     }
 
-    /// What becomes of server 1, which is new and hears this before it is stopped, and what it announces last.
+    /// Runs discovery for a new server 1 with these events. Returns the outcome and the last announcement.
     fn born(events: Vec<CoreEvent>) -> (Option<Birth>, String) {
         let (sender, receiver) = channel();
         events.into_iter().for_each(|event| sender.send(event).unwrap());

@@ -1,4 +1,4 @@
-//! A server's way into its ensemble: its port for the others, and data that belongs to a cluster.
+//! Startup of an ensemble member: opens the peer port and obtains data that belongs to a cluster.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,7 +26,7 @@ use crate::messages::CoreEvent;
 /// The feature levels this release can apply (`Settings::feature_level`).
 const FEATURES: Versions = Versions { oldest: 1, newest: 1 };
 
-/// Why the server could not open its data or reach its ensemble.
+/// The server could not open its data or reach its ensemble.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
     #[error(transparent)]
@@ -43,17 +43,17 @@ pub enum BootstrapError {
     System(#[from] std::io::Error),
 }
 
-/// What a server goes on from.
+/// The recovered data and peer links that a server starts with.
 pub struct Opened {
     pub recovered: Recovered,
-    /// The other servers, unless there can be none.
+    /// Links to the other servers; `None` if the server can have no peers.
     pub peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     /// Voters and learners at the snapshot that the state was restored from.
     pub membership: Nodes,
 }
 
-/// Opens the port for the other servers, if there can be any, and the data directory; a server without data becomes part of a
-/// cluster first. A standalone server has such a port only if its data says that there are others.
+/// Opens the peer port, if the server can have peers, and the data directory. A server without data first bootstraps or
+/// joins a cluster. A standalone server opens a peer port only if its data lists other members.
 pub fn open(
     config: &ServerConfig,
     sender: &CoreSender,
@@ -104,7 +104,7 @@ pub fn open(
     resume(config, ensemble, &directory, sender, certificates, recovered)
 }
 
-/// Waits until this server belongs to a cluster, and makes the data of its life there.
+/// Waits until this server belongs to a cluster, and initializes its data directory.
 fn initialize(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
@@ -142,7 +142,7 @@ fn initialize(
             recovered
         }
         Some(Birth::Joined(identity)) => {
-            // Another server's is at least as new.
+            // The cluster's data is at least as new as the local ZooKeeper files.
             drop(volume);
             tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "joined a cluster");
             member.begin_life(unborn, identity, None)?
@@ -158,7 +158,7 @@ fn initialize(
     Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership })
 }
 
-/// Goes on as the member of a cluster that the data is of.
+/// Resumes as a member of the cluster that the data belongs to.
 fn resume(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
@@ -180,7 +180,7 @@ fn resume(
     Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership })
 }
 
-/// What this process says of itself to other servers.
+/// The identity that this process presents to its peers.
 struct LocalIdentity<'a> {
     ensemble: &'a EnsembleConfig,
     incarnation: u64,
@@ -223,7 +223,7 @@ fn start_peers(
 ) -> Result<(Peers, Arc<PeerAddressBook>), BootstrapError> {
     let address_book = Arc::new(PeerAddressBook::new(ensemble.clone()));
     let settings = peer_settings(config, directory, certificates)?;
-    // Not earlier: secrets of passwords take a while, and others would wait for an answer.
+    // Bind only now: deriving secrets from passwords takes a while, and peers would wait for a reply.
     let mut listeners = Vec::new();
     for address in ensemble.quorum_listen() {
         listeners.extend(listen::bind(
@@ -236,7 +236,7 @@ fn start_peers(
     let on_event = {
         let sender = sender.clone();
         move |event| {
-            // The core ends with the process.
+            // The core stops only when the process exits.
             let _ = sender.enqueue(CoreEvent::Peer(event));
             sender.run_inline(None);
         }
@@ -287,7 +287,7 @@ mod tests {
             Two([(); 2].map(|()| tempfile::tempdir().unwrap()), Ports::reserve(4).unwrap())
         }
 
-        /// Of this server, with the lines of so many.
+        /// Returns the configuration of server `id`, with `lines` server lines.
         fn config(&self, id: u8, lines: usize, settings: &str) -> ServerConfig {
             let Two(dirs, ports) = self;
             let line = |at| format!("server.{}=127.0.0.1:{}:{}\n", at + 1, ports[at], ports[at + 2]);

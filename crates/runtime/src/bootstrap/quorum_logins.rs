@@ -1,7 +1,8 @@
-//! `quorum.auth.*`: the names and passwords by which ZooKeeper's servers log in to each other, as secrets between servers.
+//! `quorum.auth.*`: derives peer secrets from the user names and passwords of ZooKeeper's quorum authentication.
 //!
-//! ZooKeeper's servers log in by SASL DIGEST-MD5 and go on in plain text. Here both sides prove that they know the same name and password, and
-//! what they say is protected as with every secret (`docs/internals/decisions/0012-servers-share-a-secret.md`).
+//! ZooKeeper's servers authenticate with SASL DIGEST-MD5 and continue in plain text. Here both sides prove knowledge of
+//! the same name and password, and their messages are protected as with any other secret
+//! (`docs/internals/decisions/0012-servers-share-a-secret.md`).
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -12,33 +13,34 @@ use ostler_sasl::jaas::Section;
 
 use crate::client_io::logins::{self, LoginsError};
 
-/// What begins the name of a user's option.
+/// Prefix of the JAAS options that define users.
 const USER_PREFIX: &str = "user_";
-/// Users that count beside the server's own: an introduction has room for eight proofs, and one is for the secret on which servers agree. All
-/// servers take the same of a longer list, and two need one in common.
+/// Maximum number of users besides the server's own. A Hello holds eight proofs, one of them for the negotiated secret.
+/// All servers pick the same users from a longer list, and two servers need one in common.
 const MAX_USERS: usize = 6;
 
-/// Why servers could not log in to each other.
+/// The credentials for quorum authentication could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumLoginsError {
     /// The file cannot be read.
     #[error(transparent)]
     File(#[from] LoginsError),
-    /// A section is not there or has no passwords.
+    /// A section is missing or has no passwords.
     #[error(
         "quorum.auth.enableSasl: {}, which ostler.jaasFile names, has no section {section:?} with {expected}",
         .file.display()
     )]
     Section {
         file: PathBuf,
-        /// Its name.
+        /// Name of the section.
         section: String,
-        /// What belongs there.
+        /// The options that the section must contain.
         expected: &'static str,
     },
 }
 
-/// A secret for each name and password in the sections for servers, this server's own first. None if they ask for Kerberos.
+/// Returns a secret for each name and password in the quorum sections, this server's own first. Returns no secrets if
+/// the sections use Kerberos.
 pub(crate) fn secrets(config: &QuorumLogins) -> Result<Vec<Secret>, QuorumLoginsError> {
     let file = logins::jaas_file(&config.jaas_file)?;
     let missing = |section: &String, expected| QuorumLoginsError::Section {

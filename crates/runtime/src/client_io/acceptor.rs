@@ -1,4 +1,4 @@
-//! The listening socket: admits connections and deals them out to the workers.
+//! Accepts client connections, applies the connection limits and dispatches them to the workers.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -24,13 +24,12 @@ pub use self::SecurePort as SecureDoor; // TEMPORARY
 const WAKE: Token = Token(0);
 /// The first listener; the others follow.
 const LISTENER: usize = 1;
-/// Connections the kernel keeps waiting for us; it caps this at `net.core.somaxconn`. ZooKeeper leaves it at
-/// Java's 50, which a reconnect storm overruns at once.
+/// Length of the listen queue, which the kernel caps at `net.core.somaxconn`. ZooKeeper uses Java's default of 50,
+/// which a reconnect storm overflows at once.
 const DEFAULT_BACKLOG: i32 = 4096;
-/// Connections accepted before the workers are woken: when thousands wait, a wake-up for each would take longer than all
-/// else.
+/// Connections accepted before the workers are woken. With thousands pending, one wake-up each would dominate the cost.
 const ACCEPTED_AT_ONCE: usize = 32;
-/// After running out of file descriptors.
+/// Delay before the next `accept` after running out of file descriptors.
 const BACK_OFF: Duration = Duration::from_millis(100);
 
 /// The client ports, open but not yet served.
@@ -38,9 +37,9 @@ const BACK_OFF: Duration = Duration::from_millis(100);
 pub struct Listener {
     /// One for each address; there is at least one.
     clients: Vec<std::net::TcpListener>,
-    /// Ports whose clients read linearizably.
+    /// Ports with linearizable reads.
     linearizable: Vec<std::net::TcpListener>,
-    /// Ports for TLS alone.
+    /// TLS-only ports.
     secure: Vec<std::net::TcpListener>,
 }
 
@@ -52,7 +51,7 @@ enum Port {
 }
 
 impl Listener {
-    /// Opens the ports. Until [`Acceptor::run`] the kernel queues who connects.
+    /// Opens the ports. The kernel queues connections until [`Acceptor::run`].
     pub fn bind(config: &ListenConfig) -> Result<Listener, ListenError> {
         let backlog = config.backlog.map_or(DEFAULT_BACKLOG, |n| n.get() as i32);
         let open = |port, address: &Option<ListenAddress>| match address {
@@ -63,7 +62,7 @@ impl Listener {
         let linearizable = open(PortUse::Linearizable, &config.linearizable)?;
         let secure = open(PortUse::Secure, &config.secure)?;
         for socket in clients.iter().chain(&linearizable).chain(&secure) {
-            // What is accepted inherits both. Neither matters for correctness.
+            // Accepted sockets inherit both options. Neither matters for correctness.
             let socket = SockRef::from(socket);
             let _ = socket.set_tcp_nodelay(true);
             if config.tcp_keep_alive {
@@ -73,28 +72,28 @@ impl Listener {
         Ok(Listener { clients, linearizable, secure })
     }
 
-    /// Where clients connect in plain text, if they can.
+    /// Returns the address of the plaintext client port, if any.
     pub fn address(&self) -> std::io::Result<Option<SocketAddr>> {
         first_address(&self.clients)
     }
 
-    /// Where reads are linearizable, if there is such a port.
+    /// Returns the address of the port with linearizable reads, if any.
     pub fn linearizable_address(&self) -> std::io::Result<Option<SocketAddr>> {
         first_address(&self.linearizable)
     }
 
-    /// Where clients connect with TLS, if there is such a port.
+    /// Returns the address of the TLS port, if any.
     pub fn secure_address(&self) -> std::io::Result<Option<SocketAddr>> {
         first_address(&self.secure)
     }
 
-    /// Whether only this machine can connect. A host name may stand for other addresses besides the first.
+    /// Returns whether all ports are bound to loopback addresses. A host name may resolve to several addresses.
     pub fn is_local(&self) -> std::io::Result<bool> {
         let mut all = self.all().map(|(socket, _)| socket.local_addr());
         all.try_fold(true, |is_local, address| Ok(is_local && address?.ip().is_loopback()))
     }
 
-    /// Copies of the ports, for clients that connect before this server serves; each says whether it is for TLS alone.
+    /// Clones the sockets, to answer clients before this server serves. The flag is set for TLS-only ports.
     pub fn ports(&self) -> std::io::Result<Vec<(std::net::TcpListener, bool)>> {
         self.all().map(|(socket, port)| Ok((socket.try_clone()?, port == Port::Secure))).collect()
     }
@@ -111,11 +110,11 @@ fn first_address(sockets: &[std::net::TcpListener]) -> std::io::Result<Option<So
     sockets.first().map(std::net::TcpListener::local_addr).transpose()
 }
 
-/// Where connections to the port for TLS go.
+/// Destination of connections to the TLS port.
 pub struct SecurePort {
     /// `None` if there is no such port.
     pub handshakes: Option<Arc<Handshakes>>,
-    /// Knows whether this server serves, if nobody gets in otherwise.
+    /// If set, connections are accepted only while this status shows that the server is serving.
     pub only_while_serving: Option<Arc<dyn ServerStatus>>,
 }
 
@@ -125,7 +124,7 @@ impl SecurePort {
     }
 }
 
-/// See the module's documentation.
+/// The accept loop for all client ports.
 pub struct Acceptor {
     poll: Poll,
     listeners: Vec<(mio::net::TcpListener, Port)>,
@@ -144,7 +143,7 @@ pub struct AcceptorHandle {
 impl AcceptorHandle {
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
-        // Fails only if the acceptor is gone.
+        // Fails only if the acceptor has exited.
         let _ = self.waker.wake();
     }
 }
@@ -169,7 +168,7 @@ impl Acceptor {
         Ok((acceptor, AcceptorHandle { stop, waker }))
     }
 
-    /// Accepts until told to stop.
+    /// Accepts connections until stopped.
     pub fn run(mut self) {
         let mut events = Events::with_capacity(4);
         let mut retry = None;
@@ -189,7 +188,7 @@ impl Acceptor {
         }
     }
 
-    /// Accepts the connections that wait at a port; returns whether that was possible.
+    /// Accepts all pending connections of a port. Returns `false` on an error.
     fn accept_all(&mut self, index: usize) -> bool {
         loop {
             let waiting = self.accept_some(index);
@@ -198,7 +197,7 @@ impl Acceptor {
                 Ok(true) => {}
                 Ok(false) => return true,
                 Err(error) => {
-                    // Tried ten times a second.
+                    // Rate-limited, because this is retried ten times a second.
                     if let Some(text) = log_rate_limit::due(Line::warning("cannot accept connections")) {
                         tracing::error!(%error, "{text}; {}", Obstacle::of(&error).remedy());
                     }
@@ -208,7 +207,7 @@ impl Acceptor {
         }
     }
 
-    /// Accepts some of the waiting connections, and returns whether more may be waiting.
+    /// Accepts a batch of connections, and returns whether more may be pending.
     fn accept_some(&mut self, index: usize) -> std::io::Result<bool> {
         for _ in 0..ACCEPTED_AT_ONCE {
             let (listener, port) = &self.listeners[index];
@@ -216,7 +215,7 @@ impl Acceptor {
             match listener.accept() {
                 Ok((stream, peer)) => self.admit(stream, peer, port),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
-                // Or the client was gone before we came to it.
+                // Interrupted, or the client disconnected before it was accepted.
                 Err(error)
                     if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
                 Err(error) => return Err(error),
@@ -232,7 +231,7 @@ impl Acceptor {
             Ok(place) => place,
             Err(refusal) => {
                 refusal.log(peer);
-                // A reset tells the client at once, and leaves nothing behind here.
+                // A reset notifies the client at once and leaves no socket state behind.
                 let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
                 return;
             }
@@ -298,7 +297,7 @@ mod tests {
         }
     }
 
-    /// For so many connections, and for one worker that waits at `poll`.
+    /// Returns an acceptor with a connection limit and one worker that waits on `poll`.
     fn acceptor(
         listener: Listener,
         poll: &Poll,

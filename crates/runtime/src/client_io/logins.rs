@@ -1,4 +1,4 @@
-//! The users who log in by SASL, as the JAAS file has them, and the threads for logins that take their time.
+//! Loads SASL users from the JAAS file, and runs slow login steps on separate threads.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -18,7 +18,7 @@ use crate::messages::{WorkerHandle, WorkerMessage};
 
 const REPLAY_CACHE_DIRECTORY: &str = "KRB5RCACHEDIR";
 
-/// Why nobody could log in by SASL.
+/// The SASL configuration could not be loaded.
 #[derive(Debug, thiserror::Error)]
 #[error("ostler.jaasFile names {}: {cause}", .file.display())]
 pub struct LoginsError {
@@ -40,7 +40,7 @@ enum Cause {
     Section(#[from] SectionError),
 }
 
-/// Reads the file. It is not read again: new users need a restart.
+/// Reads the JAAS file. It is not reloaded: new users need a restart.
 pub fn open(config: &SaslConfig) -> Result<SaslSettings, LoginsError> {
     let mechanism =
         mechanism(config).map_err(|cause| LoginsError { file: config.jaas_file.clone(), cause })?;
@@ -90,7 +90,7 @@ fn mechanism(config: &SaslConfig) -> Result<Mechanism, Cause> {
     Ok(Mechanism::of_server(section, &settings)?)
 }
 
-/// The sections of a JAAS file.
+/// Parses a JAAS file into its sections.
 pub(crate) fn jaas_file(path: &Path) -> Result<JaasFile, LoginsError> {
     parse(path).map_err(|cause| LoginsError { file: path.to_owned(), cause })
 }
@@ -105,10 +105,10 @@ fn parse(path: &Path) -> Result<JaasFile, Cause> {
     Ok(file)
 }
 
-/// A step of a login, and the frontend that has the connection.
+/// A login step, and the frontend that owns the connection.
 pub(crate) type SlowStep = (FrontendId, LoginStep);
 
-/// Logins that may wait for files or for the network, as those by Kerberos, which must not hold up other clients.
+/// Runs login steps that may block on files or the network, such as Kerberos, so that they do not delay other clients.
 #[derive(Clone)]
 pub struct SlowLogins {
     steps: Arc<Mutex<Receiver<SlowStep>>>,
@@ -116,14 +116,14 @@ pub struct SlowLogins {
 }
 
 impl SlowLogins {
-    /// How many may wait at a time.
+    /// Number of login steps that can block at the same time.
     pub const THREADS: usize = 4;
 
     pub fn new(steps: Receiver<SlowStep>, workers: Vec<WorkerHandle>) -> SlowLogins {
         SlowLogins { steps: Arc::new(Mutex::new(steps)), workers: workers.into() }
     }
 
-    /// Takes steps until the workers have ended.
+    /// Runs steps until the workers have exited.
     pub fn run(&self) {
         loop {
             let next = self.steps.lock().recv();

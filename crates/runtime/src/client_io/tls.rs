@@ -4,11 +4,11 @@
 //!  acceptor --TLS port---------------------> ostler-tls-N: handshakes --connection and its identities--> ostler-io-N:
 //!     |                                           ^                                                       records between
 //!     '-plain port--> ostler-io-N --looks like TLS'                                                       socket and frontend
-//!  ostler-keys: looks for new key and trust stores
+//!  ostler-keys: polls for new key and trust stores
 //! ```
 //!
-//! A handshake costs a millisecond of processor time, as much as a hundred reads. So it has threads of its own, which give way
-//! to all others: ten thousand clients that come back at once wait for each other, and nobody else waits for them.
+//! A handshake costs a millisecond of CPU time, as much as a hundred reads. Handshakes therefore run on dedicated
+//! low-priority threads: when ten thousand clients reconnect at once, they delay only each other.
 
 mod handshake;
 mod keys;
@@ -26,7 +26,7 @@ pub use verifier::identities_of;
 pub use crate::tls_stream::ReadOutcome as Reading; // TEMPORARY
 pub use crate::tls_stream::TlsStream as Encryption; // TEMPORARY
 
-/// What is counted, for the metrics.
+/// Handshake counters, for the metrics.
 #[derive(Debug, Default)]
 pub struct TlsStats {
     outstanding: AtomicU64,
@@ -56,7 +56,7 @@ impl TlsStats {
         self.refused.load(Ordering::Relaxed)
     }
 
-    /// Sets the counters back.
+    /// Resets the counters.
     pub fn reset(&self) {
         for counter in [&self.exceeded, &self.failed, &self.refused] {
             counter.store(0, Ordering::Relaxed);

@@ -1,10 +1,11 @@
 //! One I/O worker: the sockets of one session frontend, on one thread.
 //!
-//! A turn of the loop waits for sockets, reads what they hold, lets the frontend decide, and writes what it
-//! answered: one wake-up and one write per connection and turn, however many replies that is. Reading is
-//! edge-triggered; an idle connection holds no buffer and costs no system call.
+//! Each iteration of the loop polls the sockets, reads them, runs the frontend and writes its replies: one wake-up and
+//! one write per connection and iteration, however many replies there are. Reading is edge-triggered; an idle
+//! connection holds no buffer and costs no system call.
 //!
-//! With requests for the core it takes the core's turn itself if it can, and for a client that is alone it also writes the log.
+//! A worker with requests for the core runs the core inline if it can. With a single active client it also writes the
+//! log.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -60,25 +61,25 @@ pub use dispatcher::ConnectionDispatcher as Dealer; // TEMPORARY
 pub use standby_thread::StandbySlot as StandIn; // TEMPORARY
 
 const WAKE: Token = Token(usize::MAX);
-/// Bytes read from one socket before the others have their turn.
+/// Maximum bytes read from one socket per iteration.
 const READ_BYTES: usize = 64 << 10;
 /// Readiness events taken at once.
 const EVENTS: usize = 4 << 10;
-/// The most sockets read, written besides those that were read, seen off, and taken over in one turn: a millisecond or
-/// less each. When thousands of clients come or go at once, the others have their turn in between.
+/// Limits per iteration on reads, queued flushes, closes and accepts: at most a millisecond of work each. When
+/// thousands of clients connect or disconnect at once, other clients are served in between.
 const READS_PER_ITERATION: usize = 128;
 const FLUSHES_PER_ITERATION: usize = 64;
 const CLOSES_PER_ITERATION: usize = 32;
 const ACCEPTS_PER_ITERATION: usize = 64;
-/// Bytes written to one socket before the others have their turn.
+/// Maximum bytes written to one socket per iteration.
 const FLUSH_BYTES: usize = 256 << 10;
-/// With more writes than this in one turn, the core's work is left to its own thread: sockets are read meanwhile, and the next batch
-/// becomes as large.
+/// With more writes than this in one iteration, the core runs on its own thread. The worker keeps reading sockets
+/// meanwhile, so the next batch is as large.
 const BULK_WRITES: usize = 64;
-/// When stopping, a connection has this long to take its last bytes and close (design, "Graceful stop").
+/// At shutdown, the time for a connection to receive its last bytes and close (design, "Graceful stop").
 const LINGER_MS: Millis = 1_000;
-/// A connection that is to be closed has this long to take what was sent before the end; a client that has
-/// stopped reading would otherwise hold its output and its socket for good.
+/// Time for a closing connection to receive its remaining output. Without it, a client that has stopped reading would
+/// hold its output and its socket forever.
 const LAST_OUTPUT_MS: Millis = 5_000;
 
 struct Socket {
@@ -86,18 +87,18 @@ struct Socket {
     peer: SocketAddr,
     place: ConnectionPermit,
     is_linearizable: bool,
-    /// `None` if it is plain text.
+    /// `None` for a plaintext connection.
     encryption: Option<Box<TlsStream>>,
-    /// An edge was seen and the socket has not been read empty since.
+    /// Set from a readiness edge until the socket has been drained.
     readable: bool,
-    /// The peer has ended its side: an edge that is not repeated, so the socket is read until it says so.
+    /// The peer has closed its side. That edge is not repeated, so the socket is read until EOF.
     read_closed: bool,
     reads: RecentReads,
-    /// When it is closed whatever is left to be sent or read.
+    /// Deadline at which the socket is closed regardless of pending input or output.
     close_by: Option<Millis>,
-    /// The write side is shut; what is left is to wait for the peer.
+    /// The write side is shut down, and the worker waits for the peer to close.
     lingering: bool,
-    /// There was more to write than the others wait for: it goes on when its turn comes, and not before.
+    /// Set when the write budget was used up. Writing resumes only through the flush queue.
     has_more: bool,
 }
 
@@ -107,7 +108,7 @@ impl Socket {
             || self.encryption.as_ref().is_some_and(|encryption| encryption.has_unsent())
     }
 
-    /// Writes once, at most so many bytes of `output`; returns how many the socket has taken.
+    /// Writes once, at most `most` bytes of `output`. Returns the number of bytes written.
     fn write(&mut self, output: &mut Output, most: usize, ciphertext: &mut [u8]) -> std::io::Result<usize> {
         if let Some(encryption) = &mut self.encryption {
             return encryption.write(&mut self.stream, output, ciphertext);
@@ -118,33 +119,34 @@ impl Socket {
         Ok(count)
     }
 
-    /// Whether it stays, and was [heard lately](LastReads::lately) so many times.
+    /// Returns whether the connection is not closing and has had at least `times` [recent
+    /// reads](RecentReads::recent_count).
     fn is_active(&self, times: usize, now: Millis) -> bool {
         !self.read_closed && self.close_by.is_none() && self.reads.recent_count(now) >= times
     }
 }
 
-/// See the module's documentation.
+/// The event loop of one frontend and its sockets.
 pub struct Worker {
     poll: Poll,
     messages: Receiver<WorkerMessage>,
     frontend: Frontend,
     frontend_id: FrontendId,
     sockets: Vec<Option<Socket>>,
-    /// Sockets with something left to read.
+    /// Sockets with unread input.
     ready: FairQueue<ConnId>,
-    /// Sockets that had more than was read in this turn.
+    /// Sockets that were not drained in this iteration.
     unfinished: Vec<ConnId>,
-    /// Connections with something to write.
+    /// Connections with pending output.
     flushes: FairQueue<ConnId>,
-    /// Connections with more to write than they may in one turn.
+    /// Connections that used up their write budget in this iteration.
     unwritten: Vec<ConnId>,
     close_pacer: ClosePacer,
-    /// Of the loop, counted.
+    /// Number of loop iterations so far.
     iteration: u64,
-    /// Whether messages are left for the next turn.
+    /// Whether messages are left for the next iteration.
     has_messages: bool,
-    /// Whether the frontend's inbox has something of which no wake-up tells.
+    /// Whether the frontend's inbox has items for which no wake-up will arrive.
     has_inbox_work: bool,
     heard_through: HeardThrough,
     sole_client: SoleClientDetector,
@@ -153,15 +155,15 @@ pub struct Worker {
     questions: Sender<FourLetterRequest>,
     archive: Sender<DownloadEvent>,
     logins: Sender<SlowStep>,
-    /// For clients that begin with TLS where others speak plain text, if they may.
+    /// For TLS clients on a plaintext port; `None` unless port unification is enabled.
     handshakes: Option<Arc<Handshakes>>,
-    /// Where records are made, and what was in those that have come.
+    /// Buffers for outgoing TLS records and for decrypted input.
     ciphertext: Box<[u8]>,
     plaintext: Vec<u8>,
-    /// As in its handle.
+    /// Connection count, shared with the handle.
     connections: Arc<AtomicUsize>,
-    /// Connections on their way out, and when they are dropped: first those whose last output is not written
-    /// yet, then those whose write side is shut. Each queue oldest first.
+    /// Closing connections with their deadlines, oldest first: those with unwritten output, and those whose write side
+    /// is shut down.
     last_output: VecDeque<(Millis, ConnId)>,
     lingering: VecDeque<(Millis, ConnId)>,
     stopping: bool,
@@ -169,7 +171,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// A worker and the handle to it.
+    /// Creates a worker and its handle.
     pub fn new(
         frontend_id: FrontendId,
         (core, log): (CoreSender, InlineLogWriter),
@@ -215,7 +217,7 @@ impl Worker {
         Ok((worker, WorkerHandle::new(sender, waker, connections)))
     }
 
-    /// A turn of the loop.
+    /// Runs one iteration of the event loop.
     fn iterate(&mut self, buffers: &mut Buffers, clock: impl Fn() -> Millis) -> Next {
         let Buffers { events, scratch } = buffers;
         self.iteration += 1;
@@ -224,7 +226,7 @@ impl Worker {
         if let Err(error) = self.poll.poll(events, Some(timeout))
             && error.kind() != ErrorKind::Interrupted
         {
-            // Nothing a caller could do: the poll descriptor itself is broken.
+            // Unrecoverable: the poll descriptor itself is broken.
             tracing::error!(%error, frontend = self.frontend_id.0, "failed to poll client sockets, stopping");
             ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
         }
@@ -256,7 +258,7 @@ impl Worker {
         self.frontend.tick(now);
         self.perform(now);
         self.drop_overdue(now);
-        // Before those come again that have still more: they were read from, so they were heard.
+        // Compute this before requeueing undrained sockets: they were read from, so they count as heard.
         let heard_through = self.heard_through.after(&self.ready);
         for id in self.unfinished.drain(..) {
             self.ready.push(id, false);
@@ -288,7 +290,7 @@ impl Worker {
         next
     }
 
-    /// How long it may wait for its sockets.
+    /// Returns the timeout for the next poll.
     fn poll_timeout(&self, now: Millis) -> Duration {
         if !self.is_idle() {
             return Duration::ZERO;
@@ -299,7 +301,7 @@ impl Worker {
         clock::until(self.frontend.next_deadline().min(closing.unwrap_or(Millis::MAX)), now)
     }
 
-    /// Whether there is nothing to do until something happens.
+    /// Returns whether no work is pending.
     fn is_idle(&self) -> bool {
         let has_work = self.has_messages || self.has_inbox_work || self.frontend.has_effects();
         self.ready.is_empty() && self.flushes.is_empty() && !has_work
@@ -322,7 +324,7 @@ impl Worker {
                 Ok(WorkerMessage::Snapshot(token, answer)) => {
                     self.frontend.answer_snapshot(token, answer, now)
                 }
-                // Whoever asked may have given up.
+                // The requester may have timed out, so send errors are ignored.
                 Ok(WorkerMessage::Connections(reply)) => {
                     let _ = reply.send(self.frontend.connection_facts(now));
                 }
@@ -420,7 +422,7 @@ impl Worker {
         if socket.lingering {
             return self.read_lingering(id, scratch, now);
         }
-        // The edge stays noted: reading goes on when the frontend lets it.
+        // `readable` stays set, so reading resumes when the frontend allows it.
         if !self.frontend.wants_read(id) {
             return;
         }
@@ -452,8 +454,8 @@ impl Worker {
         }
     }
 
-    /// Does what the frontend has decided; what it decides meanwhile waits for the next turn: a client that takes its answers
-    /// as fast as they are made must not keep the others waiting.
+    /// Performs the frontend's effects. Effects produced meanwhile wait for the next iteration, so that a client that
+    /// reads replies as fast as they are produced cannot starve the others.
     fn perform(&mut self, now: Millis) {
         let mut effects = self.frontend.take_effects();
         for effect in effects.drain(..) {
@@ -463,8 +465,9 @@ impl Worker {
                     if socket.has_more {
                         continue;
                     }
-                    // Answers to what was just read go out at once, as few as they are. The log may bring answers and
-                    // events by the thousand, and the ends of sessions, which are more work than another write.
+                    // Replies to requests just read are few and are sent at once. Applying the log may produce
+                    // thousands of replies, events and session closes, which cost more than a write, so those are
+                    // queued.
                     match self.frontend.end_of(id) {
                         Some(ConnectionEnd::SessionEnded(EndCause::Closed)) => self.close_pacer.push(id),
                         None if socket.reads.was_in(self.iteration) => self.flush(id, now),
@@ -480,17 +483,17 @@ impl Worker {
                 }
                 Effect::Text(connection, bytes) => {
                     let question = FourLetterRequest { frontend: self.frontend_id, connection, bytes };
-                    // The reporter ends with the server.
+                    // The reporter thread runs until shutdown.
                     let _ = self.questions.send(question);
                 }
                 Effect::Login(step) => {
-                    // The threads for logins end with the workers.
+                    // The login threads outlive the workers.
                     let _ = self.logins.send((self.frontend_id, step));
                 }
                 Effect::LoginFailed(peer, failure) => session_log::login_failed(peer, &failure),
                 Effect::Snapshot(connection, read) => {
                     let requester = SnapshotRequester::Client { frontend: self.frontend_id, connection };
-                    // Likewise.
+                    // The download thread outlives the workers.
                     let _ = self.archive.send(DownloadEvent::Asked(requester, read));
                 }
             }
@@ -504,7 +507,7 @@ impl Worker {
             self.flush(id, now);
         }
         for _ in 0..CLOSES_PER_ITERATION {
-            // The slot may have a new user by now, whom it does no harm.
+            // The slot may have been reused. An extra flush is harmless.
             let Some(id) = self.close_pacer.next(now) else { break };
             self.flush(id, now);
         }
@@ -523,7 +526,7 @@ impl Worker {
         let mut left = FLUSH_BYTES;
         while socket.has_unsent(output) {
             if left == 0 {
-                // No edge will come for a socket that takes more.
+                // The socket is still writable, so no new edge will arrive.
                 socket.has_more = true;
                 return self.unwritten.push(id);
             }
@@ -553,18 +556,17 @@ impl Worker {
         }
     }
 
-    /// Closes a connection whose output is written. With unread input a plain close would reset the
-    /// connection and could destroy what was just sent, so the write side is shut first and the peer gets a
-    /// moment to close.
+    /// Closes a connection whose output is written. With unread input, a plain close would reset the connection and
+    /// could destroy the last replies. So the write side is shut down first, and the peer gets time to close.
     fn close(&mut self, id: ConnId, now: Millis) {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         if !socket.lingering {
-            // An error here means that the peer is gone already.
+            // An error means that the peer has already disconnected.
             let _ = socket.stream.shutdown(Shutdown::Write);
             let until = now + LINGER_MS;
             (socket.lingering, socket.close_by) = (true, Some(until));
             self.lingering.push_back((until, id));
-            // Otherwise an edge tells of what comes.
+            // Otherwise new input causes an edge.
             if socket.readable || socket.read_closed || socket.encryption.is_some() {
                 socket.readable = true;
                 self.unfinished.push(id);
@@ -575,7 +577,7 @@ impl Worker {
     fn read_lingering(&mut self, id: ConnId, scratch: &mut [u8], now: Millis) {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         match socket.stream.read(scratch) {
-            // Once a turn, however fast the peer sends.
+            // One read per iteration, however fast the peer sends.
             Ok(count) if count > 0 => self.unfinished.push(id),
             Err(error) if error.kind() == ErrorKind::Interrupted => self.unfinished.push(id),
             Err(error) if error.kind() == ErrorKind::WouldBlock => socket.readable = false,
@@ -583,11 +585,11 @@ impl Worker {
         }
     }
 
-    /// Drops the connections whose time to close is over.
+    /// Drops closing connections whose deadline has passed.
     fn drop_overdue(&mut self, now: Millis) {
         let due = |queue: &mut VecDeque<_>| queue.pop_front_if(|&mut (until, _)| until <= now);
         while let Some((until, id)) = due(&mut self.last_output).or_else(|| due(&mut self.lingering)) {
-            // The slot may have a new user by now, or the output has been written after all.
+            // The slot may have been reused, or the output may have been written in time.
             if let Some(Some(socket)) = self.sockets.get(id.0 as usize)
                 && socket.close_by == Some(until)
             {
@@ -609,7 +611,7 @@ impl Worker {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Whether every connection is gone, or has had its time.
+    /// Drops the remaining connections after the shutdown deadline. Returns whether none are left.
     fn finish_stopping(&mut self, now: Millis) -> bool {
         if now >= self.stop_by {
             for id in self.frontend.connection_ids() {

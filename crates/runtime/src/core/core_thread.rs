@@ -1,6 +1,6 @@
-//! The core with everything it works with: turns of [`ostler_engine::Core`], whose decisions go to the other threads.
-//! [`CoreSender`](crate::combiner::CoreSender) says who takes the turns. A turn waits for no client and for no fsync, so
-//! neither stops heartbeats.
+//! The event loop around [`ostler_engine::Core`], which dispatches the core's effects to the other threads.
+//! [`CoreSender`](crate::combiner::CoreSender) decides which thread runs it. An iteration waits for no client and no
+//! fsync, so neither can delay heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,57 +34,57 @@ use crate::stats::CoreStats;
 
 pub use crate::messages::CoreEvent; // TEMPORARY
 
-/// A stopping leader tries to hand over for this long.
+/// Timeout for the leadership transfer of a stopping leader.
 const HAND_OVER_MS: Millis = 1_500;
 
-/// A stop waits at most this long for the log, once every client has its answer.
+/// Timeout for flushing the log at shutdown, after every client has its reply.
 const STOP_MS: Millis = 3_000;
 
-/// Parts of the core.
+/// Arguments of [`CoreThread::new`].
 pub struct CoreParts {
     pub events: Receiver<CoreEvent>,
     pub core: Core,
     pub log: LogWriterHandle,
     pub snapshots: Sender<SnapshotJob>,
-    /// Receives the news of requested snapshots.
+    /// Receives the results of requested snapshots.
     pub archive: Sender<DownloadEvent>,
     pub store: SnapshotStore,
     pub state: SharedState,
-    /// Knows how much memory there is, and hears of other servers that are short of it.
+    /// Supplies the local memory and disk state, and receives that of the other servers.
     pub gate: Arc<ResourceLimits>,
     /// One per frontend, by its id.
     pub workers: Vec<WorkerHandle>,
-    /// The other servers, unless there can be none.
+    /// Links to the other servers; `None` if the server can have no peers.
     pub peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
-    /// Notices changes of the membership.
+    /// Detects membership changes.
     pub membership: MembershipWatch,
     /// State of this server, for reports.
     pub status: Arc<Mutex<CoreStatus>>,
     /// Counters of this thread, for reports.
     pub stats: Arc<CoreStats>,
-    /// Knows the connections of sessions that have ended.
+    /// Records how the connections of sessions ended.
     pub recorder: Arc<Recorder>,
-    /// The unit of raft's clock.
+    /// Length of a Raft tick.
     pub tick_ms: Millis,
-    /// Told once, when sessions can be served.
+    /// Notified once, when the server starts serving sessions.
     pub serving: SyncSender<()>,
     pub rejoin: Rejoin,
 }
 
 pub struct CoreThread {
     events: Receiver<CoreEvent>,
-    /// Whether events are left for the next turn.
+    /// Whether events are left for the next iteration.
     has_events: bool,
     by: RunBy,
-    /// What is left for a visitor.
+    /// Follow-up for the thread that runs this iteration.
     follow_up: FollowUp,
-    /// What its own thread is to do, because it may take long.
+    /// Slow effects, deferred to the core thread.
     deferred: Vec<CoreEffect>,
-    /// Who asks when sessions expire, likewise.
+    /// Requests for session deadlines, also deferred to the core thread.
     deadline_requests: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
     schedule: CoreTurns,
     is_stopping: bool,
-    /// Then it ends, whatever the log does.
+    /// Deadline at which the core stops even if the log is not durable.
     stop_by: Option<Millis>,
     core: Core,
     log: LogWriterHandle,
@@ -104,16 +104,16 @@ pub struct CoreThread {
     recorder: Arc<Recorder>,
     /// The time of the newest log entry that was applied, Unix milliseconds.
     newest_ms: i64,
-    /// Told once, when sessions can be served.
+    /// Notified once, when the server starts serving sessions.
     serving: Option<SyncSender<()>>,
-    /// The receiver of the news that leadership was handed over, and the deadline.
+    /// Deadline and reply channel of a leadership transfer in progress.
     handing_over: Option<(Millis, SyncSender<()>)>,
     is_log_abandoned: bool,
-    /// Snapshots in a row that were not completed.
+    /// Number of consecutive snapshots that were not completed.
     failed_snapshots: u32,
-    /// Server ids of the nodes heard from.
+    /// Server id of each node that has connected.
     servers: BTreeMap<NodeId, ServerId>,
-    /// The links that the deciding core knows to be up, by node.
+    /// The links that have been reported to the core as up, by node.
     links: BTreeMap<NodeId, u64>,
     quota_log: QuotaLog,
     rejoin: Rejoin,
@@ -241,7 +241,7 @@ impl CoreTask for CoreThread {
         }
         let now = clock::now();
         let stop_by = *self.stop_by.get_or_insert(now + STOP_MS);
-        // The leader may go on sending: entries that are not durable count nowhere yet.
+        // The leader may keep sending entries. They can be dropped, because they have not been acknowledged.
         self.core.is_durable() || self.is_log_abandoned || now >= stop_by
     }
 }
@@ -261,7 +261,7 @@ impl CoreThread {
                 if !self.requesters_in_progress.is_empty() {
                     let requesters = std::mem::take(&mut self.requesters_in_progress);
                     let index = offer.as_ref().map(|offer| offer.index);
-                    // It ends with the server.
+                    // The download thread runs until shutdown.
                     let _ = self.archive.send(DownloadEvent::Written(requesters, index));
                 }
                 self.log.budget().snapshot_ended(offer.as_ref().map(|offer| offer.index.0), now);
@@ -305,7 +305,7 @@ impl CoreThread {
     fn reply_with_deadlines(&self, reply: &SyncSender<Vec<(Millis, SessionId)>>, now: Millis) {
         let deadlines = self.core.deadlines(now);
         let from_now = deadlines.into_iter().map(|(at, session)| (at.saturating_sub(now), session));
-        // The asking thread may have given up.
+        // The requester may have timed out.
         let _ = reply.send(from_now.collect());
     }
 
@@ -381,7 +381,7 @@ impl CoreThread {
         }
     }
 
-    /// Has the core tell the other servers, and hears of them.
+    /// Exchanges the memory state with the other servers.
     fn exchange_memory_state(&mut self, now: Millis) {
         let memory = self.gate.memory();
         self.core.judge_memory(memory.is_short(), now);
@@ -414,13 +414,13 @@ impl CoreThread {
         if let Some((until, reply)) = &self.handing_over
             && (!self.core.hand_over() || now >= *until)
         {
-            // The asking thread may have given up.
+            // The requester may have timed out.
             let _ = reply.send(());
             self.handing_over = None;
         }
     }
 
-    /// Lets the core decide, and passes its decisions on.
+    /// Advances the core and dispatches its effects.
     fn advance(&mut self, now: Millis) {
         let applied = self.core.applied();
         let is_inline = self.by != RunBy::OwnThread;
@@ -466,10 +466,10 @@ impl CoreThread {
         }
     }
 
-    /// Notes how long ago the newest log entry was proposed that is applied now.
+    /// Records the time from proposal to application of the newest applied entry.
     fn record_propagation(&mut self) {
         let time_ms = self.state.read().time_ms();
-        // Some entries have no time of their own, and during replay all are old.
+        // Some entries have no timestamp, and replayed entries are old.
         let is_new = std::mem::replace(&mut self.newest_ms, time_ms) < time_ms;
         if is_new && self.core.is_serving() {
             let took_ms = clock::wall_ms().saturating_sub(time_ms);
@@ -498,17 +498,17 @@ impl CoreThread {
             }
             CoreEffect::Wake(frontend) => self.workers[frontend.0 as usize].wake(),
             CoreEffect::WriteSnapshot { term, index, membership } => {
-                // From here on apply keeps old records until the walk has reached them.
+                // From here on, applying entries retains old records until the snapshot walk has reached them.
                 let mut state = self.state.write();
                 let request = SnapshotRequest::begin(&mut state, (index, term), membership);
                 state.limit_stash(self.gate.memory().stash_limit(self.failed_snapshots));
                 drop(state);
                 self.log.budget().snapshot_began(clock::now());
                 self.requesters_in_progress.append(&mut self.snapshot_requesters);
-                // The snapshot thread ends after this one.
+                // The snapshot thread outlives the core.
                 let _ = self.snapshots.send(SnapshotJob::Write(request));
             }
-            // It makes a file.
+            // Deferred, because it creates a file.
             effect @ CoreEffect::FetchSnapshot { .. } if self.by != RunBy::OwnThread => {
                 self.deferred.push(effect)
             }
@@ -531,7 +531,7 @@ impl CoreThread {
         let Some((peers, server, ticket)) = ready else {
             return self.core.fetch_failed(offer.index);
         };
-        // Its thread ends after this one.
+        // The snapshot thread outlives the core.
         let _ = self.snapshots.send(SnapshotJob::FreeSpace(ticket.file_bytes));
         match self.store.receive(ticket.index) {
             Ok(file) => peers.fetch_snapshot(server, node.0, ticket, file),
@@ -552,7 +552,7 @@ impl CoreThread {
             self.log.budget().snapshot_installed(index.0);
             self.log.wake();
         }
-        // During replay this is old news, which an earlier run has logged.
+        // During replay, a previous run has already logged this.
         if let News::SessionEnded(end) = &news {
             if self.core.is_serving() {
                 session_log::session_ended(end);
@@ -582,7 +582,7 @@ impl CoreThread {
         }
     }
 
-    /// Ends the process if the core cannot go on.
+    /// Terminates the process on a fatal error of the core.
     fn exit_on_error(&self, result: Result<(), CoreError>) {
         if let Err(error) = result {
             self.rejoin.stopped(&error);

@@ -1,8 +1,9 @@
-//! Who the other servers are and where: by the replicated membership once there is one, by the configuration before.
+//! Identities and addresses of the other servers: from the replicated membership, or from the configuration before that
+//! exists.
 //!
-//! A reconfig may give servers other addresses, even all of them at once, and none must be lost while some know of that
-//! and some do not. So each server opens its new ports as soon as the change is proposed and keeps the old ones, those
-//! that dial it try every address that it has had, and it says itself where it is.
+//! A reconfig may change the addresses of any or all servers, and each must stay reachable while only some have applied
+//! the change. So each server opens its new ports as soon as the change is proposed, keeps the old ones, and announces
+//! its own address. Its peers try every address that it has had.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,28 +18,28 @@ use parking_lot::Mutex;
 
 pub use self::PeerAddressBook as Roster; // TEMPORARY
 
-/// Addresses to try for one server at most.
+/// Maximum number of addresses tried for one server.
 const MAX_ADDRESSES: usize = 8;
 
-/// See the module's documentation.
+/// Supplies the peer transport with addresses to dial, and checks the membership of connecting servers.
 pub struct PeerAddressBook {
     config: EnsembleConfig,
-    /// The replicated state; none while this server is unborn.
+    /// The replicated state; `None` while this server is uninitialized.
     state: Mutex<Option<SharedState>>,
-    /// Where servers of this cluster that have introduced themselves say that they are.
+    /// Addresses that servers of this cluster have announced in their Hello.
     announced: Mutex<BTreeMap<ServerId, Vec<PeerAddress>>>,
-    /// What the peers were told last.
+    /// The values last passed to the peer transport.
     published: Mutex<Published>,
     is_stale: AtomicBool,
 }
 
 #[derive(Default)]
 struct Published {
-    /// Whom to dial.
+    /// Servers to dial.
     targets: Vec<PeerTarget>,
     /// This server's own lines, the newest first.
     own: Vec<ServerSpec>,
-    /// The others that had a line.
+    /// The other servers that had a line.
     members: BTreeSet<ServerId>,
 }
 
@@ -53,18 +54,18 @@ impl PeerAddressBook {
         }
     }
 
-    /// From now on the membership in `state` counts.
+    /// Uses the membership in `state` from now on.
     pub fn set_state(&self, state: SharedState) {
         *self.state.lock() = Some(state);
         self.mark_stale();
     }
 
-    /// The membership may have changed.
+    /// Notes that the membership may have changed.
     pub(crate) fn mark_stale(&self) {
         self.is_stale.store(true, Ordering::Release);
     }
 
-    /// Tells the peers whom to dial, and where this server is, if that has changed.
+    /// Passes changed dial targets and this server's own addresses to the peer transport.
     pub fn update_peers(&self, peers: &Peers) {
         if !self.is_stale.swap(false, Ordering::AcqRel) {
             return;
@@ -75,7 +76,7 @@ impl PeerAddressBook {
         };
         let own = lines.remove(&self.config.server_id).unwrap_or_default();
         let mut published = self.published.lock();
-        // A server that was removed is dialed no more; it calls again, and then hears what it is.
+        // A removed server is no longer dialed. It learns of its removal when it reconnects.
         self.announced
             .lock()
             .retain(|server, _| lines.contains_key(server) || !published.members.contains(server));
@@ -94,8 +95,8 @@ impl PeerAddressBook {
         }
     }
 
-    /// The addresses of the others, whose lines are `lines`: first what the membership says, then what they say
-    /// themselves, then where they have been. `own` is where this server is, `before` what was dialed until now.
+    /// Returns the addresses of the other servers: first from the membership (`lines`), then announced ones, then
+    /// earlier ones. `own` holds this server's lines, and `before` the current targets.
     fn targets(
         &self,
         lines: BTreeMap<ServerId, Vec<ServerSpec>>,
@@ -124,7 +125,7 @@ impl PeerAddressBook {
             let earlier = dialed
                 .flat_map(|target| &target.addresses)
                 .chain(configured.get(&server_id).into_iter().flatten());
-            // Another server may have got its old address.
+            // An old address may have been reassigned to another server.
             let earlier = earlier.filter(|address| !taken.contains(address)).cloned();
             let mut unique = Vec::new();
             for address in addresses.into_iter().chain(earlier) {
@@ -139,7 +140,7 @@ impl PeerAddressBook {
         now.into_iter().map(target).collect()
     }
 
-    /// No process listens there any more. One that comes back calls again.
+    /// Forgets the announced address of a server whose process has exited. It announces itself again after a restart.
     pub(crate) fn peer_exited(&self, server: ServerId) {
         if self.announced.lock().remove(&server).is_some() {
             self.mark_stale();
@@ -147,7 +148,7 @@ impl PeerAddressBook {
     }
 }
 
-/// The lines of each server, the newest first: that of a change under way, and that of the membership.
+/// Returns the lines of each server: first that of a pending reconfig, then that of the membership.
 fn lines(state: &State) -> BTreeMap<ServerId, Vec<ServerSpec>> {
     let membership = state.membership();
     let target = match membership.pending.as_ref().map(|pending| &pending.change) {
@@ -204,8 +205,9 @@ impl KnownServers for PeerAddressBook {
         }
     }
 
-    /// A server of this cluster has introduced itself. If this one lags behind it may not know the other, which may lead by
-    /// now, or where it is: it is dialed where it says that it is, or what it sends could never be answered.
+    /// Handles a Hello from a server of this cluster. If this server lags, it may not know the peer or its address,
+    /// although the peer may be the leader by now. So the announced address is dialed; otherwise the peer could never
+    /// get a reply.
     fn met(&self, hello: &Hello) {
         let server = hello.from.server_id;
         let Some(spec) = ostler_node::own_line(&hello.from.members) else { return };
@@ -241,7 +243,7 @@ impl KnownServers for PeerAddressBook {
         let state = self.state.lock().clone()?;
         let state = state.read();
         let membership = state.membership();
-        // One server alone decides, so that there is one secret: the first that votes. Not while that may be changing.
+        // Only the first voter generates the secret, so that there is exactly one, and not during a membership change.
         let members = membership.by_id(&membership.members);
         let first = members.iter().find(|(_, member)| member.spec.votes()).map(|(&server, _)| server);
         if first != Some(self.config.server_id) || membership.pending.is_some() {
@@ -269,7 +271,7 @@ pub(crate) mod tests {
         ServerSpec::parse(line).unwrap()
     }
 
-    /// Of one of the servers with these lines, whose numbers begin with 1.
+    /// Returns the configuration of one of the servers with these lines. Ids start at 1.
     pub(crate) fn config_of(server: u8, lines: &[impl AsRef<str>]) -> EnsembleConfig {
         EnsembleConfig {
             server_id: server.into(),

@@ -1,4 +1,4 @@
-//! Ends the process of a member that gives its data up. [`ostler_node::Rejoin`] knows when.
+//! Terminates a member that must discard its data and rejoin. [`ostler_node::Rejoin`] decides when.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use ostler_types::ServerId;
 
 pub struct Rejoin {
     rules: ostler_node::Rejoin,
-    /// Where to note that the data is lost, if there are others to take everything from.
+    /// Directory for the lost-data marker; `None` if there are no other servers to recover from.
     data_dir: Option<PathBuf>,
 }
 
@@ -23,7 +23,7 @@ impl Rejoin {
         Ok(Rejoin { rules: ostler_node::Rejoin::new(voters, lost.map(|lost| lost.why)), data_dir })
     }
 
-    /// Ends the process, because the data must not be used any more.
+    /// Marks the data as unusable, if possible, and terminates the process.
     pub fn die(&self, why: &str) -> ! {
         match self.data_dir.as_deref().map(|data_dir| lost_data::mark(data_dir, true, why)) {
             Some(Ok(_)) => ostler_platform::process::die(
@@ -44,7 +44,7 @@ impl Rejoin {
         }
     }
 
-    /// The core cannot go on.
+    /// Terminates the process after a fatal error of the core.
     pub(crate) fn stopped(&self, error: &CoreError) -> ! {
         match ostler_node::Rejoin::stopped(error) {
             Some(why) => self.die(&why),
@@ -54,19 +54,19 @@ impl Rejoin {
         }
     }
 
-    /// This node is no member any more.
+    /// Handles the removal of this node from the membership.
     pub fn removed(&self) {
         if let Some(why) = self.rules.removed() {
             self.die(&why);
         }
     }
 
-    /// A voter belongs to this server's cluster.
+    /// Records that a voter belongs to this server's cluster.
     pub(crate) fn is_here(&mut self, server: ServerId) {
         self.rules.is_here(server);
     }
 
-    /// A server belongs to another cluster.
+    /// Records that a server belongs to another cluster.
     pub(crate) fn is_elsewhere(&mut self, server: ServerId, cluster_id: u64, status: &CoreStatus) {
         if let Some(why) = self.rules.is_elsewhere(server, cluster_id, status) {
             self.die(&why);

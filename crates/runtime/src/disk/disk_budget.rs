@@ -168,7 +168,8 @@ impl DiskBudget {
             || log.bytes_after(sizes.index) >= sizes.log_after + self.segment / 16
     }
 
-    /// Frees space if it is short, and decides whether a snapshot is needed. `is_full` says that the log lacks space now.
+    /// Frees space if it is short, and decides whether a snapshot is needed. `is_full` is set if the log is out of
+    /// space now.
     pub(crate) fn review(&self, log: &mut Log, is_full: bool) {
         let sizes = self.measure(log);
         if let Err(error) = self.reclaim(log, sizes, is_full) {
@@ -200,7 +201,8 @@ impl DiskBudget {
         sizes
     }
 
-    /// Space on the log's disk that the next snapshot may need. The log grows by another segment before it is asked again.
+    /// Space on the log's disk that the next snapshot may need. Includes one segment of log growth before the next
+    /// check.
     fn reserved(&self, sizes: DiskUsage) -> u64 {
         if self.is_shared { sizes.snapshot + sizes.log_after + self.segment } else { 0 }
     }
@@ -219,7 +221,7 @@ impl DiskBudget {
             sizes.log_after
                 >= (space.saturating_sub(next_snapshot) / INTERVALS_PER_DISK).max(self.segment / 2)
         };
-        // The first test spares the listing of the snapshots.
+        // The first test avoids listing the snapshots.
         Ok(is_long(space) && is_long(space + self.in_other_snapshots(sizes)?))
     }
 
@@ -230,7 +232,7 @@ impl DiskBudget {
         if sizes.index == 0 || !is_full && log.free_bytes()? >= wanted {
             return Ok(());
         }
-        // Files newer than the verified snapshot may be damaged, and must not displace it.
+        // Files newer than the verified snapshot may be corrupt, and must not displace it.
         let listed = self.store.list()?;
         let newest = listed.iter().flatten().filter(|info| info.meta.index >= sizes.index).count();
         if self.is_shared {
@@ -243,7 +245,7 @@ impl DiskBudget {
                 log.purge(up_to)?;
             }
         }
-        // The last fallback snapshots go only if that can help. First, if it lets the log grow.
+        // The last fallback snapshots are removed only if that helps. First, if it lets the log grow.
         let available = log.free_bytes()?.saturating_add(self.in_other_snapshots(sizes)?);
         if self.is_shared && available >= wanted - self.segment {
             self.purger.until_free(wanted, newest);
@@ -256,7 +258,7 @@ impl DiskBudget {
         Ok(())
     }
 
-    /// Rule 3: whether a new segment may leave only so many bytes free.
+    /// Rule 3: returns whether a new segment may be created that leaves only `free` bytes.
     fn may_leave(&self, free: u64) -> bool {
         let sizes = *self.sizes.lock();
         let missing = self.reserved(sizes).saturating_sub(free);

@@ -1,7 +1,7 @@
-//! Makes the core's rounds durable: one write and one fsync for all that wait.
+//! Makes the core's rounds durable, with one write and one fsync for all pending rounds.
 //!
-//! The log has a thread of its own, so that nobody waits for a disk. An I/O worker that has nothing else to do spares its wake-up
-//! and [writes himself](LogSharer).
+//! The log has its own thread, so that no other thread has to wait for the disk. An otherwise idle I/O worker avoids
+//! the wake-up and [writes inline](InlineLogWriter).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -24,27 +24,27 @@ use crate::stats::Series;
 
 pub use self::InlineLogWriter as LogSharer; // TEMPORARY
 
-/// How often a full disk is looked at again.
+/// Interval between retries on a full disk, and between checks of the free space.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// A worker writes himself only while that takes no longer, microseconds.
+/// Workers write inline only while a write takes less than this, in microseconds.
 const INLINE_MAX_US: u64 = 1_000;
-/// After so many bytes of entries, the core's work is left to its own thread, so that the next write can begin.
+/// After a write of more entry bytes than this, the core runs on its own thread so that the next write can start.
 const BULK_BYTES: usize = 64 << 10;
-/// The setting that says where the log is.
+/// Name of the setting for the log's directory.
 const LOG_DIR: &str = "dataLogDir";
 
-/// What all who may write share.
+/// State shared by all threads that may write the log.
 struct SharedLog {
-    /// Handed over by the core, and not taken by a writer yet.
+    /// Rounds queued by the core and not yet taken by a writer.
     queued: Mutex<Vec<Persist>>,
     writer: Mutex<Writer>,
     budget: Arc<DiskBudget>,
-    /// Snapshots cover the log up to this index. 0 if it is purged.
+    /// Snapshots cover the log up to this index. 0 if no purge is pending.
     purge_up_to: AtomicU64,
-    /// How long the last write took, microseconds.
+    /// Duration of the last synced write, in microseconds.
     took_us: AtomicU64,
     thread: OnceLock<Thread>,
-    /// The core has ended: what it has asked for is done, and then the log's thread ends.
+    /// Set when the core has stopped. The log thread finishes the queued work and exits.
     has_core_stopped: AtomicBool,
     /// See [`LogWriterHandle::abandon_if_full`].
     abandons_if_full: AtomicBool,
@@ -54,26 +54,26 @@ struct Writer {
     log: Log,
     rounds: Rounds,
     core: CoreSender,
-    /// Sends the frames that had to wait for a durable round.
+    /// Sends the frames that were held back until their round was durable.
     peers: Option<Arc<Peers>>,
     gate: Arc<ResourceLimits>,
     stats: Arc<LogStats>,
     fsync_warning: Duration,
-    /// Whether the log of this server says that the disk is full.
+    /// Whether the current disk-full condition has been logged.
     has_logged_full: bool,
 }
 
-/// How the core reaches the log. Dropped, it ends the log's thread.
+/// The core's handle to the log. Dropping it stops the log thread.
 pub struct LogWriterHandle(Arc<SharedLog>);
 
-/// How an I/O worker reaches the log.
+/// Lets an I/O worker write the log on its own thread.
 #[derive(Clone)]
 pub struct InlineLogWriter(Arc<SharedLog>);
 
 /// The log's thread, not yet running.
 pub struct LogWriter(Arc<SharedLog>);
 
-/// The right to write.
+/// Exclusive access to the log writer.
 pub struct WriteGuard<'d> {
     shared: &'d SharedLog,
     writer: Option<MutexGuard<'d, Writer>>,
@@ -85,34 +85,34 @@ enum WriteOutcome {
     Done {
         is_bulk: bool,
     },
-    /// There is no room. The rounds stay.
+    /// Out of disk space. The rounds stay queued.
     Blocked,
 }
 
 impl LogWriterHandle {
-    /// Takes a round. Whoever lets the core decide sees to it that somebody writes it.
+    /// Queues a round. The thread that runs the core must write it or wake the log thread.
     pub fn push(&self, round: Persist) {
         self.0.queued.lock().push(round);
     }
 
-    /// Has the log's thread write.
+    /// Wakes the log thread.
     pub fn wake(&self) {
         self.0.wake();
     }
 
-    /// Snapshots cover the log up to this index.
+    /// Requests a purge of the log up to this index, which snapshots cover.
     pub(crate) fn purge(&self, up_to: u64) {
         self.0.purge_up_to.fetch_max(up_to, Ordering::Relaxed);
         self.0.wake();
     }
 
-    /// No client waits for an answer any more: entries that find no room on the disk are given up, and
-    /// [`CoreEvent::LogAbandoned`] says so.
+    /// Called when no client waits for a reply any more. If the disk is full, pending entries are dropped and
+    /// [`CoreEvent::LogAbandoned`] is sent.
     pub(crate) fn abandon_if_full(&self) {
         self.0.abandons_if_full.store(true, Ordering::Relaxed);
     }
 
-    /// After reporting a snapshot to it, [`wake`](Self::wake) the log's thread.
+    /// Returns the disk budget. After reporting a snapshot to it, [`wake`](Self::wake) the log thread.
     pub(crate) fn budget(&self) -> &DiskBudget {
         &self.0.budget
     }
@@ -130,17 +130,17 @@ impl Drop for LogWriterHandle {
 }
 
 impl InlineLogWriter {
-    /// Whether the disk is so quick that waiting for it is less than waking somebody who does.
+    /// Returns whether the disk is so fast that an inline write costs less than waking the log thread.
     pub(crate) fn is_fast(&self) -> bool {
         self.0.took_us.load(Ordering::Relaxed) < INLINE_MAX_US
     }
 
-    /// Has the log's thread write.
+    /// Wakes the log thread.
     pub fn wake(&self) {
         self.0.wake();
     }
 
-    /// The right to write, unless somebody has it. He sees to everything that was handed over before.
+    /// Tries to lock the writer. If it is locked, its holder takes care of all rounds queued so far.
     pub fn begin(&self) -> Option<WriteGuard<'_>> {
         let writer = self.0.writer.try_lock()?;
         Some(WriteGuard { shared: &self.0, writer: Some(writer) })
@@ -148,7 +148,7 @@ impl InlineLogWriter {
 }
 
 impl WriteGuard<'_> {
-    /// Writes everything that waits, and has it told.
+    /// Writes all pending rounds and reports them as durable.
     pub fn write(&mut self) {
         if let Some(writer) = &mut self.writer {
             writer.write(self.shared);
@@ -174,7 +174,7 @@ impl SharedLog {
         }
     }
 
-    /// Whether rounds were handed over that no writer has taken.
+    /// Returns whether rounds are queued that no writer has taken.
     fn has_work(&self) -> bool {
         !self.queued.lock().is_empty()
     }
@@ -183,13 +183,13 @@ impl SharedLog {
 /// Counters of the log, for the metrics.
 #[derive(Debug, Default)]
 pub struct LogStats {
-    /// Each fsync with the write before it.
+    /// Duration of each fsync, including the preceding write.
     pub fsync: Series,
     slow_fsyncs: AtomicU64,
 }
 
 impl LogStats {
-    /// How many were slower than `fsync.warningthresholdms`.
+    /// Returns the number of fsyncs slower than `fsync.warningthresholdms`.
     pub fn slow(&self) -> u64 {
         self.slow_fsyncs.load(Ordering::Relaxed)
     }
@@ -226,18 +226,18 @@ impl LogWriter {
         (LogWriter(shared.clone()), LogWriterHandle(shared))
     }
 
-    /// Runs until the core is gone and everything it asked for is done, or given up.
+    /// Runs until the core has stopped and all its rounds are written or abandoned.
     pub fn run(self) {
         let shared = &*self.0;
-        // There is one such thread.
+        // There is only one log thread.
         let _ = shared.thread.set(std::thread::current());
         let core = shared.writer.lock().core.clone();
         let mut review_at = Instant::now();
         loop {
-            // The core hands nothing over after that.
+            // The core queues no more rounds once this is set.
             let is_over = shared.has_core_stopped.load(Ordering::Acquire);
             let mut writer = shared.writer.lock();
-            // Before the next write, which may need the room.
+            // Purge first, because the next write may need the space.
             let up_to = shared.purge_up_to.swap(0, Ordering::Relaxed);
             if up_to > 0 {
                 writer.purge(up_to);
@@ -250,7 +250,7 @@ impl LogWriter {
             let written = writer.write(shared);
             drop(writer);
             match written {
-                // The next fsync comes first if somebody waits for it.
+                // If more writes are likely, the next fsync has priority over running the core.
                 WriteOutcome::Done { is_bulk } if is_bulk || shared.has_work() => core.wake_if_idle(),
                 WriteOutcome::Done { .. } => _ = core.run_inline(None),
                 WriteOutcome::Blocked if shared.abandons_if_full.load(Ordering::Relaxed) => {
@@ -258,12 +258,12 @@ impl LogWriter {
                         "stopping while the log cannot grow: dropping the last writes, none of which was \
                          acknowledged"
                     );
-                    // The core may have ended for another reason.
+                    // The core may have stopped for another reason.
                     let _ = core.send(CoreEvent::LogAbandoned);
                     break;
                 }
                 WriteOutcome::Blocked => std::thread::sleep(RETRY_INTERVAL),
-                // Whoever finds the writer's place taken leaves his rounds to us: they may have come just now.
+                // A thread that found the writer locked may have just left its rounds to this thread.
                 WriteOutcome::Nothing if shared.has_work() => {}
                 WriteOutcome::Nothing if is_over => break,
                 WriteOutcome::Nothing => std::thread::park_timeout(RETRY_INTERVAL),
@@ -279,7 +279,7 @@ impl LogWriter {
 }
 
 impl Writer {
-    /// Writes everything that waits with one fsync, and has it told. Nothing is acknowledged before.
+    /// Writes all pending rounds with one fsync, and then reports them. Nothing is acknowledged earlier.
     fn write(&mut self, shared: &SharedLog) -> WriteOutcome {
         std::mem::take(&mut *shared.queued.lock()).into_iter().for_each(|round| self.rounds.push(round));
         if self.rounds.are_written() {
@@ -292,7 +292,7 @@ impl Writer {
         let durable = match self.rounds.write(&mut self.log) {
             Ok(durable) => durable,
             Err(AppendError::Fatal { cause }) => {
-                // Nobody knows what a failed fsync left on the disk, and a second one would lie.
+                // After a failed fsync the disk contents are unknown, and a retry could falsely report success.
                 ostler_platform::process::die(
                     ostler_platform::process::EXIT_DATA,
                     format_args!(
@@ -323,10 +323,12 @@ impl Writer {
         };
         self.has_logged_full = false;
         self.record_latency(started.elapsed(), self.log.syncs() > syncs, shared);
-        // This comes before the answers: a client that has its answer must be refused at once if there is no room left.
+        // Update the limits before any reply is sent, so that a client's next write is refused at once if space has run
+        // out.
         self.watch_space();
         if let Some(durable) = durable {
-            // Somebody turns to the core right after this. Frames that find no room are lost, as on a bad network.
+            // The caller runs or wakes the core next. Frames that do not fit into the send queue are dropped, as on a
+            // lossy network.
             let core = |number| _ = self.core.enqueue(CoreEvent::Persisted(number));
             let mut frames: Vec<(NodeId, Vec<Bytes>)> = Vec::new();
             durable.tell(core, |node, frame| match frames.last_mut() {
@@ -360,7 +362,7 @@ impl Writer {
     fn review(&mut self, budget: &DiskBudget) {
         let is_full = self.gate.log_obstacle().is_some_and(Obstacle::is_space);
         budget.review(&mut self.log, is_full);
-        // A round that found no space keeps the gate closed until it is written.
+        // Writes stay refused until the round that found no space is written.
         if !self.has_logged_full {
             if self.log.space() != Space::Ok {
                 // The review may have freed the space. A failure shows in `watch_space`.
@@ -370,7 +372,7 @@ impl Writer {
         }
     }
 
-    /// Turns writes away while only the reserve is left, and lets them in again when there is space.
+    /// Refuses writes while only the reserve is left, and accepts them again when there is space.
     fn watch_space(&mut self) {
         let space = self.log.space();
         let shortage = self.log.shortage();
@@ -394,7 +396,7 @@ impl Writer {
         match self.log.purge(up_to) {
             Ok(0) => {}
             Ok(segments) => tracing::debug!(segments, up_to, "purged log segments covered by a snapshot"),
-            // Tried again with the next snapshot.
+            // Retried after the next snapshot.
             Err(error) => tracing::warn!(%error, "cannot purge the log"),
         }
     }
@@ -581,7 +583,7 @@ mod tests {
         assert!(sharer.begin().is_none(), "one at a time");
         assert!(matches!(core.try_recv(), Ok(CoreEvent::Persisted(1))));
         let thread = std::thread::spawn(move || writer.run());
-        // Somebody else found the place taken, and went.
+        // Another thread found the writer locked and left its round.
         handle.push(round(2, 10, true));
         drop(turn);
         assert!(matches!(core.recv(), Ok(CoreEvent::Persisted(2))));
@@ -741,7 +743,7 @@ mod tests {
         let (log, Fixture { disk, gate, handle, .. }) = (Log::start(), fixture());
         let write = || handle.sharer().begin().unwrap().write();
         for number in 1..=2 {
-            // As when the reserve was begun.
+            // As if the log had started to use its reserve.
             gate.set_log_room(Space::Low, Some(ostler_storage::Obstacle::Full));
             disk.fail_from(0, Fault::Enospc);
             handle.push(round(number, 10, true));

@@ -1,5 +1,5 @@
-//! Writes membership changes to the configuration files, on a thread of its own: the files are synced,
-//! and no other thread must wait for that.
+//! Writes membership changes to the configuration files. This has its own thread, because the files are synced and no
+//! other thread should wait for that.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -9,7 +9,7 @@ use ostler_tree::{Member, Membership, PendingChange};
 use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{LogIndex, ServerId, Zxid};
 
-/// The state that the files are to show.
+/// The membership to write to the files.
 #[derive(Debug, PartialEq, Eq)]
 enum Job {
     /// These members are proposed.
@@ -18,17 +18,17 @@ enum Job {
     Commit(BTreeMap<ServerId, ServerSpec>, Zxid),
 }
 
-/// Notices changes to write. Used by the thread that applies the log.
+/// Detects membership changes that must be written. Used by the thread that applies the log.
 #[derive(Debug)]
 pub struct MembershipWatch {
     server_id: ServerId,
     /// `None` without configuration files.
     jobs: Option<Sender<Job>>,
-    /// The version the files have.
+    /// The version in the files.
     written: Zxid,
-    /// Whether the server lines are in a file of their own already.
+    /// Whether the server lines are already in a separate dynamic configuration file.
     is_split: bool,
-    /// The proposed change that the files have.
+    /// The proposed change in the files.
     proposed: Option<LogIndex>,
     /// Version, pending change and number of nodes as last seen.
     seen: Option<(Zxid, Option<LogIndex>, usize)>,
@@ -46,23 +46,23 @@ struct OwnLine {
     last: ServerSpec,
 }
 
-/// What a change of this server's own line means for the port that clients use. (What the other servers use is opened at
-/// once, by [`PeerAddressBook`](crate::core::peer_addresses::PeerAddressBook).)
+/// Effect of a change of this server's own line on its client port. (New peer ports are opened at once, by
+/// [`PeerAddressBook`](crate::core::peer_addresses::PeerAddressBook).)
 #[derive(Debug, PartialEq, Eq)]
 enum ClientAddressChange {
-    /// It should listen elsewhere.
+    /// The line now differs from the address that the server listens on.
     Changed,
-    /// It listens where the line says, again.
+    /// The line matches the listening address again.
     Reverted,
 }
 
-/// Writes. Runs on its own thread until the watch is dropped.
+/// Writes the files. Runs on its own thread until the watch is dropped.
 pub struct MembershipWriter {
     files: MembershipFiles,
     jobs: Receiver<Job>,
 }
 
-/// Makes the watch of the membership and, for a server with configuration files, their writer.
+/// Creates the membership watch and, if the server has configuration files, their writer.
 pub fn watch(config: &ServerConfig, server_id: ServerId) -> (MembershipWatch, Option<MembershipWriter>) {
     let (sender, jobs) = channel();
     let writer = MembershipFiles::of(config).map(|files| MembershipWriter { files, jobs });
@@ -80,7 +80,7 @@ pub fn watch(config: &ServerConfig, server_id: ServerId) -> (MembershipWatch, Op
 }
 
 impl MembershipWatch {
-    /// Looks at the membership as it is now. Returns whether anything about it has changed since the last look.
+    /// Processes the current membership. Returns whether it has changed since the last call.
     pub fn observe(&mut self, membership: &Membership, last_zxid: Zxid) -> bool {
         let pending = membership.pending.as_ref().map(|pending| pending.begun);
         let now = (membership.version, pending, membership.voters.len() + membership.learners.len());
@@ -114,8 +114,8 @@ impl MembershipWatch {
         }
     }
 
-    /// Compares this server's published addresses with the earlier ones. The configuration is not asked:
-    /// a server's own file may rightly name an address that the others do not use, such as `0.0.0.0`.
+    /// Compares this server's published addresses with the earlier ones. The configuration is not consulted, because a
+    /// server's own file may validly contain an address that its peers do not use, such as `0.0.0.0`.
     fn own_change(&mut self, spec: &ServerSpec) -> Option<ClientAddressChange> {
         let Some(own) = &mut self.own else {
             self.own = Some(OwnLine { first: spec.clone(), last: spec.clone() });
@@ -137,7 +137,7 @@ impl MembershipWatch {
 
     fn write(&mut self, membership: &Membership, last_zxid: Zxid) {
         let members = &membership.members;
-        // A server that is removed keeps the last configuration it had a place in.
+        // A removed server keeps the last configuration that included it.
         let slot = membership.slot_of(self.server_id);
         if self.jobs.is_none() || !slot.is_some_and(|slot| members.contains_key(&slot)) {
             return;
@@ -151,7 +151,7 @@ impl MembershipWatch {
             }
             return;
         }
-        // One server alone has nothing to write back until it has grown, as in ZooKeeper.
+        // As in ZooKeeper, a single server writes nothing until the ensemble has grown.
         let is_new = membership.version > self.written && (members.len() > 1 || self.is_split);
         if is_new || self.proposed.is_some() {
             self.proposed = None;
@@ -167,7 +167,7 @@ impl MembershipWatch {
 
     fn send(&self, job: Job) {
         if let Some(jobs) = &self.jobs {
-            // The writer ends after this.
+            // The writer outlives the watch.
             let _ = jobs.send(job);
         }
     }
@@ -178,7 +178,7 @@ fn specs(members: &BTreeMap<ServerId, &Member>) -> BTreeMap<ServerId, ServerSpec
 }
 
 impl MembershipWriter {
-    /// Writes until every sender is gone.
+    /// Writes until every sender is dropped.
     pub fn run(&self) {
         for job in &self.jobs {
             let (done, version) = match &job {

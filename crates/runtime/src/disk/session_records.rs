@@ -1,11 +1,11 @@
-//! The record of sessions, kept in a file over restarts.
+//! Persists the session records across restarts.
 //!
 //! ```text
 //! <dataDir>/ostler/sessions    the recorder's bytes, and the CRC-32C of them
 //! ```
 //!
-//! It is evidence for people. So it is not synced, which the log would have to wait for, and a file that cannot be read
-//! is no reason not to start.
+//! The records are diagnostic only. So the file is not synced, which would delay the log, and an unreadable file does
+//! not prevent startup.
 
 use std::fs;
 use std::io::{ErrorKind, Result};
@@ -19,14 +19,15 @@ use ostler_engine::Recorder;
 use ostler_platform::clock;
 use parking_lot::Mutex;
 
-/// Time between two writes, which is lost when the server is killed. Ends of sessions are in the log besides.
+/// Interval between saves. A killed server loses up to this much, except for session closes, which are also in the log.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 const FILE: &str = "sessions";
-/// Longest file that is read, bytes. The ends of 100,000 sessions, as many as can be configured, take at most 130 MB, and
-/// half a million live sessions the rest. A larger file is not ours, and must not take the server's memory.
+/// Size limit for reading the file, in bytes. The configurable maximum of 100,000 closed sessions takes at most 130 MB,
+/// and half a million live sessions fit into the rest. A larger file was not written by the server and must not exhaust
+/// its memory.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
-/// See the module's documentation.
+/// Loads and saves the file of session records.
 pub struct SessionRecords {
     recorder: Arc<Recorder>,
     file: PathBuf,
@@ -35,7 +36,7 @@ pub struct SessionRecords {
 }
 
 impl SessionRecords {
-    /// Goes on from the file, if there is one.
+    /// Loads the file, if it exists.
     pub fn open(recorder: Arc<Recorder>, config: &DataConfig) -> SessionRecords {
         let file = ostler_datadir::recovery::directories(config).0.join(FILE);
         let records = SessionRecords { recorder, file, saved: Mutex::default() };
@@ -65,7 +66,7 @@ impl SessionRecords {
         self.recorder.load(bytes).map_err(|error| error.to_string())
     }
 
-    /// Writes the file, if there is anything new.
+    /// Writes the file if the records have changed.
     pub(crate) fn save(&self) {
         let mut saved = self.saved.lock();
         let changes = self.recorder.changes();
@@ -88,13 +89,13 @@ impl SessionRecords {
         let new = self.file.with_extension("tmp");
         let written = fs::write(&new, bytes).and_then(|()| fs::rename(&new, &self.file));
         if written.is_err() {
-            // A part of it would only take room that the log needs. It may not be there at all.
+            // A partial file would only take space that the log needs. It may not exist.
             let _ = fs::remove_file(&new);
         }
         written
     }
 
-    /// Saves every minute, and when the other end of `stop` is gone. `meanwhile` is called every minute, too.
+    /// Saves every minute, and when the sender of `stop` is dropped. Also calls `meanwhile` every minute.
     pub fn run(&self, stop: &Receiver<()>, meanwhile: impl Fn()) {
         while stop.recv_timeout(SAVE_EVERY) == Err(RecvTimeoutError::Timeout) {
             self.save();
@@ -148,7 +149,7 @@ mod tests {
             fs::write(&records.file, wrong).unwrap();
             assert!(records.load().is_err(), "{wrong:?}");
         }
-        // Of no bytes on the disk, but it would be read into memory.
+        // A sparse file, which would still be read into memory.
         fs::File::create(&records.file).unwrap().set_len(MAX_FILE_BYTES + 1).unwrap();
         assert!(records.load().unwrap_err().contains("too large"));
     }

@@ -1,5 +1,5 @@
-//! The thread that serves snapshots to the super user (protocol, "Snapshots"). Such a snapshot
-//! is an ordinary one: it is purged with the others when no reader is left.
+//! The thread that serves snapshot downloads to the super user (protocol, "Snapshots"). These are ordinary snapshots:
+//! they are purged with the others when no reader is left.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -18,12 +18,12 @@ pub use self::SnapshotDownloads as Archive; // TEMPORARY
 pub use crate::messages::DownloadEvent as ArchiveEvent; // TEMPORARY
 pub use crate::messages::SnapshotRequester as Asker; // TEMPORARY
 
-/// Bytes of a file that are read at once: well below what stock clients take (jute.maxbuffer, 1 MiB). Clients go on where
-/// they were after a restart, so this is the same for every server and ever.
+/// Size of one part of a download, well below the limit of stock clients (jute.maxbuffer, 1 MiB). Clients resume by
+/// part number after a restart, so this must be the same on every server and in every release.
 const PART_BYTES: u64 = 256 << 10;
-/// A file without readers is closed after this time. Only then is the space of a purged file free.
+/// An idle file is closed after this time. Only then is the space of a purged file freed.
 const CLOSE_AFTER: Duration = Duration::from_secs(60);
-/// Files open at once. More readers than this still get their parts, unless their file is purged.
+/// Maximum number of open files. Additional readers are still served, unless their file has been purged.
 pub const OPEN_FILES: usize = 4;
 
 struct OpenSnapshot {
@@ -50,7 +50,7 @@ impl SnapshotDownloads {
         SnapshotDownloads { store, workers, core, pace, open: Vec::new() }
     }
 
-    /// Answers until the workers and the core are gone.
+    /// Serves requests until the workers and the core have stopped.
     pub fn run(&mut self, events: &Receiver<DownloadEvent>) {
         loop {
             let event = if self.open.is_empty() {
@@ -61,7 +61,7 @@ impl SnapshotDownloads {
             self.open.retain(|open| open.used.elapsed() < CLOSE_AFTER);
             match event {
                 Ok(DownloadEvent::Asked(requester, SnapshotRead::New)) => {
-                    // It ends with the server.
+                    // The core runs until shutdown.
                     let _ = self.core.send(CoreEvent::SaveSnapshot(requester));
                 }
                 Ok(DownloadEvent::Asked(requester, SnapshotRead::Part { name, part })) => {
@@ -86,13 +86,13 @@ impl SnapshotDownloads {
                 self.workers[frontend.0 as usize].send(WorkerMessage::Snapshot(connection, answer));
             }
             SnapshotRequester::Operator(sender) => {
-                // An operator may have given up.
+                // The requester may have timed out.
                 let _ = sender.send(answer);
             }
         }
     }
 
-    /// The description with which a client reads the file and verifies it.
+    /// Returns the JSON description that a client needs to download and verify the file.
     fn describe(&mut self, index: LogIndex) -> Result<Vec<u8>, ErrorCode> {
         let file = self.open(index)?;
         let SnapshotInfo { meta, digest, file_bytes, records, .. } = file.info();
@@ -159,8 +159,7 @@ impl SnapshotDownloads {
         }
     }
 
-    /// Keeps a file open for its next readers, in the place of the one that was not read from for longest if there are too
-    /// many; returns where it is.
+    /// Caches an open file, evicting the least recently used one if the cache is full. Returns its index.
     fn keep(&mut self, file: SnapshotFile) -> usize {
         let open = OpenSnapshot { name: name_of(file.info()), file, used: Instant::now() };
         if self.open.len() < OPEN_FILES {
@@ -285,7 +284,7 @@ mod tests {
             description
         });
         archive.open[0].used -= CLOSE_AFTER;
-        // The test may stand still.
+        // The test may stall.
         archive.open[1].used += CLOSE_AFTER * 60;
         archive.store.purge(1).unwrap();
         drop(events);

@@ -1,4 +1,4 @@
-//! The thread that writes snapshots while the server goes on.
+//! The thread that writes snapshots in the background.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,46 +26,46 @@ use crate::stats::Series;
 
 /// Slots of the tree walked under one hold of the read lock: well under a millisecond.
 const SLICE_SLOTS: u32 = 1_000;
-/// With purging off (ZooKeeper's default) every snapshot stays, but the log only back to the newest and the one
-/// before it, which is started from if the newest turns out to be damaged.
+/// With purging off (ZooKeeper's default) all snapshots are kept, but the log only reaches back to the newest two. The
+/// older one is the fallback if the newest is corrupt.
 const FALLBACKS_WITHOUT_PURGING: usize = 2;
-/// When a snapshot that failed is tried again.
+/// Delay before a failed snapshot is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// A request of the core.
+/// A job from the core.
 pub enum SnapshotJob {
     Write(SnapshotRequest),
-    /// Verify a snapshot that was fetched from another server, make it this server's, and restore it.
+    /// Verify a snapshot fetched from another server, add it to the local store, and restore it.
     Restore {
-        /// What it must be.
+        /// The expected identity of the snapshot.
         ticket: SnapshotTicket,
         file: Box<IncomingSnapshot>,
-        /// Knows how much memory there is for its state, beside the present one.
+        /// Supplies the memory available for a second state.
         gate: Arc<ResourceLimits>,
     },
-    /// Make room for a snapshot of so many bytes, which is being fetched.
+    /// Free disk space for an incoming snapshot of this size in bytes.
     FreeSpace(u64),
-    /// Drop a state, which takes long.
+    /// Drop a state, which is slow.
     Discard(Box<State>),
 }
 
 /// Counters of snapshots, for the metrics.
 #[derive(Debug, Default)]
 pub struct SnapshotStats {
-    /// Writing each that was finished.
+    /// Duration of each completed snapshot.
     pub time: Series,
     failed: AtomicU64,
-    /// Why the last one could not be written.
+    /// Cause of the failure, if the last snapshot failed.
     obstacle: Mutex<Option<Obstacle>>,
 }
 
 impl SnapshotStats {
-    /// What keeps snapshots from being written.
+    /// Returns the cause of the failure, if the last snapshot failed.
     pub fn obstacle(&self) -> Option<Obstacle> {
         *self.obstacle.lock()
     }
 
-    /// How many could not be written.
+    /// Returns the number of failed snapshots.
     pub fn failed(&self) -> u64 {
         self.failed.load(Ordering::Relaxed)
     }
@@ -84,9 +84,9 @@ pub struct SnapshotWriter {
     stats: Arc<SnapshotStats>,
     records: Arc<SessionRecords>,
     purger: RoomMaker,
-    /// When to ask for a snapshot again, if the last one failed.
+    /// Time of the next attempt, if the last snapshot failed.
     retry_at: Option<Instant>,
-    /// Snapshots that the log must reach back to.
+    /// Number of snapshots that the log must reach back to.
     retain: usize,
     purge_interval: Option<Duration>,
 }
@@ -121,7 +121,7 @@ impl SnapshotWriter {
         }
     }
 
-    /// Works until the core is gone.
+    /// Runs jobs until the core has stopped.
     pub fn run(mut self, jobs: Receiver<SnapshotJob>) {
         self.purge();
         let mut purged = Instant::now();
@@ -163,12 +163,12 @@ impl SnapshotWriter {
         }
     }
 
-    /// Whether a failed snapshot may succeed now.
+    /// Returns whether a failed snapshot should be retried now.
     fn is_retry_due(&mut self, now: Instant) -> bool {
         if self.retry_at.is_none_or(|at| now < at) {
             return false;
         }
-        // A disk without room would be filled and cleared again and again.
+        // Without enough space, each retry would only fill the disk again.
         let is_hopeless = self.stats.obstacle().is_some_and(Obstacle::is_space) && !self.purger.has_enough();
         self.retry_at = is_hopeless.then_some(now + RETRY_DELAY);
         !is_hopeless
@@ -177,7 +177,7 @@ impl SnapshotWriter {
     /// Writes a snapshot and reports the result.
     fn written(&mut self, request: SnapshotRequest) -> CoreEvent {
         let index = request.index;
-        // A restart will not read the log before the snapshot, which tells how sessions ended.
+        // A restart does not replay the log before the snapshot, which records how sessions ended.
         self.records.save();
         self.purger.for_snapshot();
         self.retry_at = None;
@@ -203,13 +203,13 @@ impl SnapshotWriter {
         }
     }
 
-    /// Takes over a fetched snapshot. It counts only when consensus has been told.
+    /// Stores and restores a fetched snapshot. It takes effect only when the core receives the result.
     fn restored(&self, ticket: &SnapshotTicket, file: IncomingSnapshot, memory: &Memory) -> CoreEvent {
         let started = Instant::now();
         let index = LogIndex(ticket.index);
         let restored = file.adopt(self.identity, ticket).map_err(DataError::from).and_then(|info| {
             if tree_bytes(info.records, info.raw_bytes) > memory.second_tree_limit() {
-                // From here on a start goes on with this snapshot, as after a crash.
+                // The snapshot is stored, so a restart recovers from it, as after a crash.
                 ostler_platform::process::start_again(format_args!(
                     "not enough memory for both the old data and the leader's snapshot: restarting from \
                      the snapshot"
@@ -296,7 +296,7 @@ mod tests {
 
     const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
 
-    /// A writer of the snapshots of a state at this index.
+    /// Returns a snapshot writer for a state at this index.
     fn writer(index: u64) -> SnapshotWriter {
         writer_on(&SimDisk::new(1), index, Some(Duration::from_secs(3_600)))
     }
@@ -319,14 +319,14 @@ mod tests {
         state
     }
 
-    /// A snapshot that says it is one of this index.
+    /// Returns a request for a snapshot labelled with this index.
     fn request(writer: &SnapshotWriter, index: u64) -> SnapshotRequest {
         let membership = Nodes { voters: vec![ostler_types::NodeId(2)], learners: vec![] };
         let walk = writer.state.write().begin_snapshot_walk();
         SnapshotRequest { term: Term(1), index: LogIndex(index), zxid: Zxid(0), membership, walk }
     }
 
-    /// Writes snapshots at the indexes from 1 to `last`; returns how far the log may go then.
+    /// Writes snapshots at indexes 1 to `last`, and returns the log's purge limit.
     fn write_up_to(writer: &mut SnapshotWriter, last: u64) -> Option<u64> {
         let mut up_to = None;
         for index in 1..=last {
@@ -338,7 +338,7 @@ mod tests {
         up_to
     }
 
-    /// Lets it do these jobs, and end.
+    /// Runs the writer until it has finished these jobs.
     fn run(writer: SnapshotWriter, jobs: impl IntoIterator<Item = SnapshotJob>) {
         let (sender, receiver) = channel();
         jobs.into_iter().for_each(|job| sender.send(job).unwrap());
@@ -471,7 +471,7 @@ mod tests {
         let mut writer = writer_on(&disk, 1, None);
         write_up_to(&mut writer, 5);
         let store = writer.store.clone();
-        // The file system tells of much room, as it does beyond a quota.
+        // The file system reports plenty of free space, as it does when a quota is exceeded.
         disk.set_capacity(Some(1 << 40));
         disk.fail_at(0, Fault::Eio);
         writer.written(request(&writer, 6));

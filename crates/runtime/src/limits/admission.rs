@@ -1,4 +1,4 @@
-//! Limits for connections and handshakes, and the room for writes in the log and in memory.
+//! Admission control for connections, sessions and writes.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,26 +16,27 @@ use crate::limits::memory::Memory;
 pub use self::PortKind as Door; // TEMPORARY
 pub use self::ResourceLimits as Gate; // TEMPORARY
 
-/// Limits on connections, counted for the whole server.
+/// Server-wide limits on connections and handshakes, and the disk and memory state that decides whether writes are
+/// accepted.
 #[derive(Debug)]
 pub struct ResourceLimits {
     max_per_address: Option<usize>,
     max_total: Option<usize>,
-    /// Connections for which there are file descriptors.
+    /// Number of connections for which file descriptors are available.
     descriptors: Option<usize>,
-    /// By [`PortKind`]: each has these limits for itself, as in ZooKeeper.
+    /// Indexed by [`PortKind`]. The limits apply to each kind separately, as in ZooKeeper.
     connections: [Connections; 3],
     throttle: Option<(ConnectionThrottle, Mutex<TokenBucket>)>,
-    /// Four-letter words that are answered.
+    /// Enabled four-letter words.
     words: Whitelist,
-    /// What the log has room for: a [`Space`]. Read for every write.
+    /// The log's [`Space`]. Read for every write.
     log_space: AtomicU8,
-    /// What stands in the way of more.
+    /// The reason why the log cannot grow.
     log_obstacle: Mutex<Option<Obstacle>>,
     /// Another server whose log cannot grow, while there is no quorum without it. The flag is read for every write.
     log_full_elsewhere: (AtomicBool, parking_lot::Mutex<Option<ServerId>>),
     memory: Memory,
-    /// Connections and handshakes turned away, for the metrics.
+    /// Number of rejected connections and throttled handshakes, for the metrics.
     rejected: AtomicU64,
     throttled: AtomicU64,
 }
@@ -47,7 +48,7 @@ pub enum PortKind {
     Plain,
     /// `secureClientPort`.
     Secure,
-    /// Changes that come over HTTP, each of which is a session for a moment.
+    /// Writes over HTTP, each of which uses a short-lived session.
     Http,
 }
 
@@ -57,7 +58,7 @@ struct Connections {
     by_address: Mutex<HashMap<IpAddr, usize>>,
 }
 
-/// A connection that was admitted. It counts until this is dropped.
+/// Counts an admitted connection against the limits until dropped.
 #[derive(Debug)]
 pub struct ConnectionPermit {
     gate: Arc<ResourceLimits>,
@@ -77,19 +78,19 @@ struct TokenBucket {
     filled_at: Millis,
 }
 
-/// Why a connection was turned away at the door.
+/// The limit that caused a connection to be rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// `maxClientCnxns`.
     PerAddress(usize),
     /// `maxCnxns`.
     Total(usize),
-    /// The limit on open files, less what log, snapshots and other servers need.
+    /// The open file limit, minus the descriptors reserved for the log, snapshots and peers.
     Descriptors(usize),
 }
 
 impl Refusal {
-    /// Tells the log, unless it has been told often enough.
+    /// Logs the rejection, subject to the rate limit.
     pub fn log(self, peer: SocketAddr) {
         let (limit, text) = match self {
             Refusal::PerAddress(limit) => (limit, "too many connections from one address (maxClientCnxns)"),
@@ -107,7 +108,7 @@ impl Refusal {
 }
 
 impl ResourceLimits {
-    /// A gate for as many connections as there are `descriptors` (file descriptors), if that is limited.
+    /// `descriptors` is the number of file descriptors available for connections, if limited.
     pub fn new(config: &ListenConfig, descriptors: Option<usize>, now: Millis) -> ResourceLimits {
         let throttle = config.throttle.map(|throttle| {
             let bucket = TokenBucket { tokens: throttle.capacity(), filled_at: now };
@@ -129,12 +130,12 @@ impl ResourceLimits {
         }
     }
 
-    /// Has the server answer these four-letter words.
+    /// Sets the enabled four-letter words.
     pub fn answering(self, words: Whitelist) -> ResourceLimits {
         ResourceLimits { words, ..self }
     }
 
-    /// Counts a new connection, unless it is one too many.
+    /// Admits a connection, unless it would exceed a limit.
     pub fn admit(self: &Arc<Self>, kind: PortKind, address: IpAddr) -> Result<ConnectionPermit, Refusal> {
         self.try_acquire(kind, address).inspect_err(|_| {
             self.rejected.fetch_add(1, Ordering::Relaxed);
@@ -177,12 +178,12 @@ impl ResourceLimits {
         }
     }
 
-    /// Whether the log has room for ordinary writes.
+    /// Returns whether the log has disk space for ordinary writes.
     pub fn has_room(&self) -> bool {
         self.log_space.load(Ordering::Relaxed) == Space::Ok as u8
     }
 
-    /// What keeps the log from growing, while it refuses writes.
+    /// Returns the reason why the log cannot grow, while writes are refused.
     pub fn log_obstacle(&self) -> Option<Obstacle> {
         *self.log_obstacle.lock().expect("the lock is not poisoned")
     }
@@ -197,29 +198,29 @@ impl ResourceLimits {
         self.log_full_elsewhere.0.store(server.is_some(), Ordering::Relaxed);
     }
 
-    /// What is known of the memory for a larger tree.
+    /// Returns the memory state.
     pub fn memory(&self) -> &Memory {
         &self.memory
     }
 
-    /// Connections that [`admit`](Self::admit) turned away.
+    /// Returns the number of connections that [`admit`](Self::admit) rejected.
     pub fn rejected(&self) -> u64 {
         self.rejected.load(Ordering::Relaxed)
     }
 
-    /// Handshakes that had no tokens.
+    /// Returns the number of handshakes that the connection throttle rejected.
     pub fn throttled(&self) -> u64 {
         self.throttled.load(Ordering::Relaxed)
     }
 
-    /// Sets both counters back.
+    /// Resets both counters.
     pub fn reset_counters(&self) {
         self.rejected.store(0, Ordering::Relaxed);
         self.throttled.store(0, Ordering::Relaxed);
     }
 
-    /// What the log has room for, and what stands in the way of more. Returns whether it is news for clients' writes: that
-    /// they are refused, or are taken again, or that there is another obstacle.
+    /// Updates the log's space and the reason for any shortage. Returns whether writes changed between accepted and
+    /// refused, or the reason changed.
     pub fn set_log_room(&self, space: Space, obstacle: Option<Obstacle>) -> bool {
         let obstacle = obstacle.filter(|_| space != Space::Ok);
         let before = self.log_space.swap(space as u8, Ordering::Relaxed);
@@ -260,7 +261,7 @@ impl Admission for ResourceLimits {
     }
 
     fn connect_allowed(&self, renew: bool, now: Millis) -> bool {
-        // The last room is for the sessions there are: their returns and their ends.
+        // The last of the space is reserved for reattaching and closing existing sessions.
         if !renew && !self.deletes_allowed() {
             return false;
         }
@@ -271,7 +272,7 @@ impl Admission for ResourceLimits {
         if elapsed > interval {
             let earned = elapsed.saturating_mul(throttle.filled_each_time());
             bucket.tokens = bucket.tokens.saturating_add(earned / interval).min(throttle.capacity());
-            // What does not make a whole token yet counts towards the next one.
+            // Carry over time that does not yet amount to a whole token.
             bucket.filled_at = now - earned % interval / throttle.filled_each_time();
         }
         let cost = if renew { throttle.renew_session_cost } else { throttle.new_session_cost };

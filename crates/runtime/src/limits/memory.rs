@@ -1,12 +1,12 @@
-//! The memory that this server may have, and what follows from it.
+//! Monitors memory usage, and refuses growth of the tree near the limit.
 //!
 //! ```text
-//!  ostler-memory: MemoryLimits --MemoryUsage--> PressureDetector --MemoryPressure--> Memory <--reads-- ResourceLimits (refuses writes that make the tree larger),
-//!                                                                      core (tells the other servers), metrics, reports
+//!  ostler-memory: MemoryLimits --MemoryUsage--> PressureDetector --MemoryPressure--> Memory
+//!  Memory is read by ResourceLimits (refuses growth), the core (notifies peers), metrics and reports
 //! ```
 //!
-//! The kernel kills a process without memory, and a server that has more znodes than memory would be killed again at each
-//! start. So near the limit the tree must not grow. Everything else goes on.
+//! The kernel kills a process that runs out of memory, and a server whose tree exceeds its memory would be killed again
+//! at every start. So near the limit the tree must not grow. All other operations continue.
 
 mod bounds;
 mod pressure;
@@ -36,16 +36,17 @@ pub use bounds::LimitSource as Whose; // TEMPORARY
 pub use bounds::MemoryUsage as Room; // TEMPORARY
 pub use pressure::MemoryPressure as Supply; // TEMPORARY
 
-/// Bytes by which memory may grow in a millisecond. It is looked again before the room could be filled.
+/// Assumed maximum growth of memory usage, in bytes per millisecond. The next poll comes before the spare memory could
+/// be used up.
 const MAX_GROWTH_PER_MS: i64 = 200_000;
 const POLL_MS: std::ops::RangeInclusive<i64> = 10..=1_000;
-/// While the tree cannot grow there is less hurry.
+/// Poll interval while the tree cannot grow, which makes polling less urgent.
 const SHORT_POLL_MS: i64 = 25;
 
-/// What is known of this server's memory, and of the others'.
+/// The memory state of this server, and any shortage on other servers.
 #[derive(Debug, Default)]
 pub struct Memory {
-    /// Unknown if the server is to have no limit.
+    /// Unset if the memory limit is disabled.
     bounds: OnceLock<MemoryLimits>,
     /// Read for every write.
     is_short: AtomicBool,
@@ -58,12 +59,12 @@ pub struct Memory {
     latest: Mutex<Measurement>,
 }
 
-/// The last look.
+/// Result of the last poll.
 #[derive(Clone, Copy, Debug, Default)]
 struct Measurement {
     room: Option<MemoryUsage>,
     supply: MemoryPressure,
-    /// Another server for which the tree must not grow.
+    /// Another server whose memory shortage prevents the tree from growing.
     elsewhere: Option<ServerId>,
 }
 
@@ -105,7 +106,8 @@ impl Memory {
         self.bounds.get().and_then(MemoryLimits::read)
     }
 
-    /// Memory for the old znodes that a snapshot keeps. Writes of this server's clients wait from half of it on.
+    /// Returns the memory limit for old znode versions retained by a snapshot. Writes of this server's clients wait
+    /// from half of it on.
     ///
     /// Writes through other servers do not wait, and could overflow every attempt while the log grows beyond what a restart can
     /// replay. So the limit doubles with each of the `failures` in a row.
@@ -113,19 +115,19 @@ impl Memory {
         self.replay_limit().saturating_mul(2_u64.saturating_pow(failures.saturating_add(1)))
     }
 
-    /// Memory that a restart will have for the log after the newest snapshot. It takes a few seconds to give that back, in which
-    /// the tree should be able to grow.
+    /// Returns the memory that a restart may use to replay the log after the newest snapshot. Releasing it takes a few
+    /// seconds, during which the tree should be able to grow.
     pub(crate) fn replay_limit(&self) -> u64 {
         let bytes = |room: MemoryUsage| u64::try_from(room.spare() / 2).unwrap_or(0).max(room.reserve() / 4);
         self.room().map_or(u64::MAX, bytes)
     }
 
-    /// Memory that there is now for a second tree, beside the present one.
+    /// Returns the memory available now for a second tree.
     pub(crate) fn second_tree_limit(&self) -> u64 {
         self.measure().map_or(u64::MAX, |room| u64::try_from(room.spare()).unwrap_or(0))
     }
 
-    /// The limit that will be met first, and what is used of it. `None` without a limit.
+    /// Returns the usage of the limit that will be reached first, or `None` without a limit.
     pub fn room(&self) -> Option<MemoryUsage> {
         self.latest.lock().room
     }
@@ -134,12 +136,12 @@ impl Memory {
         self.latest.lock().supply
     }
 
-    /// Another server for which the tree must not grow.
+    /// Returns another server whose memory shortage prevents the tree from growing.
     pub fn elsewhere(&self) -> Option<ServerId> {
         self.latest.lock().elsewhere
     }
 
-    /// The core has heard of such a server, or not any more.
+    /// Records which other server is short of memory, if any.
     pub(crate) fn set_short_peer(&self, server: Option<ServerId>) {
         self.latest.lock().elsewhere = server;
         if server.is_some() == self.is_short_elsewhere.swap(server.is_some(), Ordering::Relaxed) {
@@ -155,7 +157,7 @@ impl Memory {
         }
     }
 
-    /// Takes the result of a look, and tells the log what has changed.
+    /// Stores the result of a poll, and logs changes.
     fn set(&self, room: Option<MemoryUsage>, supply: MemoryPressure) {
         let before = {
             let mut latest = self.latest.lock();
@@ -187,12 +189,12 @@ impl Memory {
     }
 }
 
-/// The memory of this process's container, if that has a limit.
+/// Returns the memory usage of this process's container, if it has a limit.
 pub fn of_container() -> Option<MemoryUsage> {
     MemoryLimits::of(MemoryLimit::Found)?.read().filter(|room| room.whose == LimitSource::Container)
 }
 
-/// Looks at the memory all the time.
+/// Polls the memory usage.
 pub struct MemoryWatch {
     detector: PressureDetector,
     state: SharedState,
@@ -200,17 +202,17 @@ pub struct MemoryWatch {
 }
 
 impl MemoryWatch {
-    /// `None` if `ostler.memoryLimit` says that there is no limit.
+    /// Returns `None` if `ostler.memoryLimit` disables the limit.
     pub fn new(limit: MemoryLimit, state: SharedState, gate: Arc<ResourceLimits>) -> Option<MemoryWatch> {
         let bounds = MemoryLimits::of(limit)?;
         gate.memory().bounds.get_or_init(|| bounds);
         let mut watch = MemoryWatch { detector: PressureDetector::default(), state, gate };
-        // A server that starts again with a tree that is too large must not take one more znode.
+        // Poll at once: a server that restarts with an oversized tree must not accept another znode.
         watch.poll();
         Some(watch)
     }
 
-    /// Returns when to look again.
+    /// Measures the usage, and returns the delay until the next poll.
     fn poll(&mut self) -> Duration {
         let room = self.gate.memory().measure();
         let tree = || self.state.read().footprint();
@@ -226,7 +228,7 @@ impl MemoryWatch {
         Duration::from_millis(pause.clamp(*POLL_MS.start(), *POLL_MS.end()) as u64)
     }
 
-    /// Works until the other end of `stop` is gone.
+    /// Polls until the sender of `stop` is dropped.
     pub fn run(&mut self, stop: &Receiver<()>) {
         while stop.recv_timeout(self.poll()) == Err(RecvTimeoutError::Timeout) {}
     }

@@ -1,4 +1,4 @@
-//! What the core's thread counts.
+//! Counters updated by the core.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,14 +10,14 @@ use parking_lot::Mutex;
 
 use super::{Number, Series};
 
-/// How sessions end, as the records of sessions name it.
+/// Labels for the ways a session ends, as in the session records.
 const ENDS: [(EndCause, &str); 4] = [
     (EndCause::Closed, "closed"),
     (EndCause::Expired, "expired"),
     (EndCause::Killed, "killed"),
     (EndCause::Replaced, "replaced"),
 ];
-/// Why they expire, as `ostler session explain` names it.
+/// Labels for the causes of expiry, as in `ostler session explain`.
 const CAUSES: [(Cause, &str); 6] = [
     (Cause::ClientSilent, "client_silent"),
     (Cause::ClientGone, "client_gone"),
@@ -29,9 +29,9 @@ const CAUSES: [(Cause, &str); 6] = [
 
 #[derive(Default)]
 pub struct CoreStats {
-    /// From the loss of a leader, or the start, to the next one.
+    /// Duration of elections: from startup or the loss of a leader until there is a new one.
     pub elections: Series,
-    /// From the proposal of log entries to their application here, by the clocks of both machines.
+    /// Time from the proposal of a log entry to its application here, measured across the clocks of both machines.
     pub propagation: Series,
     counts: Mutex<Counts>,
 }
@@ -39,24 +39,24 @@ pub struct CoreStats {
 /// Counters since the start or the last reset.
 #[derive(Clone, Debug, Default)]
 pub struct Counts {
-    /// Times that this server has looked for a leader.
+    /// Number of elections that this server has seen start.
     pub looked: u64,
     looking_since: Option<Millis>,
     /// Sessions that ended while this server led, in the order of [`ENDS`].
     ended: [u64; ENDS.len()],
     /// Sessions that this server held and that expired, in the order of [`CAUSES`].
     expired: [u64; CAUSES.len()],
-    /// Times that another server's state turned out to differ while this server led.
+    /// Number of times that a peer's state diverged while this server was leader.
     pub differences: u64,
     /// Writes refused by a quota while this server led, by top-level znode.
     pub quota_errors: BTreeMap<String, u64>,
 }
 
 impl CoreStats {
-    /// There is a leader now, or none any more.
+    /// Records that a leader was elected or lost.
     pub fn leader(&self, is_known: bool, now: Millis) {
         let mut counts = self.counts.lock();
-        // From one leader to the next without a moment in between is an election, too.
+        // A direct change from one leader to another also counts as an election.
         if counts.looking_since.is_none() {
             counts.looked += 1;
             counts.looking_since = Some(now);
@@ -66,22 +66,22 @@ impl CoreStats {
         }
     }
 
-    /// A session has ended while this server leads.
+    /// Counts a session that ended while this server is leader.
     pub(crate) fn session_ended(&self, end: EndCause) {
         count(&mut self.counts.lock().ended, &ENDS, end);
     }
 
-    /// A session that this server held has expired.
+    /// Counts an expired session that this server owned.
     pub(crate) fn session_expired(&self, cause: Cause) {
         count(&mut self.counts.lock().expired, &CAUSES, cause);
     }
 
-    /// Another server's state differs from this leader's.
+    /// Counts a peer whose state diverged from this leader's.
     pub(crate) fn peer_diverged(&self) {
         self.counts.lock().differences += 1;
     }
 
-    /// These quotas are enforced, and this server leads.
+    /// Counts violations of hard quotas. Call only on the leader, and if quotas are enforced.
     pub(crate) fn over_quota(&self, exceeded: &[QuotaExceeded]) {
         let mut counts = self.counts.lock();
         for quota in exceeded.iter().filter(|quota| quota.hard) {
@@ -93,7 +93,7 @@ impl CoreStats {
         self.counts.lock().clone()
     }
 
-    /// Sets everything back.
+    /// Resets all counters.
     pub fn reset(&self) {
         self.elections.reset();
         self.propagation.reset();
@@ -103,7 +103,7 @@ impl CoreStats {
 }
 
 impl Counts {
-    /// Sessions that ended while this server led, by how.
+    /// Sessions that ended while this server led, by cause.
     pub fn ended(&self) -> Vec<(String, Number)> {
         named(&ENDS, &self.ended)
     }
@@ -126,7 +126,7 @@ fn count<K: PartialEq, const N: usize>(counts: &mut [u64; N], names: &[(K, &str)
     }
 }
 
-/// All counts by name. Prometheus must see the 0 to notice the first event.
+/// Returns all counts by name, including zeros: Prometheus needs the 0 to detect the first increase.
 fn named<K>(names: &[(K, &str)], counts: &[u64]) -> Vec<(String, Number)> {
     names.iter().zip(counts).map(|((_, name), &count)| ((*name).to_owned(), count.into())).collect()
 }

@@ -1,4 +1,4 @@
-//! Room on the disks of the data directories, and how long it will last.
+//! Free space on the disks of the data directories, and the estimated time until they are full.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use super::Number;
 use super::disk_trend::Trend;
 
-/// The free space at the last look. A disk that does not answer holds up the thread that looks, and no reader.
+/// The free space at the last poll. A hung disk blocks only the polling thread, never a reader.
 pub struct DiskSpace {
     directories: [Directory; 2],
-    /// What log and snapshots take and give back, bytes.
+    /// Normal fluctuation caused by the log and snapshots, in bytes.
     noise: u64,
 }
 
@@ -27,7 +27,7 @@ struct Directory {
 
 #[derive(Default)]
 struct Measurement {
-    /// `None` if it cannot be told.
+    /// `None` if the query failed.
     free: Option<u64>,
     trend: Trend,
 }
@@ -63,7 +63,7 @@ impl DiskSpace {
         self.values(|latest| self.full_in(latest).map(|time| time.as_secs().into()))
     }
 
-    /// The disk that will be full first, by the setting that names its directory.
+    /// Returns the disk that will be full first, by the name of its setting, and the time left.
     pub fn full_first(&self) -> Option<(&'static str, Duration)> {
         let all = self.directories.iter();
         let full =

@@ -1,4 +1,4 @@
-//! When a disk will be full, if it fills up as it has lately.
+//! Estimates when a disk will be full, from its recent growth.
 //!
 //! Free space goes up and down with each snapshot and each purge of the log. So the least free space of the older half of
 //! the last day is compared with that of the newer half.
@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use ostler_engine::Millis;
 
-/// The least free space is remembered for each span of this length.
+/// The minimum free space is recorded for each span of this length.
 const SPAN_MS: Millis = 10 * 60_000;
-/// As many as a day has.
+/// One day of spans.
 const MAX_SPANS: usize = 144;
-/// With less than an hour nothing can be said.
+/// An estimate needs at least an hour of data.
 const MIN_SPANS: usize = 6;
 
-/// See the module's documentation.
+/// History of the free space of one disk.
 #[derive(Debug, Default)]
 pub(super) struct Trend {
-    /// Since when the newest span lasts.
+    /// Start of the newest span.
     since: Option<Millis>,
     /// The least free space of each span, oldest first, bytes.
     least: VecDeque<u64>,
@@ -38,8 +38,7 @@ impl Trend {
         }
     }
 
-    /// The time until `free` bytes are used up. `None` if they do not get less, or by no more than `noise`, which log and
-    /// snapshots take and give back.
+    /// Returns the time until `free` bytes are used up, or `None` if the free space has shrunk by no more than `noise`.
     pub(super) fn full_in(&self, free: u64, noise: u64) -> Option<Duration> {
         let spans = self.least.len();
         if spans < MIN_SPANS {
@@ -71,12 +70,12 @@ mod tests {
 
     #[test]
     fn a_disk_that_fills_up_evenly_is_full_when_one_would_think_so() {
-        // One GiB in an hour.
+        // One GiB per hour.
         let free = |minute| 100 * GIB - minute * GIB / 60;
         let full_in = trend(600, free).full_in(free(600), GIB / 4).unwrap();
         assert!((85 * HOUR..95 * HOUR).contains(&full_in.as_secs()), "{full_in:?}");
         assert_eq!(trend(50, free).full_in(free(50), 0), None, "it is too early");
-        // The day before counts no more.
+        // Data older than a day is ignored.
         let stopped = |minute: u64| free(minute.min(600));
         assert_eq!(trend(600 + 24 * 60, stopped).full_in(free(600), GIB / 4), None);
     }

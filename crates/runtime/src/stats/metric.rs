@@ -4,13 +4,13 @@ use ostler_engine::Spread;
 
 use crate::stats::Series;
 
-/// One figure.
+/// A named metric with its current value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metric {
-    /// ZooKeeper's name for it, without the `zk_` of `mntr`; ours begin with `ostler_`, those of the process with
-    /// `process_`. Letters, digits and `_`.
+    /// ZooKeeper's name, without the `zk_` prefix of `mntr`. Ostler's own metrics begin with `ostler_`, and process
+    /// metrics with `process_`. Contains only letters, digits and `_`.
     pub name: &'static str,
-    /// Description in a line, with the unit of times and sizes.
+    /// One-line description, including the unit of times and sizes.
     pub help: &'static str,
     /// Kind and value.
     pub value: Value,
@@ -19,56 +19,56 @@ pub struct Metric {
 /// The value of a [`Metric`], by kind.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// A word and not a number. Prometheus, which has none, gets a gauge that is 1 and has the word as a label.
+    /// A text value. Prometheus gets a gauge of 1 with the text as a label.
     Text(String),
-    /// Goes up and down.
+    /// A value that can go up and down.
     Gauge(Number),
-    /// Only grows, until the server is restarted or `srst` sets it back.
+    /// A value that only increases, until a restart or `srst` resets it.
     Counter(Number),
-    /// A gauge for each of several things, such as a top-level znode or a server: its name, and the value.
+    /// One gauge per label value, such as a top-level znode or a server.
     Gauges(Vec<(String, Number)>),
-    /// A counter for each of several things.
+    /// One counter per label value.
     Counters(Vec<(String, Number)>),
-    /// Many measurements; of their quantiles only the median, as in ZooKeeper's *basic* summaries.
+    /// A summary with only the median, like ZooKeeper's *basic* summaries.
     Basic(Distribution),
-    /// Many measurements, with the quantiles of ZooKeeper's *advanced* summaries.
+    /// A summary with the quantiles of ZooKeeper's *advanced* summaries.
     Advanced(Distribution),
 }
 
-/// A number as `mntr` tells them apart.
+/// An integer or a floating-point number, which `mntr` formats differently.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Number {
     Whole(i64),
-    /// One with decimals.
+    /// A floating-point number.
     Real(f64),
 }
 
 /// Summary of many measurements, in their unit (milliseconds for times).
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Distribution {
-    /// How many there were.
+    /// Number of measurements.
     pub count: u64,
     pub sum: f64,
-    /// The least; 0 if there were none.
+    /// Minimum; 0 without measurements.
     pub min: f64,
-    /// The greatest; 0 if there were none.
+    /// Maximum; 0 without measurements.
     pub max: f64,
-    /// Quantiles of the last minutes; not numbers if there were none then.
+    /// Quantiles of the last few minutes; NaN without recent measurements.
     pub recent: Quantiles,
 }
 
 /// Quantiles of a [`Distribution`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Quantiles {
-    /// Half are not above this.
+    /// The median.
     pub p50: f64,
-    /// 90 % are not above this.
+    /// The 90th percentile.
     pub p90: f64,
-    /// 95 % are not above this.
+    /// The 95th percentile.
     pub p95: f64,
-    /// 99 % are not above this.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 99.9 % are not above this.
+    /// The 99.9th percentile.
     pub p999: f64,
 }
 

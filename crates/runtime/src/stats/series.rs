@@ -7,15 +7,15 @@ use hdrhistogram::Histogram;
 
 use super::{Distribution, Quantiles};
 
-/// Quantiles cover the last one to two of these: ZooKeeper's Prometheus summaries cover ten minutes.
+/// Quantiles cover the last one to two windows. ZooKeeper's Prometheus summaries cover ten minutes.
 const WINDOW: Duration = Duration::from_secs(300);
-/// Quantiles are exact to two digits.
+/// Significant digits of quantiles.
 const DIGITS: u8 = 2;
-/// Longest time that quantiles tell from longer ones, in microseconds: an hour.
+/// Largest duration that quantiles distinguish, in microseconds: an hour.
 const MAX_US: u64 = 3_600_000_000;
 
-/// Durations as several threads may record and read them. Count, sum, least and greatest are of all since the start
-/// or the last [`reset`](Series::reset), quantiles of the last five to ten minutes.
+/// A thread-safe histogram of durations. Count, sum, minimum and maximum cover the time since the start or the last
+/// [`reset`](Series::reset); quantiles cover the last five to ten minutes.
 pub struct Series(Mutex<Inner>);
 
 struct Inner {
@@ -23,18 +23,18 @@ struct Inner {
     sum: Duration,
     min: Duration,
     max: Duration,
-    /// In microseconds; the current one, and the one before it.
+    /// Histograms of the current and the previous window, in microseconds.
     recent: [Histogram<u64>; 2],
     current_since: Instant,
 }
 
 impl Series {
-    /// One more.
+    /// Records a measurement.
     pub fn record(&self, took: Duration) {
         self.lock().record(took, Instant::now());
     }
 
-    /// Forgets everything.
+    /// Discards all measurements.
     pub fn reset(&self) {
         *self.lock() = Inner::new(Instant::now());
     }
@@ -44,7 +44,7 @@ impl Series {
         self.lock().distribution(Instant::now())
     }
 
-    /// How many measurements the quantiles are made of.
+    /// Returns the number of measurements that the quantiles cover.
     pub fn recent_count(&self) -> u64 {
         let mut inner = self.lock();
         inner.age(Instant::now());
@@ -106,7 +106,7 @@ impl Inner {
         let ms = |duration: Duration| duration.as_secs_f64() * 1e3;
         let quantile = |q| match both.is_empty() {
             true => f64::NAN,
-            // Of the two digits the histogram gives the upper end.
+            // The histogram returns the upper end of a bucket.
             false => (both.value_at_quantile(q) as f64 / 1e3).min(ms(self.max)),
         };
         Distribution {
@@ -155,7 +155,7 @@ mod tests {
             assert!((quantile / near - 1.0).abs() < 0.01, "{quantile} is not {near}");
         }
 
-        // An age later both count; two ages later only newer measurements do.
+        // After one window both count; after two windows only newer measurements do.
         series.record(ms(1000), start + WINDOW);
         assert!(series.distribution(start + WINDOW).recent.p50 < 60.0);
         let late = series.distribution(start + 2 * WINDOW);

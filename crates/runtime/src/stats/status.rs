@@ -4,7 +4,7 @@ use std::fmt;
 
 use ostler_engine::CoreStatus;
 
-/// The role of a server, in ZooKeeper's words.
+/// The role of a server, in ZooKeeper's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// The only server.

@@ -1,4 +1,4 @@
-//! Handshakes, on threads that give way to all others.
+//! TLS handshakes, on low-priority threads.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{ErrorKind, Read as _};
@@ -31,25 +31,25 @@ use crate::tls_stream::{ReadOutcome, TlsSession, TlsStream, TlsStreamError};
 
 const WAKE: Token = Token(usize::MAX);
 const EVENTS: usize = 256;
-/// Room for the longest handshake message, and for more.
+/// Larger than the longest handshake message.
 const SCRATCH_BYTES: usize = 128 << 10;
-/// How much these threads give way, of 19: beside another thread that has as much to do they get a quarter of the time.
+/// Nice value of these threads. Competing with one equally busy thread, they get a quarter of the CPU time.
 #[cfg(target_os = "linux")]
 const NICE: i32 = 5;
-/// A client that is refused has this long to read why.
+/// Time for a refused client to read the alert.
 const LINGER_MS: Millis = 1_000;
 
-/// Somebody who begins a TLS connection.
+/// A connection that is queued for a TLS handshake.
 pub struct PendingHandshake {
     pub stream: std::net::TcpStream,
     pub peer: SocketAddr,
     pub place: ConnectionPermit,
     pub is_linearizable: bool,
-    /// What has been read already.
+    /// Bytes already read from the socket.
     pub received: Vec<u8>,
 }
 
-/// How connections get to the threads that do handshakes.
+/// Distributes connections to the handshake threads.
 pub struct Handshakes {
     threads: Vec<(Sender<(PendingHandshake, InProgress)>, Waker)>,
     next: AtomicUsize,
@@ -59,7 +59,7 @@ pub struct Handshakes {
 }
 
 impl Handshakes {
-    /// For that many threads, which do not run yet.
+    /// Creates the state for `threads` threads, without starting them.
     pub fn new(
         config: &ClientTls,
         keys: &Arc<Keys>,
@@ -96,7 +96,7 @@ impl Handshakes {
         Ok((Arc::new(handshakes), all, lookup))
     }
 
-    /// Begins a handshake, unless too many are in progress.
+    /// Starts a handshake, or resets the connection if too many are in progress.
     pub fn begin(&self, handshake: PendingHandshake) {
         if let Some(limit) = self.limit.filter(|&limit| self.stats.outstanding() >= limit) {
             self.stats.exceeded.fetch_add(1, Ordering::Relaxed);
@@ -104,13 +104,13 @@ impl Handshakes {
             if let Some(text) = log_rate_limit::due(Line::warning(line)) {
                 tracing::warn!(peer = %handshake.peer, limit, "{text}");
             }
-            // A reset tells the client at once, and leaves nothing behind here.
+            // A reset notifies the client at once and leaves no socket state behind.
             let _ = SockRef::from(&handshake.stream).set_linger(Some(Duration::ZERO));
             return;
         }
         let progress = InProgress::new(&self.stats);
         let (thread, waker) = &self.threads[self.next.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
-        // Both fail only if the thread has ended with the server.
+        // Both calls fail only if the thread has exited at shutdown.
         let _ = thread.send((handshake, progress));
         let _ = waker.wake();
     }
@@ -119,7 +119,7 @@ impl Handshakes {
         self.stats.clone()
     }
 
-    /// Ends the threads, and the handshakes in progress.
+    /// Stops the threads and aborts the handshakes in progress.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
         for (_, waker) in &self.threads {
@@ -129,7 +129,7 @@ impl Handshakes {
     }
 }
 
-/// A handshake that is counted until this is dropped.
+/// Counts a handshake as in progress until dropped.
 pub(super) struct InProgress(Arc<TlsStats>);
 
 impl InProgress {
@@ -145,52 +145,52 @@ impl Drop for InProgress {
     }
 }
 
-/// One of the threads.
+/// State of one handshake thread.
 pub struct HandshakeThread {
     poll: Poll,
     incoming: Receiver<(PendingHandshake, InProgress)>,
     keys: Arc<Keys>,
     verifier: Arc<ClientVerifier>,
-    /// For clients whose names are to be looked up, if they may be.
+    /// Queue for reverse DNS lookups, if they are enabled.
     lookups: Option<Sender<PendingLookup>>,
     timeout_ms: Millis,
     stop: Arc<AtomicBool>,
-    /// By token; none is used twice.
+    /// Handshakes by token. Tokens are never reused.
     pending: BTreeMap<usize, Handshake>,
-    /// When each client must have answered, oldest first. One that has is there once more.
+    /// Deadlines for each client's next message, oldest first. Each reply adds a new entry for its client.
     deadlines: VecDeque<(Millis, usize)>,
-    /// When those are dropped that were refused, oldest first.
+    /// Times at which refused clients are dropped, oldest first.
     lingering: VecDeque<(Millis, usize)>,
     next: usize,
 }
 
-/// A client in the middle of a handshake.
+/// A handshake in progress.
 struct Handshake {
     stream: TcpStream,
     peer: SocketAddr,
     place: ConnectionPermit,
     is_linearizable: bool,
-    /// `None` before it has said anything: a silent one costs little.
+    /// `None` until the first bytes arrive, so that a silent connection costs little.
     encryption: Option<TlsStream>,
     deadline: Millis,
-    /// `None` once it is refused, and reads why.
+    /// `None` once the client is refused and the connection only lingers.
     progress: Option<InProgress>,
 }
 
-/// How a handshake stands.
+/// Progress of a handshake after a read.
 enum HandshakeStep {
-    /// The client is to go on.
+    /// Waiting for more input from the client.
     Waiting,
-    /// The same, after an answer.
+    /// A reply was sent; waiting for the client's next message.
     Answered,
-    /// It is over, and this has come behind it.
+    /// The handshake is complete. Holds the plaintext that followed it.
     Done(Vec<u8>),
 }
 
 impl HandshakeThread {
-    /// Runs until told to stop, and gives the workers their connections.
+    /// Runs until stopped, and dispatches established connections to the workers.
     pub fn run(&mut self, mut dispatcher: ConnectionDispatcher) {
-        // On Linux this is about the calling thread alone. Without it handshakes compete with requests.
+        // On Linux this affects only the calling thread. Without it, handshakes compete with requests.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::nice(NICE);
         let mut events = Events::with_capacity(EVENTS);
@@ -212,7 +212,7 @@ impl HandshakeThread {
                 let is_closed = event.is_read_closed() || event.is_error();
                 self.handle_event(event.token().0, is_closed, &mut scratch, &mut dispatcher);
             }
-            // The poll has found every connection that had said something by then.
+            // Time out clients only if the poll has returned every ready connection.
             if events.iter().count() < EVENTS {
                 self.close_overdue(now);
             }
@@ -252,7 +252,7 @@ impl HandshakeThread {
         self.pending.insert(token, pending);
     }
 
-    /// A socket has something to read, takes more, or is closed.
+    /// Handles a socket that is readable, writable or closed.
     fn handle_event(
         &mut self,
         token: usize,
@@ -268,7 +268,7 @@ impl HandshakeThread {
             self.pending.insert(token, pending);
             return;
         }
-        // A client that has given up before its turn came is not worth the work.
+        // Skip the handshake if the client disconnected while it was queued.
         let step = if is_closed && pending.encryption.is_none() {
             Err(HandshakeFailure::ClosedEarly)
         } else {
@@ -290,7 +290,7 @@ impl HandshakeThread {
                 return;
             }
             Ok(HandshakeStep::Answered) => {
-                // The client has the whole time again: what it had to wait for us is not its fault.
+                // Restart the timeout, so that time spent waiting for the server does not count against the client.
                 pending.deadline = clock::now() + self.timeout_ms;
                 self.deadlines.push_back((pending.deadline, token));
                 self.pending.insert(token, pending);
@@ -315,14 +315,14 @@ impl HandshakeThread {
         }
     }
 
-    /// The certificate names no address, but may name the host that has it.
+    /// Queues a reverse DNS lookup: the certificate does not match the address, but may match its host name.
     fn look_up(&self, pending: Handshake, early: Vec<u8>) {
         let Handshake { mut stream, peer, place, is_linearizable, encryption, progress, deadline } = pending;
-        // It fails only for a socket that is not registered.
+        // Fails only for a socket that is not registered.
         let _ = self.poll.registry().deregister(&mut stream);
         let stream = stream.into();
         if let (Some(lookup), Some(encryption)) = (&self.lookups, encryption) {
-            // The threads that look names up end after this one.
+            // The lookup threads outlive this thread.
             let client =
                 PendingLookup { stream, peer, place, is_linearizable, encryption, early, progress, deadline };
             let _ = lookup.send(client);
@@ -337,7 +337,7 @@ impl HandshakeThread {
         dispatcher: &mut ConnectionDispatcher,
     ) {
         let Handshake { mut stream, peer, place, is_linearizable, encryption, .. } = pending;
-        // It fails only for a socket that is not registered.
+        // Fails only for a socket that is not registered.
         let _ = self.poll.registry().deregister(&mut stream);
         let secured = encryption.map(|encryption| Box::new(TlsSession { encryption, early }));
         dispatcher.give(AcceptedConnection {
@@ -351,7 +351,7 @@ impl HandshakeThread {
         dispatcher.wake();
     }
 
-    /// Closes connections that have said nothing for too long.
+    /// Closes connections whose deadline has passed.
     fn close_overdue(&mut self, now: Millis) {
         let due = |queue: &mut VecDeque<(Millis, usize)>| queue.pop_front_if(|&mut (at, _)| at <= now);
         while let Some((at, token)) = due(&mut self.deadlines).or_else(|| due(&mut self.lingering)) {
@@ -367,7 +367,7 @@ impl HandshakeThread {
 }
 
 impl Handshake {
-    /// Reads the socket empty.
+    /// Reads until the socket is drained or the handshake is complete.
     fn read(&mut self, keys: &Keys, scratch: &mut [u8]) -> Result<HandshakeStep, HandshakeFailure> {
         let Some(encryption) = &mut self.encryption else {
             return match self.stream.read(scratch) {
@@ -392,7 +392,7 @@ impl Handshake {
         self.answer(early)
     }
 
-    /// Takes the first that a client says.
+    /// Processes the client's first bytes.
     fn hello(&mut self, keys: &Keys, bytes: &mut [u8]) -> Result<HandshakeStep, HandshakeFailure> {
         if bytes[0] != FIRST_BYTE {
             return Err(HandshakeFailure::Tls(rustls::Error::InvalidMessage(
@@ -418,8 +418,8 @@ impl Handshake {
         })
     }
 
-    /// Tells the client why it is refused, if there are words for it. Returns whether it has to be waited for: closing with
-    /// unread input could destroy them.
+    /// Sends the pending alert, if any. Returns whether the connection must linger: closing with unread input could
+    /// destroy the alert.
     fn send_alert(&mut self) -> bool {
         self.progress = None;
         let has_sent = self.encryption.take().is_some_and(|mut encryption| {
@@ -428,7 +428,7 @@ impl Handshake {
         has_sent && self.stream.shutdown(Shutdown::Write).is_ok()
     }
 
-    /// Whether a refused client is gone.
+    /// Discards input from a refused client. Returns whether it has disconnected.
     fn drain(&mut self, scratch: &mut [u8]) -> bool {
         loop {
             match self.stream.read(scratch) {

@@ -1,4 +1,4 @@
-//! The server's key and the certificates it trusts, as new connections get them.
+//! The server's key and trusted certificates, reloaded when their files change.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -9,17 +9,17 @@ use ostler_tls::rustls::ServerConfig;
 use ostler_tls::{Reloader, TlsError, TlsSettings};
 use parking_lot::Mutex;
 
-/// How often the files are looked at. A change counts at the second look.
+/// Interval between checks of the files. A change takes effect at the second check.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the next handshake uses. Connections keep what they began with.
+/// TLS configuration for new handshakes. Existing connections keep theirs.
 pub struct Keys {
     current: Mutex<Arc<ServerConfig>>,
-    /// For messages.
+    /// Path of the trust store, for error messages.
     trust_store: String,
 }
 
-/// Notices new files.
+/// Reloads the key and trust stores when they change.
 pub struct KeyWatch {
     keys: Arc<Keys>,
     reloader: Reloader<ServerConfig>,
@@ -27,7 +27,7 @@ pub struct KeyWatch {
 }
 
 impl Keys {
-    /// `ends` is told of the certificates that clients are shown.
+    /// Loads the stores, and registers the server's certificates with `ends` for expiry warnings.
     pub fn load(
         settings: &TlsSettings,
         ends: Arc<CertificateEnds>,
@@ -53,7 +53,7 @@ impl Keys {
 }
 
 impl KeyWatch {
-    /// Looks until `stop` is dropped.
+    /// Polls the files until the sender of `stop` is dropped.
     pub fn run(&mut self, stop: &Receiver<()>) {
         while stop.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             self.reload();

@@ -1,7 +1,7 @@
-//! Names of clients, looked up by their addresses: `ssl.allowReverseDnsLookup`.
+//! Reverse DNS lookups of client addresses: `ssl.allowReverseDnsLookup`.
 //!
-//! A certificate may name a host and not its address. The name server may take seconds to tell them apart, so this has threads of its
-//! own, which the other handshakes do not wait for.
+//! A certificate may contain a host name but no address. A lookup can take seconds, so lookups run on dedicated threads
+//! and do not delay other handshakes.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::limits::admission::ConnectionPermit;
 use crate::messages::AcceptedConnection;
 use crate::tls_stream::{TlsSession, TlsStream};
 
-/// A client whose handshake is over, except for its name.
+/// A completed handshake that still needs host name verification.
 pub(super) struct PendingLookup {
     pub(super) stream: std::net::TcpStream,
     pub(super) peer: SocketAddr,
@@ -27,11 +27,11 @@ pub(super) struct PendingLookup {
     pub(super) encryption: TlsStream,
     pub(super) early: Vec<u8>,
     pub(super) progress: Option<InProgress>,
-    /// It has given up by then.
+    /// The client is refused if the lookup has not started by this time.
     pub(super) deadline: Millis,
 }
 
-/// Looks names up.
+/// State of the lookup threads.
 #[derive(Clone)]
 pub struct NameLookup {
     clients: Arc<Mutex<Receiver<PendingLookup>>>,
@@ -39,7 +39,7 @@ pub struct NameLookup {
 }
 
 impl NameLookup {
-    /// How many may wait for the name server at a time.
+    /// Number of concurrent lookups.
     pub const THREADS: usize = 4;
 
     pub(super) fn new(verifier: Arc<ClientVerifier>) -> (Sender<PendingLookup>, NameLookup) {
@@ -47,14 +47,14 @@ impl NameLookup {
         (sender, NameLookup { clients: Arc::new(Mutex::new(clients)), verifier })
     }
 
-    /// Serves the threads that do handshakes, until they have ended.
+    /// Serves lookups until the handshake threads have exited.
     pub fn run(&self, mut dispatcher: ConnectionDispatcher) {
         loop {
             let next = self.clients.lock().recv();
             let Ok(client) = next else { return };
             let PendingLookup { stream, peer, place, is_linearizable, encryption, early, progress, deadline } =
                 client;
-            // Requests that waited behind slow answers of the name server give their places back at once.
+            // Fail requests that were queued behind slow lookups, to release their permits at once.
             if clock::now() > deadline {
                 self.verifier.refuse(&HandshakeFailure::LookupTimedOut, peer);
                 continue;
@@ -80,8 +80,8 @@ impl NameLookup {
     }
 }
 
-/// The name of the host with this address. The owner of the address decides which name the name server gives for it, so the name
-/// must lead back to the address.
+/// Returns the host name of this address. The owner of an address controls its reverse DNS entry, so the name must
+/// resolve back to the address.
 fn host_at(address: IpAddr) -> Option<String> {
     let host = dns_lookup::lookup_addr(&address).ok()?;
     let mut addresses = (&*host, 0).to_socket_addrs().ok()?;

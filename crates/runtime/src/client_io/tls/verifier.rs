@@ -1,4 +1,4 @@
-//! The identity of a client by its certificate, and the log lines about refused clients.
+//! Derives a client's identities from its certificate, and logs failed handshakes.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -14,27 +14,27 @@ use super::TlsStats;
 use crate::audit::AuditLog;
 use crate::tls_stream::TlsStream;
 
-/// Judges clients, on any thread.
+/// Verifies client certificates. Shared by the handshake and lookup threads.
 pub(super) struct ClientVerifier {
     checks_names: bool,
     super_user: Option<String>,
-    /// For messages.
+    /// Path of the trust store, for error messages.
     trust_store: String,
     stats: Arc<TlsStats>,
     audit: Option<Arc<AuditLog>>,
 }
 
-/// Why a handshake comes to nothing.
+/// Reason for a failed handshake.
 pub(super) enum HandshakeFailure {
-    /// The client has gone before its turn came. Whatever looks whether a port is open does that.
+    /// The client disconnected before the handshake began, as port probes do.
     ClosedEarly,
-    /// The client has gone later.
+    /// The client disconnected during the handshake.
     Closed,
-    /// It has said nothing for so many milliseconds.
+    /// The client sent nothing for this many milliseconds.
     TimedOut(Millis),
-    /// The name of its host could not be looked up in time.
+    /// The reverse DNS lookup timed out.
     LookupTimedOut,
-    /// Its certificate is for somebody else.
+    /// The certificate, which has this name, does not match the client's address.
     NameMismatch(String),
     Tls(rustls::Error),
 }
@@ -55,7 +55,8 @@ impl ClientVerifier {
         }
     }
 
-    /// What the client's certificate proves. `host` is the name that belongs to its address, if that has been looked up.
+    /// Returns the identities that the client's certificate proves. `host` is the result of a reverse DNS lookup, if
+    /// any.
     pub(super) fn identities(
         &self,
         encryption: Option<&TlsStream>,
@@ -71,7 +72,7 @@ impl ClientVerifier {
         Ok(identities_of(name, self.super_user.as_deref()))
     }
 
-    /// Counts a client that is refused, and tells the logs.
+    /// Counts a failed handshake and logs it. Certificate errors also go to the audit log.
     pub(super) fn refuse(&self, refusal: &HandshakeFailure, peer: SocketAddr) {
         let Some(line) = refusal.line() else { return };
         let cause = refusal.cause(&self.trust_store);
@@ -88,7 +89,7 @@ impl ClientVerifier {
     }
 }
 
-/// What a certificate with this name proves.
+/// Returns the identities that a certificate with this name proves.
 pub fn identities_of(name: String, super_user: Option<&str>) -> Vec<AuthId> {
     let is_super = super_user == Some(&*name);
     let super_user = is_super.then(|| AuthId::new("super", name.clone()));
@@ -103,7 +104,7 @@ impl HandshakeFailure {
         matches!(error, rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_))
     }
 
-    /// The lines of each kind are counted apart, so that a crowd of one kind does not hide another.
+    /// Returns the log message. Each message has its own rate limit, so a flood of one kind does not hide another.
     fn line(&self) -> Option<&'static str> {
         Some(match self {
             HandshakeFailure::ClosedEarly => return None,

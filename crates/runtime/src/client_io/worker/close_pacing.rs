@@ -1,26 +1,27 @@
-//! The pace at which clients are seen off that have closed their sessions.
+//! Limits the rate at which connections of closed sessions are shut down.
 //!
-//! To close a connection is the most work that the kernel does for a client. When thousands go at once, a worker that does it as fast
-//! as it can never sleeps. On a machine with few cores it then waits for the processor like any busy thread, and so do the clients
-//! that stay. So the pace begins slowly, and grows with the number that have gone lately. It soon outgrows any steady flow.
+//! Closing a connection is the most expensive thing that the kernel does for a client. When thousands close at once, an
+//! unpaced worker never sleeps. On a machine with few cores it then competes for the CPU like any busy thread, which
+//! delays the remaining clients. So the rate starts low and grows with the number of recent closes, until it exceeds
+//! any steady load.
 
 use std::collections::VecDeque;
 
 use ostler_engine::{ConnId, Millis};
 
-/// So many that wait are no crowd, and go at once.
+/// A queue of at most this length is not paced.
 const MAX_UNPACED: usize = 64;
-/// One goes in a millisecond, and one more for so many that have gone in this second and the one before. So 5,000 take less than a
-/// second, and ten times as many less than two.
+/// The rate is one close per millisecond, plus one for this many closes in the current and the previous second. So
+/// 5,000 take less than a second, and 50,000 less than two.
 const CLOSES_PER_RATE_STEP: u64 = 256;
 
-/// Connections that wait for the answer to their closeSession.
+/// Connections that wait for the reply to their closeSession.
 #[derive(Debug, Default)]
 pub(super) struct ClosePacer {
     waiting: VecDeque<ConnId>,
-    /// When the last one went.
+    /// Time of the last close.
     last: Millis,
-    /// How many went in that millisecond, in its second, and in the second before.
+    /// Number of closes in that millisecond, in that second, and in the previous second.
     closed: [u64; 3],
 }
 
@@ -29,7 +30,7 @@ impl ClosePacer {
         self.waiting.push_back(id);
     }
 
-    /// Who goes now, if it is time for one.
+    /// Returns the next connection to close, if the rate allows one.
     pub(super) fn next(&mut self, now: Millis) -> Option<ConnId> {
         if self.due()? > now {
             return None;
@@ -45,7 +46,7 @@ impl ClosePacer {
         self.waiting.pop_front()
     }
 
-    /// When it is time for the next one, if anybody waits.
+    /// Returns the time of the next close, or `None` if the queue is empty.
     pub(super) fn due(&self) -> Option<Millis> {
         let [in_ms, in_second, before] = self.closed;
         let is_within_rate =
@@ -58,7 +59,7 @@ impl ClosePacer {
 mod tests {
     use super::*;
 
-    /// Lets so many come, and returns how many go in that millisecond.
+    /// Queues `count` connections, and returns how many are closed in that millisecond.
     fn close_batch(close_pacer: &mut ClosePacer, count: u32, now: Millis) -> usize {
         (0..count).for_each(|id| close_pacer.push(ConnId(id)));
         let closed = std::iter::from_fn(|| close_pacer.next(now)).count();
@@ -66,7 +67,7 @@ mod tests {
         closed
     }
 
-    /// How many go in each millisecond, when so many come at once.
+    /// Queues a burst of connections, and returns the number closed in each millisecond.
     fn pace(close_pacer: &mut ClosePacer, count: u32, from: Millis) -> Vec<usize> {
         let mut closed = vec![close_batch(close_pacer, count, from)];
         while close_pacer.due().is_some() {

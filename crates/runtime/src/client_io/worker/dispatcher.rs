@@ -1,24 +1,24 @@
-//! Deals new connections to the workers.
+//! Distributes new connections among the workers.
 
 use crate::messages::{AcceptedConnection, WorkerHandle};
 
-/// Deals connections out to the workers.
+/// Assigns each connection to the least loaded worker.
 #[derive(Clone)]
 pub struct ConnectionDispatcher {
     workers: Vec<WorkerHandle>,
-    /// Which have been given connections that they do not know of yet.
+    /// For each worker, whether it has received connections since its last wake-up.
     needs_wake: Vec<bool>,
     next: usize,
 }
 
 impl ConnectionDispatcher {
-    /// To these workers, of which there is at least one.
+    /// `workers` must not be empty.
     pub fn new(workers: Vec<WorkerHandle>) -> ConnectionDispatcher {
         ConnectionDispatcher { needs_wake: vec![false; workers.len()], workers, next: 0 }
     }
 
-    /// Gives a connection to the worker that has fewest, among equals in turn. It learns of it when it is
-    /// [woken](Self::wake).
+    /// Queues a connection for the worker with the fewest connections, round-robin among equals. The worker picks it up
+    /// after [`wake`](Self::wake).
     pub fn give(&mut self, arrival: AcceptedConnection) {
         let count = self.workers.len();
         let chosen = (0..count)

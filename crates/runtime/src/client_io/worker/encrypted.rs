@@ -1,4 +1,4 @@
-//! Connections with TLS: the same as the others, with records between socket and frontend.
+//! The worker's handling of TLS connections, which adds a record layer between socket and frontend.
 
 use std::net::SocketAddr;
 
@@ -9,11 +9,11 @@ use super::Worker;
 use crate::client_io::tls::PendingHandshake;
 use crate::tls_stream::{CIPHERTEXT_BYTES, ReadOutcome, TlsSession, TlsStreamError};
 
-/// Room for what was in records is kept up to this size, bytes.
+/// The plaintext buffer shrinks to this capacity after use, in bytes.
 const MAX_IDLE_PLAINTEXT: usize = 128 << 10;
 
 impl Worker {
-    /// Goes on where the handshake has ended.
+    /// Takes over a connection after its handshake.
     pub(super) fn begin_encrypted(&mut self, id: ConnId, secured: TlsSession, now: Millis) {
         let TlsSession { encryption, early } = secured;
         if self.ciphertext.is_empty() {
@@ -34,7 +34,7 @@ impl Worker {
         }
     }
 
-    /// Where the clients are that speak TLS.
+    /// Returns the addresses of the TLS clients.
     pub(super) fn encrypted_peers(&self) -> Vec<SocketAddr> {
         let encrypted = self.sockets.iter().flatten().filter(|socket| socket.encryption.is_some());
         encrypted.map(|socket| socket.peer).collect()
@@ -58,11 +58,11 @@ impl Worker {
             Ok(ReadOutcome::End) if self.frontend.input_ended(id) => socket.readable = false,
             Ok(ReadOutcome::End) => return self.drop_connection(id, ConnectionEnd::PeerClosed, now),
             Ok(ReadOutcome::Part) => self.unfinished.push(id),
-            // No edge tells of the end of what it has sent.
+            // No further edge will signal EOF.
             Ok(ReadOutcome::All) if socket.read_closed => self.unfinished.push(id),
             Ok(ReadOutcome::All | ReadOutcome::Nothing) => socket.readable = false,
             Err(failure) => {
-                // With the reason, if it can have it.
+                // Try to send the alert.
                 let _ = encryption.flush(&mut socket.stream);
                 if let TlsStreamError::Tls(error) = failure
                     && let Some(text) =
@@ -78,11 +78,11 @@ impl Worker {
         }
     }
 
-    /// A client speaks TLS where others speak plain text.
+    /// Handles a client that starts TLS on a plaintext port.
     pub(super) fn begin_handshake(&mut self, id: ConnId, received: &[u8], now: Millis) {
         let Some(mut socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) else { return };
         self.count_closed();
-        // What has come is no ConnectRequest.
+        // The received bytes are not a ConnectRequest.
         self.frontend.remove(id, ConnectionEnd::BadHandshake, now);
         let Some(handshakes) = &self.handshakes else {
             let line = "a client started TLS on a plaintext port";
@@ -95,7 +95,7 @@ impl Worker {
             }
             return;
         };
-        // It fails only for a socket that is not registered.
+        // Fails only for a socket that is not registered.
         let _ = self.poll.registry().deregister(&mut socket.stream);
         handshakes.begin(PendingHandshake {
             stream: socket.stream.into(),
@@ -106,7 +106,7 @@ impl Worker {
         });
     }
 
-    /// Whether a connection has been told everything, also that nothing more comes.
+    /// Sends `close_notify` if the connection uses TLS. Returns whether nothing remains to be written.
     pub(super) fn has_sent_close_notify(&mut self, id: ConnId) -> bool {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return true };
         let stream = &mut socket.stream;

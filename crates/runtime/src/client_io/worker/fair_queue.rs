@@ -1,17 +1,17 @@
-//! The order in which connections take turns when not all can be served at once.
+//! A two-class queue that orders connections when not all can be served at once.
 
 use std::collections::VecDeque;
 
-/// A worker serves no more things than this in one turn of its loop, unless urgent ones wait: a fraction of a millisecond.
+/// Batch size per iteration while no urgent items are queued: a fraction of a millisecond of work.
 const SHORT_BATCH: usize = 16;
 
-/// Things that wait for their turn: the urgent ones and the others, each as they came.
+/// Two FIFO queues, one for urgent items and one for the rest.
 ///
-/// Every second turn is an urgent one's and every second one of the others', as long as there are both. So nobody waits
-/// for ever, and when ten thousand things come at one instant that are not urgent, the urgent hardly notice.
+/// While both are non-empty, they are served alternately. So no item starves, and a burst of ten thousand ordinary
+/// items hardly delays the urgent ones.
 #[derive(Debug)]
 pub(super) struct FairQueue<T> {
-    /// With when each came, counted in things; oldest first.
+    /// Items with their sequence numbers, oldest first.
     urgent: VecDeque<(u64, T)>,
     others: VecDeque<(u64, T)>,
     pushed: u64,
@@ -38,8 +38,8 @@ impl<T> FairQueue<T> {
         first.pop_front().or_else(|| second.pop_front()).map(|(_, item)| item)
     }
 
-    /// The next of a batch that has so many already. It ends after `max`, or after a few if no urgent one waits: one may have come
-    /// meanwhile, of which only the next look at the sockets tells.
+    /// Returns the next item of a batch that already has `taken` items. The batch ends at `max`, or at `SHORT_BATCH` if
+    /// no urgent item is queued, because only the next poll can discover new urgent items.
     pub(super) fn next_of_batch(&mut self, taken: usize, max: usize) -> Option<T> {
         let continues = taken < if self.urgent.is_empty() { SHORT_BATCH } else { max };
         continues.then(|| self.next()).flatten()
@@ -49,12 +49,12 @@ impl<T> FairQueue<T> {
         self.urgent.is_empty() && self.others.is_empty()
     }
 
-    /// Now, for [`has_served`](Self::has_served).
+    /// Returns the current position, for [`has_served`](Self::has_served).
     pub(super) fn mark(&self) -> u64 {
         self.pushed
     }
 
-    /// Whether everything that had come at `mark` has had its turn.
+    /// Returns whether all items pushed before `mark` have been served.
     pub(super) fn has_served(&self, mark: u64) -> bool {
         [&self.urgent, &self.others]
             .iter()

@@ -1,4 +1,4 @@
-//! Until when everything that clients had sent has been read (invariant 8d).
+//! Tracks the time up to which all client input has been read (invariant 8d).
 
 use std::collections::VecDeque;
 
@@ -6,14 +6,15 @@ use ostler_engine::Millis;
 
 use super::fair_queue::FairQueue;
 
-/// *Heard-through*: a client that has said nothing by then was silent, for its bytes would have been read.
+/// The *heard-through* time: a client from which nothing was read by then was silent, because its bytes would have been
+/// read.
 ///
-/// It is the beginning of a poll whose sockets have all been read since. Any later moment would take for silence what still
-/// waits in a socket, and end living sessions.
+/// It is the start of the latest poll whose sockets have all been read since. A later time would mistake unread input
+/// for silence, and expire live sessions.
 #[derive(Debug)]
 pub(super) struct HeardThrough {
     at: Millis,
-    /// When polls began that found all there was, and up to which mark the sockets they found must be read; oldest first.
+    /// Start times of complete polls, each with the queue mark up to which sockets must be read; oldest first.
     polls: VecDeque<(Millis, u64)>,
 }
 
@@ -22,12 +23,12 @@ impl HeardThrough {
         HeardThrough { at: now, polls: VecDeque::new() }
     }
 
-    /// A poll that began then has found every socket with something to read, and all are in `ready`.
+    /// Records that the poll that started at `began` returned every readable socket, and that all are in `ready`.
     pub(super) fn record_complete_poll<T>(&mut self, began: Millis, ready: &FairQueue<T>) {
         self.polls.push_back((began, ready.mark()));
     }
 
-    /// How far it is, now that some of `ready` have been read.
+    /// Advances past the polls whose sockets have been read, and returns the heard-through time.
     pub(super) fn after<T>(&mut self, ready: &FairQueue<T>) -> Millis {
         while let Some((began, _)) = self.polls.pop_front_if(|&mut (_, mark)| ready.has_served(mark)) {
             self.at = began;

@@ -1,32 +1,34 @@
-//! When a socket was read from, which tells who goes first when many sockets wait.
+//! Recent read times of a socket, used to prioritize active clients when many sockets are ready.
 
 use ostler_engine::Millis;
 
-/// Less than the time between two heartbeats. So clients that come, go or wake up by the thousand were heard once in it at most.
+/// Shorter than the heartbeat interval, so that clients that connect, close or wake up in bulk have at most one read in
+/// this window.
 const RECENT_MS: Millis = 1_000;
 
-/// The last two times that a socket had something.
+/// The last two times at which a socket had input.
 #[derive(Debug, Default)]
 pub(super) struct RecentReads {
     /// The newest first.
     at: [Option<Millis>; 2],
-    /// The turn of the worker's loop of the newest.
+    /// Loop iteration of the newest read.
     iteration: u64,
 }
 
 impl RecentReads {
-    /// Something was read. Returns whether it was the first.
+    /// Records a read. Returns whether it was the socket's first.
     pub(super) fn note(&mut self, now: Millis, iteration: u64) -> bool {
         *self = RecentReads { at: [Some(now), self.at[0]], iteration };
         self.at[1].is_none()
     }
 
-    /// Turns count from 1.
+    /// Returns whether the newest read was in this iteration. Iterations count from 1.
     pub(super) fn was_in(&self, iteration: u64) -> bool {
         self.iteration == iteration
     }
 
-    /// How often the client was heard lately, up to twice. Once, he may wait for an answer. Twice, he is at work.
+    /// Returns the number of recent reads, at most 2. With one, the client may be waiting for a reply. With two, it is
+    /// active.
     pub(super) fn recent_count(&self, now: Millis) -> usize {
         self.at.iter().flatten().filter(|&&at| now.saturating_sub(at) < RECENT_MS).count()
     }

@@ -1,22 +1,22 @@
-//! Whether a worker has one busy client, or several that would wait for each other.
+//! Detects whether a worker has a single active client, or several that would delay each other.
 
 use ostler_engine::ConnId;
 
-/// A client is alone after more turns than this with requests of nobody else.
+/// A client is the sole client after more than this many iterations without input from another.
 const MIN_ITERATIONS: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct SoleClientDetector {
-    /// Who was read from last, if anybody.
+    /// The connection that was read last.
     last: Option<ConnId>,
-    /// How many were read from in this turn.
+    /// Number of reads in this iteration.
     count: usize,
-    /// For how many turns it was `last` alone.
+    /// Number of consecutive iterations in which only `last` was read.
     iterations: u32,
 }
 
 impl SoleClientDetector {
-    /// This connection was read from.
+    /// Records a read from this connection.
     pub(super) fn note(&mut self, id: ConnId) {
         if self.last.replace(id) != Some(id) {
             self.iterations = 0;
@@ -24,7 +24,7 @@ impl SoleClientDetector {
         self.count += 1;
     }
 
-    /// The turn is over. Whether the last turns with requests were of one client alone.
+    /// Ends the iteration. Returns whether the recent iterations with input all served one client.
     pub(super) fn has_sole_client(&mut self) -> bool {
         match std::mem::take(&mut self.count) {
             0 => {}

@@ -1,8 +1,8 @@
-//! A thread that steps in for an I/O thread that waits for the disk.
+//! A standby thread that takes over a worker whose I/O thread is blocked on the disk.
 //!
-//! An I/O thread may write the log itself, because on a quick disk that takes no longer than to wake the log's thread. Meanwhile it
-//! leaves its worker here. If the disk takes its time after all, the thread that stands by goes on with the worker's connections,
-//! and the other one stands by from then on.
+//! An I/O thread may write the log inline, because on a fast disk that is no slower than waking the log thread.
+//! Meanwhile it parks its worker here. If the write is slow after all, the standby thread takes over the worker, and
+//! the blocked thread becomes the standby.
 
 use std::time::{Duration, Instant};
 
@@ -10,9 +10,9 @@ use parking_lot::{Condvar, Mutex};
 
 use super::Worker;
 
-/// Connections wait no longer than about twice this for a disk.
+/// A slow disk stalls a worker's connections for at most about twice this time.
 const TAKEOVER_DELAY: Duration = Duration::from_millis(2);
-/// Looks without anything left here, after which whoever stands by sleeps until something is.
+/// After this many polls without a parked worker, the standby thread sleeps until one is parked.
 const IDLE_POLLS: u32 = 50;
 
 #[derive(Default)]
@@ -25,15 +25,15 @@ pub struct StandbySlot {
 struct Slot {
     /// At most one, since one thread at a time writes the log.
     worker: Option<(Instant, Box<Worker>)>,
-    /// How often one was left.
+    /// Number of times that a worker was parked.
     deposits: u64,
-    /// Workers that have not ended.
+    /// Number of workers that have not exited.
     running: usize,
     is_asleep: bool,
 }
 
 impl StandbySlot {
-    /// For so many workers.
+    /// Creates the slot for `running` workers.
     pub fn new(running: usize) -> StandbySlot {
         StandbySlot { slot: Mutex::new(Slot { running, ..Slot::default() }), changed: Condvar::new() }
     }
@@ -47,18 +47,18 @@ impl StandbySlot {
         }
     }
 
-    /// The worker that was left, unless another thread goes on with it.
+    /// Returns the parked worker, unless the standby thread has taken it over.
     pub(super) fn take_back(&self) -> Option<Box<Worker>> {
         self.slot.lock().worker.take().map(|(_, worker)| worker)
     }
 
-    /// Nobody stands by any more: not all workers could begin.
+    /// Releases the standby thread, because not all workers could be started.
     pub fn dismiss(&self) {
         self.slot.lock().running = 0;
         self.changed.notify_all();
     }
 
-    /// A worker has ended.
+    /// Records that a worker has exited.
     pub(super) fn ended(&self) {
         let mut slot = self.slot.lock();
         slot.running = slot.running.saturating_sub(1);
@@ -66,7 +66,7 @@ impl StandbySlot {
         self.changed.notify_all();
     }
 
-    /// Waits for a worker that was left for too long. `None` when all have ended.
+    /// Waits for a worker that has been parked for too long. Returns `None` when all workers have exited.
     pub(super) fn wait(&self) -> Option<Box<Worker>> {
         let mut slot = self.slot.lock();
         let (mut deposits, mut idle) = (slot.deposits, 0);
@@ -93,7 +93,7 @@ impl StandbySlot {
     pub(super) fn wait_until_asleep(&self) {
         let since = Instant::now();
         while !self.slot.lock().is_asleep {
-            assert!(since.elapsed() < ostler_platform::testing::FAILED, "he never sleeps");
+            assert!(since.elapsed() < ostler_platform::testing::FAILED, "the standby thread never sleeps");
             std::thread::sleep(TAKEOVER_DELAY);
         }
     }

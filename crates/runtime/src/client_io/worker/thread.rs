@@ -1,25 +1,25 @@
-//! What an I/O thread does: turns of a worker, and the log for a client that is alone.
+//! The main loop of an I/O thread: runs a worker, and writes the log inline for a sole client.
 
 use mio::Events;
 use ostler_platform::clock;
 
 use super::{EVENTS, READ_BYTES, StandbySlot, Worker};
 
-/// What a thread needs to serve any worker.
+/// Per-thread buffers, usable with any worker.
 pub(super) struct Buffers {
     pub(super) events: Events,
     pub(super) scratch: Vec<u8>,
 }
 
-/// What comes after a turn.
+/// The thread's next step after an iteration.
 pub(super) enum Next {
     Continue,
-    /// The log, while another thread may have the worker.
+    /// Write the log inline. The standby thread may take over the worker meanwhile.
     Write,
     Stop,
 }
 
-/// An I/O thread, which serves a worker. Without one it stands by for another.
+/// Runs an I/O thread. Without a worker, the thread acts as the standby.
 pub fn serve(mut worker: Option<Box<Worker>>, standby: &StandbySlot) {
     let mut buffers = Buffers { events: Events::with_capacity(EVENTS), scratch: vec![0; READ_BYTES] };
     while let Some(mut mine) = worker.take().or_else(|| standby.wait()) {
@@ -35,7 +35,7 @@ pub fn serve(mut worker: Option<Box<Worker>>, standby: &StandbySlot) {
     }
 }
 
-/// Writes the log, and has the core hear of it. The worker is gone if that took long.
+/// Writes the log and runs the core. Returns `None` if the standby thread has taken over the worker.
 pub(super) fn write(worker: Box<Worker>, standby: &StandbySlot) -> Option<Box<Worker>> {
     let (core, log) = (worker.core.clone(), worker.log.clone());
     let Some(mut writer) = log.begin() else { return Some(worker) };

@@ -1,8 +1,8 @@
-//! How much memory this server may have, and how much of that is taken.
+//! Reads this server's memory limits and usage from the system.
 //!
-//! A process is killed when its control group has no memory left, or a group around that, or the machine. The kernel first
-//! drops copies of files, so these do not count. What is mapped and in use does, such as the busy parts of the program itself:
-//! without them it would crawl. [`MemoryLimits`] knows the groups of both versions (cgroup v1 and v2).
+//! A process is killed when its cgroup, an ancestor cgroup or the machine runs out of memory. The kernel drops the page
+//! cache first, so that does not count. Active mapped pages do count, such as the hot parts of the executable, because
+//! the process would thrash without them. [`MemoryLimits`] supports cgroup v1 and v2.
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use std::{fmt, fs};
 
 use ostler_config::MemoryLimit;
 
-/// A limit, and what counts towards it, in bytes.
+/// A memory limit and the usage that counts towards it, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryUsage {
     pub limit: u64,
@@ -18,7 +18,7 @@ pub struct MemoryUsage {
     pub whose: LimitSource,
 }
 
-/// Who sets a limit.
+/// The origin of a memory limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitSource {
     /// `ostler.memoryLimit`.
@@ -28,11 +28,10 @@ pub enum LimitSource {
     Machine,
 }
 
-/// The smallest and the largest part of a limit that is kept free for what must go on: sessions, reads, deletes,
-/// snapshots.
+/// Minimum and maximum of the reserve, which is kept free for sessions, reads, deletes and snapshots.
 const RESERVE: (u64, u64) = (8 << 20, 512 << 20);
-/// The buffers of a snapshot and of one request of 1 MB do not shrink with the limit. They get this much if it is no more than a
-/// fifth of the limit.
+/// The buffers of a snapshot and of one 1 MB request do not shrink with the limit. This much is reserved for them, up
+/// to a fifth of the limit.
 const FIXED_BUFFERS: u64 = 12 << 20;
 
 impl MemoryUsage {
@@ -40,12 +39,12 @@ impl MemoryUsage {
         self.limit.saturating_sub(self.used)
     }
 
-    /// The tree must not grow into this.
+    /// Returns the amount of memory that the tree must leave free.
     pub fn reserve(&self) -> u64 {
         (self.limit / 8).max(FIXED_BUFFERS.min(self.limit / 5)).clamp(RESERVE.0, RESERVE.1)
     }
 
-    /// What is left beyond the reserve; less than 0 if that has been touched.
+    /// Returns the free memory beyond the reserve; negative if the reserve is in use.
     pub(crate) fn spare(&self) -> i64 {
         self.left() as i64 - self.reserve() as i64
     }
@@ -80,18 +79,18 @@ struct Cgroup {
     version: CgroupVersion,
 }
 
-/// Everything that limits this process. Limits may change while it runs.
+/// All memory limits of this process. Their values may change at run time.
 #[derive(Debug)]
 pub(crate) struct MemoryLimits {
-    /// Of the file system; another directory in tests.
+    /// Root of the file system; a temporary directory in tests.
     root: PathBuf,
     setting: Option<NonZeroU64>,
-    /// The process's own groups, and all around them that can be seen.
+    /// The process's cgroups and their visible ancestors.
     groups: Vec<Cgroup>,
 }
 
 impl MemoryLimits {
-    /// Of this process; `None` if it is to have no limit.
+    /// Discovers the limits of this process. Returns `None` if the limit is disabled.
     pub fn of(limit: MemoryLimit) -> Option<MemoryLimits> {
         let setting = match limit {
             MemoryLimit::Found => None,
@@ -109,7 +108,7 @@ impl MemoryLimits {
         MemoryLimits { root: root.to_owned(), setting, groups: groups.collect() }
     }
 
-    /// The limit that will be met first; `None` if there is none that can be read.
+    /// Returns the limit that will be reached first, or `None` if none can be read.
     pub fn read(&self) -> Option<MemoryUsage> {
         let machine = self.fields("proc/meminfo");
         let own = kib(&self.fields("proc/self/status"), "VmRSS:").unwrap_or(0);
@@ -138,14 +137,15 @@ impl MemoryLimits {
     }
 }
 
-/// Whether this process has most of the memory. If others have, it is not this server's tree that must not grow.
+/// Returns whether this process uses most of the memory. If other processes do, their usage should not stop the tree
+/// from growing.
 fn uses_majority(own: u64, limit: u64) -> bool {
     own > limit / 2
 }
 
-/// A line of `mountinfo` about control groups that can limit memory.
+/// A `mountinfo` line for a cgroup hierarchy that can limit memory.
 struct Mount<'a> {
-    /// The group that is seen at the mount point.
+    /// The cgroup at the mount point.
     top: &'a str,
     point: &'a str,
     version: CgroupVersion,
@@ -166,7 +166,7 @@ impl Mount<'_> {
         Some(Mount { top, point, version })
     }
 
-    /// The process's group in this hierarchy, and those around it. `own` is `/proc/self/cgroup`.
+    /// Returns the process's cgroup in this hierarchy and its ancestors. `own` is the content of `/proc/self/cgroup`.
     fn groups(&self, root: &Path, own: &str) -> Vec<Cgroup> {
         let of_line = |line: &str| {
             let mut fields = line.splitn(3, ':').skip(1);
@@ -179,7 +179,7 @@ impl Mount<'_> {
         };
         let point = root.join(self.point.trim_start_matches('/'));
         let path = own.lines().find_map(of_line).unwrap_or_default();
-        // In a container the mount point may be the container's own group, and the path the one outside.
+        // In a container, the mount point may be the container's own cgroup while the path is the host's.
         let below = Path::new(&path).strip_prefix(self.top).unwrap_or(Path::new(""));
         let below = if point.join(below).is_dir() { below } else { Path::new("") };
         let group = |path: &Path| Cgroup { directory: point.join(path), version: self.version };
@@ -188,14 +188,14 @@ impl Mount<'_> {
 }
 
 impl Cgroup {
-    /// Its limit, if it has one below what the machine has. This process has `own` bytes.
+    /// Returns the cgroup's usage if its limit is below the machine's `total`. This process uses `own` bytes.
     fn read(&self, total: Option<u64>, own: u64) -> Option<MemoryUsage> {
         let read = |file: &str| fs::read_to_string(self.directory.join(file)).ok();
         let number = |file: &str| read(file)?.trim().parse::<u64>().ok();
         let is_limit = |limit: &u64| total.is_none_or(|total| *limit < total);
         let (limit, taken, stat, names) = match self.version {
             CgroupVersion::V2 => {
-                // Beyond `high` the kernel slows the process down until it cannot serve anybody.
+                // Above `high`, the kernel throttles the process so much that it cannot serve clients.
                 let limit = number("memory.max").into_iter().chain(number("memory.high")).min();
                 (
                     limit.filter(is_limit)?,
@@ -206,7 +206,7 @@ impl Cgroup {
             }
             CgroupVersion::V1 => {
                 let stat = read("memory.stat")?;
-                // Of groups around it that cannot be seen, too.
+                // Includes the limits of ancestors that are not visible.
                 let around = field(&stat, "hierarchical_memory_limit");
                 let limit = number("memory.limit_in_bytes").into_iter().chain(around).min();
                 let names =
@@ -282,7 +282,8 @@ mod tests {
         let root = Root::new().with("proc/self/mountinfo", MOUNTS).with("proc/self/cgroup", "0::/\n");
         let root = root.with_group("", "134217728\n", 64, stat).with("sys/fs/cgroup/memory.high", "max\n");
         let room = root.read(None).unwrap();
-        // 20 MiB are files, of which 1 is in memory alone and 5 are mapped and in use. The kernel can give 1 more back.
+        // 20 MiB are page cache, of which 1 is shared memory and 5 are mapped and active. Another 1 is reclaimable
+        // slab.
         assert_eq!(room, MemoryUsage { limit: 128 * MIB, used: 49 * MIB, whose: LimitSource::Container });
         assert_eq!((room.left(), room.reserve(), room.spare()), (79 * MIB, 16 * MIB, 63 * MIB as i64));
         assert_eq!(format!("{room} ({})", room.whose), "49 of 128 MiB (the limit of the container)");

@@ -4,18 +4,18 @@ use ostler_tree::footprint;
 
 use super::bounds::MemoryUsage;
 
-/// How much memory there is for a larger tree.
+/// Level of memory pressure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemoryPressure {
     #[default]
     Enough,
-    /// People should know.
+    /// Memory is low enough to warn operators.
     Low,
     /// The tree must not grow.
     Short,
 }
 
-/// Remembers what was decided, so that a decision at the limit does not change all the time.
+/// Derives the pressure level with hysteresis, so that it does not flap at the limit.
 ///
 /// Deletes return little memory to the system: the allocator keeps it for the next znodes. So the tree may grow back to its largest
 /// size although the process is inside the reserve.
@@ -29,7 +29,7 @@ pub(super) struct PressureDetector {
     is_overdrawn: bool,
 }
 
-/// The memory of a tree with so many znodes and bytes of paths and data.
+/// Estimates the memory of a tree with this many znodes and bytes of paths and data.
 pub(crate) fn tree_bytes(znodes: u64, data_bytes: u64) -> u64 {
     znodes * footprint::ZNODE + data_bytes
 }
@@ -64,9 +64,9 @@ impl PressureDetector {
         self.supply
     }
 
-    /// Whether the tree has gone on growing during a shortage until half of the reserve is gone. Writes are judged against the state
-    /// before the writes in flight, so a sequence of them can grow the tree although none seems to. From here on no write may store
-    /// anything.
+    /// Returns whether the tree has kept growing during a shortage until half of the reserve is used. Writes are
+    /// checked against the state before the writes in flight, so a sequence of them can grow the tree although none
+    /// seems to. While this is set, no write may store data.
     pub(super) fn is_overdrawn(&self) -> bool {
         self.is_overdrawn
     }
@@ -142,7 +142,7 @@ mod tests {
         );
         assert_eq!(pressure(&mut all, 89, 60), MemoryPressure::Low);
         assert_eq!(pressure(&mut all, 89, 61), MemoryPressure::Short);
-        // The memory goes back to the system, and something else takes it.
+        // The memory is returned to the system, and then used for something else.
         assert_eq!(pressure(&mut all, 20, 5), MemoryPressure::Enough);
         assert_eq!(pressure(&mut all, 89, 5), MemoryPressure::Short);
     }

@@ -1,4 +1,4 @@
-//! Sizes of buffers. On machines with much memory they are as large as is useful, elsewhere a part of the limit.
+//! Buffer sizes: a fraction of the memory limit, capped at the largest useful size.
 
 use std::num::NonZeroU64;
 
@@ -6,12 +6,12 @@ use ostler_config::ServerConfig;
 
 use super::bounds::{LimitSource, MemoryLimits};
 
-/// What memory is shared out to, bytes.
+/// Memory budgets, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
-    /// Output that the clients of all I/O threads have not taken.
+    /// Unsent output to clients, over all I/O threads.
     pub unsent: usize,
-    /// Requests under way, of all I/O threads.
+    /// Requests in flight, over all I/O threads.
     pub held: usize,
     /// Requests for reads that exceed `jute.maxbuffer`, of all I/O threads.
     pub long_reads: usize,
@@ -19,9 +19,9 @@ pub struct Sizes {
     pub pinned: usize,
     /// Large replies over HTTP, and as much again for large requests.
     pub bodies: usize,
-    /// Messages that wait for another server.
+    /// Messages queued for one peer.
     pub queue: usize,
-    /// Log entries in one of them.
+    /// Log entries in one peer message.
     pub message: usize,
     /// Applied log entries that are kept for followers. While one catches up by a snapshot there are 16 times as many.
     pub entries: usize,
@@ -29,9 +29,9 @@ pub struct Sizes {
     pub backup: usize,
     /// Entries that wait for the audit log.
     pub audit: usize,
-    /// Most I/O threads, as a count. Each may hold a few requests of the largest size.
+    /// Maximum number of I/O threads (not bytes). Each may hold a few requests of the largest size.
     pub workers: usize,
-    /// A segment of the log. A start has two of them in memory.
+    /// A log segment. Recovery holds two in memory.
     segment: u64,
 }
 
@@ -39,19 +39,19 @@ const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 const PAGE: u64 = 4 << 10;
 
-/// Where jemalloc looks for its settings when a program begins.
+/// The environment variable that jemalloc reads at program start.
 const ALLOCATOR_VARIABLE: &str = "_RJEM_MALLOC_CONF";
 /// Freed memory returns to the arena that it came from, and a thread allocates from one arena only. Any thread may apply the log, and a
 /// snapshot is restored by yet another, so with several arenas new znodes cannot use the memory of deleted ones.
 const ONE_ARENA_CONF: &str = "narenas:1";
-/// In addition it returns memory after half a second instead of ten: under load that is a sixth of what a container of 64 MiB has.
-/// Writes take a little more of the processor for it.
+/// Also returns freed memory after half a second instead of ten. Under load that saves a sixth of a 64 MiB container,
+/// at a small CPU cost for writes.
 const LOW_MEMORY_CONF: &str = "narenas:1,dirty_decay_ms:500";
 /// With more memory the delay does not matter.
 const LOW_MEMORY_BYTES: u64 = 1 << 30;
 
-/// The variable that the environment lacks for an allocator that is sparing, and its value. `None` if the server has a large machine to
-/// itself, or if an operator has set the variable.
+/// Returns the environment variable and value that make the allocator conserve memory. Returns `None` if the server has
+/// a large machine to itself, or if the operator has set the variable.
 pub fn allocator_environment(config: &ServerConfig) -> Option<(&'static str, &'static str)> {
     let room = MemoryLimits::of(config.memory_limit)?.read()?;
     let value = if room.limit < LOW_MEMORY_BYTES {
@@ -72,7 +72,7 @@ impl Sizes {
     }
 
     fn within(limit: Option<u64>) -> Sizes {
-        // One of so many parts, but no less than works, and no more than is useful.
+        // A fraction of the limit, clamped between the smallest workable and the largest useful size.
         let part = |parts: u64, least: usize, most: usize| {
             let part = limit.map_or(usize::MAX, |limit| usize::try_from(limit / parts).unwrap_or(usize::MAX));
             part.clamp(least, most)
@@ -83,7 +83,7 @@ impl Sizes {
             long_reads: part(16, MIB, 256 * MIB),
             pinned: part(16, MIB, 128 * MIB),
             bodies: part(16, MIB, 64 * MIB),
-            // As large as the messages that may be on their way, or they would be dropped.
+            // Must hold all messages in flight, or they would be dropped.
             queue: part(16, 4 * MIB, 64 * MIB),
             message: part(1_024, 64 * KIB, MIB),
             entries: part(128, 256 * KIB, 32 * MIB),
@@ -94,7 +94,7 @@ impl Sizes {
         }
     }
 
-    /// The size of a log segment for which `configured` is wanted.
+    /// Returns the `configured` segment size, capped by the memory budget.
     pub fn segment(&self, configured: NonZeroU64) -> NonZeroU64 {
         configured.min(NonZeroU64::new(self.segment).expect("the size has a minimum"))
     }

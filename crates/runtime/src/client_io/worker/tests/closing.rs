@@ -1,8 +1,8 @@
-//! How connections end, and the worker.
+//! Tests of closing connections and stopping the worker.
 
 use super::*;
 
-/// A worker that is told to stop while a write of its client waits for the log.
+/// Returns a stopping worker whose client has a write that is waiting for the log.
 fn stopping() -> (Fixture, Client) {
     let mut fixture = Fixture::new();
     let mut client = fixture.with_session(arrival());
@@ -15,7 +15,7 @@ fn stopping() -> (Fixture, Client) {
 #[test]
 fn a_connection_that_cannot_be_served_is_closed_and_counts_no_more() {
     let faults: [fn(&mut AcceptedConnection, &mut Client); 3] = [
-        // No poll takes a file.
+        // A regular file cannot be registered with a poll.
         |arrival, _| arrival.stream = OwnedFd::from(std::fs::File::open("/dev/null").unwrap()).into(),
         |arrival, _| arrival.identities = vec![AuthId::new("x509", "x".repeat(READ_BYTES))],
         |_, client| client.send(&[ostler_platform::tls::FIRST_BYTE]),
@@ -70,7 +70,7 @@ fn a_socket_that_fails_is_closed() {
         let (log, mut client) = (Log::start(), fixture.with_session(connection));
         client.ask(&[read("/")]);
         fixture.settle();
-        // With bytes that it has not read, this is a reset.
+        // Closing with unread bytes resets the connection.
         drop(client);
         fixture.settle();
         assert_eq!((fixture.connections(), log.count("socket error")), (0, 1), "{}", log.text());
@@ -116,7 +116,7 @@ fn a_client_has_only_so_long_to_take_its_last_bytes_and_to_close() {
             let mut fixture = Fixture::new();
             let mut client = fixture.answered(connection, bytes);
             fixture.settle();
-            // Neither taking a part nor talking gains time.
+            // Neither a partial read nor more input extends the deadline.
             fixture.now += time - 1;
             client.take();
             client.send(b"more");

@@ -1,5 +1,5 @@
-//! Workers whose turns and clock are in the hands of the test. Their sockets are pairs of Unix sockets: there the other end has
-//! the bytes when a write returns.
+//! Worker tests, in which the test drives the loop and the clock. Connections are Unix socket pairs, so bytes are
+//! readable as soon as a write returns.
 
 mod closing;
 mod threads;
@@ -24,7 +24,7 @@ use crate::limits::admission::{PortKind, ResourceLimits};
 use crate::tls_stream::TlsSession;
 
 const TIMEOUT_MS: u32 = 600_000;
-/// More than a socket holds.
+/// Larger than a socket buffer.
 const LARGE_BYTES: usize = 4 * FLUSH_BYTES;
 
 /// The worker of a standalone server, and the other ends of its channels.
@@ -40,11 +40,11 @@ struct Fixture {
 struct Client {
     stream: UnixStream,
     tls: Option<ClientConnection>,
-    /// Whether it has read to the end.
+    /// Whether the client has read EOF.
     has_ended: bool,
 }
 
-/// A connection in plain text, and its client.
+/// Returns a plaintext connection and its client.
 fn arrival() -> (AcceptedConnection, Client) {
     let (ours, theirs) = UnixStream::pair().unwrap();
     for end in [&ours, &theirs] {
@@ -66,7 +66,8 @@ fn arrival() -> (AcceptedConnection, Client) {
     (arrival, Client { stream: theirs, tls: None, has_ended: false })
 }
 
-/// A connection whose handshake is over, and its client. What he does `early` is read with the end of the handshake.
+/// Returns a TLS connection after its handshake, and its client. Data sent in `early` arrives with the end of the
+/// handshake.
 fn encrypted(early: impl FnOnce(&mut Client)) -> (AcceptedConnection, Client) {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("test", FAILED * 60).unwrap());
     let store = |name: &str, pem: &str| {
@@ -98,7 +99,7 @@ fn encrypted(early: impl FnOnce(&mut Client)) -> (AcceptedConnection, Client) {
     (arrival, client)
 }
 
-/// A connection of each kind.
+/// Returns a plaintext connection and a TLS connection.
 fn both() -> [(AcceptedConnection, Client); 2] {
     [arrival(), encrypted(|_| {})]
 }
@@ -131,12 +132,12 @@ impl Client {
         self.send(&bytes);
     }
 
-    /// Without a word of TLS.
+    /// Shuts down the write side without `close_notify`.
     fn end(&self) {
         self.stream.shutdown(Shutdown::Write).unwrap();
     }
 
-    /// All that has come.
+    /// Returns all bytes received so far.
     fn take(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let ended = self.stream.read_to_end(&mut bytes);
@@ -146,13 +147,13 @@ impl Client {
         while !records.is_empty() {
             tls.read_tls(&mut records).unwrap();
             tls.process_new_packets().unwrap();
-            // It would block when it has given what there is.
+            // Returns `WouldBlock` after the available data.
             let _ = tls.reader().read_to_end(&mut plain);
         }
         plain
     }
 
-    /// The errors of the replies that have come, 0 for none.
+    /// Returns the error codes of the replies received so far; 0 means success.
     fn replies(&mut self) -> Vec<i32> {
         errors(&self.take())
     }
@@ -202,13 +203,13 @@ impl Fixture {
         Fixture { worker: Box::new(worker), handle, buffers, now: clock::now(), questions, archive }
     }
 
-    /// One turn, which does not wait.
+    /// Runs one iteration without blocking.
     fn iterate(&mut self) -> Next {
         self.worker.has_messages = true;
         self.worker.iterate(&mut self.buffers, || self.now)
     }
 
-    /// Takes turns until it would rest.
+    /// Iterates until the worker is idle.
     fn settle(&mut self) {
         for _ in 0..1_000 {
             self.iterate();
@@ -224,13 +225,13 @@ impl Fixture {
         self.settle();
     }
 
-    /// Does what the log's thread does.
+    /// Writes the log, in place of the log thread.
     fn write_log(&mut self) {
         self.worker.log.begin().unwrap().write();
         self.worker.core.run_inline(None);
     }
 
-    /// Has what was sent carried out and answered.
+    /// Commits and answers the requests sent so far.
     fn commit(&mut self) {
         self.settle();
         self.write_log();
@@ -260,14 +261,14 @@ impl Fixture {
         client
     }
 
-    /// Answers the four-letter word that was sent with so many bytes, which the worker has not seen yet.
+    /// Answers the pending four-letter word with `bytes` bytes. The worker has not processed the answer yet.
     fn answer(&mut self, bytes: usize) {
         self.settle();
         let FourLetterRequest { connection, .. } = self.questions.try_recv().expect("a word has come");
         self.handle.send(WorkerMessage::Answer(connection, vec![7; bytes]));
     }
 
-    /// A client whose four-letter word has an answer of so many bytes.
+    /// Returns a client whose four-letter word has a pending answer of `bytes` bytes.
     fn answered(&mut self, connection: (AcceptedConnection, Client), bytes: usize) -> Client {
         let mut client = self.admit(connection);
         client.send(b"ruok");
@@ -275,7 +276,7 @@ impl Fixture {
         client
     }
 
-    /// Lets a client read until nothing more comes.
+    /// Reads from a client until no more data arrives.
     fn drain(&mut self, client: &mut Client) -> Vec<u8> {
         let mut all = Vec::new();
         loop {
@@ -288,14 +289,14 @@ impl Fixture {
         }
     }
 
-    /// Of which its handle and its frontend know.
+    /// Returns the connection count, and checks that handle and frontend agree on it.
     #[track_caller]
     fn connections(&self) -> usize {
         assert_eq!(self.handle.connections(), self.worker.frontend.connection_ids().len());
         self.handle.connections()
     }
 
-    /// Whether it was woken since the last look.
+    /// Returns whether the worker was woken since the last call.
     fn is_woken(&mut self) -> bool {
         self.worker.poll.poll(&mut self.buffers.events, Some(Duration::ZERO)).unwrap();
         self.buffers.events.iter().any(|event| event.token() == WAKE)

@@ -1,4 +1,4 @@
-//! Which thread does what: the log, the core's turns, and new connections.
+//! Tests of which thread writes the log, runs the core and receives new connections.
 
 use super::*;
 
@@ -110,7 +110,7 @@ fn a_connection_goes_to_the_worker_that_has_fewest_and_among_equals_to_the_next(
     };
     for at in [0, 1, 2, 0] {
         assert_eq!(deal(&mut fixtures).0, [at]);
-        // Its client has gone.
+        // The client has disconnected.
         (0..2).for_each(|_| fixtures[at].settle());
     }
     let _stays = fixtures[1].admit(arrival());

@@ -1,4 +1,4 @@
-//! What is read and written, and whose turn it is.
+//! Tests of reading, writing and fairness between connections.
 
 use std::cell::Cell;
 
@@ -25,7 +25,7 @@ fn more_than_is_read_at_once_is_read_to_its_end_and_so_is_what_comes_later() {
     for connection in both() {
         let mut fixture = Fixture::new();
         let mut client = fixture.with_session(connection);
-        // The second one fills the room for a read exactly.
+        // The second request fills the read buffer exactly.
         for bytes in [2 * READ_BYTES + 100, READ_BYTES - 25, 0] {
             client.ask(&[Request::SetData { path: "/".into(), data: Some(&vec![7; bytes]), version: -1 }]);
             fixture.commit();
@@ -106,7 +106,7 @@ fn clients_count_as_heard_through_the_beginning_of_a_poll_that_has_found_them_al
     let mut clients = [(); 3].map(|()| fixture.admit(arrival()));
     (fixture.worker.core, fixture.buffers.events) = (core, Events::with_capacity(2));
     clients.iter_mut().for_each(|client| client.send(b"r"));
-    // The first poll has no room for the third socket.
+    // The event buffer of the first poll is too small for the third socket.
     for (began, heard_through) in [(1_000, 0), (2_000, 2_000)] {
         let time = Cell::new(fixture.now + began);
         fixture.worker.iterate(&mut fixture.buffers, || time.replace(time.get() + 50));

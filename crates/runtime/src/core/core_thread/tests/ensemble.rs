@@ -1,4 +1,4 @@
-//! What a core hears of the other servers, and what it tells them.
+//! Tests of the core's interaction with other servers.
 
 use std::num::NonZeroU64;
 
@@ -13,7 +13,7 @@ fn down(server: u8) -> CoreEvent {
     CoreEvent::Peer(PeerEvent::Down { server_id: server.into(), node_id: node(server).0 })
 }
 
-/// Asks a server to hand over, at this time.
+/// Requests a leadership transfer at time `now`.
 fn hand_over(server: &mut Server, now: Millis) -> Receiver<()> {
     let (reply, done) = sync_channel(2);
     server.core.handle(CoreEvent::HandOver(reply), now);
@@ -132,7 +132,7 @@ fn whom_a_server_dials_follows_the_membership_and_who_has_called() {
     let [smaller, other] = [[1, 2], [2, 3]].map(|servers| follower.bootstrapped_by(&servers));
     *follower.core.state.write() = smaller;
     dials(follower, &[1]);
-    // Neither the version nor the number of members tells this one from the last.
+    // This membership has the same version and size as the previous one.
     *follower.core.state.write() = other;
     follower.core.handle_news(News::Installed { index: LogIndex(1) });
     dials(follower, &[3]);

@@ -1,4 +1,4 @@
-//! What ends the process, and whether the next start may use the data.
+//! Tests of fatal errors, and of whether the next start may use the data.
 
 use ostler_datadir::lost_data;
 use ostler_platform::process::{EXIT_DATA, EXIT_FAILURE, exit_code};
@@ -6,7 +6,7 @@ use ostler_platform::process::{EXIT_DATA, EXIT_FAILURE, exit_code};
 use super::*;
 
 impl Server {
-    /// From now on it is as after a start with the lines of three servers.
+    /// Reconfigures the server as if it had started with three server lines.
     fn configure_with_others(&mut self) {
         self.config.ensemble = Some(config_of(2, &["a:1:9", "b:1:9", "c:1:9"]));
         self.core.rejoin = Rejoin::new(&self.config).unwrap();
@@ -17,7 +17,7 @@ impl Server {
     }
 }
 
-/// The third server of this ensemble as it was at the founding, without links.
+/// Returns server 3 of this ensemble in its state at bootstrap, without links.
 fn old_copy(ensemble: &Ensemble) -> Server {
     let state = ensemble.servers[2].bootstrapped_by(&[1, 2, 3]);
     let mut old = Server::new(3, state, (1..=3).map(node).collect(), CoreSender::new(), None);

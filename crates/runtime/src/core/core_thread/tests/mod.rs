@@ -1,4 +1,4 @@
-//! Cores whose turns, ticks, log and snapshots are in the hands of the test. Those of an ensemble talk over sockets on loopback.
+//! Core tests, in which the test drives iterations, ticks, the log and snapshots. Ensembles use loopback sockets.
 
 mod ensemble;
 mod fatal_errors;
@@ -47,7 +47,7 @@ pub(crate) struct Server {
     pub(crate) sender: CoreSender,
     pub(crate) log_writer: Option<LogWriter>,
     pub(crate) serving: Receiver<()>,
-    /// Who takes the turns when it is [left to itself](Server::settle).
+    /// The thread on whose behalf [`settle`](Server::settle) runs the core.
     by: RunBy,
     identity: Identity,
     config: ServerConfig,
@@ -55,17 +55,17 @@ pub(crate) struct Server {
     snapshot_disk: SimDisk,
     jobs: Receiver<SnapshotJob>,
     archive: Receiver<DownloadEvent>,
-    /// Of frontend 0.
+    /// Inbox of frontend 0.
     inbox: Arc<Inbox>,
-    /// Of its two workers.
+    /// Polls of the two workers.
     polls: [mio::Poll; 2],
     _data_dir: TempDir,
 }
 
-/// Servers 1 to 3 at the places 0 to 2.
+/// Servers 1 to 3, at indexes 0 to 2.
 struct Ensemble {
     servers: Vec<Server>,
-    /// Rings when one of them has heard something.
+    /// Receives a message for each peer event of any server.
     wakeups: Receiver<()>,
 }
 
@@ -73,7 +73,7 @@ fn node(server: u8) -> NodeId {
     NodeId(100 + u64::from(server))
 }
 
-/// What frontend 0 says when it has nothing to say.
+/// Returns an empty batch from frontend 0.
 fn no_requests() -> FrontendRequests {
     FrontendRequests {
         frontend: FrontendId(0),
@@ -86,7 +86,7 @@ fn no_requests() -> FrontendRequests {
     }
 }
 
-/// A client of frontend 0 wants a session.
+/// Returns a request for a new session from a client of frontend 0.
 pub(crate) fn new_session() -> CoreEvent {
     let (connection, received) = (CONNECTION, clock::now());
     let create = Handshake::Create { connection, timeout_ms: TIMEOUT_MS, secret_hash: [1; 32], received };
@@ -97,7 +97,7 @@ fn link_to_leader(link: u64, standing: Standing) -> CoreEvent {
     CoreEvent::Peer(PeerEvent::Up { hello: hello(1, ""), version: PEER_VERSION, standing, link })
 }
 
-/// Frontend 0 has a session of server 2 ended.
+/// Returns a batch from frontend 0 that closes a session of server 2.
 fn end(session: SessionId, cause: EndCause) -> FrontendRequests {
     let (mut requests, condition, owner) = (no_requests(), EndCondition::Always, Slot(2));
     requests.commands.push_command(&Command::EndSession {
@@ -111,12 +111,12 @@ fn end(session: SessionId, cause: EndCause) -> FrontendRequests {
 }
 
 impl Server {
-    /// A standalone server that has taken no turn yet.
+    /// Returns a standalone server that has not run yet.
     pub(crate) fn alone() -> Server {
         Server::new(1, State::new(), vec![node(1)], CoreSender::new(), None)
     }
 
-    /// A standalone server that starts again with this log, and has replayed it.
+    /// Returns a standalone server that has restarted with this log and replayed it.
     pub(crate) fn replaying(log_disk: &SimDisk) -> Server {
         let mut server = Server::on(log_disk.fork(), 1, State::new(), vec![node(1)], CoreSender::new(), None);
         server.settle();
@@ -131,7 +131,7 @@ impl Server {
         server
     }
 
-    /// Goes on from `state`. Server 1 stands for election at once, and no other ever by itself.
+    /// Starts from `state`. Server 1 campaigns at once; the other servers never time out.
     fn new(
         id: u8,
         state: State,
@@ -204,7 +204,7 @@ impl Server {
             is_standalone,
             queue_bytes: 1 << 20,
         };
-        // It outlasts a test. A longer one would make sessions last longer too.
+        // The lease outlasts a test. A longer one would also extend sessions.
         let lease = Arc::new(Lease::new(Millis::from(TIMEOUT_MS) / 3));
         let core = Core::new(settings, replicator, replica, lease, 2, clock::now());
 
@@ -248,7 +248,7 @@ impl Server {
         }
     }
 
-    /// Leaves its turns to visitors. Returns what the worker of frontend 0 needs.
+    /// Installs the core for inline runs only. Returns the parts that the worker of frontend 0 needs.
     pub(crate) fn for_a_worker(self) -> ((CoreSender, InlineLogWriter), SharedState, Arc<Inbox>) {
         let (log, state) = (self.core.log.sharer(), self.core.state.clone());
         self.sender.install_core(self.core);
@@ -259,13 +259,13 @@ impl Server {
         self.sender.enqueue(event).unwrap();
     }
 
-    /// One turn of its own thread, after this event.
+    /// Queues an event and runs one iteration as the core thread.
     pub(crate) fn deliver(&mut self, event: CoreEvent) {
         self.enqueue(event);
         self.core.iterate(RunBy::OwnThread);
     }
 
-    /// A turn in which it is time for a tick.
+    /// Runs an iteration with a Raft tick.
     fn tick(&mut self) {
         self.core.schedule = CoreTurns::new(0, 0);
         self.core.iterate(self.by);
@@ -276,7 +276,7 @@ impl Server {
         self.core.log.sharer().begin().unwrap().write();
     }
 
-    /// Takes turns and writes the log until all is durable.
+    /// Iterates and writes the log until everything is durable.
     fn settle(&mut self) {
         loop {
             self.write_log();
@@ -286,7 +286,7 @@ impl Server {
         }
     }
 
-    /// Does what the thread of snapshots does.
+    /// Runs a job in place of the snapshot thread.
     fn work(&self, job: SnapshotJob) {
         let (core, data) = (&self.core, &self.config.data);
         let records = Arc::new(SessionRecords::open(core.recorder.clone(), data));
@@ -297,7 +297,7 @@ impl Server {
         SnapshotWriter::new(store, self.identity, state, sender, Arc::default(), records, data).run(jobs);
     }
 
-    /// How it stands now, which reports learn later.
+    /// Returns the current status, which may not be published yet.
     fn status(&self) -> CoreStatus {
         self.core.core.status()
     }
@@ -306,7 +306,7 @@ impl Server {
         self.core.stats.clone()
     }
 
-    /// The state of a cluster that was founded just now by these of its members.
+    /// Returns the initial state of a cluster bootstrapped by these members.
     fn bootstrapped_by(&self, servers: &[u8]) -> State {
         let state = self.core.state.read();
         let member = |&id: &u8| (id.into(), state.membership().members[&Slot(id)].clone());
@@ -319,7 +319,8 @@ impl Server {
 }
 
 impl Ensemble {
-    /// Three voters, of which the first leads. Those after the first `bootstrapping` have joined, and have no data yet.
+    /// Three voters, with the first as leader. Servers after the first `bootstrapping` have joined and have no data
+    /// yet.
     fn new(bootstrapping: u8) -> Ensemble {
         let listeners = [1, 2, 3].map(|id: u8| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
         let lines = listeners.each_ref().map(|(_, listener)| format!("{}:9", listener.local_addr().unwrap()));
@@ -350,7 +351,7 @@ impl Ensemble {
             Server::new(id, state, voters, (sender, events), Some((Arc::new(peers.unwrap()), address_book)))
         };
         let mut ensemble = Ensemble { servers: listeners.map(start).into(), wakeups };
-        // The only request for votes must find the links up.
+        // The single vote request needs the links to be up.
         for (peers, address_book) in ensemble.servers.iter().flat_map(|server| &server.core.peers) {
             address_book.update_peers(peers);
         }
@@ -368,7 +369,7 @@ impl Ensemble {
         ensemble
     }
 
-    /// Lets the servers work until this holds. Their clocks tick while they have nothing to say.
+    /// Runs the servers until the condition holds. Their clocks tick while no messages arrive.
     fn until(&mut self, what: &str, mut holds: impl FnMut(&[Server]) -> bool) {
         let since = Instant::now();
         loop {
@@ -384,7 +385,7 @@ impl Ensemble {
         }
     }
 
-    /// The next job for the thread of snapshots of the server at this place.
+    /// Waits for the next snapshot job of the server at this index.
     fn job(&mut self, at: usize) -> SnapshotJob {
         let mut job = None;
         self.until("a job", |servers| {

@@ -1,10 +1,10 @@
-//! Snapshots that are asked for, written, and fetched from the leader.
+//! Tests of requesting, writing and fetching snapshots.
 
 use ostler_storage::Fault;
 
 use super::*;
 
-/// A client of this frontend wants a snapshot.
+/// Returns a snapshot request from a client of this frontend.
 fn save(frontend: u16) -> CoreEvent {
     CoreEvent::SaveSnapshot(SnapshotRequester::Client {
         frontend: FrontendId(frontend),
@@ -40,7 +40,7 @@ fn begin_to_fetch(ensemble: &mut Ensemble) {
     assert!(matches!(ensemble.job(2), SnapshotJob::FreeSpace(1..)));
 }
 
-/// Does the jobs of the third server until it has the leader's state in the place of its own.
+/// Runs the jobs of the third server until it has installed the leader's state.
 fn install(ensemble: &mut Ensemble) {
     loop {
         match ensemble.job(2) {
@@ -140,7 +140,7 @@ fn an_offer_counts_as_lost_when_the_link_is_full() {
     let mut ensemble = with_an_offer();
     let is_offered = |leader: &Server| leader.status().peers.iter().any(|peer| peer.in_snapshot);
     ensemble.until("the offer", |servers| is_offered(&servers[0]));
-    // More than the third server takes without a turn. The second time finds the link full, and ends it.
+    // More than the third server accepts without running. The second send finds the link full and closes it.
     let (leader, flood) = (&mut ensemble.servers[0], vec![Bytes::from(vec![0; 1 << 20]); 512]);
     for _ in 0..2 {
         leader.core.send(Some((node(3), Delivery::OrBreak, flood.clone())));
@@ -152,7 +152,7 @@ fn an_offer_counts_as_lost_when_the_link_is_full() {
 fn each_tick_tells_the_core_anew_how_much_log_a_start_has_memory_for() {
     let mut server = Server::serving();
     for (is_tick, snapshots) in [(true, 0), (false, 1)] {
-        // As if memory had been short. Now it has no limit.
+        // Simulate an earlier memory shortage. There is no limit now.
         server.core.core.limit_replay(1);
         if is_tick {
             server.tick();

@@ -1,10 +1,10 @@
-//! Turns of a standalone server, and its stop.
+//! Tests of the event loop and the shutdown of a standalone server.
 
 use ostler_storage::Fault;
 
 use super::*;
 
-/// Which of its workers were woken.
+/// Returns which of the server's workers were woken.
 fn woken(server: &mut Server) -> [bool; 2] {
     server.polls.each_mut().map(|poll| {
         let mut events = mio::Events::with_capacity(1);
@@ -13,7 +13,7 @@ fn woken(server: &mut Server) -> [bool; 2] {
     })
 }
 
-/// A server that was told to stop while a round waits for the disk.
+/// Returns a stopping server with a round that is not yet durable.
 fn stopping() -> Server {
     let mut server = Server::serving();
     server.deliver(new_session());
@@ -101,7 +101,7 @@ fn reports_follow_with_each_tick_and_a_reset_at_once() {
 fn a_stop_waits_until_the_log_is_durable() {
     assert!(!Server::serving().core.has_stopped(), "nobody has said so");
     let mut server = stopping();
-    // The test may stand still for longer than a stop waits.
+    // The test may stall for longer than the shutdown timeout.
     server.core.stop_by = Some(Millis::MAX);
     assert!(!server.core.has_stopped());
     let (before, next) = (clock::now(), server.core.next_iteration());
@@ -167,7 +167,7 @@ fn the_way_of_an_entry_is_measured_once_and_in_the_turn_that_applies_it() {
     let mut server = Server::serving();
     let measured = |server: &Server| server.core.stats.propagation.distribution().count;
     let before = measured(&server);
-    // The next entry may be of the same millisecond.
+    // The next entry may have the same timestamp.
     server.core.newest_ms = 0;
     server.deliver(new_session());
     assert_eq!(measured(&server), before);

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_takes_nothing_costs_lines_and_nobody_waits() {
+    fn a_stalled_disk_loses_lines_without_blocking() {
         let (messages, received) = channel();
         let stats = Arc::<AuditStats>::default();
         let log = AuditLog { messages, stats: stats.clone(), max_queued_bytes: MAX_QUEUED_BYTES };
@@ -308,19 +308,19 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_of_strangers_leaves_few_lines_and_their_number() {
+    fn failed_logins_are_rate_limited_and_counted() {
         let dir = tempfile::tempdir().unwrap();
         let text = format!("dataDir={}\nclientPort=1\naudit.enable=true", dir.path().display());
         let config = ostler_config::parse("f", text.as_bytes(), &Default::default()).unwrap().config;
         let audit = config.audit.unwrap();
         let thread = AuditThread::start(&audit, &config.data, MAX_QUEUED_BYTES).unwrap();
         for _ in 0..5_000 {
-            thread.log().record(AuditEntry::of_stranger([10, 0, 0, 8].into(), "nobody knows it"));
+            thread.log().record(AuditEntry::of_stranger([10, 0, 0, 8].into(), "unknown certificate"));
         }
         thread.log().record(entry("/evidence"));
         drop(thread);
         let text = std::fs::read_to_string(audit.file).unwrap();
-        let lines = text.lines().filter(|line| line.contains("nobody knows it")).count() as u64;
+        let lines = text.lines().filter(|line| line.contains("unknown certificate")).count() as u64;
         let more =
             text.lines().filter_map(|line| line.split_once("reason=")?.1.strip_suffix(" more in a minute"));
         assert!((LOGINS_PER_MINUTE..=2 * LOGINS_PER_MINUTE).contains(&lines), "{lines}");
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_lines_are_told_when_the_log_can_be_written_again() {
+    fn lost_lines_are_reported_when_the_log_is_writable_again() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("logs/audit.log");
         let config = AuditConfig {

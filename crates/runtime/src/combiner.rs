@@ -232,7 +232,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_cores_thread_takes_what_came_before_it_and_ends_when_it_is_told_to() {
+    fn the_core_thread_handles_earlier_events_and_stops_on_request() {
         let Server { core, sender, .. } = Server::serving();
         let (reply, replies) = sync_channel(1);
         sender.send(CoreEvent::Pulse(reply)).unwrap();
@@ -259,7 +259,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_event_that_finds_somebody_at_the_core_is_left_for_him_to_see() {
+    fn an_event_sent_while_the_core_is_locked_is_left_to_the_lock_holder() {
         let Server { core, sender, .. } = Server::serving();
         let mut guard = sender.shared.core.lock();
         *guard = Some(Box::new(core));
@@ -270,7 +270,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_visitor_wakes_the_cores_thread_for_what_he_leaves_to_it() {
+    fn an_inline_run_wakes_the_core_thread_for_deferred_work() {
         let Server { core, sender, .. } = Server::serving();
         sender.install_core(core);
         sender.shared.wakes_at.store(clock::now(), Ordering::Relaxed);
@@ -282,7 +282,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_visitor_takes_a_few_turns_while_events_come_and_then_wakes_the_cores_thread() {
+    fn an_inline_run_is_bounded_and_then_wakes_the_core_thread() {
         let (Server { core, sender, .. }, most) = (Server::serving(), ostler_node::CoreTurns::events(true));
         sender.install_core(core);
         // An iteration blocks until each reply is received.
@@ -301,7 +301,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_worker_that_takes_the_turn_hears_of_his_mail() {
+    fn an_inline_run_reports_inbox_work_to_its_worker() {
         let mut server = Server::serving();
         server.deliver(new_session());
         server.write_log();
@@ -310,7 +310,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_logs_thread_takes_the_turn_after_a_write() {
+    fn the_log_thread_runs_the_core_after_a_write() {
         let Server { core, sender, log_writer, serving, .. } = Server::alone();
         sender.install_core(core);
         sender.run_inline(None);

@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quota_is_spoken_of_once_a_minute_and_a_flood_of_them_is_bounded() {
+    fn a_quota_is_logged_once_a_minute_and_the_total_is_bounded() {
         let mut log = QuotaLog::default();
         let times = [0, 1, 59_999, 60_000, 60_001].map(|now| log.is_time_for("/a", now));
         assert_eq!(times, [true, false, false, true, false]);

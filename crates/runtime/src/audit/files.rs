@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn all_files_together_keep_to_the_promise() {
+    fn total_size_stays_within_the_limit() {
         let dir = tempfile::tempdir().unwrap();
         let sized = |names: &[(&str, u64)]| {
             names.iter().map(|&(name, bytes)| (name.to_owned(), bytes)).collect::<Vec<_>>()
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_put_aside_does_not_grow() {
+    fn a_file_that_cannot_be_rotated_does_not_grow() {
         let dir = tempfile::tempdir().unwrap();
         let mut files = open(dir.path(), 100, 2);
         // A directory blocks the name of the rotated file.
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_others_move_is_begun_anew() {
+    fn a_moved_file_is_recreated() {
         let dir = tempfile::tempdir().unwrap();
         let mut files = open(dir.path(), 100, 3);
         let mut write = |line: &[u8]| files.push(line).and_then(|()| files.flush()).unwrap();

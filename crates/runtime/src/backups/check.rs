@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_that_is_not_the_snapshot_is_found_out() {
+    fn a_corrupt_or_wrong_copy_fails_verification() {
         let root = tempfile::tempdir().unwrap();
         let overrides = Overrides { data_dir: Some(root.path().join("data")), ..Overrides::default() };
         let config = standalone_default(&overrides).unwrap().config.data;

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn backups_on_the_disk_of_the_data_leave_room_for_them() {
+    fn backups_on_the_data_disk_leave_space_for_the_data() {
         let dir = tempfile::tempdir().unwrap();
         let [store, data] = ["new/backups", "data"].map(|name| dir.path().join(name));
         std::fs::create_dir(&data).unwrap();

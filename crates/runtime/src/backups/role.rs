@@ -58,11 +58,7 @@ mod tests {
         assert_eq!(writers(1, &[1, 2, 3]), [2]);
         assert_eq!(writers(2, &[1, 2, 3]), [1]);
         assert_eq!(writers(3, &[2, 3]), [2]);
-        assert_eq!(
-            decide(Some(Mode::Leader), id(1), Some(id(1)), &[]),
-            WriterRole::Writer,
-            "with nobody else"
-        );
+        assert_eq!(decide(Some(Mode::Leader), id(1), Some(id(1)), &[]), WriterRole::Writer, "without peers");
         assert_eq!(decide(Some(Mode::Standalone), id(1), None, &[]), WriterRole::Writer);
         assert_eq!(decide(None, id(1), None, &servers), WriterRole::Inactive);
     }

@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trouble_is_news_when_it_lasts_and_over_when_it_works_again() {
+    fn a_lasting_failure_is_reported_until_the_next_success() {
         let stats = BackupStats::new(Duration::from_secs(60));
         stats.log_failed("no such host");
         stats.log_failed("no such host");

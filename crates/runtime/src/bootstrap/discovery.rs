@@ -134,7 +134,7 @@ mod tests {
     }
 
     /// Runs discovery for a new server 1 with these events. Returns the outcome and the last announcement.
-    fn born(events: Vec<CoreEvent>) -> (Option<Birth>, String) {
+    fn run_discovery(events: Vec<CoreEvent>) -> (Option<Birth>, String) {
         let (sender, receiver) = channel();
         events.into_iter().for_each(|event| sender.send(event).unwrap());
         drop(sender);
@@ -147,24 +147,25 @@ mod tests {
     }
 
     #[test]
-    fn a_server_joins_only_when_it_is_called_a_member() {
+    fn a_server_joins_only_when_a_peer_confirms_its_membership() {
         let unknown = || heard(2, Some(7), Some(Standing::Unknown));
-        assert_eq!(born(vec![unknown(), heard(2, Some(7), None)]).0, None);
-        let (outcome, _) = born(vec![unknown(), heard(2, Some(7), Some(Standing::Member))]);
+        assert_eq!(run_discovery(vec![unknown(), heard(2, Some(7), None)]).0, None);
+        let (outcome, _) = run_discovery(vec![unknown(), heard(2, Some(7), Some(Standing::Member))]);
         assert_eq!(outcome, Some(Birth::Joined(Identity { cluster_id: 7, node_id: 101 })));
     }
 
     #[test]
-    fn a_server_founds_when_all_have_come_and_says_so_before() {
-        assert_eq!(born(vec![heard(2, None, None)]).0, None);
-        let (outcome, announced) = born(vec![heard(2, None, None), heard(3, None, Some(Standing::Unborn))]);
+    fn a_server_announces_and_bootstraps_when_all_peers_are_present() {
+        assert_eq!(run_discovery(vec![heard(2, None, None)]).0, None);
+        let (outcome, announced) =
+            run_discovery(vec![heard(2, None, None), heard(3, None, Some(Standing::Unborn))]);
         let Some(Birth::Founded(_, members)) = outcome else { panic!("{outcome:?}") };
         assert_eq!(Vec::from_iter(members.values().map(|member| member.node.unwrap().0)), [101, 102, 103]);
         assert!(announced.ends_with(",first=1"), "{announced}");
     }
 
     #[test]
-    fn a_server_that_has_lost_its_data_says_so_and_waits_no_longer_when_the_mark_is_gone() {
+    fn lost_data_is_announced_until_the_marker_is_removed() {
         let (home, (_sender, events)) = (home(), channel());
         LostData::mark(&*home.disk, &home.data_dir, (true, "a bit flipped"), &mut random_id).unwrap();
         let (past, announced) = (Past::Lost("a bit flipped".to_owned()), RefCell::new(String::new()));
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_hear_of_an_operators_word_and_he_hears_who_is_still_missing() {
+    fn the_new_ensemble_file_is_announced_and_missing_servers_are_reported() {
         let (home, (sender, events), waits_for) = (home(), channel(), WaitsFor::default());
         home.disk.create_dir_all(&home.data_dir.join(ostler_node::WORD)).unwrap();
         sender.send(heard(2, None, None)).unwrap();
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_waited_for_is_told_when_it_has_settled_and_then_now_and_again() {
+    fn the_wait_reason_is_logged_once_stable_and_then_periodically() {
         let (log, mut reason, mut now) =
             (Log::start(), WaitReason::log_first("for all".to_owned()), Instant::now());
         for (after, logged_at) in

@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn one_server_founds_and_the_other_joins_and_neither_goes_on_alone() {
+    fn one_server_bootstraps_and_the_other_joins_and_neither_starts_alone() {
         let (two, (opens, open)) = (Two::new(), std::sync::mpsc::channel());
         for id in [1, 2] {
             let (config, opens) = (two.config(id, 2, ""), opens.clone());
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_zookeeper_are_history_after_a_birth() {
+    fn zookeeper_files_are_ignored_after_bootstrap() {
         let (two, waits_for, (sender, events)) = (Two::new(), WaitsFor::default(), CoreSender::new());
         let mut config = two.config(1, 1, "reconfigEnabled=true");
         config.data.take_over_zookeeper = true;
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn the_peers_get_what_is_configured_for_them() {
+    fn peer_settings_follow_the_configuration() {
         let two = Two::new();
         let (dir, secret) = (two.0[0].path(), two.0[0].path().join("secret"));
         std::fs::write(&secret, "s".repeat(40)).unwrap();

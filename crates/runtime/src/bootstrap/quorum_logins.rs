@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_and_kerberos_is_left_out() {
+    fn missing_sections_are_named_and_kerberos_is_ignored() {
         let missing = read(&format!("QuorumServer {{ {MODULE} user_a=\"hunter2\"; }};")).unwrap_err();
         assert!(missing.contains("no section \"QuorumLearner\" with username and password"), "{missing}");
         assert!(!missing.contains("hunter2"));

@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn all_who_wait_go_to_a_worker_who_is_told_at_which_port_they_came() {
+    fn pending_connections_reach_a_worker_with_their_port_kind() {
         let (listener, mut poll) = (Listener::bind(&three_ports()).unwrap(), Poll::new().unwrap());
         let addresses = [listener.address(), listener.linearizable_address(), listener.secure_address()];
         let addresses = addresses.map(|address| address.unwrap().unwrap());
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn one_too_many_is_reset() {
+    fn a_connection_over_the_limit_is_reset() {
         let (listener, poll) = (Listener::bind(&three_ports()).unwrap(), Poll::new().unwrap());
         let mut client = std::net::TcpStream::connect(listener.address().unwrap().unwrap()).unwrap();
         let (log, (mut acceptor, ..)) = (Log::start(), acceptor(listener, &poll, Some(0)));
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_accepted_has_the_options_of_its_port() {
+    fn accepted_sockets_inherit_the_options_of_their_port() {
         for tcp_keep_alive in [true, false] {
             let listener = Listener::bind(&ListenConfig { tcp_keep_alive, ..three_ports() }).unwrap();
             for (socket, _) in listener.all() {

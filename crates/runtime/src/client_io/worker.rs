@@ -152,7 +152,7 @@ pub struct Worker {
     sole_client: SoleClientDetector,
     core: CoreSender,
     log: InlineLogWriter,
-    questions: Sender<FourLetterRequest>,
+    four_letter_requests: Sender<FourLetterRequest>,
     archive: Sender<DownloadEvent>,
     logins: Sender<SlowStep>,
     /// For TLS clients on a plaintext port; `None` unless port unification is enabled.
@@ -175,7 +175,7 @@ impl Worker {
     pub fn new(
         frontend_id: FrontendId,
         (core, log): (CoreSender, InlineLogWriter),
-        questions: Sender<FourLetterRequest>,
+        four_letter_requests: Sender<FourLetterRequest>,
         (archive, logins): (Sender<DownloadEvent>, Sender<SlowStep>),
         handshakes: Option<Arc<Handshakes>>,
         make_frontend: impl FnOnce(Millis) -> Frontend,
@@ -202,7 +202,7 @@ impl Worker {
             sole_client: SoleClientDetector::default(),
             core,
             log,
-            questions,
+            four_letter_requests,
             archive,
             logins,
             handshakes,
@@ -484,7 +484,7 @@ impl Worker {
                 Effect::Text(connection, bytes) => {
                     let question = FourLetterRequest { frontend: self.frontend_id, connection, bytes };
                     // The reporter thread runs until shutdown.
-                    let _ = self.questions.send(question);
+                    let _ = self.four_letter_requests.send(question);
                 }
                 Effect::Login(step) => {
                     // The login threads outlive the workers.

@@ -368,7 +368,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_server_is_looked_for_where_it_says_that_it_is() {
+    fn a_server_is_dialed_at_its_announced_address() {
         let address_book = address_book();
         let announce =
             |line: &str| address_book.announced.lock().insert(3.into(), quorum_addresses(&spec(line)));
@@ -378,7 +378,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_server_that_has_called_is_dialed_until_it_is_gone_or_removed() {
+    fn an_announced_server_is_dialed_until_it_exits_or_is_removed() {
         let (one, _two) = ostler_peers::testing::pair();
         let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [b, c, elsewhere] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
@@ -453,7 +453,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_server_whose_line_changes_opens_its_new_port_and_says_where_it_is() {
+    fn a_server_whose_line_changes_opens_and_announces_its_new_port() {
         let ((one, mut two), ports) = (ostler_peers::testing::pair(), Ports::reserve(1).unwrap());
         let mut lines = [&one, &two].map(|server| format!("{}:9", server.peers.addresses()[0]));
         let address_book = PeerAddressBook::new(config_of(1, &lines));

@@ -82,7 +82,7 @@ mod tests {
     use crate::core::peer_addresses::tests::config_of;
 
     #[test]
-    fn only_a_server_with_others_gives_its_data_up_and_only_for_voters() {
+    fn only_a_server_with_peers_discards_its_data_and_only_for_voters() {
         let dir = tempfile::tempdir().unwrap();
         let overrides = Overrides { data_dir: Some(dir.path().to_owned()), ..Overrides::default() };
         let mut config = standalone_default(&overrides).unwrap().config;

@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_gives_up_what_a_full_disk_has_no_room_for() {
+    fn a_stop_abandons_rounds_that_do_not_fit_on_the_disk() {
         let Fixture { disk, gate, writer, handle, core, .. } = fixture();
         handle.send(round(1, 100, true));
         let thread = std::thread::spawn(move || writer.run());
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_are_turned_away_while_only_the_reserve_is_left() {
+    fn writes_are_refused_while_only_the_reserve_is_left() {
         let Fixture { disk, gate, writer, handle, core, .. } = fixture();
         let spares = writer.0.writer.lock().log.spare_maker();
         let thread = std::thread::spawn(move || writer.run());
@@ -539,7 +539,7 @@ mod tests {
                 spares.prepare().unwrap_err();
             }
         }
-        assert!(!gate.writes_allowed(), "whoever has his answer finds the door closed");
+        assert!(!gate.writes_allowed(), "writes are refused before the reply is sent");
         disk.set_capacity(None);
         wait_for_gate(&gate, true);
         drop(handle);
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn what_depends_on_a_round_is_sent_when_it_is_durable_and_never_if_it_is_given_up() {
+    fn held_frames_are_sent_when_their_round_is_durable_and_never_if_it_is_abandoned() {
         let (one, mut two) = pair();
         let (peers, to) = (Arc::new(one.peers), two.node_id());
         let Fixture { disk, gate, writer, handle, core, .. } = fixture_with(Some(peers.clone()));
@@ -573,10 +573,10 @@ mod tests {
     }
 
     #[test]
-    fn who_writes_himself_leaves_nothing_lying_about() {
+    fn an_inline_write_leaves_no_round_behind() {
         let Fixture { writer, handle, core, .. } = fixture();
         let sharer = handle.sharer();
-        assert!(!sharer.is_fast(), "nobody knows yet");
+        assert!(!sharer.is_fast(), "not measured yet");
         handle.push(round(1, 10, true));
         let mut turn = sharer.begin().unwrap();
         turn.write();
@@ -592,7 +592,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_leaves_work_for_the_logs_thread_wakes_it() {
+    fn leftover_work_wakes_the_log_thread() {
         let cases: [fn(LogWriterHandle, &SimDisk) -> Option<LogWriterHandle>; 5] = [
             |_, _| None,
             |handle, _| {
@@ -624,7 +624,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_large_write_the_cores_own_thread_goes_on() {
+    fn a_large_write_leaves_the_core_to_its_own_thread() {
         let Fixture { writer, handle, core: _core, .. } = fixture();
         let thread = writer.0.writer.lock().core.sleeper();
         handle.push(round(1, 65 << 10, true));
@@ -661,7 +661,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_that_has_found_no_room_is_written_when_there_is_some() {
+    fn a_blocked_round_is_written_when_space_is_freed() {
         let Fixture { disk, gate, writer, handle, core, .. } = fixture();
         disk.fail_from(0, Fault::Enospc);
         handle.send(round(1, 10, true));
@@ -676,7 +676,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_waited_for_a_round_goes_only_to_the_node_that_it_is_for() {
+    fn held_frames_go_only_to_their_destination() {
         let (one, mut two) = pair();
         let (to, other) = (NodeId(two.node_id()), NodeId(7));
         let Fixture { writer: _writer, handle, .. } = fixture_with(Some(Arc::new(one.peers)));
@@ -711,7 +711,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_cannot_be_made_durable_ends_the_process_and_nothing_is_told() {
+    fn a_failed_fsync_terminates_the_process_and_acknowledges_nothing() {
         for (number, code) in
             [(1, ostler_platform::process::EXIT_DATA), (2, ostler_platform::process::EXIT_FAILURE)]
         {
@@ -739,7 +739,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_told_once_each_time() {
+    fn a_full_disk_is_logged_once_per_occurrence() {
         let (log, Fixture { disk, gate, handle, .. }) = (Log::start(), fixture());
         let write = || handle.sharer().begin().unwrap().write();
         for number in 1..=2 {

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_is_written_once() {
+    fn each_change_is_written_once() {
         let (mut watch, jobs) = watching(0);
         let mut observe = |membership| watch.observe(&membership, Zxid(9));
         assert!(observe(membership(5, &[1, 2], None)));
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_come_are_changes_with_nothing_to_write_and_an_ensemble_that_shrinks_to_one_is_written() {
+    fn joining_nodes_write_nothing_and_shrinking_to_one_server_is_written() {
         let ((mut watch, jobs), mut now) = (watching(0), membership(5, &[1, 2], None));
         watch.observe(&membership(4, &[1, 2], Some((7, &[1, 2]))), Zxid(4));
         watch.observe(&now, Zxid(9));

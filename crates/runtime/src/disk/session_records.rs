@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_can_be_neither_read_nor_replaced_is_told_of_and_nothing_is_left_beside_it() {
+    fn an_unusable_file_is_logged_and_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let records = SessionRecords::at(&dir.path().join(FILE));
         fs::create_dir(&records.file).unwrap();

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_read_in_the_parts_that_its_description_tells_of() {
+    fn a_snapshot_is_read_in_the_described_parts() {
         let disk = SimDisk::new(1);
         let (mut archive, mut noise) = (archive(&disk), vec![0; 300 << 10]);
         getrandom::fill(&mut noise).unwrap();
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_and_operators_are_answered_and_a_new_snapshot_is_the_cores_business() {
+    fn requesters_are_answered_and_new_snapshots_are_requested_from_the_core() {
         let (poll, mut archive) = (mio::Poll::new().unwrap(), archive(&SimDisk::new(1)));
         let ((worker, messages), (core, to_core)) = (WorkerHandle::waking(&poll), CoreSender::new());
         (archive.workers, archive.core) = (vec![worker], core);
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purged_file_is_closed_when_nobody_has_read_it_for_long() {
+    fn an_idle_purged_file_is_closed() {
         let mut archive = archive(&SimDisk::new(1));
         let names = [1, 2, 3].map(|index| name_of(&write_snapshot(&archive.store, index, &[])));
         let (events, receiver) = channel();

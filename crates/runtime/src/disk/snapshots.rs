@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_whose_state_is_replaced_meanwhile_is_given_up() {
+    fn a_snapshot_is_aborted_if_the_state_is_replaced() {
         let mut writer = writer(5);
         let begun = request(&writer, 5);
         *writer.state.write() = state_at(9);
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_received_snapshot_is_taken_only_if_it_holds_what_it_says() {
+    fn a_received_snapshot_must_match_its_metadata() {
         let mut sender = writer(5);
         for (says, is_taken) in [(5, true), (6, false)] {
             sender.written(request(&sender, says));
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn old_snapshots_go_at_the_start_only_if_purging_is_on_and_the_log_goes_anyway() {
+    fn startup_purges_snapshots_only_if_enabled_and_the_log_is_always_purged() {
         for (purge_interval, up_to, kept) in [(Some(FAILED), 3, 3), (None, 4, 5)] {
             let mut writer = writer_on(&SimDisk::new(1), 1, purge_interval);
             assert_eq!(write_up_to(&mut writer, 5), Some(up_to));
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn old_snapshots_go_again_and_again_while_the_server_runs() {
+    fn old_snapshots_are_purged_periodically() {
         let disk = SimDisk::new(1);
         let (mut writer, mut other) =
             (writer_on(&disk, 1, Some(Duration::from_millis(1))), writer_on(&disk, 1, None));
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_made_before_a_snapshot_is_written_or_fetched() {
+    fn space_is_freed_before_a_snapshot_is_written_or_fetched() {
         for is_fetched in [false, true] {
             let disk = SimDisk::new(1);
             let mut writer = writer_on(&disk, 1, None);
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_snapshot_is_shown_and_tried_again_after_a_pause_if_there_is_room() {
+    fn a_failed_snapshot_is_reported_and_retried_after_a_delay_if_there_is_space() {
         for (fault, obstacle) in [(Fault::Eio, Obstacle::Failing), (Fault::Enospc, Obstacle::Full)] {
             let disk = SimDisk::new(1);
             let mut writer = writer_on(&disk, 1, None);
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn old_snapshots_give_way_to_one_that_has_found_no_room_which_is_wanted_again_at_once() {
+    fn a_full_disk_purges_old_snapshots_and_retries_at_once() {
         let disk = SimDisk::new(1);
         let mut writer = writer_on(&disk, 1, None);
         write_up_to(&mut writer, 5);

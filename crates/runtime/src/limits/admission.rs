@@ -332,7 +332,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn handshakes_take_tokens_that_time_gives_back() {
+    fn handshakes_take_tokens_that_refill_over_time() {
         let one = NonZeroU32::MIN;
         let throttle = ConnectionThrottle {
             tokens: one,
@@ -392,7 +392,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_less_room_the_log_has_the_fewer_may_use_it() {
+    fn less_log_space_admits_fewer_operations() {
         let gate = ResourceLimits::new(&ListenConfig { throttle: None, ..listen() }, None, 0);
         let allowed = |space, obstacle| {
             let is_news = gate.set_log_room(space, obstacle);

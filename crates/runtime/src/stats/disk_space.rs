@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_that_is_gone_has_no_figure() {
+    fn a_missing_directory_has_no_value() {
         let mut config =
             ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
         let dir = tempfile::tempdir().unwrap();
@@ -95,6 +95,6 @@ mod tests {
         let free = space.free_bytes();
         assert_eq!(free.len(), 1);
         assert!(free[0].0 == "dataDir" && free[0].1.as_f64() > 0.0, "{free:?}");
-        assert_eq!((space.full_in_seconds().len(), space.full_first()), (0, None), "nobody can know yet");
+        assert_eq!((space.full_in_seconds().len(), space.full_first()), (0, None), "no trend yet");
     }
 }

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_fills_up_evenly_is_full_when_one_would_think_so() {
+    fn steady_growth_is_extrapolated() {
         // One GiB per hour.
         let free = |minute| 100 * GIB - minute * GIB / 60;
         let full_in = trend(600, free).full_in(free(600), GIB / 4).unwrap();
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_that_come_and_go_fill_no_disk() {
+    fn snapshot_fluctuation_is_not_growth() {
         let saw = |minute: u64| 10 * GIB - minute % 97 * GIB / 50;
         for minutes in [60, 200, 600, 2_000] {
             let told = trend(minutes, saw).full_in(10 * GIB, 2 * GIB);

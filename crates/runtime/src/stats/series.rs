@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_series_knows_all_that_was_and_the_quantiles_of_late() {
+    fn totals_cover_all_time_and_quantiles_the_recent_windows() {
         let start = Instant::now();
         let mut series = Inner::new(start);
         for took in 1..=100 {
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_series_and_an_endless_time_are_no_trouble() {
+    fn handles_an_empty_series_and_a_maximal_duration() {
         let series = Series::default();
         let none = series.distribution();
         assert_eq!((none.count, none.sum, none.min, none.max, none.average()), (0, 0.0, 0.0, 0.0, 0.0));

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_files_count_for_new_connections_and_broken_ones_for_none() {
+    fn new_stores_apply_to_new_connections_and_invalid_ones_are_ignored() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("server.pem");
         let authority = Authority::new("Test", Duration::from_secs(3_600)).unwrap();

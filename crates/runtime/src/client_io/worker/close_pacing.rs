@@ -78,12 +78,12 @@ mod tests {
     }
 
     #[test]
-    fn a_few_go_at_once() {
+    fn a_short_queue_is_not_paced() {
         assert_eq!(pace(&mut ClosePacer::default(), 64, 7_000), [64]);
     }
 
     #[test]
-    fn a_crowd_goes_slowly_at_first_and_then_ever_faster() {
+    fn a_burst_is_closed_at_an_increasing_rate() {
         let mut close_pacer = ClosePacer::default();
         for (count, from, most_ms) in [(5_000, 7_000, 1_000), (50_000, 20_900, 2_000), (5_000, 30_500, 1_000)]
         {
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_steady_flow_soon_waits_no_more() {
+    fn the_rate_catches_up_with_a_steady_load() {
         let mut close_pacer = ClosePacer::default();
         for now in 0..6_000 {
             close_batch(&mut close_pacer, if now % 10 == 0 { 100 } else { 0 }, now);

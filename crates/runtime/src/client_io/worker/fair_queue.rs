@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urgent_ones_and_others_in_turn() {
+    fn urgent_and_ordinary_items_alternate() {
         let mut turns = FairQueue::new();
         for (item, is_urgent) in [(0, false), (1, false), (2, false), (3, true), (4, true)] {
             turns.push(item, is_urgent);
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_are_served_however_many_urgent_ones_come() {
+    fn urgent_items_do_not_starve_the_others() {
         let mut turns = FairQueue::new();
         for item in 0..100 {
             turns.push(item, false);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_counts_what_came_before_it_only() {
+    fn a_mark_covers_only_earlier_items() {
         for is_urgent in [true, false] {
             let mut turns = FairQueue::new();
             assert!(turns.has_served(turns.mark()));

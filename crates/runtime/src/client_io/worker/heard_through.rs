@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_moves_on_to_the_beginning_of_a_poll_when_the_last_socket_of_it_is_read() {
+    fn advances_to_the_start_of_a_poll_when_its_last_socket_is_read() {
         let (mut heard, mut ready) = (HeardThrough::new(100), FairQueue::new());
         assert_eq!(heard.after(&ready), 100);
         ready.push('a', false);
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn polls_that_find_nothing_move_it_on_at_once() {
+    fn empty_polls_advance_at_once() {
         let (mut heard, ready) = (HeardThrough::new(0), FairQueue::<()>::new());
         heard.record_complete_poll(50, &ready);
         heard.record_complete_poll(60, &ready);

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heartbeats_do_not_look_like_work() {
+    fn heartbeats_do_not_count_as_activity() {
         let mut reads = RecentReads::default();
         assert_eq!((reads.recent_count(0), reads.was_in(1)), (0, false));
         let seen = [0, 1_333, 2_666, 2_700].map(|now| (reads.note(now, 7), reads.recent_count(now + 1)));

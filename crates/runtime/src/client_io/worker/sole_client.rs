@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_is_alone_until_another_comes() {
+    fn a_second_client_ends_sole_client_mode() {
         let mut sole_client = SoleClientDetector::default();
         let mut iterate = |clients: &[u32]| {
             clients.iter().for_each(|&id| sole_client.note(ConnId(id)));

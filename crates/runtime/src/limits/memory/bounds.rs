@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_sees_its_own_limit_and_copies_of_files_do_not_count() {
+    fn a_container_sees_its_own_limit_and_page_cache_does_not_count() {
         let stat = "anon 41943040\nfile 20971520\nshmem 1048576\nfile_mapped 9437184\nactive_file 5242880\n\
              slab_reclaimable 1048576\n";
         let root = Root::new().with("proc/self/mountinfo", MOUNTS).with("proc/self/cgroup", "0::/\n");

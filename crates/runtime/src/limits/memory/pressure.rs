@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn people_hear_early_and_growth_ends_before_the_limit() {
+    fn warns_early_and_stops_growth_before_the_limit() {
         let mut all = PressureDetector::default();
         let supplies = [(20, 10), (74, 50), (76, 51), (80, 55), (87, 60), (88, 61)]
             .map(|(used, tree)| pressure(&mut all, used, tree));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_at_the_limit_stays() {
+    fn the_level_does_not_flap_at_the_limit() {
         let mut all = PressureDetector::default();
         assert_eq!(pressure(&mut all, 88, 61), MemoryPressure::Short);
         for used in [87, 88, 86, 82] {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_deleted_can_be_created_again_although_the_system_gets_nothing_back() {
+    fn deleted_data_can_be_recreated_although_usage_does_not_drop() {
         let mut all = PressureDetector::default();
         assert_eq!(pressure(&mut all, 88, 61), MemoryPressure::Short);
         assert_eq!(pressure(&mut all, 88, 60), MemoryPressure::Low);

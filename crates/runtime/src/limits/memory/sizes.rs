@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_containers_have_small_buffers_and_large_machines_what_is_useful() {
+    fn buffers_scale_with_the_limit_up_to_a_maximum() {
         let small = Sizes {
             unsent: 8 * MIB,
             held: 2 * MIB,

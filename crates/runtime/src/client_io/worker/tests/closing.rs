@@ -31,7 +31,7 @@ fn a_connection_that_cannot_be_served_is_closed_and_counts_no_more() {
 }
 
 #[test]
-fn only_the_first_byte_of_a_connection_tells_of_tls() {
+fn only_the_first_byte_is_checked_for_tls() {
     let mut fixture = Fixture::new();
     let mut client = fixture.admit(arrival());
     for byte in [0, 0, 0, ostler_platform::tls::FIRST_BYTE] {
@@ -42,7 +42,7 @@ fn only_the_first_byte_of_a_connection_tells_of_tls() {
 }
 
 #[test]
-fn the_end_of_a_client_is_noticed_behind_its_last_bytes_and_a_word_is_answered_all_the_same() {
+fn eof_after_input_is_detected_and_a_four_letter_word_is_still_answered() {
     for (sent, answer) in [("ru", 0), ("ruok", 4)] {
         for connection in both() {
             let mut fixture = Fixture::new();
@@ -78,7 +78,7 @@ fn a_socket_that_fails_is_closed() {
 }
 
 #[test]
-fn a_client_whose_bytes_are_no_tls_any_more_is_told_so() {
+fn an_invalid_tls_record_gets_an_alert() {
     let mut fixture = Fixture::new();
     let mut client = fixture.with_session(encrypted(|_| {}));
     let mut tls = client.tls.take().unwrap();
@@ -110,7 +110,7 @@ fn a_closed_session_is_answered_and_its_connection_stays_until_the_client_has_cl
 }
 
 #[test]
-fn a_client_has_only_so_long_to_take_its_last_bytes_and_to_close() {
+fn a_closing_connection_times_out() {
     for (bytes, time) in [(4, LINGER_MS), (LARGE_BYTES, LAST_OUTPUT_MS)] {
         for connection in both() {
             let mut fixture = Fixture::new();
@@ -132,7 +132,7 @@ fn a_client_has_only_so_long_to_take_its_last_bytes_and_to_close() {
 }
 
 #[test]
-fn the_time_of_a_connection_that_has_ended_is_not_that_of_the_next_one_in_its_place() {
+fn a_close_deadline_does_not_affect_a_reused_slot() {
     let mut fixture = Fixture::new();
     let mut client = fixture.answered(arrival(), LARGE_BYTES);
     assert_eq!(fixture.drain(&mut client).len(), LARGE_BYTES);
@@ -144,7 +144,7 @@ fn the_time_of_a_connection_that_has_ended_is_not_that_of_the_next_one_in_its_pl
 }
 
 #[test]
-fn a_worker_that_stops_answers_what_is_under_way_takes_nobody_new_and_ends_with_its_last_connection() {
+fn a_stopping_worker_drains_requests_rejects_connections_and_exits_after_the_last() {
     let (mut fixture, mut client) = stopping();
     let _late = fixture.admit(arrival());
     assert!(matches!(fixture.iterate(), Next::Continue) && fixture.connections() == 1);
@@ -185,7 +185,7 @@ fn a_connection_that_asks_for_no_session_is_closed() {
 }
 
 #[test]
-fn what_a_client_has_sent_while_its_last_bytes_waited_does_not_hide_its_end() {
+fn unread_input_does_not_hide_eof_of_a_closing_connection() {
     let mut fixture = Fixture::new();
     let mut client = fixture.answered(arrival(), LARGE_BYTES);
     fixture.settle();

@@ -33,7 +33,7 @@ struct Fixture {
     handle: WorkerHandle,
     buffers: Buffers,
     now: Millis,
-    questions: Receiver<FourLetterRequest>,
+    four_letter_requests: Receiver<FourLetterRequest>,
     archive: Receiver<DownloadEvent>,
 }
 
@@ -195,12 +195,20 @@ impl Fixture {
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
             draw_secret: Box::new(|| [1; 16]),
         };
-        let (id, (to_reporter, questions), (to_archive, archive)) = (FrontendId(0), channel(), channel());
+        let (id, (to_reporter, four_letter_requests), (to_archive, archive)) =
+            (FrontendId(0), channel(), channel());
         let frontend = |now| Frontend::new(id, settings, state, inbox, Arc::default(), now);
         let (worker, handle) =
             Worker::new(id, reached, to_reporter, (to_archive, channel().0), None, frontend).unwrap();
         let buffers = Buffers { events: Events::with_capacity(EVENTS), scratch: vec![0; READ_BYTES] };
-        Fixture { worker: Box::new(worker), handle, buffers, now: clock::now(), questions, archive }
+        Fixture {
+            worker: Box::new(worker),
+            handle,
+            buffers,
+            now: clock::now(),
+            four_letter_requests,
+            archive,
+        }
     }
 
     /// Runs one iteration without blocking.
@@ -264,7 +272,8 @@ impl Fixture {
     /// Answers the pending four-letter word with `bytes` bytes. The worker has not processed the answer yet.
     fn answer(&mut self, bytes: usize) {
         self.settle();
-        let FourLetterRequest { connection, .. } = self.questions.try_recv().expect("a word has come");
+        let FourLetterRequest { connection, .. } =
+            self.four_letter_requests.try_recv().expect("a word has come");
         self.handle.send(WorkerMessage::Answer(connection, vec![7; bytes]));
     }
 

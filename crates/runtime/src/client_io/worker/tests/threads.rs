@@ -20,7 +20,7 @@ fn asked_over(connection: (AcceptedConnection, Client), requests: &[Request<'_>]
 }
 
 #[test]
-fn a_worker_writes_the_log_itself_only_for_a_client_that_is_alone_and_only_on_a_quick_disk() {
+fn a_worker_writes_inline_only_for_a_sole_client_on_a_fast_disk() {
     for (is_sole_client, is_fast) in [(true, true), (true, false), (false, true)] {
         let (mut fixture, _client) = asked_over(encrypted(|_| {}), &[write()]);
         if !is_sole_client {
@@ -52,7 +52,7 @@ fn many_writes_at_once_are_left_to_the_cores_own_thread() {
 }
 
 #[test]
-fn a_worker_does_not_rest_on_mail_of_which_nobody_else_tells_it() {
+fn a_worker_does_not_block_with_inbox_work_that_has_no_wake_up() {
     for writes_itself in [true, false] {
         let (mut fixture, mut client) = asked(&[write()]);
         fixture.iterate();
@@ -80,7 +80,7 @@ fn a_worker_that_has_written_leaves_the_next_round_to_the_logs_thread() {
 }
 
 #[test]
-fn who_stands_by_goes_on_with_a_worker_that_is_left_even_if_he_has_fallen_asleep() {
+fn a_sleeping_standby_takes_over_a_parked_worker() {
     let (standby, (found, finds)) = (Arc::new(StandbySlot::new(2)), channel());
     standby.leave(Fixture::new().worker);
     let worker = standby.take_back().unwrap();
@@ -118,7 +118,7 @@ fn a_connection_goes_to_the_worker_that_has_fewest_and_among_equals_to_the_next(
 }
 
 #[test]
-fn an_io_thread_goes_on_with_a_worker_that_was_left_long_ago_and_all_end_with_the_last_worker() {
+fn an_io_thread_takes_over_a_parked_worker_and_all_exit_with_the_last_worker() {
     let (Fixture { worker, handle, .. }, standby) = (Fixture::new(), Arc::new(StandbySlot::new(1)));
     let ((ends, ended), (reply, replies)) = (channel(), sync_channel(1));
     standby.leave(worker);

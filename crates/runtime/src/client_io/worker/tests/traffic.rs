@@ -9,7 +9,7 @@ use ostler_wire::{AclEntry, Create, CreateForm};
 use super::*;
 
 #[test]
-fn a_crowd_of_new_connections_is_taken_over_in_several_turns() {
+fn a_burst_of_connections_is_accepted_over_several_iterations() {
     let mut fixture = Fixture::new();
     let (arrivals, _clients): (Vec<_>, Vec<_>) = (0..=ACCEPTS_PER_ITERATION).map(|_| arrival()).unzip();
     arrivals.into_iter().for_each(|arrival| fixture.handle.give(arrival));
@@ -21,7 +21,7 @@ fn a_crowd_of_new_connections_is_taken_over_in_several_turns() {
 }
 
 #[test]
-fn more_than_is_read_at_once_is_read_to_its_end_and_so_is_what_comes_later() {
+fn input_larger_than_the_buffer_and_later_input_are_read_completely() {
     for connection in both() {
         let mut fixture = Fixture::new();
         let mut client = fixture.with_session(connection);
@@ -35,7 +35,7 @@ fn more_than_is_read_at_once_is_read_to_its_end_and_so_is_what_comes_later() {
 }
 
 #[test]
-fn a_long_answer_goes_out_in_parts_and_its_connection_has_one_in_each_turn() {
+fn a_long_reply_is_written_one_part_per_iteration() {
     let mut fixture = Fixture::new();
     let mut client = fixture.answered(arrival(), LARGE_BYTES);
     for _ in 0..LARGE_BYTES / FLUSH_BYTES {
@@ -68,7 +68,7 @@ fn a_client_that_does_not_read_is_not_read_from_until_it_does() {
 }
 
 #[test]
-fn who_has_just_asked_is_answered_at_once_and_who_is_at_work_before_a_crowd() {
+fn fresh_requests_and_active_clients_are_served_before_a_burst() {
     let mut fixture = Fixture::new();
     let mut idle_clients: Vec<_> = (0..40).map(|_| fixture.with_session(arrival())).collect();
     let mut busy = fixture.with_session(arrival());
@@ -116,7 +116,7 @@ fn clients_count_as_heard_through_the_beginning_of_a_poll_that_has_found_them_al
 }
 
 #[test]
-fn the_super_users_read_of_a_snapshot_goes_to_the_archive_and_its_answer_comes_back() {
+fn a_snapshot_read_is_forwarded_to_the_download_thread_and_answered() {
     let (mut fixture, (mut arrival, client)) = (Fixture::new(), arrival());
     arrival.identities = vec![AuthId::new("super", "")];
     let mut client = fixture.with_session((arrival, client));
@@ -134,7 +134,7 @@ fn the_super_users_read_of_a_snapshot_goes_to_the_archive_and_its_answer_comes_b
 }
 
 #[test]
-fn it_tells_who_speaks_tls_and_resets_the_counters_of_its_connections() {
+fn lists_tls_clients_and_resets_connection_counters() {
     let mut fixture = Fixture::new();
     let ((mut secure, client), peer) = (encrypted(|_| {}), SocketAddr::from(([127, 0, 0, 1], 8)));
     secure.peer = peer;
@@ -149,7 +149,7 @@ fn it_tells_who_speaks_tls_and_resets_the_counters_of_its_connections() {
 }
 
 #[test]
-fn what_has_come_with_the_end_of_a_handshake_counts_as_read() {
+fn input_that_arrives_with_the_handshake_is_processed() {
     let mut fixture = Fixture::new();
     let mut client = fixture.admit(encrypted(|client| client.send(b"ruok")));
     assert!(

@@ -66,7 +66,7 @@ fn a_leader_that_stops_does_not_wait_long_for_silent_servers_and_not_at_all_with
 }
 
 #[test]
-fn a_leader_is_given_up_at_once_if_its_process_is_gone_but_not_for_a_broken_link() {
+fn a_leader_is_dropped_at_once_if_its_process_exits_but_not_for_a_broken_link() {
     let mut ensemble = Ensemble::serving();
     let follower = &mut ensemble.servers[1];
     let gone = CoreEvent::Peer(PeerEvent::Gone { server_id: 1.into(), node_id: node(1).0 });
@@ -116,7 +116,7 @@ fn the_tree_grows_nowhere_while_one_voter_is_short_of_memory() {
 }
 
 #[test]
-fn whom_a_server_dials_follows_the_membership_and_who_has_called() {
+fn dial_targets_follow_the_membership_and_announcements() {
     let mut ensemble = Ensemble::serving();
     let (follower, caller) = (&mut ensemble.servers[1], TcpListener::bind("127.0.0.1:0").unwrap());
     let (_, address_book) = follower.core.peers.clone().unwrap();

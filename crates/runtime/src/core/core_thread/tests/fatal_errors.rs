@@ -26,7 +26,7 @@ fn old_copy(ensemble: &Ensemble) -> Server {
 }
 
 #[test]
-fn a_server_whose_state_differs_ends_and_gives_its_data_up_if_there_are_others() {
+fn a_diverged_server_exits_and_discards_its_data_if_it_has_peers() {
     let mut server = Server::serving();
     for (code, is_given_up) in [(EXIT_DATA, false), (EXIT_FAILURE, true)] {
         let news = News::Diverged { index: LogIndex(1), ours: 1, expected: 2 };
@@ -37,7 +37,7 @@ fn a_server_whose_state_differs_ends_and_gives_its_data_up_if_there_are_others()
 }
 
 #[test]
-fn a_server_that_has_lost_what_it_had_acknowledged_gives_its_data_up() {
+fn a_server_that_lost_acknowledged_entries_discards_its_data() {
     let mut ensemble = Ensemble::serving();
     ensemble.until("the leader to know", |servers| {
         servers[0].status().peers.iter().all(|peer| peer.matched > LogIndex(1))
@@ -62,7 +62,7 @@ fn an_entry_that_cannot_be_applied_ends_the_server_and_its_data_stays() {
 }
 
 #[test]
-fn a_founder_gives_its_data_up_while_most_others_have_another_cluster() {
+fn a_bootstrapped_server_discards_its_data_if_most_peers_are_in_another_cluster() {
     let mut bootstrapped = old_copy(&Ensemble::serving());
     let elsewhere = |id: u8| CoreEvent::Peer(PeerEvent::Elsewhere { server_id: id.into(), cluster_id: 9 });
     for event in [elsewhere(1), link_to_leader(1, Standing::Member), elsewhere(2)] {

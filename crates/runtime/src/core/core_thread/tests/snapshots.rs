@@ -52,7 +52,7 @@ fn install(ensemble: &mut Ensemble) {
 }
 
 #[test]
-fn who_asks_for_a_snapshot_gets_one_that_has_everything_from_before_he_asked() {
+fn a_requested_snapshot_contains_everything_before_the_request() {
     let mut server = Server::serving();
     server.deliver(save(1));
     let (first, early) = (server.jobs.try_recv().unwrap(), server.status().applied);
@@ -73,11 +73,11 @@ fn who_asks_for_a_snapshot_gets_one_that_has_everything_from_before_he_asked() {
     server.settle();
     assert_eq!(answered(&server), [(2, Some(late)), (3, Some(late))]);
     assert_eq!(server.core.log.purges_up_to(), early.0);
-    assert!(server.jobs.try_recv().is_err(), "nobody waits for another");
+    assert!(server.jobs.try_recv().is_err(), "no request is pending");
 }
 
 #[test]
-fn a_snapshot_that_has_failed_is_told_to_who_asked_and_can_be_tried_again() {
+fn a_failed_snapshot_is_reported_to_its_requester_and_can_be_retried() {
     let mut server = Server::serving();
     server.deliver(save(1));
     server.snapshot_disk.fail_from(0, Fault::Eio);
@@ -91,7 +91,7 @@ fn a_snapshot_that_has_failed_is_told_to_who_asked_and_can_be_tried_again() {
 }
 
 #[test]
-fn an_empty_server_gets_the_leaders_snapshot_and_no_visitor_makes_the_file() {
+fn an_empty_server_fetches_the_snapshot_and_only_the_core_thread_creates_the_file() {
     let mut ensemble = with_an_offer();
     ensemble.servers[2].by = RunBy::Inline(None);
     ensemble.until("the offer", |servers| !servers[2].core.deferred.is_empty());
@@ -149,7 +149,7 @@ fn an_offer_counts_as_lost_when_the_link_is_full() {
 }
 
 #[test]
-fn each_tick_tells_the_core_anew_how_much_log_a_start_has_memory_for() {
+fn each_tick_updates_the_replay_limit() {
     let mut server = Server::serving();
     for (is_tick, snapshots) in [(true, 0), (false, 1)] {
         // Simulate an earlier memory shortage. There is no limit now.

@@ -22,18 +22,18 @@ fn stopping() -> Server {
 }
 
 #[test]
-fn a_server_says_once_that_it_serves_and_not_before_its_start_is_durable() {
+fn serving_is_signalled_once_and_only_after_the_start_is_durable() {
     let mut server = Server::alone();
     server.tick();
     assert!(server.serving.try_recv().is_err());
     server.settle();
     assert_eq!(server.serving.try_iter().count(), 1);
-    assert!(server.core.status.lock().serving, "whoever asks now is told so");
+    assert!(server.core.status.lock().serving, "the status is published");
     assert_eq!(server.core.stats.counts().looked, 0, "a standalone server has no elections");
 }
 
 #[test]
-fn a_worker_sees_to_the_log_and_to_its_own_inbox_and_all_others_are_woken() {
+fn an_inline_worker_handles_the_log_and_its_inbox_and_other_threads_are_woken() {
     let worker = |id| RunBy::Inline(Some(FrontendId(id)));
     for by in [RunBy::OwnThread, RunBy::Inline(None), worker(0), worker(1)] {
         let mut server = Server::serving();
@@ -48,14 +48,14 @@ fn a_worker_sees_to_the_log_and_to_its_own_inbox_and_all_others_are_woken() {
         assert_eq!((server.sessions().len(), woken(&mut server)), (0, [false; 2]), "nothing is durable yet");
 
         server.write_log();
-        let is_his = by == worker(0);
-        assert_eq!(server.core.iterate(by).has_inbox_work, is_his, "{by:?}");
-        assert_eq!((server.sessions().len(), woken(&mut server)), (1, [!is_his, false]), "{by:?}");
+        let is_own = by == worker(0);
+        assert_eq!(server.core.iterate(by).has_inbox_work, is_own, "{by:?}");
+        assert_eq!((server.sessions().len(), woken(&mut server)), (1, [!is_own, false]), "{by:?}");
     }
 }
 
 #[test]
-fn events_that_a_visitor_leaves_do_not_wait_for_a_timer() {
+fn events_left_by_an_inline_run_do_not_wait_for_a_timer() {
     let mut server = Server::serving();
     let most = CoreTurns::events(true);
     let (reply, replies) = sync_channel(3 * most);
@@ -69,7 +69,7 @@ fn events_that_a_visitor_leaves_do_not_wait_for_a_timer() {
 }
 
 #[test]
-fn its_own_thread_tells_in_how_long_sessions_expire() {
+fn session_deadlines_are_reported_by_the_core_thread() {
     let mut server = Server::serving();
     server.enqueue(new_session());
     server.settle();
@@ -99,7 +99,7 @@ fn reports_follow_with_each_tick_and_a_reset_at_once() {
 
 #[test]
 fn a_stop_waits_until_the_log_is_durable() {
-    assert!(!Server::serving().core.has_stopped(), "nobody has said so");
+    assert!(!Server::serving().core.has_stopped(), "no stop was requested");
     let mut server = stopping();
     // The test may stall for longer than the shutdown timeout.
     server.core.stop_by = Some(Millis::MAX);
@@ -122,7 +122,7 @@ fn a_stop_does_not_wait_for_ever_for_a_disk_that_hangs() {
 }
 
 #[test]
-fn a_stop_does_not_wait_for_room_on_a_full_disk() {
+fn a_stop_does_not_wait_for_space_on_a_full_disk() {
     let mut server = stopping();
     server.core.stop_by = Some(Millis::MAX);
     server.log_disk.fail_from(0, Fault::Enospc);
@@ -163,7 +163,7 @@ fn news_and_the_end_of_a_session_are_logged_once() {
 }
 
 #[test]
-fn the_way_of_an_entry_is_measured_once_and_in_the_turn_that_applies_it() {
+fn propagation_is_measured_once_when_an_entry_is_applied() {
     let mut server = Server::serving();
     let measured = |server: &Server| server.core.stats.propagation.distribution().count;
     let before = measured(&server);

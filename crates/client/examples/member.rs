@@ -4,8 +4,8 @@
 //! cargo run -p ostler-client --example member -- 127.0.0.1:2181 /group alice
 //! ```
 //!
-//! Stop the servers for longer than its session's timeout: it reports what it has lost, and joins again when they are
-//! back.
+//! If the servers are stopped for longer than the session timeout, the program reports its losses and rejoins when they
+//! are back.
 
 use std::time::Duration;
 

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use ostler_types::{PathError, ZnodePath};
 
-/// The port of addresses that name none: ZooKeeper's client port.
+/// ZooKeeper's default client port, used for addresses that do not specify one.
 pub const DEFAULT_PORT: u16 = 2181;
 
-/// The address of a server as it was written: a name or an IP address, and a port. A name is looked up again at every
-/// attempt to connect, and may have several addresses.
+/// A server address: a host name or IP address, and a port. A host name is resolved again on every connection attempt
+/// and may resolve to several addresses.
 ///
 /// ```
 /// use ostler_client::{DEFAULT_PORT, ServerAddress};
@@ -78,7 +78,7 @@ impl From<std::net::SocketAddr> for ServerAddress {
     }
 }
 
-/// Why a text is not a connection string.
+/// An error from parsing a connection string.
 ///
 /// ```
 /// use ostler_client::ConnectString;
@@ -88,18 +88,18 @@ impl From<std::net::SocketAddr> for ServerAddress {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// This part is not a server's address.
+    /// A server address is invalid.
     #[error("{0:?} is no server's address (host:port, or [ipv6]:port)")]
     Server(String),
-    /// No server is named.
+    /// The connection string contains no servers.
     #[error("the connection string names no server")]
     NoServers,
-    /// The part after the servers is not a path.
+    /// The chroot suffix is not a valid path.
     #[error("chroot {chroot:?}: {error}")]
     Chroot {
-        /// As written.
+        /// The chroot as given.
         chroot: String,
-        /// The error in it.
+        /// The reason the path is invalid.
         error: PathError,
     },
 }
@@ -223,10 +223,10 @@ impl fmt::Display for Chroot {
 /// # Ok(()) });
 /// ```
 pub trait Servers: Send + Sync + 'static {
-    /// The current servers. The client asks before the first attempt, and again whenever all servers of the last answer
-    /// have been tried. An error, an empty list, or no answer within 10 s
-    /// ([`Options::attempt_timeout`](crate::Options::attempt_timeout)) is a failed attempt, and the client asks again
-    /// after a pause.
+    /// Returns the current list of servers. Called before the first attempt, and again whenever every server of the
+    /// previous list has been tried. An error, an empty list, or no result within 10 s
+    /// ([`Options::attempt_timeout`](crate::Options::attempt_timeout)) counts as a failed attempt, and the call is
+    /// repeated after a backoff.
     fn servers(&self) -> Pin<Box<dyn Future<Output = io::Result<Vec<ServerAddress>>> + Send + '_>>;
 }
 

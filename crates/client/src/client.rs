@@ -20,19 +20,20 @@ use crate::state::{Credentials, SessionEnd, Status};
 use crate::watch::{WatchReceiver, WatchSender, channel};
 use ostler_connection::LossCause;
 
-/// A session with an ensemble, over as many connections as it takes.
+/// A handle to a ZooKeeper session. The client reconnects automatically when a connection fails.
 ///
-/// Clones are cheap and share the session: hundreds of tasks may use one. When the last clone is dropped, the session
-/// is closed in the background, as [`close`](Self::close) does. That needs the runtime, so await `close` before the
-/// runtime ends, also after errors. Otherwise the session and its ephemerals stay until the timeout.
+/// Clones are cheap and share the session, so hundreds of tasks can use the same client. Dropping the last clone closes
+/// the session in the background, like [`close`](Self::close). This requires a running runtime, so await `close` before
+/// the runtime shuts down, including on error paths. Otherwise the session and its ephemeral znodes remain until the
+/// session times out.
 ///
-/// Every method submits its request when it is called, not when its future is first polled. So requests are sent,
-/// carried out and answered in the order of the calls, whether you await the futures one by one or keep many under way.
-/// Dropping a future before its request is sent takes the request back; later it does not.
+/// Every method submits its request when it is called, not when its future is first polled. Requests are therefore
+/// sent, executed and answered in call order, whether you await the futures one by one or keep many in flight. Dropping
+/// a future cancels the request only if it has not been sent yet.
 ///
-/// Requests wait while there is no connection, until the session has ended. If a connection ends before a reply,
-/// [`Options::exactly_once`](crate::Options::exactly_once) and [`Retry`](crate::Retry) decide whether the request is
-/// sent again.
+/// While the client is disconnected, requests are queued until it reconnects or the session ends. If the connection is
+/// lost before a reply arrives, [`Options::exactly_once`](crate::Options::exactly_once) and [`Retry`](crate::Retry)
+/// determine whether the request is retried.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -73,7 +74,7 @@ pub(crate) struct Shared {
     seed: Option<u64>,
 }
 
-/// A request under way. The future resolves to its result.
+/// A future that resolves to the result of a submitted request.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -81,7 +82,7 @@ pub(crate) struct Shared {
 ///
 /// let parent = client.create("/jobs", b"", CreateMode::Persistent);
 /// let child = client.create("/jobs/1", b"", CreateMode::Persistent);
-/// // Both are on their way, and are carried out in this order.
+/// // Both requests are in flight, and are executed in this order.
 /// assert_eq!(child.await?.path, "/jobs/1");
 /// parent.await?;
 /// # Ok(()) });
@@ -134,7 +135,7 @@ impl<T> Pending<T> {
         }
     }
 
-    /// After such an error, `steps` have the last word.
+    /// Falls back to `steps` if the request fails with a matching error.
     pub(crate) fn or_else<F>(
         self,
         is_expected: fn(&Error) -> bool,
@@ -245,13 +246,13 @@ impl Client {
             session: None,
             default_acl: options.default_acl.into(),
         };
-        // Submitted before the task starts, so that no connection goes without them.
+        // Submitted before the task starts, so that every connection is authenticated.
         let identities = options.identities.into_iter().map(|frame| client.send_identity(frame)).collect();
         tokio::spawn(driver.run());
         (client, identities)
     }
 
-    /// The client's status, now and whenever it changes.
+    /// Returns a receiver for the client's current status and later changes.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -269,7 +270,8 @@ impl Client {
         self.shared.status.clone()
     }
 
-    /// Waits until this handle's session has ended, and returns how. All users of the session get the same answer.
+    /// Waits until this handle's session has ended, and returns the cause. All handles of the session get the same
+    /// result.
     ///
     /// This is the current session, or the next one if there is none. A [pinned](Self::pin) handle waits for its own
     /// session.
@@ -308,9 +310,9 @@ impl Client {
         }
     }
 
-    /// A handle for the current session only. When that has ended, requests fail with [`Error::SessionEnded`], even if
-    /// there is a successor. Use it to rely on something that the session owns, such as a lock. If there is no session
-    /// yet, the handle is for the first one.
+    /// Returns a handle that is bound to the current session. After that session ends, requests fail with
+    /// [`Error::SessionEnded`], even if there is a successor. Use a pinned handle when relying on a resource that the
+    /// session owns, such as a lock. If there is no session yet, the handle is bound to the first one.
     ///
     /// ```
     /// # ostler_doctest::trouble(async |client, trouble| {
@@ -330,8 +332,8 @@ impl Client {
         Client { session: Some(self.session.unwrap_or(number)), ..self.clone() }
     }
 
-    /// Waits until there is a session, and returns a handle [pinned](Self::pin) to it. After the end of a session, this
-    /// waits for its successor, so that a program can start again.
+    /// Waits for a session and returns a handle [pinned](Self::pin) to it. If the last session has ended, waits for its
+    /// successor, so that the application can restart its work.
     ///
     /// ```
     /// # ostler_doctest::trouble(async |client, trouble| {
@@ -369,7 +371,7 @@ impl Client {
         }
     }
 
-    /// A handle on the same session whose root is `path`.
+    /// Returns a handle to the same session with `path` as its root.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -392,8 +394,8 @@ impl Client {
         Ok(Client { chroot, ..self.clone() })
     }
 
-    /// A handle on the same session with another default ACL than [`Options::default_acl`]. It applies to everything
-    /// that uses the handle, the recipes of `ostler-recipes` included.
+    /// Returns a handle to the same session that overrides [`Options::default_acl`]. The ACL applies to all users of
+    /// the handle, including the recipes of `ostler-recipes`.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -412,11 +414,11 @@ impl Client {
         Client { default_acl: acl.into(), ..self.clone() }
     }
 
-    /// Adds an identity on this and every later connection, before anything else is sent there. Resolves when a server
-    /// has accepted it.
+    /// Authenticates with an additional identity. The identity is sent on this connection, and first on every later
+    /// connection. Resolves when a server has accepted it.
     ///
-    /// A server that refuses an identity closes the connection. The state is then
-    /// [`AuthFailed`](crate::State::AuthFailed), for good. Stock servers accept any `digest`.
+    /// A server that rejects an identity closes the connection, and the client enters the final state
+    /// [`AuthFailed`](crate::State::AuthFailed). Stock servers accept any `digest` identity.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -435,9 +437,9 @@ impl Client {
         Pending::request(reply, |reply| reply.map(drop))
     }
 
-    /// Closes the session after all requests submitted so far, so that its ephemerals are deleted at once. Resolves
-    /// when no server knows the session any more. Without a connection those requests fail, and the session is closed
-    /// on the next connection, if there is one within two seconds.
+    /// Closes the session after all requests submitted so far, which deletes its ephemeral znodes immediately. Resolves
+    /// when the session no longer exists on the servers. If the client is disconnected, the queued requests fail, and
+    /// the session is closed on the next connection, provided one is established within two seconds.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -446,22 +448,23 @@ impl Client {
     /// let other = client.clone();
     /// client.create("/here", b"", CreateMode::Ephemeral).await?;
     /// client.close().await?;
-    /// // The znode is gone, and the session has ended for everyone who shared it.
+    /// // The znode is deleted, and the session has ended for all clones.
     /// assert!(matches!(other.exists("/here").await, Err(Error::SessionEnded(_))));
     /// # Ok(()) });
     /// ```
     ///
     /// # Errors
-    /// [`Error::NotSent`] or [`Error::OutcomeUnknown`] if no server could be told in time. The session then lives until
-    /// its timeout. The client is closed in any case, and closing it again gives the same result.
+    /// # Errors
+    /// [`Error::NotSent`] or [`Error::OutcomeUnknown`] if no server could be reached in time. The session then remains
+    /// until it times out. The client is closed in any case, and closing it again returns the same result.
     pub fn close(&self) -> Pending<()> {
         let (call, reply) = self.call_and_reply();
         self.command(Command::Close(call));
         Pending::request(reply, |reply| reply.map(drop))
     }
 
-    /// Stops this client at once and leaves the session alive. [`Options::resume`] can continue it within its timeout.
-    /// Requests under way fail. Returns `None` if there is no session.
+    /// Stops this client immediately without closing the session. [`Options::resume`] can resume the session within its
+    /// timeout. Pending requests fail. Returns `None` if there is no session.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -482,9 +485,10 @@ impl Client {
         receiver.await.ok().flatten()
     }
 
-    /// Sends any request and returns its reply unchanged, for operations and forms that have no method here. Paths must
-    /// be complete, because the chroot is not added. Events of a watch that it sets are lost. When the connection ends,
-    /// the request is treated like any other of its operation.
+    /// Sends a raw request and returns the reply unchanged. Use this for operations and variants that have no dedicated
+    /// method. Paths must be absolute server paths, because the chroot is not applied. Events of any watch that the
+    /// request sets are discarded. On connection loss, the request is treated like any other request with the same
+    /// operation.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -581,7 +585,7 @@ impl Client {
         self.shared.commands.downgrade()
     }
 
-    /// A number that no watch and no registration of this client has had.
+    /// Returns an id that is unique among this client's watches and registrations.
     pub(crate) fn new_id(&self) -> u64 {
         self.shared.ids.fetch_add(1, Ordering::Relaxed)
     }
@@ -592,10 +596,10 @@ impl Client {
         channel(id, self.shared.max_unread_events, self.weak_commands(), self.chroot.clone())
     }
 
-    /// An id that is drawn only once, for naming something. It comes from [`Options::seed`], so that a test can repeat
-    /// a run. Without a seed this is `None`, and the caller should use a random id.
+    /// Returns a unique id derived from [`Options::seed`], so that tests are reproducible. Returns `None` without a
+    /// seed; the caller should then use a random id.
     ///
-    /// Clients with the same seed draw different ids, because half of each is the session's id.
+    /// Clients with the same seed get different ids, because half of each id is the session id.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -613,7 +617,7 @@ impl Client {
         Some(u128::from(drawn) << 64 | u128::from(session))
     }
 
-    /// Whether the client has ended for good.
+    /// Whether the client has terminated.
     pub(crate) fn is_over(&self) -> bool {
         self.shared.status.borrow().is_final || self.shared.commands.is_closed()
     }

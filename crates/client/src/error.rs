@@ -1,4 +1,4 @@
-//! Errors, separated by who must act and by what may be concluded.
+//! Error types. Variants are separated by responsible party and by the outcome they imply.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,9 +15,9 @@ use ostler_connection::LossCause;
 use ostler_connection::exchange::ProtocolError;
 use ostler_connection::frames::BODY_AT;
 
-/// Why a request failed.
+/// The error of a failed request.
 ///
-/// [`Error::outcome`] says whether the request was carried out.
+/// Use [`Error::outcome`] to determine whether the request was executed.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -33,15 +33,15 @@ use ostler_connection::frames::BODY_AT;
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The server refused the request and says why. It was not carried out, and the program must decide what to do.
+    /// The server rejected the request with an error code. The request had no effect.
     #[error("{}{code}", .request.prefix())]
     Server {
-        /// The reason.
+        /// The error code.
         code: ErrorCode,
         /// The request.
         request: RequestName,
     },
-    /// Like [`Server`](Self::Server), with an error code that this crate does not know.
+    /// Like [`Server`](Self::Server), with an error code that is unknown to this crate.
     #[error("{}unknown error code {code}", .request.prefix())]
     ServerCode {
         /// The error code.
@@ -49,65 +49,64 @@ pub enum Error {
         /// The request.
         request: RequestName,
     },
-    /// One operation of a multi failed, so none was carried out. The program must decide what to do.
+    /// One operation of a multi failed, so none was applied.
     #[error("operation {index} of the multi failed: {}{code}", .request.prefix())]
     Multi {
         /// Index of the operation, from 0.
         index: usize,
-        /// The reason.
+        /// The error code.
         code: ErrorCode,
         /// The operation.
         request: RequestName,
     },
-    /// The connection ended before the reply came: **the request may or may not have been carried out.** This is
-    /// ZooKeeper's ConnectionLoss. Only the program can find out, by reading what the request would have changed.
+    /// The connection was lost before the reply arrived: **the request may or may not have been executed.** This is
+    /// ZooKeeper's ConnectionLoss. To find out, read the state that the request would have changed.
     #[error("{}connection lost, the outcome is unknown: {cause}", .request.prefix())]
     OutcomeUnknown {
-        /// Why the connection ended.
+        /// The cause of the connection loss.
         cause: LossCause,
         /// The request.
         request: RequestName,
     },
-    /// The connection ended before any byte of the request was sent, or a server has reported since that the request
-    /// was not carried out. It is safe to try again.
+    /// The connection was lost before any byte of the request was sent, or a server has since reported that the request
+    /// was not executed. It is safe to retry.
     #[error("{}connection lost before it was carried out: {cause}", .request.prefix())]
     NotSent {
-        /// Why the connection ended.
+        /// The cause of the connection loss.
         cause: LossCause,
         /// The request.
         request: RequestName,
     },
-    /// The session has ended, and the request was never sent. The program needs another session. Everything that the
-    /// old one owned is lost: ephemerals, locks, elections.
+    /// The session has ended, and the request was never sent. A new session is required. Everything that the old
+    /// session owned is lost: ephemeral znodes, locks, elections.
     #[error("{0}")]
     SessionEnded(Arc<SessionEnd>),
-    /// The request is invalid and was never sent. The program has a mistake.
+    /// The request is invalid and was never sent. This indicates a bug in the application.
     #[error("{0}")]
     Invalid(#[from] Invalid),
-    /// Too many requests are waiting already, and this one was never sent. The program should wait for some of them.
+    /// The request queue is full, and the request was never sent. Wait for pending requests to complete.
     #[error("{limit} requests wait already (Options::max_queued)")]
     Busy {
         /// [`Options::max_queued`](crate::Options::max_queued).
         limit: usize,
     },
-    /// The request was carried out, but its reply cannot be decoded. The operator of that server must act.
+    /// The request was executed, but its reply cannot be decoded. This indicates a problem with the server.
     #[error("{}the reply could not be decoded: {error}", .request.prefix())]
     Reply {
-        /// The error in the reply.
+        /// The decoding error.
         error: DecodeError,
         /// The request.
         request: RequestName,
     },
-    /// The request was carried out, but its reply was lost with a connection, and the server did not keep it because it
-    /// was too long. This happens only with [`Options::exactly_once`](crate::Options::exactly_once). The program can
-    /// read what has changed.
+    /// The request was executed, but its reply was lost with the connection and was too large for the server to retain.
+    /// Occurs only with [`Options::exactly_once`](crate::Options::exactly_once). Read the znode to get the result.
     #[error("{}carried out, but the reply was lost and is no longer known", .request.prefix())]
     ReplyForgotten {
         /// The request.
         request: RequestName,
     },
-    /// The reply is longer than this client accepts. If the request was a read, nothing is lost. The operator can raise
-    /// the limit.
+    /// The reply exceeds this client's size limit, which the operator can raise. If the request was a read, nothing is
+    /// lost.
     #[error("{}the reply of {bytes} bytes is longer than {limit} (Options::max_reply_bytes)", .request.prefix())]
     ReplyTooLong {
         /// The reply's length.
@@ -126,10 +125,10 @@ impl From<ErrorCode> for Error {
     }
 }
 
-/// The name of the request in an error: `setData /app/config`. The path includes the chroot, so that it is the same for
-/// everybody.
+/// Identifies the request in an error, for example `setData /app/config`. The path includes the chroot, so it is the
+/// same for all clients.
 ///
-/// Empty if the error is not about a certain request.
+/// Empty if the error does not concern a specific request.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -149,7 +148,7 @@ impl RequestName {
         RequestName(Some(Box::new((op, path))))
     }
 
-    /// The name of an encoded request. Only the beginning of the frame may be left.
+    /// Extracts the name from an encoded request. The frame may be truncated.
     pub(crate) fn in_frame(op: OpCode, frame: &[u8]) -> RequestName {
         let path = frame.get(BODY_AT..).and_then(|body| Request::path_of(op, body));
         RequestName::new(op, path.map(Cow::into_owned))
@@ -173,7 +172,7 @@ impl RequestName {
 impl fmt::Display for RequestName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some((op, path)) = self.0.as_deref() else { return Ok(()) };
-        // Users need not know which form of an operation this client uses.
+        // Hide which variant of the operation this client uses.
         f.write_str(op.name().trim_end_matches('2'))?;
         path.iter().try_for_each(|path| write!(f, " {path}"))
     }
@@ -185,7 +184,7 @@ impl fmt::Debug for RequestName {
     }
 }
 
-/// Whether a failed request was carried out.
+/// Whether a failed request was executed.
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
@@ -194,7 +193,7 @@ impl fmt::Debug for RequestName {
 /// # let trouble = ostler_doctest::Trouble::default();
 /// # let client = trouble.for_client(Options::new().exactly_once(false)).connect(servers).await?;
 /// # trouble.lose_next_answer();
-/// // With Apache ZooKeeper, if the connection is lost before the answer comes:
+/// // With Apache ZooKeeper, if the connection is lost before the reply arrives:
 /// let error = client.create("/order", b"", CreateMode::Persistent).await.unwrap_err();
 /// if error.outcome() == Outcome::Unknown {
 ///     // The next server may be behind the last one.
@@ -206,15 +205,15 @@ impl fmt::Debug for RequestName {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was not carried out and never will be.
+    /// The request was not executed and never will be.
     NotCarriedOut,
-    /// It may have been carried out, or may still be.
+    /// The request may have been executed, or may still be.
     Unknown,
-    /// It was carried out. Only its answer is lost.
+    /// The request was executed. Only its reply is lost.
     CarriedOut,
 }
 
-/// Who can act on an error.
+/// The party that can resolve an error.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -223,7 +222,7 @@ pub enum Outcome {
 /// let error = client.get_data("app/config").await.unwrap_err();
 /// match error.responsible() {
 ///     Responsible::Program => println!("{error}: trying something else"),
-///     Responsible::Operator => println!("{error}: please look at the servers"),
+///     Responsible::Operator => println!("{error}: check the servers"),
 ///     // For instance, the path has no leading slash.
 ///     Responsible::Author => eprintln!("{error}: this is a bug"),
 /// }
@@ -232,7 +231,7 @@ pub enum Outcome {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Responsible {
-    /// The program, in its normal course: another version, a missing znode, an unknown outcome.
+    /// The application, as part of normal operation: a version conflict, a missing znode, an unknown outcome.
     Program,
     /// The author of the program, because the error is a bug.
     Author,
@@ -249,7 +248,7 @@ impl Error {
     ///
     /// let deleted = client.delete("/config", Version::Any).await;
     /// if deleted.is_err_and(|error| error.code() == Some(ErrorCode::NoNode)) {
-    ///     println!("somebody was faster");
+    ///     println!("already deleted");
     /// }
     /// # Ok(()) });
     /// ```
@@ -296,12 +295,12 @@ impl Error {
         Error::Reply { error, request: RequestName::default() }
     }
 
-    /// Whether the server does not have the operation.
+    /// Whether the server does not implement the operation.
     pub(crate) fn is_unimplemented(&self) -> bool {
         matches!(self, Error::Server { code: ErrorCode::Unimplemented, .. })
     }
 
-    /// Whether the server has refused the request, or answered with more than this client accepts.
+    /// Whether the server rejected the request, or its reply exceeded the size limit.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
             Error::Server { .. }
@@ -326,7 +325,7 @@ impl Error {
         }
     }
 
-    /// Whether the request was carried out.
+    /// Returns whether the request was executed.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -352,7 +351,7 @@ impl Error {
         }
     }
 
-    /// Who can act on the error.
+    /// Returns the party that can resolve the error.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -389,12 +388,12 @@ impl Error {
     }
 }
 
-/// The error with this code. ClickHouse Keeper has one of its own, for a server without room.
+/// Maps a wire code to an error. ClickHouse Keeper has an additional code for a server that is out of memory.
 pub(crate) fn error_code(code: i32) -> Option<ErrorCode> {
     if code == keeper::OUT_OF_MEMORY { Some(ErrorCode::ThrottledOp) } else { ErrorCode::from_code(code) }
 }
 
-/// Why a request is invalid.
+/// The reason a request is invalid.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -410,12 +409,12 @@ pub enum Invalid {
     /// The path is invalid.
     #[error("path {path:?}: {error}")]
     Path {
-        /// As given.
+        /// The path as given.
         path: String,
-        /// The error in it.
+        /// The reason the path is invalid.
         error: PathError,
     },
-    /// The request is longer than servers accept. They would close the connection.
+    /// The request exceeds the size limit. A server would close the connection.
     #[error("a {} of {bytes} bytes is over the limit of {limit} (Options::max_request_bytes, jute.maxbuffer)", .op.name())]
     TooLong {
         /// The operation.
@@ -425,40 +424,40 @@ pub enum Invalid {
         /// [`Options::max_request_bytes`](crate::Options::max_request_bytes).
         limit: usize,
     },
-    /// A mode with a TTL needs one of at least a millisecond. The other modes must not have one.
+    /// TTL modes require a TTL of at least one millisecond. Other modes must not have one.
     #[error("a TTL goes with the modes that have one, and with no other")]
     Ttl,
-    /// Only the client itself may send this operation.
+    /// The operation is reserved for the client's internal use.
     #[error("{} is for the client itself to send", .0.name())]
     Reserved(OpCode),
 }
 
-/// Why an attempt to connect failed. Another one follows.
+/// The error of a single connection attempt. The client retries after it.
 ///
 /// ```
 /// # ostler_doctest::serve(async |_| {
 /// use ostler_client::{AttemptError, Metrics, Options};
 ///
-/// struct Told(tokio::sync::mpsc::UnboundedSender<String>);
+/// struct Failures(tokio::sync::mpsc::UnboundedSender<String>);
 ///
-/// impl Metrics for Told {
+/// impl Metrics for Failures {
 ///     fn attempt_failed(&self, error: &AttemptError) {
 ///         let _ = self.0.send(error.to_string());
 ///     }
 /// }
 ///
-/// # let nobody = "127.0.0.1:1";
+/// # let unreachable = "127.0.0.1:1";
 /// let (sender, mut failures) = tokio::sync::mpsc::unbounded_channel();
-/// let client = Options::new().metrics(Told(sender)).start(nobody)?;
+/// let client = Options::new().metrics(Failures(sender)).start(unreachable)?;
 /// assert!(failures.recv().await.is_some_and(|text| text.starts_with("cannot connect to 127.0.0.1:")));
 /// # Ok(()) });
 /// ```
 #[derive(Debug, thiserror::Error)]
 pub enum AttemptError {
-    /// There is no list of servers.
+    /// The list of servers could not be obtained.
     #[error("no list of servers: {0}")]
     Servers(io::Error),
-    /// The server's name has no address.
+    /// The server's host name could not be resolved.
     #[error("cannot look up {server}: {error}")]
     Lookup {
         /// The server.
@@ -466,7 +465,7 @@ pub enum AttemptError {
         /// The resolver's error.
         error: io::Error,
     },
-    /// Nobody listens there, or the server cannot be reached.
+    /// The connection was refused, or the server is unreachable.
     #[error("cannot connect to {server}: {error}")]
     Connect {
         /// The server.
@@ -474,7 +473,7 @@ pub enum AttemptError {
         /// The system's error.
         error: io::Error,
     },
-    /// There was no connection, or no answer to the handshake, in time.
+    /// Connecting or the handshake timed out.
     #[error("{server} did not answer within {timeout:?}")]
     TimedOut {
         /// The server.
@@ -482,8 +481,8 @@ pub enum AttemptError {
         /// The time limit.
         timeout: Duration,
     },
-    /// The server closed the connection instead of answering: it is not serving, is behind what this client has seen,
-    /// does not accept this kind of client, or has too many of them.
+    /// The server closed the connection during the handshake: it is not serving, is behind the last zxid that this
+    /// client has seen, does not accept this kind of client, or is at its connection limit.
     #[error(
         "{server} closed the connection instead of answering: it may have no majority, no room for more clients or on its disk, or not be ready"
     )]
@@ -491,17 +490,17 @@ pub enum AttemptError {
         /// The server.
         server: ServerAddress,
     },
-    /// The answer is not a handshake, or is for another session.
+    /// The response is not a valid handshake, or is for another session.
     #[error("{server}: {error}")]
     Protocol {
         /// The server.
         server: ServerAddress,
-        /// The error in the answer.
+        /// The protocol error.
         error: ProtocolError,
     },
 }
 
-/// Why connecting failed.
+/// An error from connecting to the ensemble.
 ///
 /// ```
 /// # ostler_doctest::serve(async |_| {
@@ -509,12 +508,12 @@ pub enum AttemptError {
 ///
 /// use ostler_client::{ConnectError, Options};
 ///
-/// # let nobody = "127.0.0.1:1";
+/// # let unreachable = "127.0.0.1:1";
 /// let options = Options::new().connect_timeout(Duration::from_millis(100));
-/// match options.connect(nobody).await {
+/// match options.connect(unreachable).await {
 ///     Err(ConnectError::TimedOut { last: Some(error), .. }) => println!("{error}"),
 ///     Err(error) => println!("{error}"),
-///     Ok(_) => unreachable!("nobody listens there"),
+///     Ok(_) => unreachable!("the port is closed"),
 /// }
 /// # Ok(()) });
 /// ```
@@ -523,15 +522,15 @@ pub enum ConnectError {
     /// The connection string is invalid.
     #[error("{0}")]
     Address(#[from] AddressError),
-    /// No server has opened a session in time.
+    /// No session was established within the timeout.
     #[error("no session within {waited:?}{}", .last.as_ref().map(|error| format!(": {error}")).unwrap_or_default())]
     TimedOut {
         /// [`Options::connect_timeout`](crate::Options::connect_timeout).
         waited: Duration,
-        /// Why the last attempt failed.
+        /// The error of the last attempt.
         last: Option<Arc<AttemptError>>,
     },
-    /// The session to resume has ended, or an identity was refused.
+    /// The session to resume has ended, or authentication failed.
     #[error("{0}")]
     SessionEnded(Arc<SessionEnd>),
 }

@@ -1,7 +1,7 @@
-//! A client for Apache ZooKeeper, and for every server that speaks its protocol, such as Ostler.
+//! An asynchronous client for Apache ZooKeeper and compatible servers, such as Ostler.
 //!
-//! [`Client`] is a handle on a session. It connects, keeps the session alive, and finds another server when one fails.
-//! Its clones share the session, in as many tasks as you like.
+//! [`Client`] is a handle to a session. It connects, keeps the session alive, and fails over to another server when
+//! needed. Clones share the session and can be used from any number of tasks.
 //!
 //! ```
 //! # ostler_doctest::serve(async |servers| {
@@ -19,33 +19,34 @@
 //! # Ok(()) });
 //! ```
 //!
-//! # What to know
+//! # Guarantees
 //!
-//! **Connection loss is not failure.** Reads are repeated ([`Retry`]). A write may or may not have been carried out
-//! when its connection ends before the reply. Servers of Ostler can tell, so its caller still gets the answer
-//! ([`Options::exactly_once`]). Apache ZooKeeper cannot, so the error is [`Error::OutcomeUnknown`]. [`Error::outcome`]
-//! says for every error whether the write may have been carried out, and [`Error::responsible`] who has to act.
+//! **Connection loss.** Reads are retried ([`Retry`]). A write whose connection is lost before the reply may or may not
+//! have been applied. Ostler servers record the outcome, so the caller still gets the reply
+//! ([`Options::exactly_once`]). Apache ZooKeeper does not, so the write fails with [`Error::OutcomeUnknown`]. For every
+//! error, [`Error::outcome`] reports whether the write may have been applied, and [`Error::responsible`] which party
+//! can resolve it.
 //!
-//! **Sessions end.** When the session's timeout has passed since a server is known to have heard the client, its state
-//! becomes [`State::Expired`]. The client's own clock decides that, so no server has to be asked. All users of the
-//! session learn this from [`Client::status`] or [`Client::session_ended`]. With [`Options::successor`] another session
-//! follows: watches are set again, ephemerals of [`Client::create_registered`] are created again, and
-//! [`Options::on_succession`] reports what was lost in between. A program that relies on what a session owns should use
-//! a [pinned](Client::pin) handle, which does not move on to the successor.
+//! **Session expiry.** When the session timeout has elapsed since the last confirmed contact with a server, the state
+//! becomes [`State::Expired`]. The client uses its own clock for this, so expiry is detected even if no server is
+//! reachable. Observe it with [`Client::status`] or [`Client::session_ended`]. With [`Options::successor`] the client
+//! opens a new session: it restores watches, recreates the ephemeral znodes of [`Client::create_registered`], and
+//! reports any losses to [`Options::on_succession`]. Code that relies on a resource owned by the session should use a
+//! [pinned](Client::pin) handle, which does not switch to the successor.
 //!
-//! **Watches** are futures ([`OneshotWatch`]) and streams ([`Watcher`]). Dropping one removes the watch. A future
-//! misses nothing, whatever happens to connections and sessions. A stream can miss events while the connection is away,
-//! because ZooKeeper does not make up for them. It then yields [`Watched::Missed`], and whatever is read after that
-//! leaves no gap.
+//! **Watches** are futures ([`OneshotWatch`]) and streams ([`Watcher`]). Dropping either removes the watch. A future
+//! never misses its event, even across reconnects and sessions. A stream can miss events while the client is
+//! disconnected, because ZooKeeper does not replay them. It then yields [`Watched::Missed`]; read the znodes again to
+//! resynchronize without a gap.
 //!
-//! **Order.** Requests are sent, carried out and answered in the order of the method calls.
+//! **Ordering.** Requests are sent, executed and answered in the order of the method calls.
 //!
-//! # Inside
+//! # Architecture
 //!
-//! `client`, `operations`, `multi` and `watch` are the methods that programs call. They send commands to a task (`net`)
-//! with one [`machine`], which decides everything from times, bytes and commands and does no I/O. The task performs its
-//! decisions on tokio's sockets and timers. [`connection`] is separate: a single connection without any of this, for
-//! load generators and tests.
+//! The modules `client`, `operations`, `multi` and `watch` contain the public methods. They send commands to a
+//! background task (`net`) that drives a [`machine`], a state machine without I/O whose inputs are times, bytes and
+//! commands. The task performs the machine's actions with tokio's sockets and timers. [`connection`] is a separate
+//! low-level API for a single connection, intended for load generators and tests.
 
 #![warn(missing_docs)]
 

@@ -1,5 +1,5 @@
-//! Children with their Stats and data, and paths of whole subtrees. Servers with ClickHouse Keeper's requests make such
-//! a list at once. For others the client makes it, request by request.
+//! Lists children with their Stats and data, and the paths of whole subtrees. Uses a single request on servers that
+//! support ClickHouse Keeper's extensions, and several requests otherwise.
 
 use ostler_types::{ErrorCode, Stat};
 use ostler_wire::keeper::{self, Feature, Kinds, List, ListForm, Read};
@@ -10,7 +10,7 @@ use crate::error::{Error, RequestName};
 use crate::machine::{Effect, Reply};
 use crate::pipeline;
 
-/// A child in the answer to [`Client::get_children_with_data`].
+/// A child returned by [`Client::get_children_with_data`].
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -25,26 +25,26 @@ use crate::pipeline;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Child {
-    /// Its name, without the parent's path.
+    /// The child's name, without the parent's path.
     pub name: String,
-    /// Its data.
+    /// The child's data.
     pub data: Vec<u8>,
-    /// Its metadata.
+    /// The child's metadata.
     pub stat: Stat,
 }
 
-/// # In one request, or in several
+/// # Bulk reads
 ///
-/// The methods of this block make one request of a server that understands ClickHouse Keeper's requests, as Ostler
-/// does. The answer shows one state. On other servers, and if the server refuses the request, for instance because the
-/// answer would be too long, they make several. Then others may change something meanwhile, and only the first request
-/// keeps its place in the order of the method calls.
+/// These methods send a single request to servers that support ClickHouse Keeper's extensions, as Ostler does, and the
+/// result is a consistent snapshot. On other servers, or if the server rejects the request (for example because the
+/// reply would be too large), they fall back to several requests. Concurrent changes may then be visible, and only the
+/// first request is ordered with respect to other method calls.
 ///
 /// # Errors
 /// Every future: [`Error`].
 impl Client {
-    /// Whether the present server has a feature beyond ZooKeeper's requests. No method needs to be told. A program that
-    /// relies on one state, or on all or nothing, can find out here. After a reconnect, ask again.
+    /// Returns whether the current server supports a protocol extension. Methods fall back automatically, so this is
+    /// only needed by applications that rely on a consistent snapshot or on atomicity. Check again after a reconnect.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -66,7 +66,8 @@ impl Client {
         })
     }
 
-    /// Names and Stats of the children, in no particular order, and the znode's own Stat. All of them must be readable.
+    /// Returns the names and Stats of the children, in no particular order, and the znode's own Stat. Requires read
+    /// permission on all of them.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -83,8 +84,8 @@ impl Client {
         })
     }
 
-    /// Names, data and Stats of the children, in no particular order, and the znode's own Stat. All of them must be
-    /// readable.
+    /// Returns the names, data and Stats of the children, in no particular order, and the znode's own Stat. Requires
+    /// read permission on all of them.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -120,13 +121,13 @@ impl Client {
         let client = self.with_real_root();
         asked.or_else(Error::is_refusal, move || async move {
             let listed = list_singly(&client, &path, with_data).await;
-            // As if it had been one request.
+            // Report errors as if a single request had been sent.
             listed.map_err(|error| error.of(|| RequestName::new(OpCode::GetChildren2, Some(path))))
         })
     }
 
-    /// Paths of all descendants, the nearest first. Znodes that may not be read are left out, with everything below
-    /// them.
+    /// Returns the paths of all descendants in breadth-first order. Znodes without read permission are skipped, along
+    /// with their descendants.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -162,7 +163,7 @@ impl Client {
         })
     }
 
-    /// A handle on the same session that takes paths as the server does.
+    /// Returns a handle to the same session without a chroot.
     pub(crate) fn with_real_root(&self) -> Client {
         Client { chroot: Default::default(), ..self.clone() }
     }
@@ -198,7 +199,7 @@ fn child(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
 }
 
-/// Lists children with ZooKeeper's requests. Children that go meanwhile are left out.
+/// Lists children with standard ZooKeeper requests. Skips children that are deleted concurrently.
 async fn list_singly(client: &Client, path: &str, with_data: bool) -> Result<(Vec<Child>, Stat), Error> {
     let (names, stat) = client.get_children(path).await?;
     let mut children = Vec::with_capacity(names.len());
@@ -218,16 +219,16 @@ async fn list_singly(client: &Client, path: &str, with_data: bool) -> Result<(Ve
     Ok((children, stat))
 }
 
-/// What to do with znodes that may not be read.
+/// Policy for znodes without read permission.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unreadable {
-    /// Leave them out, with everything below them.
+    /// Skip them and their descendants.
     LeftOut,
     /// Fail.
     Refused,
 }
 
-/// Finds the paths of all descendants with ZooKeeper's requests, level by level. Znodes that go meanwhile are left out.
+/// Lists all descendants level by level with standard ZooKeeper requests. Skips znodes that are deleted concurrently.
 pub(crate) async fn descendants(
     client: &Client,
     top: &str,

@@ -7,8 +7,8 @@ use ostler_wire::OpCode;
 use crate::error::{AttemptError, Error};
 use crate::state::Status;
 
-/// Receives what happens in a client, to be counted. Every method does nothing by default. They run on the client's own
-/// task, so they must not block.
+/// Callbacks for collecting client metrics. Every method does nothing by default. The methods run on the client's
+/// background task, so they must not block.
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
@@ -34,30 +34,30 @@ use crate::state::Status;
 /// # Ok(()) });
 /// ```
 pub trait Metrics: Send + Sync + 'static {
-    /// A request was answered or has failed, `took` after it was submitted.
+    /// Called when a request completes or fails. `took` is the time since its submission.
     fn request(&self, op: OpCode, took: Duration, result: Result<(), &Error>) {
         let _ = (op, took, result);
     }
 
-    /// The state, the session or the server has changed.
+    /// Called when the state, the session or the server changes.
     fn status(&self, status: &Status) {
         let _ = status;
     }
 
-    /// An attempt to connect has failed.
+    /// Called when a connection attempt fails.
     fn attempt_failed(&self, error: &AttemptError) {
         let _ = error;
     }
 
-    /// An event has arrived for a watcher.
+    /// Called when an event arrives for a watcher.
     fn event(&self) {}
 
-    /// This many bytes were sent.
+    /// Called with the number of bytes sent.
     fn sent(&self, bytes: usize) {
         let _ = bytes;
     }
 
-    /// This many bytes were received.
+    /// Called with the number of bytes received.
     fn received(&self, bytes: usize) {
         let _ = bytes;
     }

@@ -17,7 +17,7 @@ use crate::operations::{CreateOptions, Version};
 use reads::Read;
 use writes::Step;
 
-/// Writes that are carried out together or not at all: [`Client::multi`].
+/// A builder for writes that are applied atomically. Created by [`Client::multi`].
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -47,16 +47,16 @@ pub struct Multi<'a> {
 pub enum WriteResult {
     /// A znode was created.
     Created {
-        /// Its path.
+        /// The path of the created znode.
         path: String,
-        /// Its metadata.
+        /// The metadata of the created znode.
         stat: Stat,
     },
-    /// The data were replaced.
+    /// The data was replaced.
     Set(Stat),
     /// The znode was deleted.
     Deleted,
-    /// The znode is as expected.
+    /// The check succeeded.
     Checked,
 }
 
@@ -75,7 +75,7 @@ impl Client {
     ///     .commit()
     ///     .await;
     /// assert!(matches!(written, Err(Error::Multi { index: 1, code: ErrorCode::BadVersion, .. })));
-    /// // Nothing was carried out.
+    /// // Nothing was applied.
     /// assert_eq!(client.exists("/withdrawal").await?, None);
     /// # Ok(()) });
     /// ```
@@ -172,9 +172,9 @@ impl<'a> Multi<'a> {
 
     /// Makes the multi fail with NODEEXISTS if the znode exists.
     ///
-    /// Servers without [`Feature::CheckNotExists`](crate::Feature::CheckNotExists), such as Apache ZooKeeper, get a
-    /// create and a delete of the znode instead, in the same multi. It then needs the right to do both, its events reach
-    /// watchers, it counts for the numbers of sequential znodes, and it fails below an ephemeral.
+    /// On servers without [`Feature::CheckNotExists`](crate::Feature::CheckNotExists), such as Apache ZooKeeper, this
+    /// is emulated by creating and deleting the znode within the multi. The emulation requires both permissions,
+    /// triggers watches, advances the parent's sequence counter, and fails below an ephemeral znode.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -190,12 +190,13 @@ impl<'a> Multi<'a> {
         self.add(path, |path| Step::CheckAbsent { path })
     }
 
-    /// Makes the multi fail with BADVERSION if the znode's data have been set since `stat` was read, or if it has been
-    /// deleted and created again. [`check`](Self::check) takes a new znode of the same version for the old one.
+    /// Makes the multi fail with BADVERSION if the znode's data has been set since `stat` was read, or if the znode has
+    /// been deleted and recreated. [`check`](Self::check) cannot distinguish a recreated znode with the same version
+    /// from the original.
     ///
-    /// On servers without [`Feature::CheckStat`](crate::Feature::CheckStat), such as Apache ZooKeeper, the client looks
-    /// at the znode first, and the multi checks the version. A znode that is created again between the two, with the
-    /// same version, is not noticed.
+    /// On servers without [`Feature::CheckStat`](crate::Feature::CheckStat), such as Apache ZooKeeper, the client reads
+    /// the znode first, and the multi checks the version. A znode that is recreated with the same version between these
+    /// two steps is not detected.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -253,12 +254,12 @@ fn results(reply: Result<Reply, Error>) -> Result<Vec<OpResult>, Error> {
     }
 }
 
-/// The error for a result that does not fit its operation.
+/// The error for a result that does not match its operation.
 fn misfit() -> Error {
     Error::reply(DecodeError::OperationNotAllowed(0))
 }
 
-/// Several reads in one request, all answered from the same state: [`Client::multi_read`].
+/// A builder for reads that are sent in one request and see the same state. Created by [`Client::multi_read`].
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -304,8 +305,8 @@ impl MultiRead<'_> {
 
     /// Reads the Stat of a znode. The result is [`ReadResult::Data`] without data, or NONODE.
     ///
-    /// Servers without [`Feature::MultiRead`](crate::Feature::MultiRead), such as Apache ZooKeeper, get one request for
-    /// each read then, so the results may be from several states.
+    /// On servers without [`Feature::MultiRead`](crate::Feature::MultiRead), such as Apache ZooKeeper, each read is
+    /// then sent as a separate request, so the results may not be mutually consistent.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {

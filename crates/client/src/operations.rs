@@ -15,7 +15,7 @@ use ostler_connection::LossCause;
 /// Path of the ensemble's configuration.
 const CONFIG_PATH: &str = "/zookeeper/config";
 
-/// The version that a znode must have for an operation.
+/// The expected version of a znode, for conditional updates.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -47,7 +47,7 @@ impl Version {
     }
 }
 
-/// The kind of znode to create. A [`CreateMode`] alone is enough without an ACL or a TTL.
+/// Options for creating a znode. A plain [`CreateMode`] can be used if no ACL or TTL is needed.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -66,7 +66,7 @@ pub struct CreateOptions {
 }
 
 impl CreateOptions {
-    /// Options for a znode of this mode, with the client's default ACL.
+    /// Creates options with this mode and the client's default ACL.
     pub fn new(mode: CreateMode) -> Self {
         CreateOptions { mode, acl: None, ttl: None }
     }
@@ -89,8 +89,8 @@ impl CreateOptions {
         self
     }
 
-    /// Sets the TTL, for the modes that have one: how long the znode may have no children and no change, in whole
-    /// milliseconds.
+    /// Sets the TTL for the TTL modes, in whole milliseconds. The server may delete the znode once it has no children
+    /// and has not been modified for this long.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -152,14 +152,14 @@ impl From<CreateMode> for CreateOptions {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Created {
-    /// Its path. A sequential mode has added a number.
+    /// The znode's path, including the suffix appended in sequential modes.
     pub path: String,
-    /// Its metadata.
+    /// The znode's metadata.
     pub stat: Stat,
 }
 
-/// The registration of an ephemeral that every successor session creates again. Dropping it ends the registration, and
-/// the znode stays until the current session ends.
+/// A guard for an ephemeral znode that every successor session recreates. Dropping it ends the registration; the znode
+/// remains until the current session ends.
 ///
 /// ```
 /// # ostler_doctest::trouble(async |client, trouble| {
@@ -201,7 +201,7 @@ impl Drop for Registration {
     }
 }
 
-/// Takes the value out of a reply. Decoding has made its type fit the request.
+/// Extracts the value from a reply. Decoding guarantees that its type matches the request.
 macro_rules! expect {
     ($reply:expr, $pattern:pat => $value:expr) => {
         $reply.map(|reply: Reply| match reply.response {
@@ -286,15 +286,15 @@ impl Client {
         }
     }
 
-    /// Creates an ephemeral that every [successor](crate::Options::successor) session creates again, until the
-    /// registration is dropped or this client deletes the znode. Successors use the data and ACL given here, not what
-    /// was set later. If `acl` is `None`, the default ACL is used.
+    /// Creates an ephemeral znode that every [successor](crate::Options::successor) session recreates, until the
+    /// registration is dropped or this client deletes the znode. Successors use the data and ACL given here and ignore
+    /// later updates. If `acl` is `None`, the default ACL is used.
     ///
     /// After a crash, the znode of the earlier run exists until its session expires, and this fails with NODEEXISTS.
     /// `Presence` of `ostler-recipes` waits for that, and keeps the newest data.
     ///
-    /// A lost connection is no error here, because the znode's owner shows whether it was created. The znode belongs to
-    /// the current session. If that ends meanwhile, the error is [`Error::SessionEnded`].
+    /// Connection loss is handled internally, because the znode's owner shows whether it was created. The znode belongs
+    /// to the current session. If that session ends during the call, the error is [`Error::SessionEnded`].
     ///
     /// ```
     /// # ostler_doctest::trouble(async |client, trouble| {
@@ -334,7 +334,7 @@ impl Client {
                 Err(Error::OutcomeUnknown { .. } | Error::ReplyForgotten { .. }) if !here.is_over() => {
                     may_be_there = true
                 }
-                // If this client is being closed, trying again would never end.
+                // Do not retry if the client is being closed: the loop would never end.
                 Err(Error::NotSent { cause, .. }) if !matches!(cause, LossCause::ClosedHere) => {}
                 Err(exists @ Error::Server { code: ErrorCode::NodeExists, .. }) if may_be_there => {
                     let request = Request::Exists { path: full_path.as_str().into(), watch: false };
@@ -352,7 +352,8 @@ impl Client {
         }
     }
 
-    /// Creates a persistent znode without data, and all missing znodes above it. `ensure_path("/")` creates the chroot.
+    /// Creates a persistent znode without data, along with any missing ancestors. `ensure_path("/")` creates the
+    /// chroot.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -412,7 +413,7 @@ impl Client {
         self.submit(&request, effect, None, |reply| expect!(reply, Response::Empty => ()))
     }
 
-    /// The znode's Stat, or `None` if it does not exist.
+    /// Returns the znode's Stat, or `None` if it does not exist.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -451,7 +452,7 @@ impl Client {
         self.submit_with_watch(&request, WatchKind::Data, path.clone(), stat_if_there)
     }
 
-    /// The znode's data and Stat. Null data, which only other clients write, are empty here.
+    /// Returns the znode's data and Stat. Null data, which only other clients write, is returned as empty.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -478,7 +479,7 @@ impl Client {
     ///     println!("{}", String::from_utf8_lossy(&data));
     /// #   if data == b"v2" { break }
     /// #   client.set_data("/config", b"v2", Version::Any).await?;
-    ///     // If changes follow each other fast, only the last one may be read, but the last one always is.
+    ///     // Intermediate values may be skipped, but the latest value is always read.
     ///     changed.await?;
     /// }
     /// # Ok(()) });
@@ -490,7 +491,7 @@ impl Client {
             .map(|((data, stat), watch)| (data, stat, watch))
     }
 
-    /// Names of the children, in no particular order, and the znode's Stat.
+    /// Returns the names of the children, in no particular order, and the znode's Stat.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -519,7 +520,7 @@ impl Client {
     /// let (names, _, changed) = client.get_children_and_watch("/members").await?;
     /// assert!(names.is_empty());
     /// client.create("/members/anna", b"", CreateMode::Ephemeral).await?;
-    /// // The event does not name the child, so ask again.
+    /// // The event does not name the child, so list the children again.
     /// assert_eq!(changed.await?.kind, EventType::NodeChildrenChanged);
     /// # Ok(()) });
     /// ```
@@ -544,14 +545,14 @@ impl Client {
         self.submit(request, effect, Some((watcher, sender)), move |reply| Ok((decode(reply)?, watch)))
     }
 
-    /// Replaces the data.
+    /// Replaces the znode's data and returns the new Stat.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
     /// use ostler_client::{CreateMode, Version};
     ///
     /// client.create("/config", b"v1", CreateMode::Persistent).await?;
-    /// // Only if nobody has changed it since.
+    /// // Succeeds only if the znode is unchanged since the read.
     /// let stat = client.set_data("/config", b"v2", Version::Exactly(0)).await?;
     /// assert_eq!(stat.version, 1);
     /// # Ok(()) });
@@ -562,7 +563,7 @@ impl Client {
         self.submit(&request, Effect::None, None, stat)
     }
 
-    /// The znode's ACL and Stat.
+    /// Returns the znode's ACL and Stat.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -599,7 +600,7 @@ impl Client {
         self.submit(&request, Effect::None, None, stat)
     }
 
-    /// Number of all descendants.
+    /// Returns the number of descendants of the znode.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -617,7 +618,7 @@ impl Client {
         )
     }
 
-    /// Ephemerals of this session whose paths begin with `prefix`.
+    /// Returns this session's ephemeral znodes whose paths start with `prefix`.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -639,8 +640,8 @@ impl Client {
         })
     }
 
-    /// Waits until the server has caught up with the leader. Later reads of this client then show everything that was
-    /// acknowledged to any client before.
+    /// Waits until the server has caught up with the leader. Subsequent reads by this client see every write that was
+    /// acknowledged to any client before the call.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -648,7 +649,7 @@ impl Client {
     ///
     /// let (writer, reader) = (Client::connect(servers).await?, Client::connect(servers).await?);
     /// writer.create("/news", b"", CreateMode::Persistent).await?;
-    /// // The reader's server may be another one that is behind.
+    /// // The reader may be connected to a lagging server.
     /// reader.sync("/news").await?;
     /// assert!(reader.exists("/news").await?.is_some());
     /// # Ok(()) });
@@ -663,7 +664,7 @@ impl Client {
         )
     }
 
-    /// The identities of the current connection.
+    /// Returns the identities of the current connection.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -714,7 +715,7 @@ impl Client {
         )
     }
 
-    /// Whether the server has such a watch of this client.
+    /// Returns whether this client has a watch of this kind on the path at the server.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -731,8 +732,8 @@ impl Client {
         self.submit(&Request::CheckWatches { path: path.into(), kind }, Effect::None, None, there_or_not)
     }
 
-    /// Removes watches, no matter which task has set them. Returns false if there are none. Dropping a [`Watcher`] or
-    /// [`OneshotWatch`] removes only that one.
+    /// Removes this client's watches of this kind on the path, regardless of the task that set them. Returns false if
+    /// there are none. To remove a single watch, drop its [`Watcher`] or [`OneshotWatch`].
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -750,13 +751,13 @@ impl Client {
         self.submit(&Request::RemoveWatches { path: path.into(), kind }, effect, None, there_or_not)
     }
 
-    /// The ensemble's configuration, with one line for each server, and its Stat.
+    /// Returns the ensemble's configuration, with one line per server, and its Stat.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
     /// let (config, _) = client.get_config().await?;
     /// # assert_eq!(config, b"");
-    /// // For instance "server.1=zk1:2888:3888:participant;2181"; empty if the server is alone.
+    /// // For instance "server.1=zk1:2888:3888:participant;2181"; empty on a standalone server.
     /// for line in String::from_utf8(config)?.lines() {
     ///     println!("{line}");
     /// }
@@ -813,7 +814,7 @@ impl Client {
     }
 }
 
-/// A change of an ensemble.
+/// A membership change for [`Client::reconfig`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reconfig<'a> {
     /// The new members.

@@ -15,7 +15,7 @@ use crate::metrics::Metrics;
 use crate::state::{Credentials, State};
 use crate::transport::{Tcp, Transport};
 
-/// A clock that only goes forward.
+/// A monotonic clock.
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
@@ -25,7 +25,7 @@ use crate::transport::{Tcp, Transport};
 ///
 /// use ostler_client::{Clock, Error, Options};
 ///
-/// /// Stands still until a test moves it on.
+/// /// A clock that only advances when the test advances it.
 /// #[derive(Clone, Default)]
 /// struct Hours(Arc<AtomicU64>);
 ///
@@ -42,11 +42,12 @@ use crate::transport::{Tcp, Transport};
 /// # Ok(()) });
 /// ```
 pub trait Clock: Send + Sync + 'static {
-    /// Time since an arbitrary moment. It must go on while the computer sleeps, as the servers' clocks do.
+    /// Returns the time since an arbitrary origin. It must keep advancing while the system is suspended, since the
+    /// servers' clocks do.
     fn now(&self) -> Duration;
 }
 
-/// The operating system's clock. On Linux it is `CLOCK_BOOTTIME`, which goes on while the computer is suspended.
+/// The operating system's clock. On Linux this is `CLOCK_BOOTTIME`, which includes time spent suspended.
 ///
 /// ```
 /// use ostler_client::{Clock, SystemClock};
@@ -73,7 +74,7 @@ impl Clock for SystemClock {
 /// Called when a successor session is complete.
 pub(crate) type SuccessionHook = Arc<dyn Fn(&Succession) + Send + Sync>;
 
-/// The options of a client. Every setting has a default that suits most programs.
+/// A builder for configuring a client. The defaults suit most applications.
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
@@ -168,7 +169,7 @@ impl Options {
         }
     }
 
-    /// The session timeout to ask for. The server adjusts it to its own limits. Default: 30 s.
+    /// Sets the requested session timeout. The server clamps it to its own limits. Default: 30 s.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -188,8 +189,8 @@ impl Options {
         self
     }
 
-    /// Changes the requested timeout at random by up to this part of it (0 to 1), so that sessions that fall silent
-    /// together do not all expire together. Default: 0.
+    /// Randomizes the requested timeout by up to this fraction (0 to 1), so that sessions that lose contact together do
+    /// not all expire together. Default: 0.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -209,7 +210,7 @@ impl Options {
         self
     }
 
-    /// How long [`connect`](Self::connect) waits for a session. Default: 30 s.
+    /// Sets how long [`connect`](Self::connect) waits for a session. Default: 30 s.
     ///
     /// ```
     /// # ostler_doctest::serve(async |_| {
@@ -229,8 +230,8 @@ impl Options {
         self
     }
 
-    /// How long one attempt at one server may take, handshake included. Default: the session timeout divided by the
-    /// number of servers, at most half of it, and between 0.5 and 10 s.
+    /// Sets the timeout for one connection attempt, including the handshake. Default: the session timeout divided by
+    /// the number of servers, at most half of it, and between 0.5 and 10 s.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -250,7 +251,7 @@ impl Options {
         self
     }
 
-    /// The pauses between attempts to connect. Default: [`Backoff::default`].
+    /// Sets the backoff between connection attempts. Default: [`Backoff::default`].
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -268,11 +269,12 @@ impl Options {
         self
     }
 
-    /// Whether to accept a server without a majority, which only answers reads, until there is a better one. Default:
-    /// no.
+    /// Allows connecting to a read-only server (one without a quorum) until a server that accepts writes is found.
+    /// Default: `false`.
     ///
-    /// An existing session stays the same. But such a server cannot keep it alive, so it expires by [the
-    /// clock](Self::expire_by_clock) when its timeout has passed since the last contact with a better server.
+    /// An existing session is kept, but a read-only server cannot renew it. It expires by [the
+    /// clock](Self::expire_by_clock) when its timeout has elapsed since the last contact with a server that has a
+    /// quorum.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -291,8 +293,8 @@ impl Options {
         self
     }
 
-    /// Resumes a session that [`Client::detach`] has left alive. `last_zxid_seen` keeps the client away from servers
-    /// that are behind what it has already seen.
+    /// Resumes a session left open by [`Client::detach`]. `last_zxid_seen` prevents connecting to servers that are
+    /// behind the state the client has already seen.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -310,9 +312,9 @@ impl Options {
         self
     }
 
-    /// Whether the session counts as expired once its timeout has passed since a server is known to have heard this
-    /// client, even if no server can be asked. Default: yes, so that the holder of a lock learns in time that the lock
-    /// may be lost. Otherwise the client waits until a server reports the expiry, however long that takes, as
+    /// Sets whether the client expires the session locally once its timeout has elapsed since the last confirmed
+    /// contact with a server, even if no server is reachable. Default: `true`, so that a lock holder learns in time
+    /// that the lock may be lost. With `false`, the client waits indefinitely for a server to report the expiry, as
     /// ZooKeeper's own clients do.
     ///
     /// ```
@@ -334,9 +336,9 @@ impl Options {
         self
     }
 
-    /// Whether to open another session when one has expired. Watches are set again, and ephemerals of
-    /// [`Client::create_registered`] are created again. [`on_succession`](Self::on_succession) reports what could not
-    /// be carried over. Default: no, and the client is useless after its session has expired.
+    /// Sets whether to open a new session after expiry. Watches are restored, and the ephemerals of
+    /// [`Client::create_registered`] are recreated. [`on_succession`](Self::on_succession) reports anything that could
+    /// not be restored. Default: `false`, so all requests fail once the session has expired.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -360,8 +362,8 @@ impl Options {
         self
     }
 
-    /// Called once for every successor session, when it is complete. The hook runs on the client's own task, so it must
-    /// not block, or wait for this client.
+    /// Sets a hook that is called once per successor session, after its state is restored. The hook runs on the
+    /// client's background task, so it must not block or wait for this client.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -385,7 +387,7 @@ impl Options {
         self
     }
 
-    /// Which requests are sent again when a connection ends before their reply. Default: [`Retry::Reads`].
+    /// Sets which requests are retried when the connection is lost before their reply. Default: [`Retry::Reads`].
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -396,7 +398,7 @@ impl Options {
     /// # let options = trouble.for_client(options);
     /// let client = options.connect(servers).await?;
     /// # trouble.lose_next_answer();
-    /// // The connection is lost before the answer comes. By default the read would be sent again.
+    /// // The connection is lost before the reply arrives. By default the read would be sent again.
     /// assert!(matches!(client.exists("/").await, Err(Error::OutcomeUnknown { .. })));
     /// # Ok(()) });
     /// ```
@@ -406,14 +408,14 @@ impl Options {
         self
     }
 
-    /// Whether servers of Ostler should remember the outcome of writes. If a connection then ends before a write's
-    /// reply, the next connection settles the write: its caller gets the answer, or the write is sent again if it was
-    /// not carried out, before everything that was submitted after it. So each write is carried out exactly once as
-    /// long as the session lives. [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown) remains for `reconfig`, and
-    /// for writes in doubt when the session ends or is closed.
+    /// Sets whether Ostler servers record the outcome of writes. If the connection is then lost before a write's reply,
+    /// the next connection resolves the write: the caller gets the recorded reply, or the write is retried if it was
+    /// not applied, ahead of all later requests. Each write is thus applied exactly once while the session is alive.
+    /// [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown) remains possible for `reconfig`, and for writes in doubt
+    /// when the session ends or is closed.
     ///
-    /// The first write on each connection waits for an answer from the server. Other servers are asked too but do not
-    /// know, and with them this option changes nothing. Default: yes.
+    /// The first write on each connection waits for one query to the server. Other servers also receive this query but
+    /// do not support it, so the option has no effect with them. Default: `true`.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -422,7 +424,7 @@ impl Options {
     /// # let trouble = ostler_doctest::Trouble::default();
     /// let client = trouble.for_client(Options::new()).connect(servers).await?;
     /// # trouble.lose_next_answer();
-    /// // The connection is lost before the answer comes, but the caller still gets it.
+    /// // The connection is lost before the reply arrives, but the caller still gets it.
     /// client.create("/order-", b"", CreateMode::PersistentSequential).await?;
     /// # assert_eq!(client.get_children("/").await?.1.num_children, 2);
     ///
@@ -438,8 +440,8 @@ impl Options {
         self
     }
 
-    /// Most requests that are sent and not yet answered, at least 1. Default: 4,096. Servers stop reading from a client
-    /// with too many (`zookeeper.globalOutstandingLimit`).
+    /// Sets the maximum number of requests in flight, at least 1. Default: 4,096. Servers stop reading from a client
+    /// that has too many (`zookeeper.globalOutstandingLimit`).
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -457,7 +459,7 @@ impl Options {
         self
     }
 
-    /// Most requests that may wait for their answers, sent or not. Further ones fail with
+    /// Sets the maximum number of pending requests, sent or unsent. Further requests fail with
     /// [`Error::Busy`](crate::Error::Busy). Default: 65,536.
     ///
     /// ```
@@ -476,8 +478,8 @@ impl Options {
         self
     }
 
-    /// Longest request in bytes, headers included. The client refuses longer ones, because servers would close the
-    /// connection. Default: 1,048,575, the servers' default `jute.maxbuffer`.
+    /// Sets the maximum request size in bytes, including headers. The client rejects larger requests, because a server
+    /// would close the connection. Default: 1,048,575, the servers' default `jute.maxbuffer`.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -495,8 +497,8 @@ impl Options {
         self
     }
 
-    /// Longest reply to accept, in bytes. Default: 64 MiB; servers do not limit their replies. At least 128 KiB with
-    /// [`exactly_once`](Self::exactly_once).
+    /// Sets the maximum reply size in bytes. Default: 64 MiB; servers do not limit their replies. The minimum is 128
+    /// KiB with [`exactly_once`](Self::exactly_once).
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -513,8 +515,8 @@ impl Options {
         self
     }
 
-    /// Most events that may wait for a watcher to read them. Beyond that the watcher is told once that events are
-    /// missing. At least 1. Default: 65,536.
+    /// Sets the maximum number of unread events buffered per watcher, at least 1. On overflow, further events are
+    /// dropped and the watcher is notified once that events are missing. Default: 65,536.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -533,8 +535,8 @@ impl Options {
         self
     }
 
-    /// The ACL of znodes created without one. Default: everybody may do everything, as `ZooDefs.Ids.OPEN_ACL_UNSAFE`.
-    /// [`Client::with_default_acl`] changes it for a part of the program.
+    /// Sets the ACL for znodes created without one. Default: all permissions for all clients, like
+    /// `ZooDefs.Ids.OPEN_ACL_UNSAFE`. [`Client::with_default_acl`] overrides it for a single handle.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -568,8 +570,8 @@ impl Options {
         self
     }
 
-    /// Logs in by SASL on every connection, before anything else is sent. If a server refuses the login, the client ends with
-    /// [`State::AuthFailed`]. Default: no login.
+    /// Authenticates with SASL on every connection, before any request is sent. If a server rejects the login, the
+    /// client terminates with [`State::AuthFailed`]. Default: no login.
     ///
     /// ```
     /// # ostler_doctest::with_users(async |servers| {
@@ -587,7 +589,7 @@ impl Options {
         self
     }
 
-    /// The way to reach servers, logged in if that is wanted.
+    /// Returns the transport, wrapped for SASL if a login is configured.
     pub(crate) fn transport_with_login(&self) -> Arc<dyn Transport> {
         #[cfg(feature = "sasl")]
         if let Some(login) = &self.login {
@@ -596,7 +598,7 @@ impl Options {
         self.transport.clone()
     }
 
-    /// Replaces [`Tcp`] as the way to reach servers.
+    /// Sets the transport for connections to servers. Default: [`Tcp`].
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -653,8 +655,8 @@ impl Options {
         self
     }
 
-    /// The seed for the order of servers, the length of pauses and [`Client::repeatable_id`], so that a test can repeat
-    /// them. Default: random.
+    /// Sets the random seed for server order, backoff and [`Client::repeatable_id`], to make tests reproducible.
+    /// Default: random.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -671,7 +673,7 @@ impl Options {
         self
     }
 
-    /// Starts a client and returns it at once. It connects in the background, and requests wait until then.
+    /// Starts a client and returns immediately. The client connects in the background and queues requests until then.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -693,7 +695,7 @@ impl Options {
         Ok(self.start_with(servers, chroot))
     }
 
-    /// Like [`start`](Self::start), with the servers that `servers` names.
+    /// Like [`start`](Self::start), with a custom source of server addresses.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -728,7 +730,7 @@ impl Options {
         self.connect_with(servers, chroot).await
     }
 
-    /// Like [`connect`](Self::connect), with the servers that `servers` names.
+    /// Like [`connect`](Self::connect), with a custom source of server addresses.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -749,7 +751,7 @@ impl Options {
             // This cannot fail while `client` exists.
             let _ = status.wait_for(|status| status.state.is_connected() || status.is_final).await;
             for identity in identities {
-                // The state says whether it was accepted.
+                // A rejected identity is reflected in the state.
                 let _ = identity.await;
             }
         };

@@ -1,18 +1,18 @@
-//! Many requests under way at once, answered in order. A session's requests are carried out in the order in which they
-//! are sent, so a parent may be created in the same breath as its children.
+//! Pipelines requests and handles their replies in order. A session's requests are executed in the order in which they
+//! are sent, so a parent and its children can be created in the same pipeline.
 //!
-//! Public for `ostler shell` alone.
+//! Public only for `ostler shell`.
 
 use std::collections::VecDeque;
 
 use crate::error::Error;
 
-/// Most requests under way. With a mebibyte each, which is the most, their data take this many mebibytes.
+/// Maximum number of requests in flight. At the maximum request size of 1 MiB, also their memory in MiB.
 pub const WINDOW: usize = 64;
 
-/// Makes a request for each of `items`, and hands the answers to `take` in order. After an error of `take` nothing more is sent.
+/// Sends a request for each of `items`, and passes the replies to `take` in order. Stops sending when `take` fails.
 ///
-/// `ask` must submit its requests at once, as the client's methods do, and give what waits for the answer.
+/// `ask` must submit its requests immediately, as the client's methods do, and return a future for the reply.
 ///
 /// # Errors
 /// The first error of `take`.

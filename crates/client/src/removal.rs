@@ -12,21 +12,21 @@ use crate::machine::Effect;
 use crate::operations::Version;
 use crate::pipeline;
 
-/// Most znodes that are deleted in one request. Ostler 0.2 refuses more, and a server applies no other write meanwhile.
+/// Maximum znodes deleted in one request. Ostler 0.2 rejects more, and the request blocks other writes on the server.
 const MOST_AT_ONCE: u32 = 50_000;
-/// Most znodes that are deleted in one multi.
+/// Maximum znodes deleted in one multi.
 const MOST_IN_MULTI: u32 = 1_000;
-/// Most bytes of paths in one multi, well below what servers accept.
+/// Maximum bytes of paths in one multi, well below the servers' request limit.
 const MOST_BYTES_IN_MULTI: usize = 512 << 10;
-/// How often to look for znodes again that others have created or deleted meanwhile.
+/// Maximum number of passes when other clients create or delete znodes concurrently.
 const ROUNDS: u32 = 10;
 
 impl Client {
     /// Deletes a znode and everything below it.
     ///
-    /// Servers that understand ClickHouse Keeper's requests, as Ostler does, delete up to 50,000 znodes at once, all or
-    /// none. Otherwise the client deletes parts, the deepest znodes first. Others may then see a part of the subtree,
-    /// and after an error a part may be left.
+    /// Servers that support ClickHouse Keeper's extensions, as Ostler does, delete up to 50,000 znodes atomically.
+    /// Otherwise the client deletes in batches, deepest znodes first. Other clients may then see a partially deleted
+    /// subtree, and an error may leave part of it behind.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -43,8 +43,8 @@ impl Client {
         self.delete_below(path, MOST_AT_ONCE, MOST_IN_MULTI)
     }
 
-    /// Like [`delete_recursive`](Self::delete_recursive), with at most `most` znodes in one request, and at least one.
-    /// Smaller requests hold other clients up for a shorter time.
+    /// Like [`delete_recursive`](Self::delete_recursive), but deletes at most `most` znodes (at least one) per request.
+    /// Smaller requests block other clients for less time.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -69,7 +69,7 @@ impl Client {
             let error = Error::from(ErrorCode::BadArguments);
             return Pending::failed(error.of(|| RequestName::new(OpCode::Delete, Some(path))));
         }
-        // Alone, the delete would also succeed if there is no such znode.
+        // Without this check, the delete would succeed for a missing znode.
         let check = AnyWrite::ZooKeeper(WriteOp::Check { path: path.as_str().into(), version: -1 });
         let remove = AnyWrite::Keeper(Write::RemoveRecursive { path: path.as_str().into(), limit });
         let mut frame = Vec::new();
@@ -82,7 +82,7 @@ impl Client {
         deleted.or_else(Error::is_refusal, move || async move {
             let most = usize::try_from(most_in_multi.max(1)).unwrap_or(usize::MAX);
             match delete_in_parts(&client, &path, most).await {
-                // The program knows nothing of a multi.
+                // The multi is an implementation detail, so report a plain error.
                 Err(Error::Multi { code, request, .. }) => Err(Error::from(code).of(|| request)),
                 deleted => deleted,
             }
@@ -95,7 +95,7 @@ async fn delete_in_parts(client: &Client, top: &str, most: usize) -> Result<(), 
     let mut round = 0;
     loop {
         round += 1;
-        // If a znode may not be read, nothing is to be deleted.
+        // Delete nothing if any znode is unreadable.
         let mut paths = match descendants(client, top, Unreadable::Refused).await {
             // Others have deleted the rest.
             Err(Error::Server { code: ErrorCode::NoNode, .. }) if round > 1 => return Ok(()),
@@ -104,7 +104,7 @@ async fn delete_in_parts(client: &Client, top: &str, most: usize) -> Result<(), 
             }
             paths => paths?,
         };
-        // The deepest first, because the nearest were found first.
+        // The list is breadth-first; delete the deepest znodes first.
         paths.reverse();
         paths.push(top.to_owned());
         let delete = |batch: &Vec<String>| {

@@ -1,4 +1,4 @@
-//! Logins by SASL: with a name and a password (DIGEST-MD5), or by Kerberos with the feature `gssapi`.
+//! SASL authentication with a user name and password (DIGEST-MD5), or with Kerberos (feature `gssapi`).
 
 mod stream;
 
@@ -16,8 +16,8 @@ use crate::transport::{Connecting, Stream, Transport};
 
 use stream::LoggedIn;
 
-/// Who a client is, for [`Options::login`](crate::Options::login). The client logs in on every connection, before it sends any
-/// request.
+/// SASL credentials for [`Options::login`](crate::Options::login). The client logs in on every connection, before it
+/// sends any request.
 ///
 /// ```
 /// # ostler_doctest::with_users(async |servers| {
@@ -38,7 +38,7 @@ pub struct Login {
     principal: Option<Arc<str>>,
 }
 
-/// Why a JAAS file does not say who the client is. No error shows a password.
+/// An error from reading credentials from a JAAS file. Never contains a password.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {problem}", path.display())]
 pub struct JaasFileError {
@@ -59,7 +59,7 @@ enum Problem {
 }
 
 impl Login {
-    /// A user and the password that the servers' JAAS file has for that user.
+    /// Creates a DIGEST-MD5 login. The password must match the user's entry in the servers' JAAS file.
     ///
     /// ```
     /// use ostler_client::sasl::Login;
@@ -71,7 +71,7 @@ impl Login {
         Login { credentials: Credentials::password(user, password), principal: None }
     }
 
-    /// What a section of a JAAS file says. For Java's clients that section is `Client`.
+    /// Reads the login from a section of a JAAS file. Java clients use the section `Client`.
     ///
     /// ```
     /// use ostler_client::sasl::Login;
@@ -100,8 +100,8 @@ impl Login {
         Ok(Login { credentials, principal: None })
     }
 
-    /// Names the Kerberos principal of all servers, such as `zookeeper/zk.example.com@EXAMPLE.COM`. Otherwise it is `zookeeper` and
-    /// the host in the connection string. Without effect for passwords.
+    /// Sets the Kerberos principal of all servers, such as `zookeeper/zk.example.com@EXAMPLE.COM`. The default consists
+    /// of `zookeeper` and the host in the connection string. Has no effect on password logins.
     ///
     /// ```
     /// use ostler_client::sasl::Login;
@@ -114,8 +114,8 @@ impl Login {
         self
     }
 
-    /// Connections that log in before they are used. [`Options::login`](crate::Options::login) does this for a client;
-    /// a [single connection](crate::connection) needs it.
+    /// Wraps a transport so that its connections log in before use. [`Options::login`](crate::Options::login) does this
+    /// for a client; call it directly for a [single connection](crate::connection).
     ///
     /// ```
     /// # ostler_doctest::with_users(async |servers| {

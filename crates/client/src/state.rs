@@ -1,4 +1,4 @@
-//! The client's state, as the program sees it.
+//! Connection and session state, as exposed to the application.
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,11 +35,12 @@ pub enum State {
     Connecting,
     /// Connected to a server that takes writes.
     Connected,
-    /// Connected to a server that has no majority and only answers reads. The client is looking for a better one.
+    /// Connected to a read-only server, which has no quorum. The client keeps searching for a server that accepts
+    /// writes.
     ConnectedReadOnly,
     /// Not connected. The session lives until its timeout has passed.
     Disconnected,
-    /// A server refused an identity. This is final.
+    /// A server rejected an identity or login. This state is final.
     AuthFailed,
     /// The session has expired, and its ephemerals are gone. This is final, unless
     /// [`Options::successor`](crate::Options::successor) is set: then another session follows.
@@ -49,7 +50,7 @@ pub enum State {
 }
 
 impl State {
-    /// Whether reads are answered now.
+    /// Returns whether the client is connected, including to a read-only server.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -61,7 +62,7 @@ impl State {
     }
 }
 
-/// The client's status at one moment. [`Client::status`](crate::Client::status) follows it.
+/// A snapshot of the client's status. Use [`Client::status`](crate::Client::status) to observe changes.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -82,14 +83,14 @@ pub struct Status {
     pub server: Option<ServerAddress>,
     /// How the client's last session ended, if one has ended or is being closed.
     pub ended: Option<Arc<SessionEnd>>,
-    /// Why the last connection ended, if one has.
+    /// The cause of the last connection loss, if any.
     pub lost: Option<LossCause>,
-    /// Why the last attempt to connect failed; `None` once one succeeds. A change of this field alone does not wake
-    /// receivers.
+    /// The error of the last connection attempt; `None` once an attempt succeeds. A change of this field alone does not
+    /// wake receivers.
     pub problem: Option<Arc<AttemptError>>,
-    /// Whether the client has ended for good.
+    /// Whether the client has terminated.
     pub is_final: bool,
-    /// Why the servers may not know that the program has closed the session.
+    /// The error that may have prevented closeSession from reaching a server.
     pub(crate) close_failed: Option<Error>,
 }
 
@@ -128,7 +129,7 @@ impl Status {
     }
 }
 
-/// A living session, as far as the client knows.
+/// Information about an open session.
 ///
 /// ```
 /// # ostler_doctest::trouble(async |client, trouble| {
@@ -144,7 +145,7 @@ impl Status {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionInfo {
-    /// Its id, which others see as the owner of its ephemeral znodes.
+    /// The session id, which other clients see as the owner of its ephemeral znodes.
     pub id: SessionId,
     /// The timeout the server granted.
     pub timeout: Duration,
@@ -152,7 +153,7 @@ pub struct SessionInfo {
     pub number: u64,
 }
 
-/// How a session ended.
+/// Describes the end of a session.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -170,9 +171,9 @@ pub struct SessionEnd {
     pub session: Option<SessionInfo>,
     /// The cause.
     pub cause: EndCause,
-    /// How long no server was known to have heard this client when the end was noticed.
+    /// Time since the last confirmed contact with a server when the end was detected.
     pub silent_for: Duration,
-    /// Why a server refused the login, if that was the cause.
+    /// The error of the rejected login, if that was the cause.
     pub refusal: Option<Arc<AttemptError>>,
 }
 
@@ -196,7 +197,7 @@ impl fmt::Display for SessionEnd {
     }
 }
 
-/// Why a session ended.
+/// The reason a session ended.
 ///
 /// ```
 /// # ostler_doctest::trouble(async |client, trouble| {
@@ -212,10 +213,10 @@ impl fmt::Display for SessionEnd {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndCause {
-    /// A server says that the session does not exist.
+    /// A server reported that the session does not exist.
     ExpiredAtServer,
-    /// Its timeout has passed by this client's own clock since a server was last known to have heard it. The servers
-    /// have expired it too, or will.
+    /// By this client's clock, the session timeout has elapsed since the last confirmed contact with a server. The
+    /// servers have expired the session too, or will.
     ExpiredByClock,
     /// A server refused an identity.
     AuthFailed,
@@ -231,7 +232,7 @@ pub enum EndCause {
 ///
 /// let client = Client::connect(servers).await?;
 /// let (Credentials { id, password }, last_zxid_seen) = client.detach().await.expect("it is connected");
-/// // Meanwhile they may be kept in a file that nobody else can read.
+/// // They can be stored in a file that only the owner can read.
 /// let client = Options::new().resume(Credentials { id, password }, last_zxid_seen).connect(servers).await?;
 /// assert_eq!(client.status().borrow().session.map(|session| session.id), Some(id));
 /// # Ok(()) });
@@ -244,7 +245,7 @@ pub struct Credentials {
     pub password: Vec<u8>,
 }
 
-// Written by hand, to keep the password out of logs.
+// Implemented manually to keep the password out of logs.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials").field("id", &self.id).finish_non_exhaustive()

@@ -17,7 +17,7 @@ use crate::transport::{self, Connecting, Stream, Transport};
 
 /// TLS on TCP, for servers with a `secureClientPort`.
 ///
-/// The server's certificate must be signed by an authority of the trust store and be for the name in the connection string.
+/// The server's certificate must be signed by a CA in the trust store and match the host name in the connection string.
 ///
 /// ```no_run
 /// # async fn connect() -> Result<(), Box<dyn std::error::Error>> {
@@ -41,7 +41,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads the files that the settings name.
+    /// Loads the key and trust stores from the settings.
     ///
     /// # Errors
     /// A file cannot be used, or the settings contradict each other. The error names file, cause and remedy.
@@ -74,7 +74,7 @@ impl Transport for Tls {
 }
 
 impl Tls {
-    /// The TLS of a new connection to `host`, for programs with sockets of their own.
+    /// Creates a TLS session for a new connection to `host`, for applications that manage their own sockets.
     ///
     /// ```
     /// # let directory = tempfile::tempdir()?;
@@ -120,7 +120,7 @@ impl Tls {
                 Ok(_) => {}
             }
             if let Err(error) = session.tls.process_new_packets() {
-                // The server's log should say why as well.
+                // Send the TLS alert, so that the server can log the cause.
                 let _ = session.flush(&socket);
                 return Err(invalid(explain(&error, Side::Client, &self.trust_store)));
             }
@@ -137,7 +137,7 @@ fn invalid(why: String) -> io::Error {
 struct Encrypted {
     socket: TcpStream,
     session: Mutex<Session>,
-    /// Its name, for messages.
+    /// Name of the trust store, for messages.
     trust_store: Arc<str>,
 }
 
@@ -147,7 +147,7 @@ struct Session {
     may_have_more: bool,
 }
 
-/// A socket as rustls reads and writes it: without waiting.
+/// A non-blocking socket adapter for rustls.
 struct Socket<'a>(&'a TcpStream);
 
 impl Read for Socket<'_> {
@@ -177,8 +177,8 @@ impl Session {
         Ok(())
     }
 
-    /// Appends decrypted bytes to `buffer`, as far as it has spare capacity, and returns how many; 0 at the end of the connection.
-    /// A connection cut without a farewell ends like any other: frames have lengths, so none is cut short unnoticed.
+    /// Appends decrypted bytes to `buffer`, up to its spare capacity, and returns their number; 0 at end of stream. A
+    /// missing close_notify is treated as a normal close: frames are length-prefixed, so truncation is always detected.
     fn read(&mut self, socket: &TcpStream, buffer: &mut Vec<u8>, trust_store: &str) -> io::Result<usize> {
         loop {
             match self.tls.reader().fill_buf() {
@@ -217,7 +217,7 @@ impl Stream for Encrypted {
 
     fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         let mut session = self.session();
-        // Only when all earlier bytes have left: rustls would keep any number of them.
+        // Flush earlier bytes first, because rustls would buffer without limit.
         session.flush(&self.socket)?;
         let count = session.tls.writer().write(bytes)?;
         match session.flush(&self.socket) {
@@ -235,7 +235,7 @@ impl Stream for Encrypted {
         while session.tls.wants_write() && self.socket.poll_write_ready(context).is_ready() {
             match session.flush(&self.socket) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // The next read or write tells of a failure.
+                // The next read or write reports the error.
                 Err(_) => return Poll::Ready(()),
                 Ok(()) => break,
             }

@@ -1,4 +1,4 @@
-//! The connections that carry a client's bytes.
+//! Transports, which open the client's connections.
 
 use std::future::Future;
 use std::io;
@@ -87,7 +87,7 @@ pub(crate) async fn connect(server: &ServerAddress) -> Result<TcpStream, Attempt
     Err(failure)
 }
 
-/// Asks a server with the four-letter word `isro` whether it takes writes.
+/// Checks with the four-letter word `isro` whether a server accepts writes.
 pub(crate) async fn takes_writes(connecting: Connecting) -> bool {
     let Ok(stream) = connecting.await else { return false };
     // The answer is "rw" or "ro".

@@ -1,4 +1,4 @@
-//! Watches as programs see them: futures and streams of events.
+//! The public watch types: futures and streams of events.
 
 use std::fmt;
 use std::future::Future;
@@ -31,7 +31,7 @@ use crate::state::SessionEnd;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchedEvent {
-    /// What happened.
+    /// The type of the event.
     pub kind: EventType,
     /// The znode's path. A recursive watch also reports znodes below the watched one.
     pub path: String,
@@ -56,13 +56,13 @@ pub struct WatchedEvent {
 pub enum Watched {
     /// An event.
     Event(WatchedEvent),
-    /// Events may be missing here: the connection was away (ZooKeeper does not make up for what persistent watches
-    /// miss), the session is a new one, or too many events were waiting. The watch is set, so reads and events from now
-    /// on leave no gap.
+    /// Events may have been missed: the client was disconnected (ZooKeeper does not replay events for persistent
+    /// watches), the session was replaced, or the event buffer overflowed. The watch is active, so reading the znodes
+    /// now and processing later events leaves no gap.
     Missed,
 }
 
-/// Why a watch has ended.
+/// The reason a watch has ended.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -101,7 +101,7 @@ enum Delivery {
 #[derive(Debug, Default)]
 struct Backlog {
     events: AtomicUsize,
-    /// Whether events were left out. Cleared when the watcher is told.
+    /// Set when events were dropped. Cleared when the watcher is notified.
     overflowed: AtomicBool,
 }
 
@@ -269,8 +269,8 @@ impl Future for OneshotWatch {
 pub struct Watcher(pub(crate) WatchReceiver);
 
 impl Watcher {
-    /// The next item, or `None` when the watch has ended; see [`ended`](Self::ended). Dropping the future loses
-    /// nothing.
+    /// Returns the next item, or `None` when the watch has ended; see [`ended`](Self::ended). This method is cancel
+    /// safe.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -290,7 +290,7 @@ impl Watcher {
         std::future::poll_fn(|context| self.0.poll(context)).await
     }
 
-    /// Why the watch has ended, if it has.
+    /// Returns the reason the watch has ended, or `None` if it is still active.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {

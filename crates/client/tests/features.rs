@@ -1,4 +1,4 @@
-//! Requests of ClickHouse Keeper, and what takes their place on a server without them: results and errors are the same.
+//! ClickHouse Keeper's requests and their fallbacks, which must give the same results and errors.
 
 use std::error::Error as AnyError;
 
@@ -24,7 +24,7 @@ fn on_both(case: impl AsyncFn(&Client) -> Outcome) {
     }
 }
 
-/// Creates a znode that everybody may use in these ways only.
+/// Creates a znode that grants only these permissions to all clients.
 async fn create_for(client: &Client, perms: Perms, path: &str) -> Outcome {
     let acl = vec![Acl::new(perms, "world", "anyone")];
     client.create(path, b"", CreateOptions::new(CreateMode::Persistent).acl(acl)).await?;

@@ -1,5 +1,5 @@
-//! The log lines of a client. This test has a process of its own, because `tracing` remembers for the whole process
-//! that nobody listened to a line.
+//! The client's log output. This test runs in its own process, because `tracing` caches disabled call sites
+//! process-wide.
 
 use std::io;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! Logins by SASL when something does not go as planned.
+//! Failure cases of SASL logins.
 #![cfg(feature = "sasl")]
 
 use std::time::Duration;

@@ -48,7 +48,7 @@ impl Peer {
         self.stream.write_all(&out).await.unwrap();
     }
 
-    /// Takes the handshake and grants what was asked for.
+    /// Reads the handshake and grants the requested session.
     async fn greet(&mut self, timeout_ms: i32) -> ostler_types::SessionId {
         let frame = self.frame().await.unwrap();
         let request = ConnectRequest::decode(&frame).unwrap();
@@ -122,7 +122,7 @@ async fn peers_that_do_not_work_are_left_for_one_that_does() {
     }
     // This peer accepts, and closes.
     drop(Peer::accept(&listener).await);
-    // This peer accepts, and says nothing.
+    // This peer accepts, and stays silent.
     let mut silent = Peer::accept(&listener).await;
     while silent.frame().await.is_some() {}
     let mut peer = Peer::accept(&listener).await;

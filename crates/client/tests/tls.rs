@@ -18,12 +18,12 @@ fn trusting(file: &Path) -> Tls {
     Tls::new(&TlsSettings { trust_store: Some(StoreFile::new(file)), ..TlsSettings::default() }).unwrap()
 }
 
-/// A server whose certificate is for `name`, and that sends back whatever it gets. Returns its address, and a trust store for it.
+/// Starts an echo server with a certificate for `name`. Returns its address and a matching trust store.
 fn echo(directory: &Path, name: &str) -> (ServerAddress, std::path::PathBuf) {
     serve(directory, name, YEAR, ClientAuth::None)
 }
 
-/// The same with a certificate for so long, and with demands on clients.
+/// Starts an echo server with the given certificate lifetime and client authentication.
 fn serve(
     directory: &Path,
     name: &str,
@@ -119,7 +119,7 @@ async fn an_expired_certificate_is_refused_with_its_date() {
     let directory = tempfile::tempdir().unwrap();
     let (server, trust) = serve(directory.path(), "localhost", Duration::ZERO, ClientAuth::None);
     let tls = trusting(&trust);
-    // It is good to the end of this second.
+    // The certificate is valid until the end of this second.
     let error = loop {
         match tls.connect(&server).await {
             Ok(_) => tokio::time::sleep(Duration::from_millis(20)).await,
@@ -133,7 +133,7 @@ async fn an_expired_certificate_is_refused_with_its_date() {
 async fn a_server_that_wants_a_certificate_says_so() {
     let directory = tempfile::tempdir().unwrap();
     let (server, trust) = serve(directory.path(), "localhost", YEAR, ClientAuth::Need);
-    // The server judges after the client's part of the handshake.
+    // The server validates the certificate after the client's part of the handshake.
     let refused = async {
         let stream = trusting(&trust).connect(&server).await.map_err(|error| error.to_string())?;
         ask(&*stream, b"ruok", 100).await.map_err(|error| error.to_string())

@@ -1,4 +1,4 @@
-//! What reading and changing the replicated state costs, without a log, a session frontend or a codec.
+//! Benchmarks of reading and changing the replicated state, without a log, a frontend or a codec.
 //!
 //! `cargo bench -p ostler-tree`, or `benches/instructions`.
 
@@ -10,7 +10,7 @@ use ostler_tree::{AclEntry, Command, Operation, Outcome, State, Verdict};
 use ostler_types::{Generation, LogIndex, NodeKind, Sequence, SessionId, Slot, Term, WriteId};
 
 const VALUE: [u8; 100] = [b'v'; 100];
-/// Children of the one parent: many enough that anything that looks at each of them shows.
+/// Number of children of the parent, large enough to expose any per-child cost.
 const CHILDREN: usize = 10_000;
 
 const CASES: &[Case] = &[

@@ -1,5 +1,4 @@
-//! Measures what a small znode costs: memory beyond its name and data, and the time to create and
-//! find it, to write it to a snapshot and to restore it.
+//! Measures the cost of a small znode: its memory overhead, and the time to create, look up, snapshot and restore it.
 //!
 //! `cargo run --release -p ostler-tree --example memory [ZNODES [NAME_LENGTH DATA_LENGTH]]` (Linux: reads the process's resident size
 //! from /proc). The target of the design is 200 bytes.
@@ -26,7 +25,7 @@ fn main() {
         return;
     }
     let znodes = arguments.first().map_or("1000000".to_owned(), usize::to_string);
-    // Each in its own process: memory that one case has freed would hide what the next one takes.
+    // Run each case in its own process, because memory freed by one case would hide the next one's usage.
     let program = std::env::current_exe().expect("the path of this program");
     for case in [["10", "0"], ["10", "100"], ["16", "16"], ["36", "0"], ["36", "100"]] {
         let status = std::process::Command::new(&program).arg(&znodes).args(case).status();

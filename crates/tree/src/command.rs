@@ -1,4 +1,4 @@
-//! Commands, which the log gives to the state, and the operations inside a write.
+//! Logged commands, and the operations of a write.
 
 use std::collections::BTreeMap;
 
@@ -13,23 +13,23 @@ use crate::{KeeperOperation, Member, PutBack, ReconfigRequest, SecretChange, Set
 /// ([`State::begin_entry`](crate::State::begin_entry)) and the state, and nothing else.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command<'a> {
-    /// A server announces a new run of itself, and gets an empty lane for its createSession commands (invariant 5b).
-    /// `boot` must be greater than every earlier boot of that server, and at most [`MAX_BOOT`].
+    /// Registers a server's restart and opens an empty lane for its createSession commands (invariant 5b). `boot` must
+    /// be greater than every earlier boot of that server, and at most [`MAX_BOOT`].
     RegisterBoot {
         /// Slot of the server.
         server: Slot,
-        /// Number of the run, from 1.
+        /// Boot number, from 1.
         boot: u32,
-        /// A random number of the run. Two runs of one server may choose the same boot number while the first
-        /// registration is still on its way. The lane belongs to the run whose nonce is in the outcome. 0 in logs older
-        /// than the nonce.
+        /// A random number chosen by the process. Two processes of one server may choose the same boot number while the
+        /// first registration is in flight. The lane belongs to the process whose nonce is in the outcome. 0 in logs
+        /// that predate the nonce.
         nonce: u64,
     },
     /// Creates a session (consumes a zxid, as ZooKeeper's createSession does).
     CreateSession {
         /// The server that negotiated it, its first owner.
         server: Slot,
-        /// The run of that server; must be the registered one.
+        /// Boot number of that server; must be the registered one.
         boot: u32,
         /// Position in the lane of (`server`, `boot`); applied only at last + 1.
         number: u64,
@@ -55,11 +55,11 @@ pub enum Command<'a> {
     EndSession {
         session: SessionId,
         condition: EndCondition,
-        /// Why, for logs and operators.
+        /// The cause, for logs and operators.
         cause: EndCause,
-        /// When its client was last heard, Unix milliseconds. Evidence; apply does not read it.
+        /// Time of the client's last contact, Unix milliseconds. For diagnostics only.
         last_heard_ms: i64,
-        /// The server that held it. Evidence; apply does not read it.
+        /// The server that owned the session. For diagnostics only.
         owner: Slot,
     },
     /// A client's write (invariant 6).
@@ -69,20 +69,21 @@ pub enum Command<'a> {
         auth: &'a [AuthId],
         operation: Operation<'a>,
     },
-    /// A write that was refused after it had its number. It consumes that and a zxid, and answers `error` (6a).
+    /// A write that was rejected after it was assigned a sequence number. Consumes that number and a zxid, and fails
+    /// with `error` (6a).
     Refused {
         id: WriteId,
-        /// The answer.
+        /// The error to reply with.
         error: ErrorCode,
     },
     /// The cleaner's delete of an idle container or TTL znode (invariant 14). Applied only if the znode is still the
     /// one that the cleaner saw, has no children and is idle by the log's own time. Only then does it consume a zxid.
     Clean {
-        /// Which znode.
+        /// Path of the znode.
         path: &'a str,
-        /// zxid of its creation, which spares a later znode of the same name.
+        /// Creation zxid, which protects a recreated znode of the same name.
         czxid: Zxid,
-        /// zxid of its last change, which spares a znode that was written again.
+        /// Last modification zxid, which protects a znode that was written since.
         mzxid: Zxid,
     },
     /// Replaces the settings that apply reads (4a). Consumes no zxid.
@@ -92,10 +93,10 @@ pub enum Command<'a> {
         /// The zxid before that of the next transaction.
         zxid: Zxid,
     },
-    /// A standalone server becomes an ensemble with the members of its configuration, usually itself alone. Ignored if
-    /// there are members already. Consumes a zxid, which is the version of the membership.
+    /// Converts a standalone server to an ensemble with the members of its configuration, usually only itself. Ignored
+    /// if there are members already. Consumes a zxid, which becomes the membership version.
     AdoptMembers {
-        /// Members with a node are voters or learners from now on, as in raft already. At least one votes.
+        /// Members with a node become voters or learners, as they already are in raft. At least one must vote.
         members: BTreeMap<ServerId, Member>,
     },
     /// The only member becomes a standalone server. Ignored if there are other members, or none. Consumes a zxid.
@@ -103,24 +104,24 @@ pub enum Command<'a> {
     /// Completes the pending change, if [`Membership::may_finish`](crate::Membership::may_finish) allows it. A client's
     /// reconfig then consumes a zxid, which is the new version, and is answered.
     FinishReconfig {
-        /// Which: [`PendingReconfig::begun`](crate::PendingReconfig::begun).
+        /// Identifies the change: [`PendingReconfig::begun`](crate::PendingReconfig::begun).
         begun: LogIndex,
     },
     /// Gives up the pending change; the members stay as they are. A client's reconfig consumes a zxid and is answered
     /// with `error`.
     AbandonReconfig {
-        /// Which: [`PendingReconfig::begun`](crate::PendingReconfig::begun).
+        /// Identifies the change: [`PendingReconfig::begun`](crate::PendingReconfig::begun).
         begun: LogIndex,
         /// The answer, usually [`ErrorCode::NewConfigNoQuorum`].
         error: ErrorCode,
     },
-    /// A member returns with an empty disk (4c), so its old node is to leave and the new one to take its place. Ignored
-    /// if another change is pending, if there is no such member, or if the node belongs to another one. Neither this
-    /// nor its end consumes a zxid.
+    /// Starts replacing the node of a member that has rejoined with an empty disk (4c). Ignored if another change is
+    /// pending, if there is no such member, or if the node belongs to another member. Neither this command nor its
+    /// completion consumes a zxid.
     BeginReplace {
-        /// Which member.
+        /// Slot of the member.
         server: Slot,
-        /// Its new node.
+        /// The member's new node.
         node: NodeId,
     },
 }
@@ -131,7 +132,7 @@ pub const MAX_BOOT: u32 = (1 << 24) - 1;
 /// The condition for the end of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndCondition {
-    /// The client closes it. The request is judged by its number, as any other (invariant 6).
+    /// The client closes the session. The sequence number is validated as for any other write (invariant 6).
     InSequence(Generation, Sequence),
     /// The leader expires it. Void if the session has been attached again meanwhile (8c).
     StillGeneration(Generation),
@@ -139,17 +140,17 @@ pub enum EndCondition {
     Always,
 }
 
-/// Why a session ended.
+/// The reason a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum EndCause {
     /// The client closed it.
     Closed = 1,
-    /// Nothing was heard for its timeout.
+    /// The client made no contact within the session timeout.
     Expired = 2,
     /// An operator ended it.
     Killed = 3,
-    /// The program it belonged to has started again.
+    /// The program that owned the session has restarted.
     Replaced = 4,
 }
 
@@ -225,7 +226,7 @@ pub enum Operation<'a> {
     Reconfig(ReconfigRequest<'a>),
     /// A write that only ClickHouse Keeper has.
     Keeper(KeeperOperation<'a>),
-    /// A step of bringing back a subtree.
+    /// One step of restoring a subtree.
     PutBack(PutBack<'a>),
 }
 
@@ -233,7 +234,7 @@ pub enum Operation<'a> {
 /// applied, at the moment ZooKeeper decides it (semantics, "ACLs").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AclEntry<'a> {
-    /// What is allowed; any 32-bit value.
+    /// The permission bits; any 32-bit value.
     pub perms: Perms,
     /// Scheme, `None` for a null string.
     pub scheme: Option<&'a str>,

@@ -23,7 +23,7 @@ use crate::znodes::{Meta, Znode};
 /// Version of ZooKeeper's digest algorithm that [`crate::State::tree_digest`] follows.
 pub const TREE_DIGEST_VERSION: i32 = 2;
 
-/// What one or many znodes add to the two digests.
+/// The contribution of one or more znodes to the two digests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sums {
     pub(crate) agreement: u64,
@@ -69,7 +69,7 @@ pub(crate) fn of_content(path: &str, data: Option<&[u8]>) -> ContentHash {
     }
 }
 
-/// What a znode adds to the digests; `acl` is the digest of its list.
+/// Returns a znode's contribution to the digests. `acl` is the digest of its ACL.
 pub(crate) fn of_node(znode: &Znode, acl: u64) -> Sums {
     of_znode(&znode.meta, znode.content, acl)
 }
@@ -125,7 +125,7 @@ pub(crate) fn of_acl(list: &[Acl]) -> u64 {
 /// Length of the fields of a session, and of its last write in an older format, which is all zeros now.
 const SESSION_BYTES: usize = 90;
 
-/// What a session adds to the agreement digest.
+/// Returns a session's contribution to the agreement digest.
 pub(crate) fn of_session(id: SessionId, row: &Session) -> u64 {
     let mut bytes = [0; SESSION_BYTES];
     let mut at = 0;
@@ -151,8 +151,8 @@ pub(crate) fn of_session(id: SessionId, row: &Session) -> u64 {
     row.program.as_ref().map_or(digest, |program| xxh3_64_with_seed(program.as_bytes(), digest))
 }
 
-/// What a session added to the digest while its last write was counted. `payload` is its record in a snapshot of that
-/// time, which has the same fields in the same order.
+/// Returns a session's contribution in the older format that included its last write. `payload` is its snapshot record
+/// in that format, which has the same fields in the same order.
 pub(crate) fn of_session_with_last_write(payload: &[u8]) -> u64 {
     let mut bytes = [0; SESSION_BYTES];
     let length = payload.len().min(SESSION_BYTES);
@@ -160,7 +160,7 @@ pub(crate) fn of_session_with_last_write(payload: &[u8]) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// What one write adds to the digest of an in-doubt record.
+/// Returns one write's contribution to the digest of an in-doubt record.
 pub(crate) fn of_outcome(outcome: &WriteOutcome) -> u64 {
     let WriteOutcome { xid, zxid, error, reply } = outcome;
     let mut bytes = [0; 17];
@@ -176,7 +176,7 @@ pub(crate) fn of_in_doubt(generation: Generation, sum: u64) -> u64 {
     xxh3_64_with_seed(&generation.0.to_be_bytes(), sum)
 }
 
-/// What the membership adds to the agreement digest; nothing on a standalone server.
+/// Returns the membership's contribution to the agreement digest; `None` on a standalone server.
 pub(crate) fn of_membership(membership: &Membership) -> Option<u64> {
     (*membership != Membership::default()).then(|| {
         let mut bytes = Vec::new();
@@ -185,7 +185,7 @@ pub(crate) fn of_membership(membership: &Membership) -> Option<u64> {
     })
 }
 
-/// What the count of time adds to the agreement digest; nothing as long as entries do not tell it.
+/// Returns the witnessed clock's contribution to the agreement digest; `None` until an entry carries witnessed time.
 pub(crate) fn of_witness(witness: &Witness) -> Option<u64> {
     witness.has_begun().then(|| {
         let mut bytes = Vec::new();
@@ -194,8 +194,8 @@ pub(crate) fn of_witness(witness: &Witness) -> Option<u64> {
     })
 }
 
-/// The agreement digest, from the sums over znodes and sessions and from the few other parts. `rare` are parts that not
-/// every state has.
+/// Computes the agreement digest from the sums over znodes and sessions and the few other parts. `rare` holds the
+/// optional parts.
 ///
 /// It must not change with the software: servers of two versions compare it while an ensemble is upgraded. A new field
 /// may be counted only once it differs from its default, or from a feature level on.

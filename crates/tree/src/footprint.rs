@@ -18,7 +18,7 @@ pub(crate) fn of_acl(list: &[Acl]) -> u64 {
 }
 
 impl State {
-    /// The znodes and their ACLs.
+    /// Estimated memory of the znodes and their ACLs.
     pub fn footprint(&self) -> u64 {
         self.tree.znodes.len() as u64 * ZNODE + self.tree.data_size() + self.tree.acls.bytes()
     }

@@ -1,9 +1,9 @@
-//! Makes a state from Apache ZooKeeper's files, and shows a state in their form.
+//! Imports a state from Apache ZooKeeper's files, and exports a state in their form.
 //!
-//! ZooKeeper writes its snapshots while it goes on applying transactions. So a snapshot has some of the changes after
-//! its zxid and lacks others. When the log is replayed on top, a znode may exist already, be gone, or be newer than the
-//! transaction. Each transaction changes what it can and leaves the rest to later ones. At the end of the log the tree
-//! is the one that the server had, which the digests in the log prove.
+//! ZooKeeper's snapshots are fuzzy: they are written while transactions are applied, so they contain some but not all
+//! changes after their zxid. When the log is replayed on top, a znode may already exist, be missing, or be newer than
+//! the transaction. Each transaction applies the changes that are possible and leaves the rest to later ones. At the
+//! end of the log the tree equals the server's, which the digests in the log verify.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,8 +20,8 @@ use crate::state::{MAX_BOOTSTRAP_ZXID, Position, State};
 use crate::tree::Tree;
 use crate::znodes::{Meta, Owner, PathCursor, ZnodeId};
 
-/// Ostler's servers answer for this path themselves (protocol, "Records of sessions"), so nobody could read or delete a znode
-/// there.
+/// Ostler serves this path virtually (protocol, "Records of sessions"), so a stored znode there could not be read or
+/// deleted.
 const HIDDEN: &str = "/zookeeper/ostler";
 
 /// The number of the open list, which ZooKeeper does not store.
@@ -31,26 +31,26 @@ const OPEN_ACL: i64 = -1;
 /// it. The changes never fail.
 pub struct Importer {
     state: State,
-    /// ZooKeeper's numbers of lists to ours. Each has one holder until the end.
+    /// Maps ZooKeeper's ACL ids to ours. Holds one reference to each until the import finishes.
     acls: BTreeMap<i64, AclId>,
-    /// The znode whose children are coming, as a rule.
+    /// Cache of the last parent, since siblings usually arrive together.
     parent: Option<(String, ZnodeId)>,
 }
 
-/// Why the files do not make a tree.
+/// An error from building a tree out of ZooKeeper's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImportError {
-    /// A znode comes before its parent, or without it.
+    /// A znode precedes its parent, or has none.
     NoParent(String),
-    /// A znode is there twice.
+    /// A znode appears twice.
     Twice(String),
-    /// A path is not one.
+    /// A path is invalid.
     Path(String),
-    /// There is nothing, not even the root.
+    /// The root znode is missing.
     NoRoot,
     /// An ephemeral znode has children.
     EphemeralParent(String),
-    /// The last zxid leaves too few after it.
+    /// The last zxid is too close to overflow.
     Zxid(Zxid),
 }
 
@@ -69,28 +69,28 @@ impl fmt::Display for ImportError {
 
 impl std::error::Error for ImportError {}
 
-/// An imported state, and facts about it.
+/// An imported state, with statistics about the import.
 pub struct Imported {
-    /// The state, of a server alone.
+    /// The state, for a standalone server.
     pub state: State,
     /// Ephemeral znodes that were removed because their sessions had ended.
     pub orphans: usize,
-    /// Znodes that were left out because nobody could reach them: `/zookeeper/ostler` and those below.
+    /// Number of znodes omitted because they would be unreachable: `/zookeeper/ostler` and its descendants.
     pub hidden: usize,
-    /// Znodes whose list was missing: only the super user may do anything with them.
+    /// Number of znodes whose ACL was missing. Only the super user can access them.
     pub locked: usize,
     /// Containers.
     pub containers: usize,
     /// Znodes with a time to live.
     pub ttls: usize,
-    /// Schemes in access control lists that Ostler does not know, so that no client can have an identity of them.
+    /// ACL schemes that Ostler does not support, so that no client can match them.
     pub unknown_schemes: BTreeSet<String>,
 }
 
-/// When a transaction was made.
+/// The zxid and time of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
-    /// Its number.
+    /// The transaction's zxid.
     pub zxid: Zxid,
     /// The leader's clock, Unix milliseconds.
     pub time_ms: i64,
@@ -102,11 +102,11 @@ pub struct NewZnode<'a> {
     pub path: &'a str,
     /// Null is not the same as empty.
     pub data: Option<&'a [u8]>,
-    /// Its list; without one, the open list.
+    /// The ACL; `None` means the open ACL.
     pub acl: Option<Vec<Acl>>,
     /// As [`StoredStat::ephemeral_owner`].
     pub ephemeral_owner: i64,
-    /// What the parent's cversion is afterwards; one more than before if nobody knows.
+    /// The parent's new cversion; `None` increments it by one.
     pub parent_cversion: Option<i32>,
 }
 
@@ -151,7 +151,7 @@ impl Importer {
         self.delete_owned(id, zxid);
     }
 
-    /// A list that znodes of the snapshot refer to by `id`.
+    /// Adds an ACL that znodes of the snapshot refer to by `id`.
     pub fn acl(&mut self, id: i64, list: Vec<Acl>) {
         let known = self.state.tree.acls.intern(list);
         if let Some(before) = self.acls.insert(id, known) {
@@ -159,9 +159,10 @@ impl Importer {
         }
     }
 
-    /// A znode of the snapshot, after its parent. The root's path is empty.
+    /// Adds a znode of the snapshot, after its parent. The root's path is empty.
     ///
     /// # Errors
+    /// The path is invalid or a duplicate, or the parent is missing.
     /// It has no place in the tree.
     pub fn znode(
         &mut self,
@@ -195,9 +196,9 @@ impl Importer {
         Ok(())
     }
 
-    /// A transaction creates a znode. If it is there already it was created again later, and takes this list for now.
-    /// The parent counts its children whether the snapshot has this one or not. (Apache ZooKeeper lets it count only
-    /// for the oldest kind of create if the znode is there, and then differs from the server that wrote the files.)
+    /// Replays a create. If the znode exists, it was recreated later, and takes this ACL until then. The parent's
+    /// cversion is updated whether or not the snapshot has the znode. (If the znode exists, Apache ZooKeeper updates it
+    /// only for the oldest kind of create, and then diverges from the server that wrote the files.)
     pub fn create(&mut self, new: NewZnode<'_>, Stamp { zxid, time_ms }: Stamp) {
         let NewZnode { path, data, acl, ephemeral_owner, parent_cversion } = new;
         let Some((parent, name)) = split(path) else { return };
@@ -224,7 +225,7 @@ impl Importer {
         }
         let current = tree.znodes.get(parent).meta.cversion;
         let cversion = parent_cversion.unwrap_or(current.wrapping_add(1));
-        // The parent may have been written after children that came later still.
+        // The snapshot may have captured the parent after later children were created.
         if cversion > current {
             tree.set_meta(parent, |meta| {
                 meta.cversion = cversion;
@@ -233,8 +234,8 @@ impl Importer {
         }
     }
 
-    /// A transaction deletes a znode, and what is below it: that was created after it came back, and so will be again.
-    /// The parent remembers the transaction even if the znode is gone.
+    /// Replays a delete, including any descendants: those were created after the znode was recreated, and later
+    /// transactions create them again. The parent's pzxid is updated even if the znode is missing.
     pub fn delete(&mut self, path: &str, zxid: Zxid) {
         let Some((parent, name)) = split(path) else { return };
         let Some(parent) = self.find(parent) else { return };
@@ -256,7 +257,7 @@ impl Importer {
         }
     }
 
-    /// A transaction replaces a znode's data. What the snapshot has may be newer: then that comes again.
+    /// Replays a setData. If the snapshot's data is newer, a later transaction restores it.
     pub fn set_data(&mut self, path: &str, data: Option<&[u8]>, version: i32, stamp: Stamp) {
         let Some(id) = self.find(path) else { return };
         self.state.tree.set_data(path, id, data.map(Into::into), |meta| {
@@ -266,7 +267,7 @@ impl Importer {
         });
     }
 
-    /// A transaction replaces a znode's list; without one, by the open list.
+    /// Replays a setACL. `None` means the open ACL.
     pub fn set_acl(&mut self, path: &str, acl: Option<Vec<Acl>>, version: i32) {
         let Some(id) = self.find(path) else { return };
         let acl = self.state.tree.acls.intern(acl.unwrap_or_else(open_acl));
@@ -278,10 +279,11 @@ impl Importer {
         self.state.tree_digest()
     }
 
-    /// Makes it the state of a server alone that goes on after the transaction `last`, as ZooKeeper does when it
-    /// starts: ephemerals without a session go, and quotas are counted afresh.
+    /// Returns the state of a standalone server that continues after the transaction `last`. Like ZooKeeper at startup,
+    /// removes ephemerals without a session and recounts quotas.
     ///
     /// # Errors
+    /// The tree is not a valid server state.
     /// It is not the tree of a server that could go on.
     pub fn finish(mut self, last: Stamp) -> Result<Imported, ImportError> {
         if last.zxid < Zxid::ZERO || last.zxid > MAX_BOOTSTRAP_ZXID {
@@ -298,7 +300,7 @@ impl Importer {
         }
         let orphans = before - self.state.tree.ephemeral_count();
         let before = self.state.tree.znodes.len();
-        // The parent's Stat stays as ZooKeeper's clients know it.
+        // Leave the parent's Stat as ZooKeeper's clients last saw it.
         self.delete(HIDDEN, Zxid::ZERO);
         let hidden = before - self.state.tree.znodes.len();
         for acl in std::mem::take(&mut self.acls).into_values() {
@@ -316,7 +318,7 @@ impl Importer {
         }
         state.position =
             Position { term: Term(1), index: LogIndex(1), zxid: last.zxid, time_ms: last.time_ms };
-        // ZooKeeper's members are not Ostler's.
+        // ZooKeeper's membership is not carried over.
         state.refound(BTreeMap::new());
         let Census { locked, containers, ttls } = census;
         let entries = state.acl_lists().flat_map(|(_, list)| list.iter());
@@ -325,7 +327,7 @@ impl Importer {
         Ok(Imported { state, orphans, hidden, locked, containers, ttls, unknown_schemes })
     }
 
-    /// Looks at every znode once.
+    /// Scans all znodes once to count and validate them.
     fn census(&self) -> Result<Census, ImportError> {
         let tree = &self.state.tree;
         let mut census = Census::default();
@@ -349,14 +351,14 @@ impl Importer {
     }
 
     fn find(&self, path: &str) -> Option<ZnodeId> {
-        // Before the root comes nothing can be found, and the store has no slot for it.
+        // The store has no slots until the root is added.
         (self.state.tree.znodes.len() > 0).then(|| self.state.tree.znodes.lookup(path)).flatten()
     }
 
     fn delete_owned(&mut self, owner: SessionId, zxid: Zxid) {
         let owned: Vec<ZnodeId> = self.state.tree.ephemerals(owner).collect();
         for id in owned {
-            // One may have gone with another that it was below, while the files disagreed.
+            // In a fuzzy snapshot, an ephemeral may already have been deleted along with an ancestor.
             if self.state.tree.znodes.slot(id).is_some() {
                 let path = self.state.tree.znodes.path(id);
                 self.delete(&path, zxid);
@@ -381,12 +383,12 @@ impl Importer {
     }
 }
 
-/// A path as that of the parent and a name. That of the root is empty, never "/".
+/// Splits a path into parent path and name. The root's path is empty, never "/".
 fn split(path: &str) -> Option<(&str, &str)> {
     path.rsplit_once('/').filter(|&(parent, name)| parent != "/" && !name.is_empty())
 }
 
-/// Znodes of which a state keeps no count.
+/// Counts of znodes that the state does not track.
 #[derive(Default)]
 struct Census {
     locked: usize,
@@ -394,7 +396,7 @@ struct Census {
     ttls: usize,
 }
 
-/// The list of a znode whose own is missing: an empty one would allow everything to everybody.
+/// The ACL for a znode whose own ACL is missing. An empty ACL would grant all access.
 fn nobody() -> Vec<Acl> {
     vec![Acl::new(Perms(0), "world", "anyone")]
 }
@@ -410,8 +412,8 @@ fn insert(tree: &mut Tree, path: &str, parent: ZnodeId, name: &str, meta: Meta, 
     }
 }
 
-/// Which kind of znode ZooKeeper's `ephemeralOwner` means, with extended types enabled. Without them a server 255 may
-/// have sessions that look like times to live; but then most of their bits 40 to 55 are not zero.
+/// Decodes ZooKeeper's `ephemeralOwner`, assuming extended types are enabled. Without them, sessions of server 255 may
+/// resemble TTLs, but most of those have nonzero bits 40 to 55.
 fn owner(ephemeral_owner: i64) -> Owner {
     match ephemeral_owner {
         0 => Owner::Persistent,
@@ -426,8 +428,8 @@ fn server_of(id: SessionId) -> Slot {
     Slot(id.0.to_be_bytes()[0])
 }
 
-/// For each server the boot after which the most boots follow whose sessions cannot have the id of one there is
-/// (invariant 5b): ZooKeeper has a time where we have boot and number.
+/// Returns, for each server, the boot number that starts the longest range of boots whose session ids cannot collide
+/// with an existing one (invariant 5b). ZooKeeper stores a timestamp in the bits that hold our boot and number.
 fn free_boots(sessions: impl Iterator<Item = SessionId>) -> BTreeMap<Slot, u32> {
     let mut taken: BTreeMap<Slot, BTreeSet<u32>> = BTreeMap::new();
     for id in sessions {
@@ -449,21 +451,22 @@ pub struct StoredZnode<'s> {
     pub path: &'s str,
     /// Null is not the same as empty.
     pub data: Option<&'s [u8]>,
-    /// Which of [`State::acl_lists`].
+    /// Id in [`State::acl_lists`].
     pub acl: u32,
     /// Its metadata.
     pub stat: StoredStat,
 }
 
 impl State {
-    /// Every list that a znode has, by the number that [`StoredZnode::acl`] means.
+    /// Returns every ACL in use, with the id that [`StoredZnode::acl`] refers to.
     pub fn acl_lists(&self) -> impl Iterator<Item = (u32, &AclList)> {
         self.tree.acls.iter().map(|(id, list)| (id.0, list))
     }
 
-    /// Shows every znode as ZooKeeper stores it, parents first, until `show` fails.
+    /// Calls `show` with every znode in ZooKeeper's stored form, parents first, until it fails.
     ///
     /// # Errors
+    /// The first error of `show`.
     /// That of `show`.
     pub fn show_stored<E>(&self, mut show: impl FnMut(StoredZnode<'_>) -> Result<(), E>) -> Result<(), E> {
         let mut cursor = PathCursor::at_root();

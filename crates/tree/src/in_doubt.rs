@@ -1,9 +1,9 @@
 //! The in-doubt record of a session (5d): the outcomes of its newest writes, for a client that has lost its connection
 //! before the replies came.
 //!
-//! Only sessions whose clients ask for it have one. Each of their writes says how many earlier writes have no reply
-//! yet, and outcomes older than these are dropped. So the record has every write whose outcome the client does not
-//! know. A write that is not in it was not applied.
+//! Only sessions whose clients request it have a record. Each of their writes carries the number of earlier writes that
+//! are still unanswered, and older outcomes are dropped. The record therefore contains every applied write whose
+//! outcome the client has not received. Any other unanswered write was not applied.
 
 use std::collections::VecDeque;
 
@@ -11,14 +11,14 @@ use ostler_types::{Generation, Xid, Zxid};
 
 use crate::digest;
 
-/// Most bytes of replies in one record. Beyond that the oldest replies are dropped and only the outcomes kept.
+/// Maximum bytes of replies in one record. Beyond it the oldest replies are dropped and only their outcomes are kept.
 pub(crate) const MAX_REPLY_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteOutcome {
-    /// Its number, given by the client.
+    /// The xid assigned by the client.
     pub xid: Xid,
-    /// Its transaction.
+    /// The write's zxid.
     pub zxid: Zxid,
     /// ZooKeeper's error code, 0 if it was carried out. For a failed multi the code of the operation that failed.
     pub error: i32,
@@ -32,14 +32,14 @@ impl WriteOutcome {
     }
 }
 
-/// See the module's documentation.
+/// The recorded outcomes of a session's most recent writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InDoubt {
     generation: Generation,
     /// Oldest first; at most [`Xid::MOST_UNANSWERED`] and the newest.
     outcomes: VecDeque<WriteOutcome>,
     reply_bytes: usize,
-    /// Of the outcomes' digests.
+    /// Sum of the outcomes' digests.
     sum: u64,
 }
 
@@ -49,7 +49,7 @@ impl InDoubt {
         InDoubt { generation, outcomes: VecDeque::new(), reply_bytes: 0, sum: 0 }
     }
 
-    /// The generation that the writes were made in. No two are ever mixed.
+    /// The generation of all writes in the record.
     pub fn generation(&self) -> Generation {
         self.generation
     }
@@ -59,7 +59,7 @@ impl InDoubt {
         self.outcomes.iter()
     }
 
-    /// Adds the newest write, and forgets those whose replies its client has.
+    /// Adds the newest write, and drops the outcomes that the client has acknowledged.
     pub(crate) fn push(&mut self, outcome: WriteOutcome) {
         while self.outcomes.len() > outcome.xid.unanswered() {
             let Some(answered) = self.outcomes.pop_front() else { break };
@@ -84,7 +84,7 @@ impl InDoubt {
         }
     }
 
-    /// Adds what a snapshot has. Whether that could be so: `push` must never have to forget any of it.
+    /// Adds an outcome from a snapshot. Returns false if it is invalid, that is, if `push` would have to drop anything.
     pub(crate) fn restore(&mut self, outcome: WriteOutcome) -> bool {
         self.sum = self.sum.wrapping_add(digest::of_outcome(&outcome));
         self.reply_bytes += outcome.reply_bytes();
@@ -92,7 +92,7 @@ impl InDoubt {
         self.outcomes.len() <= Xid::MOST_UNANSWERED + 1 && self.reply_bytes <= MAX_REPLY_BYTES
     }
 
-    /// Of everything in it.
+    /// Returns the digest of the whole record.
     pub(crate) fn digest(&self) -> u64 {
         digest::of_in_doubt(self.generation, self.sum)
     }

@@ -1,4 +1,4 @@
-//! The writes that ClickHouse Keeper has beside ZooKeeper's (semantics, "ClickHouse Keeper's writes").
+//! ClickHouse Keeper's additional write operations (semantics, "ClickHouse Keeper's writes").
 
 use std::sync::Arc;
 
@@ -10,17 +10,17 @@ use crate::settings::Settings;
 use crate::transaction::{Requester, Transaction, expect_version, last_slash};
 use crate::znodes::ZnodeId;
 
-/// A write of Keeper's clients. The log has them since feature level [2](crate::Settings::KEEPER).
+/// A Keeper-specific write. Supported from feature level [2](crate::Settings::KEEPER).
 #[derive(Clone, Debug, PartialEq)]
 pub enum KeeperOperation<'a> {
-    /// Fails if there is such a znode.
+    /// Fails if the znode exists.
     CheckNotExists {
         /// As sent.
         path: &'a str,
         /// Only a znode of this data version counts, -1 for any.
         version: i32,
     },
-    /// create, which also succeeds if there is such a znode.
+    /// Like create, but also succeeds if the znode exists.
     CreateIfNotExists {
         /// As sent.
         path: &'a str,
@@ -47,7 +47,7 @@ pub enum KeeperOperation<'a> {
         /// Expected fields, -1 for any.
         stat: Stat,
     },
-    /// delete, which also succeeds if there is nothing that it can delete.
+    /// Like delete, but also succeeds if nothing can be deleted.
     TryRemove {
         /// As sent.
         path: &'a str,
@@ -59,24 +59,25 @@ pub enum KeeperOperation<'a> {
 /// The successful answer to a [`KeeperOperation`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum KeeperResult {
-    /// Of [`KeeperOperation::CheckNotExists`].
+    /// Result of [`KeeperOperation::CheckNotExists`].
     CheckedNotExists,
-    /// Of [`KeeperOperation::CreateIfNotExists`]: the path.
+    /// Result of [`KeeperOperation::CreateIfNotExists`]: the path.
     Exists(Arc<str>),
-    /// Of [`KeeperOperation::RemoveRecursive`].
+    /// Result of [`KeeperOperation::RemoveRecursive`].
     RemovedRecursive,
-    /// Of [`KeeperOperation::CheckStat`].
+    /// Result of [`KeeperOperation::CheckStat`].
     CheckedStat,
-    /// Of [`KeeperOperation::TryRemove`].
+    /// Result of [`KeeperOperation::TryRemove`].
     TriedRemove,
 }
 
-/// Most znodes that the recursive deletes of one request may delete if they may have to be undone. Their undo records take more
+/// Maximum znodes that one request may delete recursively if the deletes may need to be undone. Undo records use more
 /// memory than the znodes.
 pub const MOST_REMOVED: u32 = 50_000;
 
-/// Most znodes that the recursive deletes among the operations of one request may delete. A recursive delete that comes last
-/// is never undone. If it is the only one, the client's limit alone counts: ClickHouse drops an S3Queue table so.
+/// Returns the maximum number of znodes that a request's operations may delete recursively. A recursive delete in last
+/// position is never undone. If it is the only one, only the client's limit applies: ClickHouse drops S3Queue tables
+/// this way.
 pub(crate) fn most_removed(operations: &[Operation<'_>], settings: &Settings) -> u32 {
     let may_be_undone = operations.iter().rev().skip(1).any(is_removal);
     if may_be_undone || settings.feature_level < Settings::LARGE_REMOVALS { MOST_REMOVED } else { u32::MAX }
@@ -86,20 +87,20 @@ pub(crate) fn is_removal(operation: &Operation<'_>) -> bool {
     matches!(operation, Operation::Keeper(KeeperOperation::RemoveRecursive { .. }))
 }
 
-/// Progress of a recursive delete. All its znodes are found and judged before the first is deleted, one level after the other.
+/// Progress of a recursive delete. All znodes are collected and validated, level by level, before the first is deleted.
 #[derive(Debug)]
 pub(crate) struct Removal {
     top: ZnodeId,
     /// Parents before their children.
     found: Vec<ZnodeId>,
-    /// Where the newest level that is complete ends.
+    /// Index in `found` at which the last complete level ends.
     level_end: usize,
-    /// How many znodes are judged, and how many have their children among those found.
+    /// Numbers of znodes that have been validated, and whose children have been collected.
     judged: usize,
     expanded: usize,
     /// The next znode to be found, if it is a sibling of the last one.
     sibling: Option<ZnodeId>,
-    /// The number of znodes judged and of their children.
+    /// Number of validated znodes and their children.
     counted: usize,
     is_allowed: bool,
 }
@@ -185,7 +186,7 @@ impl Transaction<'_, '_> {
         }
     }
 
-    /// Begins a recursive delete, unless there is no such znode. The znodes of the server itself are not deleted so.
+    /// Starts a recursive delete; `None` if the znode does not exist. Built-in znodes cannot be deleted this way.
     pub(crate) fn begin_removal(&self, who: Requester<'_>, path: &str) -> Result<Option<Removal>, ErrorCode> {
         let slash = last_slash(path)?;
         if path == "/" || path == "/zookeeper" || path.starts_with("/zookeeper/") {
@@ -196,11 +197,11 @@ impl Transaction<'_, '_> {
         Ok(self.tree.znodes.lookup(path).map(Removal::new))
     }
 
-    /// Takes up to `most` steps towards finding all znodes. Returns whether there are more steps to take.
+    /// Performs up to `most` steps of collecting the znodes. Returns whether steps remain.
     ///
-    /// As in Keeper, the limit is judged for a znode and its children before the rights on the znode, and both before what is below.
-    /// The order within a level differs from server to server, so a whole level is judged before it has an error: all servers must
-    /// answer alike.
+    /// As in Keeper, the limit is checked for a znode and its children before the znode's permissions, and both before
+    /// its descendants. The order within a level differs between servers, so a whole level is validated before an error
+    /// is chosen: all servers must return the same error.
     pub(crate) fn find_some(
         &self,
         who: Requester<'_>,
@@ -242,7 +243,7 @@ impl Transaction<'_, '_> {
         for id in removal.found.drain(left..).rev() {
             let path = self.tree.znodes.path(id);
             let watched_parent = self.delete_quietly(&path, id);
-            // Only the parent of the whole subtree stays, and can tell of its children.
+            // Only the parent of the whole subtree survives, so only it gets a child event.
             if let Some(parent) = watched_parent.filter(|_| id == removal.top) {
                 self.note_children_changed(&path, parent);
             }

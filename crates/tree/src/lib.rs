@@ -1,11 +1,17 @@
 //! Ostler's replicated state: znodes, ACLs, quotas, sessions and members, and the effect of each log entry on them.
 //!
-//! Everything here is deterministic. [`State::apply`] reads a [`Command`] and the state, never a clock, a random
-//! number, a local setting or the order of a hash map. So every server that applies the same log has the same state,
-//! and servers compare their [digests](State::agreement_digest) to be sure. Numbers in brackets are invariants in
-//! `ARCHITECTURE.md`.
+//! Everything here is deterministic. [`State::apply`] reads only a [`Command`] and the state, never a clock, a random
+//! number, a local setting or the order of a hash map. All servers that apply the same log therefore have the same
+//! state, which they verify by comparing [digests](State::agreement_digest). Numbers in parentheses refer to invariants
+//! in `ARCHITECTURE.md`.
 //!
 //! * `state` applies commands. `transaction` validates and performs the operations of a write.
+//! * `tree` has the undoable primitives of a transaction, which maintain digests, sizes and ephemerals.
+//! * `znodes` is the in-memory znode store.
+//! * `session` validates the sequence numbers of writes. `membership` tracks members and membership changes.
+//! * `incremental_apply` applies large commands in steps, so that readers are not blocked.
+//! * `snapshot` writes the state at one log index concurrently with apply, and restores it.
+//! * `import` converts from and to the state of Apache ZooKeeper.
 //! * `tree` has the changes that a transaction is made of. Each keeps digests, sizes and ephemerals right, and can be
 //!   undone. `znodes` is the memory of the znodes.
 //! * `session` judges numbered writes. `membership` has the members and the way from one membership to the next.

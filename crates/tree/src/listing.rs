@@ -1,4 +1,4 @@
-//! Long lists of children, made in parts so that others have their turn in between.
+//! Lists large sets of children incrementally, so that other work can run in between.
 
 use ostler_types::Zxid;
 
@@ -7,18 +7,19 @@ use crate::znodes::ZnodeId;
 
 /// Progress of a list of children.
 ///
-/// New children come last, so a list that goes on later is still complete. Only if children were removed meanwhile may
-/// it have names that are gone. Then it begins again.
+/// New children are appended, so a resumed listing is still complete. If children were removed in the meantime, it may
+/// contain stale names and must restart.
 #[derive(Debug, Default)]
 pub struct ListingCursor(Option<Place>);
 
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// The znode and its creation, because another znode may have its place by now.
+    /// The parent's id and czxid. The czxid detects reuse of the slot.
     parent: (ZnodeId, Zxid),
-    /// How many children it had lost.
+    /// Number of children removed from the parent so far.
     removed: i32,
-    /// How many znodes failed transactions had put back anywhere. Such a znode is its parent's last child.
+    /// Number of znodes reinserted by rollbacks anywhere in the tree. A reinserted znode becomes its parent's last
+    /// child.
     put_back: u64,
     next: ZnodeId,
 }
@@ -29,12 +30,12 @@ pub enum Listed {
     More,
     /// The list is complete, and has the present children.
     All,
-    /// The list is outdated, and nothing was added. The next part begins it again.
+    /// The listing is stale, and nothing was added. The next call restarts it.
     Outdated,
 }
 
 impl ZnodeRef<'_> {
-    /// Goes on with a list of this znode's children: calls `add` with the names of at most `most` more.
+    /// Continues listing this znode's children: calls `add` with up to `most` more names.
     pub fn list_children(
         &self,
         cursor: &mut ListingCursor,
@@ -112,7 +113,7 @@ pub(crate) mod tests {
             znode.list_children(cursor, 2, |name| names.push(name.to_owned()))
         }
 
-        /// The list to the end, from where it stands.
+        /// Completes the listing from `cursor`.
         fn finish(&self, mut cursor: ListingCursor, mut names: Vec<String>) -> (Vec<String>, usize) {
             let mut beginnings = 0;
             loop {

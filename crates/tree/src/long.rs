@@ -1,8 +1,8 @@
-//! Commands that change many znodes are applied in steps. Between the steps readers have their turn.
+//! Applies commands that change many znodes in steps, and lets readers run between the steps.
 //!
-//! Such a command is still one transaction. Until it is complete the state's zxid does not change, and readers must not
-//! read what it has changed. [`State::is_settled_at`] tells them. A changed znode has the command's zxid, which is
-//! newer than the state's; after a delete the parent has it. The few changes that leave no zxid are listed.
+//! Such a command is still one transaction. Until it completes, the state's zxid does not change, and readers must not
+//! see its changes; they check [`State::is_settled_at`]. A changed znode has the command's zxid, which is newer than
+//! the state's; after a delete, the parent has it. The few changes that leave no zxid are tracked separately.
 
 use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, ErrorCode, SessionId, WriteId};
@@ -27,11 +27,11 @@ const MERGED: usize = 64 * STEP;
 /// The write lock of the state, held by the thread that applies commands.
 pub trait Hold {
     fn state(&mut self) -> &mut State;
-    /// Lets waiting readers have their turn.
+    /// Yields the lock to waiting readers.
     fn pause(&mut self);
     /// Does work that needs no state, without the lock.
     fn released<T>(&mut self, work: impl FnOnce() -> T) -> T;
-    /// Whether there are watches, so that changes must be noted.
+    /// Whether any watches exist, so that changes must be recorded.
     fn is_watched(&self) -> bool;
     /// May move `changes` into a more compact store. Called only when the command cannot fail any more.
     fn pack(&mut self, _changes: &mut Vec<Change>) {}
@@ -40,12 +40,12 @@ pub trait Hold {
 /// Progress of a command that is applied in steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Underway {
-    /// There is none.
+    /// No command is in progress.
     #[default]
     Nothing,
-    /// Some of its changes are made.
+    /// The command is partially applied.
     Changing,
-    /// It has failed, and some of its changes are undone.
+    /// The command has failed and is partially rolled back.
     Undoing,
 }
 
@@ -283,8 +283,8 @@ fn end_session(
     state.session_ended(session, evidence, owned.len(), told)
 }
 
-/// The ephemerals of a session in the order of their paths. They may fill the memory, so only ids are sorted. Comparing ids needs
-/// the state, and the standard library's sort cannot pause for readers, hence a merge sort.
+/// Returns a session's ephemerals sorted by path. The paths might exhaust memory, so only ids are sorted. Comparing ids
+/// needs the state, and the standard library's sort cannot yield to readers, hence a merge sort.
 fn sorted_ephemerals(hold: &mut impl Hold, session: SessionId) -> Vec<ZnodeId> {
     let mut ids: Vec<ZnodeId> = hold.state().tree.ephemerals(session).collect();
     let mut merged = Vec::with_capacity(ids.len());
@@ -326,7 +326,7 @@ mod tests {
         Some((znode.data().map(<[u8]>::to_vec), znode.stat(), children))
     }
 
-    /// Reads whenever it may, and compares with what there was.
+    /// Reads at every pause, and compares the result with the state before the command.
     struct Reader {
         state: State,
         before: Vec<(String, Seen)>,
@@ -397,7 +397,7 @@ mod tests {
         (state, session)
     }
 
-    /// Applies a command at one go and in steps, which must come to the same.
+    /// Applies a command both at once and in steps, and checks that the results are equal.
     fn compare(names: &[String], command: impl Fn(SessionId) -> Command<'static>) -> (Reader, Outcome) {
         let (mut at_once, session) = state(names);
         let command = command(session);
@@ -642,7 +642,7 @@ mod tests {
         }
     }
 
-    /// What a server answers must not depend on the order in which it has its znodes.
+    /// The result must not depend on a server's internal order of znodes.
     #[test]
     fn the_nearest_obstacle_to_a_recursive_delete_is_told() {
         let locked = Some(vec![AclEntry::new(ostler_types::Perms::READ, "world", "anyone")]);
@@ -661,7 +661,7 @@ mod tests {
             all.extend(siblings.map(|path| create(path, if path == "/t/b" { &locked } else { &open })));
             all.extend(["/t/a/1", "/t/a/1/2", "/t/a/1/2/3"].map(|path| create(path, &open)));
             state.apply(&write(session, 2, Operation::Multi(all)), None);
-            // Two children; the locked one of them; what is below the other.
+            // The limit fails on the two children, then the ACL of one of them, then the descendants of the other.
             for (number, (limit, expected)) in (3..).zip([
                 (2, ErrorCode::NotEmpty),
                 (3, ErrorCode::NotEmpty),

@@ -1,4 +1,4 @@
-//! The outcomes of commands, and the changes of znodes that watches tell of.
+//! The outcomes of commands, and the znode changes that trigger watches.
 
 use std::sync::Arc;
 
@@ -11,15 +11,15 @@ use crate::keeper::KeeperResult;
 /// The outcome of a command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// Of a [`Write`](crate::Command::Write) or [`Refused`](crate::Command::Refused).
+    /// Outcome of a [`Write`](crate::Command::Write) or [`Refused`](crate::Command::Refused).
     Write(Verdict),
     /// The server's lane is open.
     BootRegistered {
         /// Slot of the server.
         server: Slot,
-        /// Number of the run.
+        /// The boot number.
         boot: u32,
-        /// Of the run that registered it.
+        /// Nonce of the process that registered the boot.
         nonce: u64,
     },
     /// The session exists.
@@ -29,7 +29,7 @@ pub enum Outcome {
         generation: Generation,
         /// Negotiated timeout in milliseconds.
         timeout_ms: u32,
-        /// Of the creation.
+        /// zxid of the creation.
         zxid: Zxid,
     },
     /// The session belongs to a new connection. Connections of older generations must be closed.
@@ -53,12 +53,12 @@ pub enum Outcome {
     /// The session did not end: the condition of the command did not hold.
     EndVoid {
         session: SessionId,
-        /// Why not; an expiry of an older generation is [`Void::Moved`].
+        /// The reason; expiring an older generation gives [`Void::Moved`].
         reason: Void,
     },
-    /// The cleaner's znode is gone.
+    /// The cleaner has deleted the znode.
     Cleaned {
-        /// Of the delete.
+        /// zxid of the delete.
         zxid: Zxid,
     },
     /// The settings are in force.
@@ -70,17 +70,17 @@ pub enum Outcome {
     },
     /// The standalone server is an ensemble now.
     MembersAdopted {
-        /// Of the change, and their version.
+        /// zxid of the change, which is also the membership version.
         zxid: Zxid,
     },
     /// The server is a standalone one now.
     MembersForgotten {
-        /// Of the change.
+        /// zxid of the change.
         zxid: Zxid,
     },
-    /// A client's reconfig, pending until now, has its answer.
+    /// A client's pending reconfig has completed or was abandoned.
     Reconfigured {
-        /// Which request. Its session may have been attached elsewhere since.
+        /// Id of the request. Its session may have been attached elsewhere since.
         id: WriteId,
         /// The transaction's zxid.
         zxid: Zxid,
@@ -89,14 +89,14 @@ pub enum Outcome {
     },
     /// The replacement is pending.
     ReplaceBegun {
-        /// Of which member.
+        /// Slot of the member.
         server: Slot,
         /// Its new node.
         node: NodeId,
     },
     /// The replacement is no longer pending.
     ReplaceEnded {
-        /// Of which member.
+        /// Slot of the member.
         server: Slot,
         /// Its new node.
         node: NodeId,
@@ -115,7 +115,7 @@ pub struct SessionEnded {
     pub generation: Generation,
     /// Negotiated timeout in milliseconds.
     pub timeout_ms: u32,
-    /// Of the end and of every delete in it.
+    /// zxid of the session's end and of all its deletes.
     pub zxid: Zxid,
     /// From the command.
     pub cause: EndCause,
@@ -123,16 +123,16 @@ pub struct SessionEnded {
     pub last_heard_ms: i64,
     /// From the command.
     pub owner: Slot,
-    /// How many ephemerals went with it.
+    /// Number of ephemerals deleted with the session.
     pub ephemerals: usize,
-    /// The first of them by path. A few are enough to recognise whose session it was.
+    /// The first few of their paths in sorted order, to help identify the client.
     pub paths: Vec<String>,
 }
 
-/// Apply's judgement of a numbered request (invariant 6).
+/// The result of applying a sequenced request (invariant 6).
 #[derive(Clone, Debug, PartialEq)]
 pub enum Verdict {
-    /// It was the next of its session. It consumed its number and one zxid, whether it succeeded or not.
+    /// The request was next in sequence. It consumed its number and one zxid, whether or not it succeeded.
     Applied {
         /// The transaction's zxid.
         zxid: Zxid,
@@ -141,14 +141,14 @@ pub enum Verdict {
         /// Quotas this write exceeded, for a rate-limited log line. Empty costs nothing.
         over_quota: Vec<QuotaExceeded>,
     },
-    /// It was the next of its session and consumed its number, but no zxid. The answer comes later, as
+    /// The request was next in sequence and consumed its number, but no zxid. The result follows as
     /// [`Outcome::Reconfigured`].
     Pending,
-    /// It was not the next of its session, and nothing changed.
+    /// The request was not next in sequence, and nothing changed.
     Void(Void),
 }
 
-/// Why a numbered request did not count.
+/// The reason a sequenced request had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Void {
     /// Its sequence has been applied before.
@@ -160,12 +160,12 @@ pub enum Void {
     NoSession,
 }
 
-/// Why a command without a session was ignored.
+/// The reason a command without a session was ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ignored {
     /// A boot number that is not greater than the server's last, or beyond [`MAX_BOOT`](crate::MAX_BOOT).
     StaleBoot,
-    /// A createSession of a run that is not the server's registered one.
+    /// A createSession from a boot other than the server's registered one.
     ForeignBoot,
     /// A createSession out of its lane's order, or beyond the 32 bits a session id has for it.
     NotNextInLane,
@@ -218,7 +218,7 @@ pub enum OpResult {
 /// The answer to one operation of a multi (protocol, "multi / multiRead framing").
 #[derive(Clone, Debug, PartialEq)]
 pub enum MultiResult {
-    /// It happened, as did all others.
+    /// The operation was applied, as were all others.
     Done(OpResult),
     /// It was rolled back because a later one failed. On the wire this is an error result with code 0.
     RolledBack,
@@ -226,21 +226,21 @@ pub enum MultiResult {
     Failed(ErrorCode),
 }
 
-/// A quota that a write went over.
+/// A quota that a write exceeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuotaExceeded {
     /// The subtree the quota is on.
     pub path: Box<str>,
-    /// What is counted.
+    /// The limited resource.
     pub resource: QuotaResource,
     /// Whether the limit is hard: with `enforce_quota` the write then failed.
     pub hard: bool,
     pub limit: i64,
-    /// What the write brings, or would have brought, the subtree to.
+    /// The subtree's usage after the write, or the usage that a rejected write would have caused.
     pub value: i64,
 }
 
-/// What a quota limits.
+/// The resource that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuotaResource {
     /// Number of znodes, the top of the subtree included.
@@ -253,12 +253,12 @@ pub enum QuotaResource {
 /// of the path.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// What happened.
+    /// The type of the change.
     pub event: EventType,
-    /// To which znode.
+    /// Path of the changed znode.
     pub path: Arc<str>,
-    /// In which transaction.
+    /// zxid of the transaction.
     pub zxid: Zxid,
-    /// Only clients with READ in this list may be told. Without ACL checks all are.
+    /// Only clients with READ permission in this ACL are notified, unless ACL checks are disabled.
     pub acl: AclList,
 }

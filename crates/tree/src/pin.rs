@@ -1,4 +1,4 @@
-//! Pins: the znodes as they were at one moment, for reads that take many turns while writes go on.
+//! Pins: copy-on-write views of the znodes at one point in time, for long reads that run concurrently with writes.
 //!
 //! A pin copies nothing when it is made. Before a slot changes for the first time, its old content is saved for each
 //! pin. So a pin needs memory in proportion to the znodes that change during its life, whatever is read through it.

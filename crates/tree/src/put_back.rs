@@ -1,7 +1,7 @@
-//! Brings znodes back to what a backup has of them (semantics, "Bringing back a subtree").
+//! Restores znodes to their state in a backup (semantics, "Bringing back a subtree").
 //!
-//! In other writes the server alone decides on versions, times and the numbers of sequential children. Here they are given, but
-//! nothing that clients rely on to grow ever goes back.
+//! In other writes the server assigns versions, times and sequence counters. Here the request supplies them, but values
+//! that clients expect to be monotonic never decrease.
 
 use ostler_types::{Acl, CreateMode, ErrorCode, NodeKind, Zxid};
 
@@ -10,10 +10,11 @@ use crate::outcome::OpResult;
 use crate::transaction::{Requester, Transaction, last_slash, owner};
 use crate::znodes::{Owner, ZnodeId};
 
-/// One step on the way back, for the super user alone. The log has them since feature level [2](crate::Settings::PUT_BACK).
+/// One step of restoring a subtree; restricted to the super user. Supported from feature level
+/// [2](crate::Settings::PUT_BACK).
 #[derive(Clone, Debug, PartialEq)]
 pub enum PutBack<'a> {
-    /// Creates a znode that had a history.
+    /// Creates a znode with its former versions and times.
     Create {
         path: &'a str,
         /// Null is not the same as empty.
@@ -25,19 +26,19 @@ pub enum PutBack<'a> {
         version: i32,
         /// The version of its ACL.
         aversion: i32,
-        /// When it was created, Unix milliseconds.
+        /// Creation time, Unix milliseconds.
         ctime: i64,
-        /// When it was changed. A znode that goes when it is old enough counts as changed now.
+        /// Modification time. Znodes that expire by age get the current time instead.
         mtime: i64,
     },
     /// Replaces the data of a znode that has not been changed since transaction `seen`. The new version is at least `version`.
     SetData { path: &'a str, data: Option<&'a [u8]>, seen: Zxid, version: i32 },
-    /// Replaces the list of the znode that transaction `created` has made, if its aversion is still `seen`. The new one is at least
-    /// `aversion`.
+    /// Replaces the ACL of the znode with czxid `created`, if its aversion is still `seen`. The new aversion is at
+    /// least `aversion`.
     SetAcl { path: &'a str, acl: Vec<AclEntry<'a>>, created: Zxid, seen: i32, aversion: i32 },
     /// Deletes a znode that has no children and has not been changed since transaction `seen`.
     Delete { path: &'a str, seen: Zxid },
-    /// Lets the number of the next sequential child be at least this.
+    /// Raises the counter for sequential children to at least `next`.
     Count { path: &'a str, next: i32 },
 }
 

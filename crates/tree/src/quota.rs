@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-/// Where quotas live.
+/// Root of the quota znodes.
 pub(crate) const QUOTA_ROOT: &str = "/zookeeper/quota";
 /// Name of the znode with the limits of a subtree.
 const LIMITS: &str = "zookeeper_limits";
 /// Name of the znode with the statistics of a subtree.
 const STATS: &str = "zookeeper_stats";
 
-/// What kind of quota znode a path names, and for which subtree.
+/// The kind of a quota znode, with the subtree that it applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QuotaNode<'a> {
     /// `zookeeper_limits` of this subtree.

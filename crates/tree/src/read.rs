@@ -1,4 +1,4 @@
-//! Reading the state: znodes, sessions, figures.
+//! Read access to znodes, sessions and statistics.
 
 use ostler_types::{Acl, AuthId, LogIndex, Perms, SessionId, Slot, Stat, Term, Zxid};
 
@@ -18,22 +18,22 @@ pub struct ZnodeRef<'s> {
 }
 
 impl<'s> ZnodeRef<'s> {
-    /// Its data; null is not the same as empty.
+    /// Returns the data; null is distinct from empty.
     pub fn data(&self) -> Option<&'s [u8]> {
         self.tree.znodes.get(self.id).data.as_deref()
     }
 
-    /// Its Stat.
+    /// Returns the Stat.
     pub fn stat(&self) -> Stat {
         self.tree.znodes.get(self.id).stat()
     }
 
-    /// Whose it is.
+    /// Returns the owner, which determines the znode's lifetime.
     pub fn owner(&self) -> Owner {
         self.tree.znodes.get(self.id).meta.owner
     }
 
-    /// Its access control list.
+    /// Returns the ACL.
     pub fn acl(&self) -> &'s AclList {
         self.tree.acl(self.id)
     }
@@ -53,22 +53,22 @@ impl<'s> ZnodeRef<'s> {
 /// A container or TTL znode that [`Command::Clean`](crate::Command::Clean) would delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CleanerCandidate {
-    /// Which znode.
+    /// Path of the znode.
     pub path: String,
-    /// Its creation.
+    /// zxid of its creation.
     pub czxid: Zxid,
-    /// Its last change.
+    /// zxid of its last modification.
     pub mzxid: Zxid,
 }
 
-/// A quota: what a subtree may hold, and what is charged to it. -1 is unset.
+/// The limits and current usage of a subtree. -1 means unset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota<'s> {
     /// Path of the top of the subtree.
     pub subtree: &'s str,
-    /// Most znodes: the hard limit where there is one, else the soft one.
+    /// Maximum number of znodes: the hard limit if set, otherwise the soft limit.
     pub count_limit: i64,
-    /// Most bytes, likewise.
+    /// Maximum bytes: the hard limit if set, otherwise the soft limit.
     pub byte_limit: i64,
     /// Znodes charged.
     pub count: i64,
@@ -79,25 +79,24 @@ pub struct Quota<'s> {
 /// A time, by the two clocks of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// Wall time, Unix milliseconds: what znodes are dated with.
+    /// Wall time in Unix milliseconds, used for znode timestamps.
     pub time_ms: i64,
-    /// Witnessed time: milliseconds that leaders have seen pass since they began to count. Ages are measured with it,
-    /// and no znode counts as older than this.
+    /// Witnessed time: elapsed milliseconds accumulated by all leaders since they started counting. Used to measure
+    /// ages, and an upper bound on the age of any znode.
     pub witnessed_ms: i64,
 }
 
-/// Where a round of the cleaner goes on.
+/// The position at which the cleaner's scan resumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanerCursor(Option<ZnodeId>);
 
 impl State {
-    /// The znode at `path`, exactly as ZooKeeper looks it up: "" and "/" are the root, and what is not a valid
-    /// path is not the path of anything.
+    /// Returns the znode at `path`, by ZooKeeper's rules: "" and "/" are the root, and an invalid path matches nothing.
     pub fn lookup(&self, path: &str) -> Option<ZnodeRef<'_>> {
         self.tree.znodes.lookup(path).map(|id| ZnodeRef { tree: &self.tree, id })
     }
 
-    /// Whether `auth` may do one of `wanted` with a znode.
+    /// Whether `auth` has any of the permissions `wanted` on the znode.
     pub fn is_allowed(&self, znode: &ZnodeRef<'_>, wanted: Perms, auth: &[AuthId]) -> bool {
         self.settings.skip_acl || znode.acl().allows(wanted, auth)
     }
@@ -150,13 +149,13 @@ impl State {
         self.tree.acls.len()
     }
 
-    /// How many znodes are below `path`, or nothing if there is no such znode (getAllChildrenNumber). Walks
-    /// them, except for the root.
+    /// Returns the number of descendants of `path`, or `None` if it does not exist (getAllChildrenNumber). Walks the
+    /// subtree, except for the root.
     pub fn all_descendants_count(&self, path: &str) -> Option<usize> {
         let znodes = &self.tree.znodes;
         let top = znodes.lookup(path)?;
         if top == ZnodeId::ROOT {
-            // ZooKeeper's tree knows the root as "" and as "/", and counts the one when asked about the other.
+            // ZooKeeper stores the root as both "" and "/", and counts one as a descendant of the other.
             return Some(znodes.len() - usize::from(path == "/"));
         }
         let mut count = 0;
@@ -193,18 +192,18 @@ impl State {
         self.position.time_ms
     }
 
-    /// How much time leaders have seen pass, if the log tells.
+    /// Returns the witnessed time, if the log carries it.
     pub fn witnessed_ms(&self) -> Option<i64> {
         self.witness.has_begun().then_some(self.witness.now_ms)
     }
 
-    /// Whether there may be znodes that go when they are old enough.
+    /// Whether any znodes may expire by age.
     pub fn may_have_ageing(&self) -> bool {
         let can_age = self.settings.extended_types_enabled || self.settings.container_max_never_used_ms > 0;
         can_age && self.tree.cleanable_after(None).next().is_some()
     }
 
-    /// What [`Command::Configure`](crate::Command::Configure) set.
+    /// Returns the settings of the last [`Command::Configure`](crate::Command::Configure).
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -224,7 +223,7 @@ impl State {
         self.sessions.from(id)
     }
 
-    /// The newest run of the server in slot `server` that has registered, and how many sessions it has created.
+    /// Returns the last registered boot of the server in slot `server`, and the number of sessions created in it.
     pub fn lane(&self, server: Slot) -> Option<(u32, u64)> {
         self.lanes.iter().find(|&(other, _)| other == server).map(|(_, lane)| (lane.boot, lane.last))
     }
@@ -237,7 +236,7 @@ impl State {
         paths
     }
 
-    /// How many ephemerals a session has.
+    /// Returns the number of ephemerals that a session owns.
     pub fn ephemeral_count_of(&self, session: SessionId) -> usize {
         self.tree.ephemerals(session).len()
     }
@@ -247,8 +246,8 @@ impl State {
         self.tree.ephemeral_owners()
     }
 
-    /// Looks at up to `scan` containers and TTL znodes from `cursor` on, and adds idle ones to `found`. Returns where
-    /// to go on, or `None` at the end.
+    /// Checks up to `scan` containers and TTL znodes from `cursor` on, and adds idle ones to `found`. Returns the next
+    /// cursor, or `None` at the end.
     pub fn cleaner_candidates(
         &self,
         now: Moment,

@@ -17,30 +17,30 @@ pub struct Session {
     pub secret_hash: [u8; 32],
     /// Slot of the server that last created or attached it.
     pub server: Slot,
-    /// How often it has been attached; 1 after creation.
+    /// Incremented by each attach; 1 after creation.
     pub generation: Generation,
     /// Last applied write of this generation; 0 before the first.
     pub sequence: Sequence,
     /// The outcomes of its newest writes, if its client has asked for them to be kept (5d). An attach does not change
     /// them.
     pub in_doubt: Option<Box<InDoubt>>,
-    /// Whether it is to get another secret.
+    /// State of the session's secret rotation.
     pub next_secret: NextSecret,
-    /// The program whose session it is, if that has told. Its name is the path of the znode with which it did.
+    /// Name of the program that owns the session, if it has registered one: the path of the znode it registered with.
     pub program: Option<Box<str>>,
 }
 
-/// Whether a session gets a new secret. The secret of a session imported from Apache ZooKeeper can be computed from the
-/// session id, which every ephemeral znode shows. So its client is given a new one when it returns.
+/// State of a session's secret rotation. The secret of a session imported from Apache ZooKeeper can be computed from
+/// the session id, which every ephemeral znode exposes, so the client gets a new secret when it reconnects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextSecret {
-    /// It stays.
+    /// No rotation is needed.
     None,
     /// The next attach offers a new one.
     Due,
-    /// The client was sent a new secret with the hash `newest`, and perhaps an earlier one, `before`. Either may not
-    /// have arrived, and a request with the old secret may come late. So all of them count until the client shows a new
-    /// one.
+    /// The client was sent a new secret with the hash `newest`, and possibly an earlier one, `before`. Either may have
+    /// been lost, and a request with the old secret may arrive late, so all are accepted until the client presents a
+    /// new one.
     Offered {
         /// Hash of the newest secret that was sent.
         newest: [u8; 32],
@@ -49,18 +49,18 @@ pub enum NextSecret {
     },
 }
 
-/// What an attach does to a session's secret.
+/// The effect of an attach on a session's secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecretChange {
-    /// Nothing.
+    /// No change.
     None,
-    /// The client is sent one with this hash.
+    /// A new secret with this hash is sent to the client.
     Offer([u8; 32]),
-    /// The client has shown a new secret, with this hash. From now on no other counts.
+    /// The client has presented the new secret with this hash. No other secret is accepted from now on.
     Confirm([u8; 32]),
 }
 
-/// How far a server's createSession commands are applied: its newest run, and how many sessions this has created.
+/// Progress of a server's createSession commands: its latest boot, and the number of sessions created in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lane {
     pub(crate) boot: u32,
@@ -78,7 +78,7 @@ pub(crate) fn session_id(server: Slot, boot: u32, number: u32) -> SessionId {
 pub(crate) struct SessionTable {
     rows: BTreeMap<SessionId, Session>,
     sum: u64,
-    /// Present while a snapshot walk is under way.
+    /// Present during a snapshot walk.
     pub(crate) stash: Option<SessionStash>,
 }
 
@@ -137,7 +137,7 @@ impl SessionTable {
         }
     }
 
-    /// Judges a numbered write: only the next one of the current generation counts (invariant 6).
+    /// Validates a write's sequence number: only the next one of the current generation is accepted (invariant 6).
     pub(crate) fn judge(&self, write: WriteId) -> Result<(), Void> {
         let WriteId { session, generation, sequence } = write;
         let row = self.get(session).ok_or(Void::NoSession)?;
@@ -171,7 +171,7 @@ impl Lanes {
         self.by_server.insert(server, lane);
     }
 
-    /// Opens an empty lane for a newer run of `server`.
+    /// Opens an empty lane for a newer boot of `server`.
     pub(crate) fn register(&mut self, server: Slot, boot: u32) -> Result<(), Ignored> {
         let last_boot = self.by_server.get(&server).map_or(0, |lane| lane.boot);
         if boot <= last_boot || boot > crate::command::MAX_BOOT {

@@ -1,7 +1,7 @@
-//! Settings that change what apply does. They are replicated state (invariant 4a): a server's configuration
-//! file reaches them only as a logged command.
+//! Settings that affect apply. They are replicated state (invariant 4a): a server's configuration file changes them
+//! only through a logged command.
 
-/// What [`Command::Configure`](crate::Command::Configure) sets.
+/// The settings that [`Command::Configure`](crate::Command::Configure) replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `skipACL`: every ACL check succeeds.
@@ -19,8 +19,8 @@ pub struct Settings {
     /// `znode.container.maxNeverUsedIntervalMs`: a container that never had a child may be cleaned after this
     /// many milliseconds; 0 never.
     pub container_max_never_used_ms: i64,
-    /// Rules of apply that every member supports (4b): since level [2](Self::CERTIFICATES) there are `x509` and `sasl` identities,
-    /// the writes of ClickHouse Keeper, and those that bring back a subtree.
+    /// The version of the apply rules that every member supports (4b). Level [2](Self::CERTIFICATES) adds `x509` and
+    /// `sasl` identities, ClickHouse Keeper's writes, and subtree restore.
     pub feature_level: u32,
 }
 

@@ -25,8 +25,8 @@ use crate::znodes::{Meta, Owner, PathCursor, ZnodeId};
 /// There are 254 slots.
 const AT_MOST_254: &str = "the configuration has at most 254 servers";
 
-/// Everything that applying the log reads and writes. Two states that were given the same entries are equal, on
-/// whatever servers, and from whatever snapshots they were restored.
+/// The replicated state: everything that apply reads and writes. Two states that have applied the same entries are
+/// equal, regardless of the server or of the snapshot they were restored from.
 ///
 /// One thread writes the state and many read it. Reading methods take `&self`, and allocate only what they return.
 pub struct State {
@@ -42,11 +42,11 @@ pub struct State {
     pub(crate) walks: u64,
     /// Progress of a command that is applied in steps.
     pub(crate) underway: Underway,
-    /// Znodes whose zxids do not tell that it changes them.
+    /// Znodes that the command in progress has changed without updating their zxids.
     pub(crate) unmarked: BTreeSet<ZnodeId>,
 }
 
-/// How far the log is applied, with its zxid and time.
+/// The applied log position, with its zxid and time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) term: Term,
@@ -73,7 +73,7 @@ pub(crate) const TREE_DIGEST_LIMIT: usize = 1024;
 /// Start zxids beyond this are refused: 65,536 epochs are left above it, so counting on cannot overflow.
 pub(crate) const MAX_BOOTSTRAP_ZXID: Zxid = Zxid(0x7fff_0000_0000_0000);
 
-/// Most paths of ephemerals in [`SessionEnded`].
+/// Maximum number of ephemeral paths in [`SessionEnded`].
 pub(crate) const TOLD_EPHEMERALS: usize = 4;
 
 /// Seed of the hash index if none is given.
@@ -128,8 +128,8 @@ impl State {
         state
     }
 
-    /// Makes this the state of another cluster with these members, or without any that of a standalone server. Znodes,
-    /// sessions and zxids stay.
+    /// Replaces the membership to start a new cluster with these members, or a standalone server if there are none.
+    /// Znodes, sessions and zxids are kept.
     ///
     /// # Panics
     /// If there are more than 254 members.
@@ -146,13 +146,13 @@ impl State {
         State { tree: Tree::empty(index_seed), ..State::with_index_seed(index_seed) }
     }
 
-    /// Begins the next log entry; its commands follow through [`State::apply`]. The first entry of a term begins a new
-    /// epoch of zxids (10a). The log's time never goes back. Entries without commands are begun too.
+    /// Begins the next log entry; its commands follow through [`State::apply`]. The first entry of a term starts a new
+    /// zxid epoch (10a). The log's time never decreases. Must also be called for entries without commands.
     pub fn begin_entry(&mut self, term: Term, index: LogIndex, time_ms: i64) {
         self.begin(term, index, self.position.time_ms.max(time_ms), None);
     }
 
-    /// As [`begin_entry`](Self::begin_entry), for an entry with both times (14): the witnessed time never goes back,
+    /// Like [`begin_entry`](Self::begin_entry), for an entry with both times (14). The witnessed time never decreases;
     /// the wall time may.
     pub fn begin_witnessed_entry(&mut self, term: Term, index: LogIndex, now: Moment) {
         self.begin(term, index, now.time_ms, Some(now.witnessed_ms));
@@ -172,7 +172,7 @@ impl State {
         }
     }
 
-    /// Applies one command. The outcome says if the command could not do what it should.
+    /// Applies one command. Failures are reported in the outcome.
     ///
     /// Changes of znodes are added to `changes`, in the order in which ZooKeeper triggers watches. `None` saves that
     /// work if there are no watches.
@@ -244,7 +244,7 @@ impl State {
         Verdict::Applied { zxid, result, over_quota }
     }
 
-    /// Accepts a write that is the next of its session.
+    /// Checks that a write is next in its session's sequence.
     pub(crate) fn judge_write(&self, id: WriteId) -> Result<(), Void> {
         self.sessions.judge(id)
     }
@@ -403,7 +403,7 @@ impl State {
         Moment { time_ms: self.position.time_ms, witnessed_ms }
     }
 
-    /// The age of a znode. Logs that do not tell the witnessed time are judged by wall time.
+    /// Returns the age of a znode. Uses wall time if the log carries no witnessed time.
     fn age_ms(&self, meta: &Meta, now: Moment) -> i64 {
         if self.witness.has_begun() {
             now.witnessed_ms.saturating_sub(self.witness.written_ms(meta.mtime, meta.mzxid))
@@ -448,8 +448,8 @@ impl State {
         self.sessions.update(id.session, |row| row.sequence = id.sequence);
     }
 
-    /// Keeps the outcome of the write that was applied last, for a client that has asked for this (5d). It is a part of
-    /// applying the write. It is a function of its own because only the caller knows the bytes of the reply.
+    /// Records the outcome of the last applied write, for a client that has requested this (5d). This is part of
+    /// applying the write, but a separate function because only the caller has the encoded reply.
     ///
     /// Outcomes of an older generation are dropped: a client reads them before it writes.
     pub fn remember(&mut self, id: WriteId, outcome: WriteOutcome) {
@@ -463,7 +463,7 @@ impl State {
         });
     }
 
-    /// Notes whose session it is. As [`remember`](Self::remember), it is a part of applying the write that tells it.
+    /// Records the program that owns the session. Like [`remember`](Self::remember), this is part of applying a write.
     pub fn introduce(&mut self, session: SessionId, program: &str) {
         self.sessions.update(session, |row| row.program = Some(program.into()));
     }
@@ -522,7 +522,7 @@ impl State {
     }
 }
 
-/// The evidence for the end of a session, from its command.
+/// Diagnostic details from the command that ends a session.
 pub(crate) struct Evidence {
     pub(crate) cause: EndCause,
     pub(crate) last_heard_ms: i64,

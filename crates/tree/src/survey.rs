@@ -1,4 +1,4 @@
-//! A look at all znodes in parts, for people's questions about the whole tree. Writers have their turn in between.
+//! Scans all znodes incrementally, for operators' queries about the whole tree. Writers can run between the parts.
 
 use ostler_types::AuthId;
 
@@ -6,28 +6,28 @@ use crate::read::ZnodeRef;
 use crate::state::State;
 use crate::znodes::ZnodeId;
 
-/// The place where a survey goes on.
+/// The position at which a scan resumes.
 ///
-/// Znodes stay in their places. So a survey sees each znode that is there all the time exactly once, and perhaps some that
-/// come or go meanwhile.
+/// Znodes never change slots, so a scan visits each znode that exists throughout exactly once. It may also visit znodes
+/// that are created or deleted during the scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SurveyCursor(u32);
 
 impl SurveyCursor {
-    /// The cursor with this number.
+    /// Creates a cursor at this slot index.
     pub fn at(place: u32) -> SurveyCursor {
         SurveyCursor(place)
     }
 
-    /// Its number. A greater one is nearer to the end.
+    /// Returns the slot index, which increases as the scan proceeds.
     pub fn place(self) -> u32 {
         self.0
     }
 }
 
 impl State {
-    /// Looks at the next `most` places from `cursor` on, in no particular order, and calls `visit` with the znodes there.
-    /// If it returns false, the rest is left for the next call. Returns the place to go on from, or `None` at the end.
+    /// Calls `visit` with the znodes in the next `most` slots from `cursor` on, in no particular order. If `visit`
+    /// returns false, the rest is left for the next call. Returns the next cursor, or `None` at the end.
     pub fn survey(
         &self,
         cursor: SurveyCursor,
@@ -44,14 +44,14 @@ impl State {
         (next < places).then_some(SurveyCursor(next))
     }
 
-    /// The znode in a [place](ZnodeRef::place), which may be another one than before.
+    /// Returns the znode in a [slot](ZnodeRef::place). Slots are reused, so it may differ from an earlier call.
     pub fn znode_at(&self, place: u32) -> Option<ZnodeRef<'_>> {
         let id = ZnodeId(place);
         self.tree.znodes.slot(id).map(|_| ZnodeRef { tree: &self.tree, id })
     }
 
-    /// Looks for users of the digest scheme in `most` access control lists from `cursor` on. Calls `found` with each
-    /// identity, `user:hash`. Returns the place to go on from, or `None` at the end.
+    /// Scans `most` ACLs from `cursor` on for users of the digest scheme, and calls `found` with each identity,
+    /// `user:hash`. Returns the next cursor, or `None` at the end.
     pub fn digest_users(&self, cursor: u32, most: u32, mut found: impl FnMut(&AuthId)) -> Option<u32> {
         let lists = self.tree.acls.lists_from(cursor as usize).take(most as usize);
         let users = lists.flat_map(|list| list.iter()).filter(|entry| entry.id.scheme == "digest");
@@ -77,12 +77,12 @@ impl<'s> ZnodeRef<'s> {
         Some(ZnodeRef { tree: self.tree, id })
     }
 
-    /// A number that no other znode has at the same time.
+    /// Returns the znode's slot index, which is unique among existing znodes.
     pub fn place(&self) -> u32 {
         self.id.0
     }
 
-    /// Whether it is `top`, or below it.
+    /// Whether this znode is `top` or one of its descendants.
     pub fn is_in(&self, top: &ZnodeRef<'_>) -> bool {
         std::iter::successors(Some(*self), ZnodeRef::parent).any(|znode| znode.id == top.id)
     }
@@ -102,7 +102,7 @@ mod tests {
         (0..20).for_each(|child| writer.create(&format!("/p/{child}")));
         let (mut cursor, mut seen) = (SurveyCursor::default(), Vec::new());
         for part in 0.. {
-            // The znode that is created gets the place of the one that has gone.
+            // The new znode reuses the slot of the deleted one.
             writer.write(Operation::Delete { path: "/p/5", version: -1 });
             writer.create(&format!("/p/new{part}"));
             let next = writer.state.survey(cursor, 7, |znode| {

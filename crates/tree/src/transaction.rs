@@ -39,11 +39,11 @@ pub(crate) struct Transaction<'t, 'c> {
     /// Collects changes, if there are watches.
     pub(crate) changes: Option<&'c mut Vec<Change>>,
     pub(crate) over_quota: Vec<QuotaExceeded>,
-    /// How many znodes its recursive deletes may still delete.
+    /// Number of znodes that recursive deletes in this transaction may still delete.
     pub(crate) removable: u32,
 }
 
-/// The client that asks.
+/// The session and identities of the requesting client.
 #[derive(Clone, Copy)]
 pub(crate) struct Requester<'a> {
     pub(crate) session: SessionId,
@@ -69,19 +69,19 @@ impl Transaction<'_, '_> {
             Operation::Keeper(operation) => self.run_keeper(who, operation),
             Operation::PutBack(step) => self.put_back(who, step),
             Operation::Multi(operations) => Ok(OpResult::Multi(self.multi(who, operations))),
-            // The state handles reconfigs. One that comes here is inside a multi.
+            // `State` handles reconfigs, so this one is nested in a multi.
             Operation::Reconfig(_) => Err(ErrorCode::MarshallingError),
         }
     }
 
-    /// Deletes a znode that may be deleted, with everything that goes with it.
+    /// Deletes a znode after validation, and updates its parent, quotas and watch events.
     pub(crate) fn delete_node(&mut self, path: &str, id: ZnodeId) {
         if let Some(parent) = self.delete_quietly(path, id) {
             self.note_children_changed(path, parent);
         }
     }
 
-    /// The same without the event for the znode's parent. Returns the parent if there are watches.
+    /// Like [`delete_node`](Self::delete_node), without the parent's event. Returns the parent if there are watches.
     pub(crate) fn delete_quietly(&mut self, path: &str, id: ZnodeId) -> Option<ZnodeId> {
         let znode = self.tree.znodes.get(id);
         let bytes = znode.data_len() as i64;
@@ -156,7 +156,7 @@ impl Transaction<'_, '_> {
         SequenceSuffix(self.tree.znodes.get(parent).meta.cversion)
     }
 
-    /// Adds a znode whose creation is validated, with everything that goes with it.
+    /// Adds a znode after validation, and updates its parent, quotas and watch events.
     pub(crate) fn insert(
         &mut self,
         path: &str,
@@ -315,7 +315,7 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
-    /// The znode at a path that must be valid.
+    /// Validates the path and looks up its znode.
     pub(crate) fn valid(&self, path: &str) -> Result<ZnodeId, ErrorCode> {
         ZnodePath::parse(path).map_err(|_| ErrorCode::BadArguments)?;
         self.tree.znodes.lookup(path).ok_or(ErrorCode::NoNode)
@@ -354,7 +354,7 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
-    /// Adds to the statistics of the governing quota: data edited in place, without a transaction's marks.
+    /// Updates the usage of the governing quota. The data is edited in place, without changing zxids or versions.
     fn charge(&mut self, path: &str, count: i64, bytes: i64) {
         let Some(subtree) = self.tree.quotas.governing(path) else { return };
         let stats_path = stats_path(subtree);
@@ -431,7 +431,7 @@ pub(crate) fn owner(mode: CreateMode, kind: NodeKind, session: SessionId) -> Res
     }
 }
 
-/// The place of the last slash. Create and delete check no more of a path before they look for its parent.
+/// Returns the index of the last slash. Create and delete validate nothing else before they look up the parent.
 pub(crate) fn last_slash(path: &str) -> Result<usize, ErrorCode> {
     path.rfind('/').filter(|_| !path.contains('\0')).ok_or(ErrorCode::BadArguments)
 }

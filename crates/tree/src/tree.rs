@@ -1,5 +1,5 @@
-//! The znodes, and everything derived from them: holders of ACLs, digests, sizes, ephemerals, quotas. Every change is
-//! made of a few functions here, each of which can be undone exactly.
+//! The znodes and all data derived from them: ACL reference counts, digests, sizes, ephemerals and quotas. Every change
+//! is composed of the primitives here, each of which can be undone exactly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub(crate) struct Tree {
     /// Containers and TTL znodes.
     cleanable: BTreeSet<ZnodeId>,
     pub(crate) quotas: QuotaPaths,
-    /// How to undo what was done since [`Tree::begin_undoable`], newest last.
+    /// Undo records since [`Tree::begin_undoable`], newest last.
     undo: Vec<Undo>,
     undoable: bool,
 }
@@ -38,7 +38,7 @@ enum Undo {
     QuotaRemoved(Box<str>),
 }
 
-/// How to undo a transaction, oldest step first.
+/// The undo records of a transaction, oldest first.
 pub(crate) struct UndoSteps(std::vec::IntoIter<Undo>);
 
 impl Tree {
@@ -67,7 +67,7 @@ impl Tree {
         tree
     }
 
-    /// Adds what every server has below the root, where it is missing: servers before 3.5 had no `/zookeeper/config`.
+    /// Adds any missing built-in znodes. Servers before 3.5 had no `/zookeeper/config`.
     pub(crate) fn add_missing_built_in(&mut self) {
         for (path, parent, name) in [
             ("/zookeeper", "", "zookeeper"),
@@ -124,7 +124,7 @@ impl Tree {
         self.acls.list(self.znodes.get(id).meta.acl)
     }
 
-    /// What a znode adds to the digests, computed from its path, data and Stat.
+    /// Recomputes a znode's contribution to the digests from its path, data and Stat.
     pub(crate) fn recompute_sums(&self, id: ZnodeId, path: &str) -> Sums {
         let znode = self.znodes.get(id);
         let content = digest::of_content(path, znode.data.as_deref());
@@ -132,8 +132,8 @@ impl Tree {
         digest::of_znode(&znode.meta, content, acl)
     }
 
-    /// Adds a znode as a child of `parent`, which exists and has none of that name. The tree takes over one
-    /// holder of `meta.acl`.
+    /// Adds a znode as a child of `parent`, which must exist and have no child of that name. Takes over one reference
+    /// to `meta.acl`.
     pub(crate) fn insert(
         &mut self,
         path: &str,
@@ -149,7 +149,7 @@ impl Tree {
         id
     }
 
-    /// Enters a restored znode, whose path is only known now, into everything derived from znodes.
+    /// Adds a restored znode to the derived data, once its path is known.
     pub(crate) fn adopt(&mut self, path: &str, id: ZnodeId) {
         let znode = self.znodes.edit(id);
         znode.content = digest::of_content(path, znode.data.as_deref());
@@ -182,7 +182,7 @@ impl Tree {
         }
     }
 
-    /// Changes a znode's ACL. The tree takes over one holder of it.
+    /// Changes a znode's ACL. Takes over one reference to `acl`.
     pub(crate) fn set_acl(&mut self, id: ZnodeId, acl: AclId, aversion: i32) {
         let before = self.znodes.get(id).meta;
         self.alter(id, |znode| {
@@ -192,7 +192,7 @@ impl Tree {
         self.remember(Undo::Acl { id, aversion: before.aversion, acl: before.acl });
     }
 
-    /// Changes a znode's data and what of its Stat goes with it.
+    /// Changes a znode's data and the related Stat fields.
     pub(crate) fn set_data(
         &mut self,
         path: &str,
@@ -223,7 +223,7 @@ impl Tree {
         self.remember(Undo::QuotaRemoved(subtree.into()));
     }
 
-    /// From now on changes can be undone.
+    /// Starts recording undo records.
     pub(crate) fn begin_undoable(&mut self) {
         debug_assert!(!self.undoable && self.undo.is_empty());
         self.undoable = true;
@@ -234,7 +234,7 @@ impl Tree {
         self.undoable
     }
 
-    /// Keeps what was done since [`Tree::begin_undoable`].
+    /// Commits the changes since [`Tree::begin_undoable`].
     pub(crate) fn keep(&mut self) {
         self.undoable = false;
         let mut undo = std::mem::take(&mut self.undo);
@@ -254,8 +254,8 @@ impl Tree {
         self.undo = undo;
     }
 
-    /// What was done since [`Tree::begin_undoable`], to be [forgotten](Self::forget_some) or
-    /// [reversed](Self::reverse_some) step by step.
+    /// Takes the undo records since [`Tree::begin_undoable`], to be [dropped](Self::forget_some) or
+    /// [applied](Self::reverse_some) incrementally.
     pub(crate) fn take_undo(&mut self) -> UndoSteps {
         self.undoable = false;
         UndoSteps(std::mem::take(&mut self.undo).into_iter())
@@ -281,7 +281,7 @@ impl Tree {
         }
     }
 
-    /// Drops a step. The ACL that it would have restored loses this holder.
+    /// Drops an undo record, and releases the ACL that it would have restored.
     fn forget(&mut self, step: Undo) {
         match step {
             Undo::Remove { znode, .. } => self.acls.release(znode.meta.acl),
@@ -338,7 +338,7 @@ impl Tree {
         self.sums.add(after);
     }
 
-    /// Enters a new znode into everything derived from znodes.
+    /// Adds a new znode to the derived data.
     fn derive(&mut self, id: ZnodeId, path_len: usize) {
         let znode = self.znodes.get(id);
         self.sums.add(digest::of_node(znode, self.acls.hash(znode.meta.acl)));
@@ -355,7 +355,7 @@ impl Tree {
         }
     }
 
-    /// Takes a znode out of everything derived from znodes.
+    /// Removes a znode from the derived data.
     fn underive(&mut self, id: ZnodeId, path_len: usize) {
         let znode = self.znodes.get(id);
         self.sums.subtract(digest::of_node(znode, self.acls.hash(znode.meta.acl)));
@@ -378,7 +378,7 @@ impl Tree {
     }
 }
 
-/// The Stat of a built-in znode: all zero but for what its ACL has counted.
+/// The Stat of a built-in znode: all zero except for the ACL version.
 fn built_in_meta(acl: AclId, aversion: i32) -> Meta {
     Meta {
         czxid: Zxid::ZERO,

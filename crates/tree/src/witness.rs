@@ -1,45 +1,47 @@
 //! The ages of znodes, in witnessed time (invariant 14).
 //!
-//! A wall clock can be wrong for a moment, and znodes that are written then keep its time. So an age is not the
-//! difference of two wall times. Each entry also tells how much time leaders have seen pass since they began to count.
-//! The difference between this count and the wall clock changes only when a clock is set. Each such difference is kept
-//! here with the zxids to which it applies, and gives the count at which a znode was written.
+//! A wall clock can be briefly wrong, and znodes written during that time keep the wrong timestamp, so ages are not
+//! computed from wall times. Each entry also carries the witnessed time: the elapsed time accumulated by all leaders
+//! since they started counting. The offset between the wall clock and the witnessed time changes only when a clock is
+//! stepped. Each offset is stored here with the zxids to which it applies, which gives the witnessed time at which a
+//! znode was written.
 
 use ostler_types::Zxid;
 
-/// Clocks drift. While the difference changes by no more than this many milliseconds, no new one is kept. A znode can
-/// count as younger than it is by this much.
+/// Tolerance for clock drift: no new era starts while the offset changes by at most this many milliseconds. A znode's
+/// age may be underestimated by this much.
 const SPREAD_MS: i64 = 1_000;
-/// Number of eras. Beyond it the two neighbours that differ least are merged, and znodes of both count as the younger.
+/// Maximum number of eras. Beyond it, the two adjacent eras with the closest offsets are merged, using the offset that
+/// gives the lower age.
 const MAX_ERAS: usize = 256;
 
-/// See the module's documentation. The default is that of a log whose entries do not tell.
+/// The witnessed time and the history of its offsets from wall time. The default is for a log without witnessed time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Witness {
-    /// The count at the first entry that told it: everything older was written then, as far as is known.
+    /// Witnessed time of the first entry that carried one. Older znodes count as written at this time.
     pub(crate) begun_ms: i64,
-    /// The count at the newest entry.
+    /// Witnessed time of the newest entry.
     pub(crate) now_ms: i64,
-    /// Oldest first; none before the first entry that tells.
+    /// Oldest first; empty until an entry carries witnessed time.
     pub(crate) eras: Vec<Era>,
 }
 
-/// Between two settings of a clock.
+/// A range of zxids between two steps of the wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Era {
-    /// The first transaction in it.
+    /// The first zxid of the era.
     pub(crate) from: Zxid,
-    /// The wall clock is at least this much ahead of the count.
+    /// Lower bound of the wall clock's offset from the witnessed time.
     pub(crate) ahead_ms: i64,
 }
 
 impl Witness {
-    /// Whether entries have told.
+    /// Whether any entry has carried witnessed time.
     pub(crate) fn has_begun(&self) -> bool {
         !self.eras.is_empty()
     }
 
-    /// An entry begins whose first transaction would be `first`. `witnessed_ms` is the count, if the entry tells it.
+    /// Begins an entry whose first transaction would be `first`. `witnessed_ms` is the entry's witnessed time, if any.
     pub(crate) fn begin_entry(&mut self, first: Zxid, time_ms: i64, witnessed_ms: Option<i64>) {
         match witnessed_ms {
             Some(witnessed_ms) if self.has_begun() => self.now_ms = self.now_ms.max(witnessed_ms),
@@ -52,7 +54,7 @@ impl Witness {
             if (0..=SPREAD_MS).contains(&ahead_ms.saturating_sub(newest.ahead_ms)) {
                 return;
             }
-            // Nothing was written in it.
+            // The newest era has no transactions.
             if newest.from == first {
                 self.eras.pop();
             }
@@ -63,15 +65,15 @@ impl Witness {
         }
     }
 
-    /// The count when a znode was written, or later.
+    /// Returns an upper bound of the witnessed time at which a znode was written.
     pub(crate) fn written_ms(&self, mtime: i64, mzxid: Zxid) -> i64 {
         let later = self.eras.partition_point(|era| era.from <= mzxid);
         let era = later.checked_sub(1).map(|at| self.eras[at]);
-        // This may be later than now: it must not depend on when somebody asks.
+        // Not clamped to the current time, because the result must not depend on when it is computed.
         era.map_or(self.begun_ms, |era| mtime.saturating_sub(era.ahead_ms).max(self.begun_ms))
     }
 
-    /// The newest era stays as it is: the next entries are compared with it.
+    /// Merges two eras. The newest is excluded, because later entries are compared with it.
     fn merge(&mut self) {
         let settled = &self.eras[..self.eras.len() - 1];
         let difference = |at: &usize| settled[*at].ahead_ms.abs_diff(settled[at + 1].ahead_ms);
@@ -154,8 +156,8 @@ mod tests {
     }
 
     proptest! {
-        /// Clocks are set at random. No znode may count as older than it is. As long as there is room for every setting
-        /// of the clock, none may count as much younger either.
+        /// Steps the clock at random. Ages must never be overestimated and, until eras are merged, only slightly
+        /// underestimated.
         #[test]
         fn no_znode_is_taken_for_older_than_it_is(
             steps in prop::collection::vec((0..5_000i64, prop_oneof![9 => -3..3i64, 1 => -DAY_MS..DAY_MS]), 1..800),

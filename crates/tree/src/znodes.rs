@@ -18,8 +18,7 @@ use crate::digest::ContentHash;
 use crate::pin::{Family, Pins};
 use crate::snapshot::Stash;
 
-/// A znode's place in the slab. Ids are local to one server: they are reused and never leave it except inside
-/// one snapshot.
+/// A znode's index in the slab. Ids are local to one server: they are reused, and are exported only inside a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ZnodeId(pub(crate) u32);
 
@@ -33,16 +32,16 @@ impl fmt::Debug for ZnodeId {
     }
 }
 
-/// Whose znode it is, which decides how it ends.
+/// The owner of a znode, which determines its lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// Nobody's: stays until deleted.
+    /// Exists until deleted.
     Persistent,
-    /// A session's: goes with it, and can have no children.
+    /// Deleted when the session ends. Cannot have children.
     Ephemeral(SessionId),
-    /// A container: may go once it has no children any more.
+    /// May be deleted once its last child is gone.
     Container,
-    /// May go once it has been childless and unchanged for these milliseconds.
+    /// May be deleted once it has no children and is unmodified for this many milliseconds.
     Ttl(i64),
 }
 
@@ -59,7 +58,7 @@ impl Owner {
     }
 }
 
-/// What is stored of a znode's Stat, its owner and ACL.
+/// The stored fields of a znode's Stat, with its owner and ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub(crate) czxid: Zxid,
@@ -87,7 +86,7 @@ pub(crate) struct Znode {
     links: Links,
 }
 
-/// Its place in the hierarchy. `NONE` stands for "no znode".
+/// A znode's links in the hierarchy. `NONE` means no znode.
 #[derive(Clone, Copy, Debug)]
 struct Links {
     parent: u32,
@@ -155,14 +154,14 @@ impl Znode {
 
 /// Nodes per allocation: small enough to be cheap, large enough to be few.
 const CHUNK: usize = 1024;
-/// So many chunks without a znode keep their memory for those to come; that of others is given back.
+/// Number of empty chunks that keep their memory for reuse. Further empty chunks are freed.
 const SPARE_CHUNKS: usize = 16;
 
 /// Nodes in one allocation.
 struct Chunk {
-    /// Up to the last that was ever used. Without memory, maybe, while there is no znode.
+    /// Slots up to the last one ever used. May be deallocated while the chunk is empty.
     slots: Vec<Option<Znode>>,
-    /// A bit for each that is free.
+    /// Bitmap of the free slots.
     free: [u64; CHUNK / 64],
     live: usize,
     /// Whether it is in [`ZnodeStore::roomy`].
@@ -187,17 +186,18 @@ impl Chunk {
 /// All znodes.
 pub(crate) struct ZnodeStore {
     chunks: Vec<Chunk>,
-    /// Chunks with free slots, and maybe some that are full again or have no memory any more.
+    /// Chunks with free slots. May include chunks that have since been filled or deallocated.
     roomy: Vec<u32>,
-    /// Chunks without memory, and maybe some that have it again. They are used when no other has room.
+    /// Deallocated chunks, used when no other has a free slot. May include chunks that have since been reallocated.
     vacant: Vec<u32>,
-    /// How many chunks have memory and no znode.
+    /// Number of empty chunks that are still allocated.
     spare: usize,
     live: usize,
-    /// How often a removed znode was [put back](Self::put_back): it is its parent's last child then, wherever it was before.
+    /// Number of removed znodes that were [reinserted](Self::put_back). A reinserted znode becomes its parent's last
+    /// child.
     pub(crate) put_back: u64,
     index: NameIndex,
-    /// Present while a snapshot walk is under way.
+    /// Present during a snapshot walk.
     pub(crate) stash: Option<Stash>,
     pub(crate) pins: Pins,
 }
@@ -218,12 +218,12 @@ impl ZnodeStore {
         }
     }
 
-    /// How many znodes there are, the root included.
+    /// Number of znodes, including the root.
     pub(crate) fn len(&self) -> usize {
         self.live
     }
 
-    /// All ids are below this.
+    /// Exclusive upper bound of all ids.
     pub(crate) fn slots(&self) -> u32 {
         u32::try_from(self.chunks.len() * CHUNK).unwrap_or(u32::MAX)
     }
@@ -238,7 +238,7 @@ impl ZnodeStore {
         self.slot(id).expect("ids are only kept while their znode lives")
     }
 
-    /// A znode about to change; a snapshot walk gets to keep it as it is.
+    /// Returns a znode for modification, after stashing its current version for a snapshot walk.
     pub(crate) fn edit(&mut self, id: ZnodeId) -> &mut Znode {
         self.stash_slot(id);
         self.get_mut(id)
@@ -266,7 +266,7 @@ impl ZnodeStore {
         })
     }
 
-    /// The children of a znode, oldest first on the server that created them; the order is promised to nobody.
+    /// Returns the children of a znode, oldest first on the server that created them. The order is not guaranteed.
     pub(crate) fn children(&self, id: ZnodeId) -> Children<'_> {
         let links = self.get(id).links;
         Children { znodes: self, next: links.first_child, left: links.child_count as usize }
@@ -347,14 +347,14 @@ impl ZnodeStore {
         id
     }
 
-    /// Adds a znode that is nobody's child until [`ZnodeStore::link`].
+    /// Adds a znode without a parent, to be attached by [`ZnodeStore::link`].
     pub(crate) fn insert_unlinked(&mut self, znode: Znode) -> ZnodeId {
         let id = self.free_id();
         self.fill(id, znode);
         id
     }
 
-    /// Gives a znode that was removed its place back, as the last child of its parent.
+    /// Reinserts a removed znode into its former slot, as the last child of its parent.
     pub(crate) fn put_back(&mut self, id: ZnodeId, parent: Option<ZnodeId>, znode: Znode) {
         self.fill(id, znode);
         if let Some(parent) = parent {
@@ -504,7 +504,7 @@ fn occupied(chunks: &[Chunk], id: u32) -> &Znode {
     znode.as_ref().expect("the index only holds living znodes")
 }
 
-/// What the index knows a znode by.
+/// Returns a znode's key in the name index.
 fn key(chunks: &[Chunk], id: u32) -> (u32, &str) {
     let znode = occupied(chunks, id);
     (znode.links.parent, &znode.name)
@@ -549,7 +549,7 @@ impl PathCursor {
         PathCursor { id: ZnodeId::ROOT, path: String::new() }
     }
 
-    /// Where it stands.
+    /// Returns the current znode and its path.
     pub(crate) fn znode(&self) -> (ZnodeId, &str) {
         (self.id, &self.path)
     }
@@ -578,7 +578,7 @@ struct NameIndex {
 }
 
 const TABLES: usize = 1024;
-/// Tables with room for no more than this stay as they are.
+/// Tables up to this capacity are never shrunk.
 const LEAST_SHRUNK: usize = 64;
 
 impl NameIndex {
@@ -673,7 +673,7 @@ mod tests {
             let mut removed: Vec<(ZnodeId, Znode)> = ids.iter().map(|&id| (id, znodes.remove(id))).collect();
             assert_eq!(with_memory(&znodes), SPARE_CHUNKS + 1);
             assert!(room_in_index(&znodes) <= TABLES * LEAST_SHRUNK, "{}", room_in_index(&znodes));
-            // Undone: each is where it was.
+            // After the undo, each znode is in its original slot.
             while let Some((id, znode)) = removed.pop() {
                 znodes.put_back(id, Some(root), znode);
             }

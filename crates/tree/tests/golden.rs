@@ -1,8 +1,8 @@
-//! Snapshots of every version can be read, and give the same state as ever.
+//! Snapshots of every version remain readable and restore to the same state.
 //!
-//! `tests/golden/snapshot-vN.bin` is a record stream, `snapshot-vN.txt` the state in it. A stream is only ever added,
-//! never rewritten. (New parts of a state have their defaults in the older texts.) after a change of format,
-//! `OSTLER_REWRITE=1 cargo test -p ostler-tree --test golden` writes the newest one if it is not there.
+//! `tests/golden/snapshot-vN.bin` is a record stream, and `snapshot-vN.txt` the state in it. Streams are added but
+//! never rewritten. (New parts of the state have their defaults in the older texts.) After a format change,
+//! `OSTLER_REWRITE=1 cargo test -p ostler-tree --test golden` writes the newest stream if it is missing.
 
 mod commands;
 mod stream;
@@ -26,13 +26,13 @@ fn golden(version: u32, extension: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/snapshot-v{version}.{extension}"))
 }
 
-/// What version 6 added: a server whose number is not its slot.
+/// Added in version 6: a server whose id differs from its slot.
 const JOINING: &str = "server.3=c:1:2;3,server.1001=d:1:2;3";
 
-/// What version 7 added: sessions of a ClickHouse server that has told its name.
+/// Added in version 7: sessions of a ClickHouse server that has registered its name.
 const PROGRAM: &str = "/sessions/zookeeper/0d4e8ab2-19a3-4c0d-8f6b-0123456789ab";
 
-/// A state with something of everything a snapshot holds; these servers are joining.
+/// A state that uses every kind of snapshot record, with these servers joining.
 fn state_with_everything(joining: &str, program: Option<&str>) -> State {
     let write = |session, auth, op| Step::Write { session, behind: 0, ahead: 0, auth, op };
     let create = |path, data, acl, flags, kind| Op::Create { path, data, acl, flags, kind, stat: false };
@@ -136,7 +136,7 @@ fn the_newest_version_is_what_is_written() {
     assert_eq!(dump(&state), std::fs::read_to_string(golden(NEWEST, "txt")).unwrap());
 }
 
-/// Servers of an older release read the snapshots of an ensemble that has nothing they do not know.
+/// Older releases can read the snapshots of an ensemble that uses no newer features.
 #[test]
 fn what_older_versions_could_say_is_written_as_then() {
     for (version, joining) in [(5, "server.3=c:1:2;3"), (6, JOINING)] {

@@ -1,5 +1,5 @@
-//! Importing what Apache ZooKeeper writes: snapshots that were written while transactions were applied, and the log
-//! after their beginning. However the two overlap, the state must be the one that the transactions alone make.
+//! Imports Apache ZooKeeper's fuzzy snapshots and the log from their start. However the two overlap, the result must
+//! equal the state produced by the transactions alone.
 
 use std::collections::BTreeMap;
 
@@ -103,8 +103,8 @@ fn history(wishes: &[Wish]) -> Vec<Change> {
             (6, Some(stat)) => changes.push(Change::SetData { path, version: stat.version + 1 }),
             (7, Some(stat)) => changes.push(Change::SetAcl { path, version: stat.aversion + 1 }),
             (8, _) => {
-                // Servers before 3.6 do not say which ephemerals go; then a parent that was written before one went, which
-                // was never written, does not learn of it (ZooKeeper's own reason to say it since).
+                // Servers before 3.6 do not log which ephemerals are deleted. A parent written before the deletion of
+                // an ephemeral that was never written then misses the update, which is why later versions log them.
                 changes.push(Change::Close(session, state.ephemerals_of(SessionId(session))));
                 changes.push(Change::Open(next_session));
                 next_session += 1;

@@ -1,4 +1,5 @@
-//! The way from any membership to any other: one node at a time, never without a common majority, and it ends.
+//! Membership changes between arbitrary memberships proceed one node at a time, keep overlapping majorities, and
+//! terminate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ use ostler_types::{ErrorCode, LogIndex, NodeId, Sequence, Slot, Term, WriteId};
 use proptest::prelude::*;
 
 const SERVERS: std::ops::RangeInclusive<u8> = 1..=6;
-/// More steps than any way has.
+/// Upper bound on the steps of any change.
 const MANY: usize = 200;
 
 fn spec(server: u8, role: Role) -> ServerSpec {
@@ -35,7 +36,7 @@ fn roles() -> impl Strategy<Value = BTreeMap<u8, Role>> {
         })
 }
 
-/// Membership entries of a past nobody remembers: disks of servers and strays, with and without a context.
+/// Arbitrary earlier membership entries, for members' nodes and stray nodes, with and without a context.
 fn past() -> impl Strategy<Value = Vec<(MembershipChange, Option<Slot>)>> {
     let server = prop_oneof![3 => SERVERS.prop_map(Some), 1 => Just(None)];
     let entry = (0..3, server, 50u64..53, any::<bool>()).prop_map(|(kind, server, stray, has_context)| {
@@ -53,13 +54,13 @@ fn past() -> impl Strategy<Value = Vec<(MembershipChange, Option<Slot>)>> {
 /// The other servers, as a leader sees them.
 #[derive(Clone, Debug)]
 struct Weather {
-    /// Servers nobody has heard of until everything waits for them.
+    /// Servers that connect only when the change is waiting for them.
     late: BTreeSet<u8>,
     /// How often a learner is found behind.
     lag: usize,
-    /// Whether nobody leaves before all have come.
+    /// Whether removals wait until all target servers have connected.
     patient: bool,
-    /// Where leadership goes when it must move.
+    /// The target of a leadership transfer.
     hand: usize,
 }
 
@@ -130,7 +131,7 @@ impl Leader {
     }
 }
 
-/// The state comes back from a snapshot as it is.
+/// Checks that the state survives a snapshot round trip.
 fn check_snapshot(state: &mut State) {
     let mut stream = Vec::new();
     let mut walk = state.begin_snapshot_walk();
@@ -144,7 +145,7 @@ fn check_snapshot(state: &mut State) {
     assert_eq!(restored.agreement_digest(), state.agreement_digest());
 }
 
-/// An ensemble with such members, of whom some observers have not come yet, and such a past.
+/// An ensemble with these members and this history. Some observers have not connected yet.
 fn ensemble(roles: &BTreeMap<u8, Role>, past: &[(MembershipChange, Option<Slot>)]) -> State {
     let mut members = BTreeMap::new();
     for (&server, &role) in roles {
@@ -195,7 +196,7 @@ fn ask(state: &mut State, roles: &BTreeMap<u8, Role>, by_list: bool) -> (LogInde
     (begun, verdict)
 }
 
-/// The members, and the roles of their nodes, are these; everybody has come.
+/// Checks the members and the roles of their nodes, after all have connected.
 fn assert_settled(state: &State, leader: &Leader, roles: &BTreeMap<u8, Role>) {
     let membership = state.membership();
     let nodes = |wanted| {
@@ -276,7 +277,7 @@ proptest! {
         prop_assert_eq!(result, Ok(OpResult::Config { data, stat: config.stat() }));
         prop_assert_eq!(changes.len(), 1);
 
-        // Servers that came too late join when they come.
+        // Late servers join when they connect.
         leader.weather = Weather { late: BTreeSet::new(), lag: 0, ..weather };
         prop_assert_eq!(leader.lead(&mut state, MANY), Step::Idle);
         assert_settled(&state, &leader, &to);

@@ -66,8 +66,8 @@ proptest! {
         }
     }
 
-    /// A snapshot written slice by slice while the state changes is the state at its beginning; the state
-    /// restored from it goes on as the original did.
+    /// A snapshot written in slices during changes equals the state at its start, and the restored state behaves like
+    /// the original.
     #[test]
     fn a_snapshot_is_exact_and_a_restored_state_goes_on_alike(
         before in prop::collection::vec(step(), 0..120),
@@ -108,7 +108,7 @@ proptest! {
         prop_assert_eq!(restored.agreement_digest(), state.agreement_digest());
     }
 
-    /// Damage is found: if a damaged stream can be restored at all, the result is the undamaged state.
+    /// Corruption is detected: if a corrupted stream can be restored at all, the result is the original state.
     #[test]
     fn a_damaged_snapshot_is_refused(
         steps in prop::collection::vec(step(), 0..60),
@@ -133,7 +133,7 @@ proptest! {
         }
     }
 
-    /// Bytes that never were a snapshot.
+    /// Random bytes never cause a panic.
     #[test]
     fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..300), piece in 1usize..50) {
         prop_assert!(restore(&bytes, piece).is_err());

@@ -1,4 +1,4 @@
-//! What the state tells the rest of the server: of sessions, quotas and the cleaner's work.
+//! Read access to sessions, quotas and cleaner candidates.
 
 mod commands;
 mod writes;

@@ -32,7 +32,7 @@ impl Perms {
         self.0 & wanted.0 != 0
     }
 
-    /// As people write them: letters of `cdrwa`.
+    /// Formats the permissions as letters of `cdrwa`.
     ///
     /// ```
     /// use ostler_types::Perms;
@@ -45,6 +45,7 @@ impl Perms {
     /// The reverse of [`letters`](Self::letters), in any order.
     ///
     /// # Errors
+    /// The first invalid letter.
     /// The first letter that is none of them.
     ///
     /// ```
@@ -86,7 +87,7 @@ impl AuthId {
 /// One entry of an access control list.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Acl {
-    /// What is allowed.
+    /// The granted permissions.
     pub perms: Perms,
     pub id: AuthId,
 }

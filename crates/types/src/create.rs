@@ -1,4 +1,4 @@
-//! What kind of znode a create asks for (protocol, "CreateMode flags").
+//! The kinds of znode that a create can request (protocol, "CreateMode flags").
 
 /// The `flags` field of a create request. The values are a list, not a bit mask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,7 +50,7 @@ impl CreateMode {
         matches!(self, CreateMode::Ephemeral | CreateMode::EphemeralSequential)
     }
 
-    /// Whether a time to live comes with it.
+    /// Whether the mode requires a TTL.
     pub fn is_ttl(self) -> bool {
         matches!(self, CreateMode::PersistentWithTtl | CreateMode::PersistentSequentialWithTtl)
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $code:literal, $text:literal;)*) => {
-        /// An error a server answers with, in `ReplyHeader.err`.
+        /// An error code that a server returns in `ReplyHeader.err`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(i32)]
         pub enum ErrorCode {
@@ -78,7 +78,7 @@ codes! {
     NoWatcher = -121, "no such watch";
     /// `reconfigEnabled` is false.
     ReconfigDisabled = -123, "reconfiguration is disabled";
-    /// The server serves only clients with a login or certificate of a certain kind, and this client has none.
+    /// The server requires a login or a certificate of a certain kind, and this client has none.
     SessionClosedRequireSaslAuth = -124, "the server serves only clients that have logged in, and this one has not";
     /// A hard quota would be exceeded.
     QuotaExceeded = -125, "quota exceeded";

@@ -30,7 +30,7 @@ macro_rules! counter {
         pub struct $name(pub u64);
 
         impl $name {
-            /// The value after this one. 64 bits do not run out: a million a second last 584,000 years.
+            /// Returns the next value. Overflow is not a concern: at a million per second, 64 bits last 584,000 years.
             pub fn next(self) -> Self {
                 Self(self.0 + 1)
             }
@@ -64,7 +64,7 @@ impl Zxid {
         Zxid(((self.0 >> 32) + 1) << 32)
     }
 
-    /// Transactions from `before` to this one. `None` between epochs: each counts from its own beginning.
+    /// Returns the number of transactions since `before`, or `None` if the epochs differ.
     pub fn since(self, before: Zxid) -> Option<i64> {
         (self.0 >> 32 == before.0 >> 32).then(|| self.0 - before.0)
     }
@@ -76,7 +76,7 @@ hex_id! {
 }
 
 impl SessionId {
-    /// "No session": what a client sends to ask for a new one.
+    /// No session. A client sends this to request a new one.
     pub const NONE: SessionId = SessionId(0);
 }
 
@@ -133,8 +133,8 @@ impl fmt::Debug for ServerId {
     }
 }
 
-/// What the log and snapshots call a server: 1 to 254. The membership maps each slot to a [`ServerId`]. Session ids begin with
-/// the slot of their first server.
+/// A server's one-byte id in the log and in snapshots: 1 to 254. The membership maps each slot to a [`ServerId`].
+/// Session ids begin with the slot of the server that created them.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub u8);
 
@@ -155,8 +155,8 @@ impl fmt::Debug for Slot {
     }
 }
 
-/// The identity of a server's disk in the replicated log: a random number, drawn when the disk is first used. A server that
-/// lost its disk comes back under a new one.
+/// The identity of a server's disk in the replicated log: a random number generated when the disk is first used. A
+/// server that has lost its disk rejoins with a new id.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -197,15 +197,15 @@ impl Xid {
     /// The largest number for [`telling`](Self::telling). After it comes 1.
     pub const MOST_TELLING: i32 = i32::MAX >> UNANSWERED_BITS;
 
-    /// The xid of request `number` on a connection whose outcomes the server keeps. It also says how many earlier
-    /// writes have no reply yet (protocol, "Writes in doubt").
+    /// Returns the xid for request `number` on a connection whose write outcomes the server records. The xid also
+    /// encodes the number of earlier unanswered writes (protocol, "Writes in doubt").
     pub fn telling(number: i32, unanswered: usize) -> Xid {
         let number = number & Self::MOST_TELLING;
         Xid(number << UNANSWERED_BITS | unanswered.min(Self::MOST_UNANSWERED) as i32)
     }
 
-    /// On a connection whose outcomes the server keeps: how many earlier writes had no reply yet when this one was
-    /// sent.
+    /// Returns the number of earlier writes that were unanswered when this request was sent. Only meaningful on a
+    /// connection whose write outcomes the server records.
     pub fn unanswered(self) -> usize {
         self.0 as usize & Self::MOST_UNANSWERED
     }
@@ -223,7 +223,7 @@ counter! {
     LogIndex
 }
 counter! {
-    /// How often a session has been attached to a connection; the newest generation owns the session.
+    /// Number of times a session has been attached to a connection. The newest generation owns the session.
     Generation
 }
 counter! {
@@ -231,14 +231,14 @@ counter! {
     Sequence
 }
 
-/// Names one write of one client. Apply takes each once, and in this order (invariant 6).
+/// Identifies one write of one client. Writes are applied exactly once, in this order (invariant 6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteId {
     /// The client's session.
     pub session: SessionId,
-    /// Which of the session's connections the write came on.
+    /// The generation of the connection on which the write arrived.
     pub generation: Generation,
-    /// Its number on that connection.
+    /// The write's sequence number on that connection.
     pub sequence: Sequence,
 }
 

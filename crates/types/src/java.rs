@@ -1,4 +1,4 @@
-//! Texts as Java writes them, for places where clients or stored data depend on every character.
+//! Java-compatible text conversions, for cases where clients or stored data depend on the exact output.
 
 use std::borrow::Cow;
 use std::net::Ipv6Addr;
@@ -39,7 +39,7 @@ pub fn ipv6(address: Ipv6Addr) -> String {
 mod tests {
     use super::*;
 
-    /// What `new String(bytes, UTF_8).getBytes(UTF_8)` gives in Java 17.
+    /// Expected values are from `new String(bytes, UTF_8).getBytes(UTF_8)` in Java 17.
     #[test]
     fn malformed_text_is_replaced_as_in_java() {
         for (bytes, expected) in [

@@ -35,7 +35,7 @@ pub struct ClientAddress {
     pub port: u16,
 }
 
-/// What follows `server.N=`: `host:quorumPort:electionPort[:role][|...][;[clientHost:]clientPort]`.
+/// The value of a `server.N=` line: `host:quorumPort:electionPort[:role][|...][;[clientHost:]clientPort]`.
 ///
 /// ```
 /// use ostler_types::member::ServerSpec;
@@ -49,7 +49,7 @@ pub struct ServerSpec {
     pub addresses: Vec<PeerAddress>,
     /// Participant unless stated.
     pub role: Role,
-    /// Where it serves clients, if the line says so.
+    /// The client address, if specified.
     pub client: Option<ClientAddress>,
 }
 
@@ -88,18 +88,18 @@ impl ServerSpec {
         Some((host.unwrap_or(&self.addresses[0].host), *port))
     }
 
-    /// Whether it votes.
+    /// Whether the server votes.
     pub fn votes(&self) -> bool {
         self.role == Role::Participant
     }
 
-    /// Whether the line says where its server listens, and not where others find it.
+    /// Whether the line has a wildcard address, which the server can listen on but other servers cannot connect to.
     pub fn has_wildcard(&self) -> bool {
         self.addresses.iter().any(|address| is_everywhere(&address.host))
     }
 }
 
-/// Whether `host` stands for every interface.
+/// Whether `host` is a wildcard address.
 pub fn is_everywhere(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }

@@ -7,14 +7,14 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ZnodePath<'a>(&'a str);
 
-/// Why a string is not a znode path.
+/// The reason a string is not a valid znode path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathError {
-    /// No characters at all.
+    /// The path is empty.
     Empty,
     /// The first character is not "/".
     NotAbsolute,
-    /// "/" at the end of something longer.
+    /// A path other than the root ends with "/".
     TrailingSlash,
     /// Two slashes in a row.
     EmptyComponent,
@@ -62,7 +62,7 @@ impl<'a> ZnodePath<'a> {
         if path.ends_with('/') {
             return Err(PathError::TrailingSlash);
         }
-        // One pass for the common case; characters outside printable ASCII take the slow road.
+        // One pass for the common case; characters outside printable ASCII take the slow path.
         let mut component_start = 1;
         let bytes = path.as_bytes();
         for at in 1..=bytes.len() {

@@ -2,22 +2,22 @@
 
 use crate::{SessionId, Zxid};
 
-/// What `exists` and its relatives return about a znode. Times are Unix milliseconds.
+/// A znode's metadata, as returned by `exists` and other operations. Times are Unix milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
     /// zxid of the create.
     pub czxid: Zxid,
     /// zxid of the last data change.
     pub mzxid: Zxid,
-    /// When it was created.
+    /// Creation time.
     pub ctime: i64,
-    /// When its data last changed.
+    /// Time of the last data change.
     pub mtime: i64,
-    /// How often its data changed.
+    /// Number of data changes.
     pub version: i32,
-    /// How often its children changed (creates and deletes).
+    /// Number of child creations and deletions.
     pub cversion: i32,
-    /// How often its ACL changed.
+    /// Number of ACL changes.
     pub aversion: i32,
     /// The owning session of an ephemeral znode, [`SessionId::NONE`] for any other.
     pub ephemeral_owner: SessionId,
@@ -36,15 +36,15 @@ pub struct StoredStat {
     pub czxid: Zxid,
     /// zxid of the last data change.
     pub mzxid: Zxid,
-    /// When it was created.
+    /// Creation time.
     pub ctime: i64,
-    /// When its data last changed.
+    /// Time of the last data change.
     pub mtime: i64,
-    /// How often its data changed.
+    /// Number of data changes.
     pub version: i32,
-    /// How many children were created; clients see creates plus deletes.
+    /// Number of child creations; clients see creations plus deletions.
     pub cversion: i32,
-    /// How often its ACL changed.
+    /// Number of ACL changes.
     pub aversion: i32,
     /// The owning session of an ephemeral znode. `i64::MIN` stands for a container. `0xff` in the first byte stands for
     /// a TTL znode, whose time to live in milliseconds is in the last five bytes. 0 for any other znode.

@@ -1,16 +1,16 @@
 //! Watch kinds and events (protocol, "Watches").
 
-/// What happened, in a watch event a server sends.
+/// The type of a watch event sent by a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(i32)]
 pub enum EventType {
-    /// The znode came into being.
+    /// The znode was created.
     NodeCreated = 1,
-    /// The znode is gone.
+    /// The znode was deleted.
     NodeDeleted = 2,
     /// The znode's data changed.
     NodeDataChanged = 3,
-    /// A child of the znode came or went.
+    /// A child of the znode was created or deleted.
     NodeChildrenChanged = 4,
 }
 

@@ -1,4 +1,4 @@
-//! The way to a connection with a session: the list of servers, attempts, pauses, the handshake.
+//! Establishes a connection and a session: server list, attempts, backoff and handshake.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::state::{EndCause, State};
 use ostler_connection::exchange::ProtocolError;
 use ostler_connection::frames::FrameBuffer;
 
-/// A connection that waits for the answer to its handshake.
+/// A connection that is waiting for the handshake response.
 #[derive(Debug)]
 pub(super) struct Greeting {
     pub(super) server: ServerAddress,
@@ -27,7 +27,7 @@ pub(super) struct Greeting {
 /// Shortest and longest time for one attempt, unless the options say otherwise.
 const ATTEMPT_BOUNDS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
 
-/// How long the list of servers may take to arrive.
+/// Timeout for obtaining the list of servers.
 pub(super) fn listing_timeout(config: &Config) -> Duration {
     config.attempt_timeout.unwrap_or(ATTEMPT_BOUNDS.1)
 }
@@ -75,7 +75,7 @@ impl<T: Caller> Machine<T> {
         self.servers_to_probe(Vec::new());
     }
 
-    /// Reports that an attempt has led to a connection.
+    /// Reports that a connection attempt has succeeded.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -98,7 +98,7 @@ impl<T: Caller> Machine<T> {
         self.input = FrameBuffer::new(self.config.max_reply_bytes);
         self.output.clear();
         (self.written, self.written_total) = (0, 0);
-        // A session that was given up comes first, to be closed.
+        // An abandoned session must be closed first.
         let given_up = self.given_up.as_ref().map(|given_up| &given_up.session);
         let known = given_up.or(self.session.as_ref()).filter(|session| session.is_real);
         let asked = self.rotation.spread(self.config.session_timeout, self.config.timeout_jitter);
@@ -140,7 +140,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Handles the answer to the handshake.
+    /// Handles the handshake response.
     pub(super) fn greeted(&mut self, payload: &[u8]) {
         let Phase::Greeting(greeting) = std::mem::replace(&mut self.phase, Phase::Over) else { return };
         let Greeting { server, sent_at, session: asked, .. } = &greeting;
@@ -179,8 +179,8 @@ impl<T: Caller> Machine<T> {
         let timeout = Duration::from_millis(response.timeout_ms.unsigned_abs().into());
         let password = response.password.unwrap_or_default().to_vec();
         let is_read_only = response.read_only.unwrap_or(false);
-        // A session that only a read-only server knew could own nothing, so the program need not learn that a new one
-        // has replaced it.
+        // A session opened on a read-only server cannot own anything, so its replacement is not reported to the
+        // application.
         let is_new = self.sessions == 0 || (!is_resumed && self.session.is_none());
         if is_new {
             self.sessions += 1;
@@ -191,7 +191,7 @@ impl<T: Caller> Machine<T> {
         if is_new && let Some(pending) = &mut self.continuity.pending {
             pending.away = self.now.saturating_sub(pending.heard_at);
         }
-        // A server without a majority keeps no session alive.
+        // A server without a quorum does not keep sessions alive.
         let heard_at = match &self.session {
             Some(session) if is_resumed && is_read_only => session.heard_at,
             _ => *sent_at,
@@ -209,8 +209,8 @@ impl<T: Caller> Machine<T> {
 
     /// Tries the next server, or asks for the list when all have been tried.
     pub(super) fn dial(&mut self) {
-        // Tasks may give up requests and submit them again. While no server answers, the dropped ones must not fill the
-        // queue.
+        // Tasks may cancel and resubmit requests. Cancelled requests must not fill the queue while no server is
+        // reachable.
         let setting_watches = &mut self.setting_watches;
         self.queue.retain(|request| {
             let is_taken_back = request.is_taken_back();
@@ -233,13 +233,13 @@ impl<T: Caller> Machine<T> {
         self.phase = Phase::Dialing { server, timeout, deadline: self.now + timeout };
     }
 
-    /// Cancels the attempt under way.
+    /// Cancels the attempt in progress.
     pub(super) fn give_up_attempt(&mut self, error: AttemptError) {
         self.actions.push_back(Action::Disconnect);
         self.fail_attempt(error);
     }
 
-    /// Ends the client: other servers would refuse its login too.
+    /// Terminates the client, because other servers would reject its login too.
     pub(super) fn refuse_login(&mut self, error: AttemptError) {
         let error = Arc::new(error);
         self.actions.push_back(Action::Failed(error.clone()));
@@ -259,7 +259,7 @@ impl<T: Caller> Machine<T> {
     /// Pauses before the next attempt.
     pub(super) fn wait(&mut self) {
         let session = self.session.as_ref().filter(|session| session.is_real && self.sessions > 0);
-        // Once the session has expired, there is no hurry.
+        // The backoff is capped by the session's remaining time only until the session expires.
         let left = session.map(|session| session.expires_at().saturating_sub(self.now));
         let pause = match self.farewell {
             Some(_) => self.rotation.below(self.farewell_share() / self.rotation.servers()),

@@ -1,4 +1,4 @@
-//! What a successor session takes over from the session that ended.
+//! State that is carried over from an ended session to its successor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,17 +9,17 @@ use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request, Response};
 
 use crate::state::{SessionEnd, SessionInfo};
 
-/// A new session has replaced one that ended, and everything that could be carried over has been.
+/// Report that a new session has replaced an ended one, and that its state has been restored as far as possible.
 ///
-/// Between the end of the old session and the start of [`session`](Self::session), others saw its ephemerals gone. A
-/// program that relied on them, for a lock, an election or a registration, must start again.
+/// Between the end of the old session and the start of [`session`](Self::session), its ephemeral znodes did not exist.
+/// An application that relied on them for a lock, an election or a registration must acquire these again.
 ///
 /// ```
 /// use ostler_client::{Options, Succession};
 ///
 /// let options = Options::new().successor(true).on_succession(|lost: &Succession| {
 ///     println!("away for {:?}, now in session {}", lost.away, lost.session.id);
-///     println!("{} requests may have been carried out or not", lost.unknown_outcomes);
+///     println!("{} requests may have been executed or not", lost.unknown_outcomes);
 /// });
 /// ```
 #[derive(Clone, Debug)]
@@ -28,16 +28,16 @@ pub struct Succession {
     pub ended: Vec<Arc<SessionEnd>>,
     /// The new session.
     pub session: SessionInfo,
-    /// How long no server is known to have heard this client, up to the start of the new session.
+    /// Time from the last confirmed contact with a server to the start of the new session.
     pub away: Duration,
-    /// Every registered ephemeral, and whether it exists again.
+    /// Every registered ephemeral, with the result of recreating it.
     pub ephemerals: Vec<(String, Recreated)>,
     /// Lost ephemerals: the old session created them, this client did not delete them, and they were not registered.
     /// Ephemerals of `ostler-recipes`, a `Presence` for instance, are listed here too; the recipe creates them again.
     pub lost_ephemerals: Vec<String>,
-    /// Number of one-shot watches that were set again. The servers make up for the events they missed.
+    /// Number of one-shot watches that were restored. The servers deliver any events that they missed.
     pub one_shot_watches: usize,
-    /// Number of persistent watches that were set again. Each was told that events may be missing.
+    /// Number of persistent watches that were restored. Each was notified that events may be missing.
     pub persistent_watches: usize,
     /// Number of requests that failed with an unknown outcome since the old session was last connected.
     pub unknown_outcomes: usize,
@@ -45,7 +45,7 @@ pub struct Succession {
     pub not_sent: usize,
 }
 
-/// What happened to a registered ephemeral in a successor session.
+/// The result of recreating a registered ephemeral in a successor session.
 ///
 /// ```
 /// use ostler_client::{Options, Recreated};
@@ -63,7 +63,7 @@ pub struct Succession {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recreated {
-    /// It exists again, as a new znode.
+    /// The ephemeral was recreated as a new znode.
     Yes(Stat),
     /// Another session has created a znode of that name.
     Taken {
@@ -72,35 +72,35 @@ pub enum Recreated {
     },
     /// The server refused to create it, for instance because its parent is gone.
     Refused(ErrorCode),
-    /// The server's answer could not be understood.
+    /// The server's reply could not be interpreted.
     Unclear,
 }
 
-/// An ephemeral that successor sessions create again.
+/// An ephemeral that successor sessions recreate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ephemeral {
     /// Distinguishes registrations of the same path.
     pub id: u64,
-    /// Its path at the server.
+    /// The znode's path on the server.
     pub path: String,
-    /// Its data.
+    /// The znode's data.
     pub data: Vec<u8>,
-    /// Its ACL.
+    /// The znode's ACL.
     pub acl: Vec<Acl>,
 }
 
-/// The next step to create an ephemeral again.
+/// The next step in recreating an ephemeral.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Create,
-    /// It exists. Find out its owner.
+    /// The znode exists: check its owner.
     Look,
-    /// It belongs to the old session. Delete it.
+    /// The znode belongs to the old session: delete it.
     Delete(Stat),
 }
 
-/// How often to try again when a throttled server refuses to create an ephemeral. With the pauses of
-/// [`Backoff`](super::Backoff) that takes about ten seconds.
+/// Maximum retries when a throttled server refuses to create an ephemeral. With the delays of
+/// [`Backoff`](super::Backoff) they take about ten seconds.
 const MOST_THROTTLED: u32 = 12;
 
 #[derive(Debug)]
@@ -108,7 +108,7 @@ struct Registered {
     ephemeral: Ephemeral,
     /// Whether the current session has created it.
     current: bool,
-    /// Its result in the succession under way.
+    /// Result in the succession in progress.
     result: Option<Recreated>,
     /// How often a throttled server has refused it.
     throttled: u32,
@@ -120,7 +120,7 @@ impl Registered {
     }
 }
 
-/// What a successor session takes over, and how far that has come.
+/// State to carry over to a successor session, and the progress of restoring it.
 #[derive(Debug, Default)]
 pub(super) struct Continuity {
     registered: BTreeMap<String, Registered>,
@@ -132,12 +132,12 @@ pub(super) struct Continuity {
     pub(super) pending: Option<Pending>,
 }
 
-/// A succession under way.
+/// A succession in progress.
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) ended: Vec<Arc<SessionEnd>>,
     pub(super) lost_ephemerals: Vec<String>,
-    /// When a server is last known to have heard the old session.
+    /// Time of the old session's last confirmed contact with a server.
     pub(super) heard_at: Duration,
     /// See [`Succession::away`]. Set when the new session starts.
     pub(super) away: Duration,
@@ -179,7 +179,7 @@ impl Continuity {
         self.not_sent += not_sent;
     }
 
-    /// Clears the counts when the session is resumed: earlier failures are no part of its end.
+    /// Resets the failure counts when the session is resumed, since earlier failures are unrelated to its end.
     pub(super) fn resumed(&mut self) {
         (self.unknown_outcomes, self.not_sent) = (0, 0);
     }
@@ -210,7 +210,7 @@ impl Continuity {
         open.map(|(path, _)| path.clone()).collect()
     }
 
-    /// How many ephemerals are still to be created.
+    /// Number of ephemerals still to be created.
     pub(super) fn open(&self) -> usize {
         let open = || self.registered.values().filter(|registered| registered.is_open()).count();
         self.pending.as_ref().map_or(0, |_| open())
@@ -242,7 +242,7 @@ impl Continuity {
         Some((request.op(), frame))
     }
 
-    /// Takes the answer to a step and returns the next step, if there is one.
+    /// Handles the reply to a step and returns the next step, if any.
     pub(super) fn answered(
         &mut self,
         path: &str,

@@ -1,9 +1,9 @@
-//! Writes in doubt: sent, but not answered when the connection ended. The next server may remember their outcome
-//! (docs/reference/protocol.md, "Writes in doubt").
+//! Resolves writes in doubt: writes that were sent but not answered before the connection was lost. The next server may
+//! have recorded their outcome (docs/reference/protocol.md, "Writes in doubt").
 //!
-//! On every connection the client first asks for the outcome of its earlier writes, and it sends no write before the
-//! answer. The first write then tells the server that the client knows these outcomes, and writes that were not carried
-//! out are repeated before all others. So all writes that are in doubt at any time were sent on the same connection.
+//! On every connection the client first queries the outcome of its earlier writes, and sends no write until the reply
+//! arrives. The first write then acknowledges these outcomes, and writes that were not applied are retried before all
+//! others. All writes that are in doubt at any time were therefore sent on the same connection.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ use super::{Caller, Machine, Phase};
 use crate::error::Error;
 use ostler_connection::LossCause;
 
-/// What is known of a waiting request.
+/// Delivery state of a queued request.
 #[derive(Debug, Default)]
 pub(super) enum Fate {
     /// No server has received it, or none has carried it out.
@@ -28,11 +28,11 @@ pub(super) enum Fate {
     InDoubt(Doubt),
     /// It is a read that was sent before a write in doubt. The outcome of that write decides whether it is [`Overtaken`].
     BeforeDoubt,
-    /// Its answer is known and waits for its turn.
+    /// The result is known, and is delivered after those of earlier requests.
     Answered(Box<Result<Reply, Error>>),
 }
 
-/// What is needed to find out the outcome of a write.
+/// Identifies a write in the server's record of outcomes.
 #[derive(Debug)]
 pub(super) struct Doubt {
     pub(super) xid: Xid,
@@ -40,19 +40,19 @@ pub(super) struct Doubt {
     pub(super) generation: Generation,
     /// The newest transaction known when it was sent. Its own transaction is a later one.
     pub(super) seen: Zxid,
-    /// Whether to send it again if it was not carried out.
+    /// Whether to send it again if it was not executed.
     pub(super) may_repeat: bool,
     pub(super) cause: LossCause,
 }
 
-/// Whether the server remembers the outcome of this connection's writes.
+/// Whether the server records the outcomes of this connection's writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Memory {
-    /// It does not, or was not asked.
+    /// Not supported, or not requested.
     None,
-    /// It has been asked.
+    /// Requested; the reply is pending.
     Asked,
-    /// It remembers them under this generation.
+    /// Recorded under this generation.
     Since(Generation),
 }
 
@@ -126,16 +126,16 @@ impl<T: Caller> Machine<T> {
             (Fate::ToSend, _) if requests::is_read(request.op) => false,
             (Fate::ToSend, Memory::None) => false,
             (Fate::ToSend, Memory::Asked) => true,
-            // The server forgets a write when more than this many later ones are unanswered. Writes for ephemerals do
-            // not wait here, so there must be room for them.
+            // The server drops a write's outcome when more than this many later writes are unanswered. Writes that
+            // recreate ephemerals bypass this queue, so capacity is reserved for them.
             (Fate::ToSend, Memory::Since(_)) => {
                 serving.exchange.writes_waiting() + self.continuity.open() > Xid::MOST_UNANSWERED
             }
         }
     }
 
-    /// Asks for the outcome of earlier writes, which also makes the server remember later ones. Without `exactly_once`,
-    /// or at a read-only server, nothing is asked.
+    /// Queries the outcome of earlier writes, which also enables recording of later ones. Does nothing without
+    /// `exactly_once`, or on a read-only server.
     pub(super) fn ask_what_is_remembered(&mut self, is_read_only: bool) {
         if !self.config.exactly_once || is_read_only {
             return self.remember(None);
@@ -148,7 +148,7 @@ impl<T: Caller> Machine<T> {
         self.send(OpCode::GetData, &frame, What::Memory);
     }
 
-    /// Handles the answer.
+    /// Handles the reply to the query for write outcomes.
     pub(super) fn told_what_is_remembered(&mut self, result: Result<Reply, Error>) {
         let data = data_of_server(result);
         self.remember(data.as_ref().and_then(|data| WritesInDoubt::decode(data).ok()));
@@ -164,7 +164,7 @@ impl<T: Caller> Machine<T> {
     /// Decides what to do with each write in doubt.
     fn resolve(&mut self, record: Option<&WritesInDoubt<'_>>) {
         let (mut unknown, mut unsent) = (0, 0);
-        // Once a write has failed, the writes behind it fail too: the program may have counted on it.
+        // Once a write has failed, later writes fail too, because they may depend on it.
         let mut failed: Option<LossCause> = None;
         let mut marked = 0;
         for mut request in std::mem::take(&mut self.queue) {
@@ -206,7 +206,7 @@ impl<T: Caller> Machine<T> {
         self.continuity.failed(unknown, unsent);
     }
 
-    /// Gives a restored answer, after everything before it is answered.
+    /// Delivers a recovered result after all earlier requests are answered.
     pub(super) fn answer_in_turn(&mut self, mut request: Request<T>, answer: Box<Result<Reply, Error>>) {
         if let Phase::Serving(serving) = &mut self.phase
             && let Some(newest) = serving.exchange.newest()
@@ -218,7 +218,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Fails the writes in doubt when the session has ended and no server can be asked any more.
+    /// Fails the writes in doubt when the session has ended and their outcome can no longer be queried.
     pub(super) fn give_up_doubts(&mut self) {
         let (mut unknown, mut marked) = (0, 0);
         let mut others = VecDeque::new();

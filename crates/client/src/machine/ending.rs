@@ -1,4 +1,4 @@
-//! The end of a session: closed, refused or expired, with or without a successor.
+//! Ends a session (closed, authentication failed or expired), with or without a successor.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use crate::error::Error;
 use crate::state::{EndCause, SessionEnd, State};
 use ostler_connection::LossCause;
 
-/// How long to look for a connection on which to close a session, after the program has left.
+/// Timeout for finding a connection on which to close the session, after the application has closed the client.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The program has left, and a server is still to be told, so that the session's ephemerals are deleted at once.
+/// The client is closed, but closeSession must still reach a server so that the ephemerals are deleted immediately.
 #[derive(Debug)]
 pub(super) struct Farewell<T> {
-    /// Callers that wait for the session to be closed, and since when.
+    /// Callers waiting for the session to be closed, with their submission times.
     callers: Vec<(T, Duration)>,
-    /// When to give up and leave the session to its timeout.
+    /// Deadline after which the session is left to time out.
     pub(super) until: Duration,
 }
 
@@ -76,7 +76,7 @@ impl<T: Caller> Machine<T> {
     /// The error for a request whose session has ended.
     pub(super) fn ended(&self) -> Error {
         match &self.status.ended {
-            // While a session is being closed, the end of an earlier one is the wrong answer.
+            // While a session is being closed, do not report the end of an earlier session.
             Some(end) if self.closing.is_none() => Error::SessionEnded(end.clone()),
             _ => Error::not_sent(LossCause::ClosedHere),
         }
@@ -132,7 +132,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Ends the client, as far as the program is concerned.
+    /// Terminates the client from the application's point of view.
     pub(super) fn finish(&mut self, cause: EndCause, state: State) {
         let end = self.end_of_session(cause);
         self.status.ended = Some(end.clone());
@@ -175,7 +175,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Looks for a server on which to close the session. If an attempt is under way, it is used.
+    /// Connects to a server to close the session. Reuses an attempt in progress.
     fn say_farewell(&mut self, callers: Vec<(T, Duration)>, attempt: Option<Phase<T>>) {
         self.farewell = Some(Farewell { callers, until: self.now + PATIENCE });
         self.publish();
@@ -196,8 +196,8 @@ impl<T: Caller> Machine<T> {
         };
     }
 
-    /// How long each server has for that. Every server gets one share, and one more is left for the pauses between
-    /// them.
+    /// Timeout per server when closing the session. Each server gets one share of the total, and one share is reserved
+    /// for backoff.
     pub(super) fn farewell_share(&self) -> Duration {
         PATIENCE / self.rotation.servers().saturating_add(1)
     }
@@ -217,7 +217,7 @@ impl<T: Caller> Machine<T> {
         self.continuity.failed(unknown, 0);
     }
 
-    /// Stops looking for a server on which to close the session.
+    /// Stops trying to close the session.
     pub(super) fn give_up_farewell(&mut self) {
         let Some(Farewell { callers, .. }) = self.farewell.take() else { return };
         let error = if self.given_up.as_ref().is_some_and(|given_up| given_up.was_told) {
@@ -228,7 +228,7 @@ impl<T: Caller> Machine<T> {
         self.depart(callers, Err(error));
     }
 
-    /// Handles the news that no server knows the given-up session any more.
+    /// Handles the confirmation that the abandoned session no longer exists.
     pub(super) fn forget_given_up(&mut self) {
         self.given_up = None;
         match self.farewell.take() {
@@ -237,7 +237,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Ends everything and answers the callers of `close`.
+    /// Terminates the machine and answers the callers of `close`.
     fn depart(&mut self, closing: Vec<(T, Duration)>, closed: Result<(), Error>) {
         self.phase = Phase::Over;
         self.given_up = None;

@@ -16,13 +16,13 @@ use super::serving::What;
 use super::{Caller, Machine, Phase};
 use crate::error::Error;
 
-/// What is known of the features of a connection's server.
+/// Detection state of the server's features on this connection.
 #[derive(Debug, Default)]
 pub(super) enum Features {
-    /// Nothing, because no request has needed any.
+    /// Not queried, because no request has needed a feature.
     #[default]
     Unknown,
-    /// The server has been asked.
+    /// Queried; the reply is pending.
     Asked,
     /// The data of [`keeper::FEATURE_FLAGS`], empty if there is no such znode.
     Known { flags: Vec<u8>, since: Duration },
@@ -37,12 +37,12 @@ impl Features {
     }
 }
 
-/// How long a missing feature counts as missing. Servers get features without a new connection, when the last member of
-/// their ensemble is upgraded.
+/// Interval after which a missing feature is queried again. A server can gain features on an existing connection, when
+/// the last member of its ensemble is upgraded.
 const ASK_AGAIN: Duration = Duration::from_secs(60);
 
-/// The data of a znode that the server itself shows, and that no transaction created. Other servers may have a real
-/// znode of that name.
+/// Returns the data of a virtual znode, which the server provides and no transaction created. Other servers may have a
+/// real znode of that name.
 pub(crate) fn data_of_server(result: Result<Reply, Error>) -> Option<Vec<u8>> {
     match result.ok()?.response {
         Response::DataAndStat { data, stat } if stat.czxid == Zxid::ZERO => data,
@@ -51,8 +51,8 @@ pub(crate) fn data_of_server(result: Result<Reply, Error>) -> Option<Vec<u8>> {
 }
 
 impl<T: Caller> Machine<T> {
-    /// Submits a request that is only for servers with these features. Any other server does not get it, and it fails
-    /// with [`ErrorCode::Unimplemented`].
+    /// Submits a request that requires these features. If the server lacks any, the request is not sent and fails with
+    /// [`ErrorCode::Unimplemented`].
     ///
     /// ```
     /// # use std::time::Duration;
@@ -75,8 +75,7 @@ impl<T: Caller> Machine<T> {
         self.enqueue(Request::new(submission, needs, self.now), number);
     }
 
-    /// Whether the first request in the queue must wait until the server has told its features. Asks for them if nobody
-    /// has.
+    /// Whether the first queued request must wait for feature detection. Starts the detection if necessary.
     pub(super) fn must_learn_features(&mut self) -> bool {
         let (Phase::Serving(serving), Some(request)) = (&mut self.phase, self.queue.front()) else {
             return false;

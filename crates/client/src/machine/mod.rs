@@ -1,10 +1,9 @@
-//! The decisions of one client: which server to try, what to send, when the session has ended. There is no socket, no
-//! clock and no random source here.
+//! The client's state machine: server selection, request scheduling and session expiry. It uses no sockets, clocks or
+//! external sources of randomness.
 //!
-//! A driver tells [`Machine`] what happens outside by calling its methods, each with the time since an arbitrary
-//! moment. It takes the actions to perform from [`Machine::next_action`] and the bytes to send from
-//! [`Machine::output`], and calls [`Machine::tick`] at [`Machine::deadline`] at the latest. Equal inputs give equal
-//! outputs.
+//! A driver reports external events to [`Machine`] by calling its methods, each with the time since an arbitrary
+//! origin. It takes the actions to perform from [`Machine::next_action`] and the bytes to send from
+//! [`Machine::output`], and calls [`Machine::tick`] no later than [`Machine::deadline`]. The machine is deterministic.
 //!
 //! ```text
 //!            .----------- every failure: Waiting ------------.
@@ -66,7 +65,7 @@
 //!     match socket.read(&mut buffer) {
 //!         Ok(0) => machine.connection_ended(start.elapsed(), LossCause::ClosedByServer),
 //!         Ok(count) => machine.received(start.elapsed(), &buffer[..count]),
-//!         // Nothing has come yet.
+//!         // Nothing has arrived yet.
 //!         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
 //!         Err(error) => machine.connection_ended(start.elapsed(), LossCause::Io(error.into())),
 //!     }
@@ -74,8 +73,8 @@
 //! # Ok(()) });
 //! ```
 //!
-//! When this client's own clock has expired a session, the servers may still keep it. Before the successor is opened,
-//! one connection is used to close the old session (`Phase::Leaving`), so that its ephemerals are out of the way.
+//! A session that expired by the client's clock may still exist on the servers. Before opening the successor, the
+//! client uses one connection to close the old session (`Phase::Leaving`), which deletes its ephemerals.
 
 mod connecting;
 mod continuity;
@@ -135,7 +134,7 @@ pub struct Config {
     pub successor: bool,
     pub retry: Retry,
     pub exactly_once: bool,
-    /// Most requests sent and not yet answered.
+    /// Maximum number of requests in flight.
     pub max_outstanding: usize,
     /// Longest frame from the server, in bytes.
     pub max_reply_bytes: usize,
@@ -148,7 +147,7 @@ pub struct Config {
     pub plants: (),
 }
 
-/// Something that the driver has to do.
+/// An action for the driver to perform.
 #[derive(Debug)]
 pub enum Action<T> {
     /// Get the list of servers, then call [`Machine::servers`] or [`Machine::no_servers`].
@@ -160,11 +159,11 @@ pub enum Action<T> {
         /// The server to connect to.
         server: ServerAddress,
     },
-    /// Close the connection, or cancel the attempt. Whatever it still delivers is ignored.
+    /// Close the connection, or cancel the attempt. Any further input from it is ignored.
     Disconnect,
-    /// Ask this server on another connection whether it takes writes, then call [`Machine::probed`].
+    /// Check on a separate connection whether this server accepts writes, then call [`Machine::probed`].
     Probe {
-        /// The server to ask.
+        /// The server to probe.
         server: ServerAddress,
     },
     /// Answer a request.
@@ -191,12 +190,12 @@ pub enum Action<T> {
         /// Whether this is the watcher's last event.
         is_last: bool,
     },
-    /// Tell a watcher that the connection was away, so that events may be missing.
+    /// Notify a watcher that events may have been missed while the client was disconnected.
     Missed {
         /// The watcher.
         watcher: WatcherId,
     },
-    /// Tell a watcher that no more events will come.
+    /// Notify a watcher that its watch has ended.
     WatchEnded {
         /// The watcher.
         watcher: WatcherId,
@@ -211,17 +210,17 @@ pub enum Action<T> {
     Succeeded(Box<Succession>),
 }
 
-/// The current session, as far as the client knows it.
+/// The client's view of the current session.
 #[derive(Debug)]
 struct Session {
     id: SessionId,
     password: Vec<u8>,
     timeout: Duration,
     number: u64,
-    /// When the newest request was sent that a server is known to have received. At the servers, the session's timeout
-    /// started then or later.
+    /// Send time of the newest request that a server is known to have received. The servers restarted the session
+    /// timeout at this time or later.
     heard_at: Duration,
-    /// Whether a server with a majority knows the session. A session that a read-only server opened cannot be resumed
+    /// Whether the session exists on a server with a quorum. A session opened by a read-only server cannot be resumed
     /// elsewhere.
     is_real: bool,
 }
@@ -236,7 +235,7 @@ impl Session {
     }
 }
 
-/// A session that has ended for the program, by the clock or by its own wish, but that servers may still keep.
+/// A session that was closed or has expired locally, but may still exist on the servers.
 #[derive(Debug)]
 struct GivenUp {
     session: Session,
@@ -258,7 +257,7 @@ enum Phase<T> {
         deadline: Duration,
     },
     Greeting(Greeting),
-    /// Closing a session that was given up.
+    /// Closing an abandoned session.
     Leaving {
         deadline: Duration,
     },
@@ -270,7 +269,7 @@ enum Phase<T> {
 #[derive(Debug)]
 struct Identity<T> {
     frame: Vec<u8>,
-    /// Callers that wait for a server to accept it, and since when.
+    /// Callers waiting for a server to accept the identity, with their submission times.
     callers: Vec<(T, Duration)>,
 }
 
@@ -306,9 +305,9 @@ pub struct Machine<T> {
     /// Number of requests without an answer that set a watch.
     setting_watches: usize,
     continuity: Continuity,
-    /// Callers that wait for the session to be closed. `Some` once the program has asked for that.
+    /// Callers waiting for the session to be closed. `Some` once closing has been requested.
     closing: Option<Vec<(T, Duration)>>,
-    /// `Some` when the program has left and the session is still to be closed.
+    /// `Some` when the client is closed and closeSession is still to be sent.
     farewell: Option<Farewell<T>>,
     status: Status,
     input: FrameBuffer,
@@ -374,7 +373,7 @@ impl<T: Caller> Machine<T> {
         machine
     }
 
-    /// The next action. Ask until there is none.
+    /// Returns the next action. Call repeatedly until it returns `None`.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -388,7 +387,7 @@ impl<T: Caller> Machine<T> {
         self.actions.pop_front()
     }
 
-    /// Whether the client has ended for good. Once all actions are taken, nothing more will happen.
+    /// Whether the client has terminated. After the remaining actions are taken, no more are produced.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -431,12 +430,12 @@ impl<T: Caller> Machine<T> {
 
     /// When the session expires by this client's own clock.
     fn expires_at(&self) -> Option<Duration> {
-        // Only the server knows the timeout of a session to resume, until it answers.
+        // The timeout of a session to resume is unknown until the server responds.
         let session = self.session.as_ref().filter(|session| session.is_real && self.sessions > 0)?;
         (self.config.expire_by_clock && !self.is_over()).then(|| session.expires_at())
     }
 
-    /// Tells the time. Everything that is due happens now.
+    /// Advances the time and runs all timers that are due.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -582,8 +581,8 @@ impl<T: Caller> Machine<T> {
         self.pump();
     }
 
-    /// Takes bytes that have arrived on the connection. They count before the clock does, because they may have waited
-    /// while this process was not running.
+    /// Processes bytes received on the connection. They are handled before timers, because they may have arrived while
+    /// this process was paused.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -599,7 +598,7 @@ impl<T: Caller> Machine<T> {
         self.now = self.now.max(now);
         let attempt = self.attempts;
         if let Phase::Serving(serving) = &mut self.phase {
-            // Part of a long reply is a sign of life too.
+            // A partial reply also shows that the server is alive.
             serving.last_received = self.now;
         }
         if self.has_connection() {
@@ -636,7 +635,7 @@ impl<T: Caller> Machine<T> {
         match &self.phase {
             Phase::Serving(_) => self.serve(payload),
             Phase::Greeting(_) => self.greeted(payload),
-            // The answer to closeSession, or a frame that was on its way before.
+            // The reply to closeSession, or a frame that was already in flight.
             Phase::Leaving { .. } => {
                 let Ok((header, _)) = ostler_wire::ReplyHeader::decode(payload) else { return };
                 if header.xid.0 != 1 {
@@ -648,7 +647,7 @@ impl<T: Caller> Machine<T> {
                 } else if header.err == SHUT_OUT.code() {
                     self.give_up_farewell();
                 } else {
-                    // For instance, the server only reads.
+                    // For example, the server is read-only.
                     self.rotation.failed();
                     self.wait();
                 }
@@ -657,7 +656,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Handles a server that has broken the protocol.
+    /// Handles a protocol violation by the server.
     fn broken(&mut self, error: ProtocolError) {
         match &mut self.phase {
             Phase::Serving(_) => {
@@ -697,12 +696,12 @@ impl<T: Caller> Machine<T> {
         self.submit_with_needs(now, submission, Vec::new());
     }
 
-    /// Takes a request that is for the session of that number, if there is one.
+    /// Queues a request. `session` is the number of the session that it is pinned to, if any.
     fn enqueue(&mut self, request: Request<T>, session: Option<u64>) {
         let refusal = match (session, &self.session) {
             _ if self.is_leaving() => Some(self.ended()),
             (Some(number), Some(session)) if number == session.number => None,
-            // The request is for the first session, which is still to come.
+            // The request is pinned to the first session, which is not open yet.
             (Some(0), None) if self.sessions == 0 => None,
             (Some(_), _) => Some(self.ended()),
             (None, _) => None,
@@ -812,7 +811,7 @@ impl<T: Caller> Machine<T> {
         Some(Credentials { id: session.id, password: session.password.clone() })
     }
 
-    /// The newest transaction that a reply has shown.
+    /// Returns the highest zxid seen in a reply.
     ///
     /// ```
     /// # use std::time::Duration;

@@ -22,7 +22,7 @@ pub(super) struct Overtaken {
 }
 
 impl Overtaken {
-    /// Sets this limit on the reads among `requests` from position `from` on that have none yet, and advances `from` to the end.
+    /// Applies this limit on the reads among `requests` from position `from` on that have none yet, and advances `from` to the end.
     pub(super) fn mark<T>(self, requests: &mut VecDeque<Request<T>>, from: &mut usize) {
         for request in requests.range_mut(*from..).filter(|request| shows_state(request.op)) {
             request.overtaken.get_or_insert_with(|| Box::new(self.clone()));

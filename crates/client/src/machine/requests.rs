@@ -23,7 +23,7 @@ use ostler_connection::frames::{BODY_AT, XID_AT};
 ///
 /// use ostler_client::{Error, Reply};
 ///
-/// /// A channel to the task that waits.
+/// /// A channel to the waiting task.
 /// struct Waiter(Sender<Result<Reply, Error>>);
 ///
 /// impl Caller for Waiter {}
@@ -31,7 +31,7 @@ use ostler_connection::frames::{BODY_AT, XID_AT};
 /// let machine: Machine<Waiter> = Machine::new(ostler_doctest::config(), Duration::ZERO);
 /// ```
 pub trait Caller {
-    /// Whether nobody waits for the reply any more. A request that is not sent yet is then dropped.
+    /// Whether the caller has stopped waiting for the reply. An unsent request is then dropped.
     fn is_gone(&self) -> bool {
         false
     }
@@ -54,7 +54,7 @@ pub trait Caller {
 /// ```
 #[derive(Debug)]
 pub struct Submission<T> {
-    /// Comes back with the reply.
+    /// Returned with the reply.
     pub caller: T,
     /// The operation.
     pub op: OpCode,
@@ -63,16 +63,16 @@ pub struct Submission<T> {
     /// Whether the request names the version of the znode it changes. It then cannot be applied twice, unless that
     /// znode is deleted and created again.
     pub versioned: bool,
-    /// What a successful reply means for the client itself.
+    /// The effect of a successful reply on the client's own state.
     pub effect: Effect,
     /// If set, the request is only for the session of this number.
     pub session: Option<u64>,
 }
 
-/// What a successful reply means for the client itself.
+/// The effect of a successful reply on the client's own state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Nothing.
+    /// No effect.
     None,
     /// A watch is set. For `exists`, `kind` is the one for a znode that exists.
     Watch {
@@ -85,7 +85,7 @@ pub enum Effect {
     },
     /// Watches are removed.
     Unwatch {
-        /// Their kind.
+        /// The kind of watches.
         kind: WatcherKind,
         /// The znode's path at the server.
         path: String,
@@ -94,7 +94,7 @@ pub enum Effect {
     Ephemeral,
     /// An ephemeral was created, or found to be this session's. Successor sessions create it again.
     Register(Ephemeral),
-    /// A multi has been carried out.
+    /// A multi was applied.
     Multi {
         /// Indexes of the operations that create ephemerals.
         ephemerals: Vec<usize>,
@@ -103,7 +103,7 @@ pub enum Effect {
     },
     /// A znode was deleted.
     Deleted {
-        /// Its path at the server.
+        /// The znode's path on the server.
         path: String,
     },
 }
@@ -126,10 +126,10 @@ pub struct Reply {
     pub response: Response,
 }
 
-/// Which requests are sent again when the connection ends before their reply. Writes depend on this only if
-/// [`Options::exactly_once`](crate::Options::exactly_once) is off, or the server is not Ostler's.
+/// Selects the requests that are retried when the connection is lost before their reply. Applies to writes only if
+/// [`Options::exactly_once`](crate::Options::exactly_once) is off, or the server is not Ostler.
 ///
-/// Repeated requests keep their order and go before all that are submitted later.
+/// Retried requests keep their order and precede all requests submitted later.
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
@@ -141,33 +141,33 @@ pub struct Reply {
 /// let client = options.connect(servers).await?;
 /// client.create("/config", b"v1", CreateMode::Persistent).await?;
 /// # trouble.lose_next_answer();
-/// // The connection is lost before the answer comes, and the request is sent again.
+/// // The connection is lost before the reply arrives, and the request is sent again.
 /// let written = client.set_data("/config", b"v2", Version::Exactly(0)).await;
-/// // If the first attempt was carried out, the second one finds a new version and cannot know whose it is.
+/// // If the first attempt was executed, the second one finds a new version and cannot know whose it is.
 /// assert!(matches!(written, Ok(_) | Err(Error::OutcomeUnknown { .. })));
 /// assert_eq!(client.get_data("/config").await?.1.version, 1);
 /// # Ok(()) });
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Retry {
-    /// No request. All of them fail.
+    /// No request is retried. All requests in flight fail.
     Never,
     /// Requests that change no znode: reads, `sync`, adding and removing watches. A read that was followed by a write
     /// fails with [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown) if its second reply could show a state after that write.
     #[default]
     Reads,
-    /// Also `setData`, `setACL` and `delete` with an exact version. If the second attempt finds another version, or no
-    /// znode, the first may have been carried out, and the error is still
-    /// [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown). Not safe if others may delete that znode and create it
-    /// again meanwhile, because its versions then start anew.
+    /// Also `setData`, `setACL` and `delete` with an exact version. If the retry finds a different version or no znode,
+    /// the first attempt may have been applied, and the error is still
+    /// [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown). Not safe if other clients may delete and recreate the
+    /// znode concurrently, because that resets its version.
     Versioned,
 }
 
-/// Capacity, in bytes, that a frame keeps when only the request's name is left in it.
+/// Capacity in bytes that a frame keeps after it is truncated to the request's name.
 const MOST_NAMING: usize = 1 << 10;
 
-/// Most connections on which one request is sent, so that a request that breaks each connection does not do so for
-/// ever.
+/// Maximum number of connections on which a request is sent, so that a request that breaks every connection is not
+/// retried forever.
 pub(super) const MOST_SENDS: u32 = 8;
 
 /// Whether an operation changes no znode.
@@ -224,7 +224,7 @@ pub(super) struct Request<T> {
     pub(super) submitted_at: Duration,
     /// Number of connections it was sent on.
     pub(super) sends: u32,
-    /// Whether it may have been carried out before it was sent again.
+    /// Whether it may have been executed before it was sent again.
     pub(super) is_repeated: bool,
     pub(super) fate: Fate,
     pub(super) overtaken: Option<Box<Overtaken>>,
@@ -262,7 +262,7 @@ impl<T> Request<T> {
 
     /// Decodes the body of its reply.
     pub(super) fn decode_reply(&self, body: &[u8]) -> Result<Response, DecodeError> {
-        // No response of ZooKeeper has room for a list with Stats and data. Its caller decodes it.
+        // No ZooKeeper response type can hold a list with Stats and data, so the caller decodes it.
         let list = KeeperOp::FilteredListWithStatsAndData.code().to_be_bytes();
         if self.frame[XID_AT.end..BODY_AT] == list {
             return Ok(Response::Token { token: Some(body.to_vec()) });
@@ -270,7 +270,8 @@ impl<T> Request<T> {
         Response::decode(self.op, body)
     }
 
-    /// The error of a multi's operation that failed, if one did. The other operations carry codes that only say so.
+    /// Returns the error of the failed operation of a multi, if any. The codes of the other operations only indicate
+    /// that the multi failed.
     pub(super) fn failed_operation(&self, reply: &Reply) -> Option<Error> {
         let (Effect::Multi { .. }, Response::Multi { results }) = (&self.effect, &reply.response) else {
             return None;
@@ -305,7 +306,7 @@ impl<T> Request<T> {
         }
     }
 
-    /// Whether this waiting request is a write that may have been carried out on an earlier connection.
+    /// Whether this waiting request is a write that may have been executed on an earlier connection.
     pub(super) fn may_be_carried_out(&self) -> bool {
         self.is_repeated && !is_read(self.op)
     }
@@ -322,8 +323,8 @@ impl<T> Request<T> {
 }
 
 impl<T: Caller> Request<T> {
-    /// Whether nobody waits for the reply and the request need not be sent. A write that was sent once cannot be taken
-    /// back: later requests may count on it.
+    /// Whether the caller is gone and the request need not be sent. A write that has been sent once cannot be
+    /// cancelled, because later requests may depend on it.
     pub(super) fn is_taken_back(&self) -> bool {
         self.caller.is_gone() && (self.sends == 0 || is_read(self.op))
     }

@@ -1,15 +1,15 @@
-//! The order of the servers, and the pauses between attempts.
+//! Server order and backoff between connection attempts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::address::ServerAddress;
 
-/// The pauses between attempts to connect.
+/// Exponential backoff between connection attempts.
 ///
-/// Before the n-th attempt after a loss the client waits for a random time below `first` * 2^n, and never longer than
-/// `most`. This "full jitter" spreads out thousands of clients of one dead server. The client also never waits for more
-/// than half of the time that its session has left.
+/// Before the n-th attempt after a connection loss, the client waits for a random time below `first` * 2^n, capped at
+/// `most`. This "full jitter" spreads out the reconnects of thousands of clients after a server failure. The delay is
+/// also capped at half of the session's remaining time.
 ///
 /// ```
 /// use std::time::Duration;
@@ -21,9 +21,9 @@ use crate::address::ServerAddress;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// Upper limit of the pause before the first attempt after a loss.
+    /// Maximum delay before the first attempt after a connection loss.
     pub first: Duration,
-    /// Upper limit of every pause.
+    /// Maximum delay before any attempt.
     pub most: Duration,
 }
 
@@ -43,9 +43,9 @@ pub(super) struct Rotation {
     /// Number of servers in the last list.
     servers: usize,
     last_tried: Option<ServerAddress>,
-    /// Failed attempts since a connection last proved good.
+    /// Failed attempts since the last healthy connection.
     failures: u32,
-    /// Whether any connection ever proved good.
+    /// Whether any connection has been healthy.
     proved: bool,
     random: fastrand::Rng,
 }
@@ -95,15 +95,15 @@ impl Rotation {
         self.failures = self.failures.saturating_add(1);
     }
 
-    /// Notes that a connection has proved good. After the next loss the pauses start from the shortest.
+    /// Records a healthy connection, which resets the backoff.
     pub(super) fn good(&mut self) {
         self.failures = 0;
         self.proved = true;
     }
 
-    /// The pause before the next attempt. If the session has `left` to live, it is at most half of that, so that a
-    /// server that returns in time is found in time. The very first round has no pauses: the users of a starting
-    /// program are waiting, and no failure has hit many clients at the same moment.
+    /// Returns the delay before the next attempt: at most half of `left`, the session's remaining time, so that a
+    /// recovering server is found before the session expires. The very first round has no delays, because startup
+    /// latency matters and no failure has synchronized many clients.
     pub(super) fn pause(&mut self, left: Option<Duration>) -> Duration {
         if !self.proved && self.failures < self.servers() {
             return Duration::ZERO;

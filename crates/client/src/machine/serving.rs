@@ -23,7 +23,7 @@ use ostler_connection::LossCause;
 use ostler_connection::exchange::{Exchange, Incoming, ProtocolError};
 use ostler_connection::frames::XID_AT;
 
-/// Take no more requests while this many bytes wait to be written.
+/// No further requests are taken from the queue while this many bytes are unwritten.
 pub(super) const MAX_UNWRITTEN: usize = 1 << 20;
 /// First and longest pause in the search for a server that takes writes, while the current one does not. ZooKeeper's
 /// Java client begins with 100 ms too.
@@ -36,7 +36,7 @@ pub(super) enum What<T> {
     Ping,
     /// Reads the server's record of earlier writes.
     Memory,
-    /// Reads what the server can do beyond ZooKeeper's requests.
+    /// Reads the server's feature flags.
     Features,
     Identity(usize),
     SetWatches(Batch),
@@ -65,16 +65,16 @@ pub(super) struct InFlight<T> {
     starts_at: u64,
     /// The connection broke at its reply, so it must not be sent again.
     pub(super) is_poison: bool,
-    /// Writes to answer right after it. Their answers are known already.
+    /// Writes with known results, to be answered right after this request.
     pub(super) then: Vec<Request<T>>,
 }
 
 /// A search for a server that takes writes.
 #[derive(Debug)]
 struct Probe {
-    /// When to ask the next server; `None` while one is being asked.
+    /// Time of the next probe; `None` while one is in flight.
     at: Option<Duration>,
-    /// Whether the list of servers is being asked for.
+    /// Whether a request for the server list is pending.
     is_listing: bool,
     pause: Duration,
     server: Option<ServerAddress>,
@@ -114,8 +114,8 @@ impl<T> Serving<T> {
         self.unanswered_ping.is_none().then_some(self.last_sent + timeout / 3)
     }
 
-    /// When to give up the connection. A heartbeat gets time for its answer even if this process was stalled. A server
-    /// that was asked nothing owes no answer, so a heartbeat comes first.
+    /// Deadline after which the connection is considered dead. A heartbeat always gets time for its reply, even if this
+    /// process was stalled. An idle server sends nothing, so a heartbeat must be sent first.
     fn silent_at(&self, timeout: Duration) -> Option<Duration> {
         let silent_at = self.last_received + timeout * 2 / 3;
         match self.unanswered_ping {
@@ -191,7 +191,7 @@ impl<T: Caller> Machine<T> {
         at
     }
 
-    /// Gives the frame at that position its xid, and remembers what its reply is for.
+    /// Assigns the xid of the frame at `at`, and records the request as in flight.
     fn written_at(&mut self, at: usize, op: OpCode, what: What<T>) {
         let starts_at = self.written_total + (at - self.written) as u64;
         let Phase::Serving(serving) = &mut self.phase else { return };
@@ -219,7 +219,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Removes a watch at the server that nobody here waits for any more.
+    /// Removes a watch from the server after its last watcher is gone.
     pub(super) fn remove_watch(&mut self, kind: WatcherKind, path: String) {
         // A request in flight or in the queue may set the same watch again. Its reply must find the watch set.
         let Phase::Serving(serving) = &self.phase else { return };
@@ -241,7 +241,7 @@ impl<T: Caller> Machine<T> {
         self.send(OpCode::RemoveWatches, &frame, What::RemoveWatch);
     }
 
-    /// Sends waiting requests as long as there is room.
+    /// Sends queued requests up to the limits on requests in flight and unwritten bytes.
     pub(super) fn pump(&mut self) {
         loop {
             let Phase::Serving(serving) = &self.phase else { return };
@@ -290,7 +290,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Sends heartbeats, notices silence, and looks for a server that takes writes.
+    /// Sends heartbeats, detects an unresponsive server, and probes for a server that accepts writes.
     pub(super) fn keep_alive(&mut self) {
         let Some(timeout) = self.session.as_ref().map(|session| session.timeout) else { return };
         let Phase::Serving(serving) = &mut self.phase else { return };
@@ -333,7 +333,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Takes the list of servers for the search for one that takes writes.
+    /// Supplies the servers to probe for write support.
     pub(super) fn servers_to_probe(&mut self, servers: Vec<ServerAddress>) {
         let Phase::Serving(serving) = &mut self.phase else { return };
         let Some(probe) = &mut serving.probe else { return };
@@ -399,12 +399,12 @@ impl<T: Caller> Machine<T> {
         self.last_zxid_seen = serving.exchange.last_zxid_seen();
         let shows_state = !matches!(op, OpCode::Ping | OpCode::Auth | OpCode::Sasl);
         let is_old = header.zxid.0 > 0 && header.zxid < seen;
-        // A server that is behind may also say that a znode does not exist.
+        // A lagging server may also report that a znode does not exist.
         let went_back = shows_state && is_old && (header.err == 0 || requests::is_read(op));
         self.note_contact(&in_flight, header.err != 0, went_back);
         if went_back && self.can_ask_again(&in_flight.what, op) {
             if let Phase::Serving(serving) = &mut self.phase {
-                // In its old place, because other requests were sent after it.
+                // Restore its position, because other requests were sent after it.
                 serving.exchange.put_back(header.xid, op, in_flight);
             }
         } else {
@@ -428,10 +428,10 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Notes what a reply says about the connection and the session.
+    /// Updates the connection's health and the session's last contact from a reply.
     fn note_contact(&mut self, in_flight: &InFlight<T>, is_error: bool, went_back: bool) {
         let Phase::Serving(serving) = &mut self.phase else { return };
-        // A server that refuses what the client needs, or may still do so, is no better than one that closes.
+        // A connection is not healthy while the server rejects, or may still reject, a setup request.
         let is_refusal = is_error && !matches!(in_flight.what, What::User(_));
         let may_refuse = |in_flight: &InFlight<T>| {
             matches!(in_flight.what, What::Identity(_) | What::SetWatches(_) | What::Ephemeral(..))
@@ -451,7 +451,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Whether a request whose reply is too old can be sent to another server, which may know better.
+    /// Whether a request with a stale reply can be retried on another server.
     fn can_ask_again(&self, what: &What<T>, op: OpCode) -> bool {
         let Phase::Serving(serving) = &self.phase else { return false };
         match what {
@@ -479,7 +479,7 @@ impl<T: Caller> Machine<T> {
                 };
                 self.replied_to_user(request, result);
             }
-            // A watch that the server does not have is as good as removed.
+            // An error means that the watch does not exist, which is equivalent to its removal.
             What::Ping | What::RemoveWatch => {}
             What::Memory => {
                 self.told_what_is_remembered(result);
@@ -521,7 +521,7 @@ impl<T: Caller> Machine<T> {
         let Some(session) = self.session.as_ref().map(|session| session.id) else { return };
         let answer = result.map(|reply| reply.response).map_err(|error| error.code());
         match answer {
-            // This says nothing about the ephemeral. The next connection tries again.
+            // This error is unrelated to the ephemeral. The next connection retries.
             Err(Some(code @ (ErrorCode::SessionExpired | ErrorCode::SessionMoved))) => {
                 return self.lose(LossCause::Refused(code.code()));
             }
@@ -568,7 +568,7 @@ impl<T: Caller> Machine<T> {
         }
     }
 
-    /// Leaves a server that refuses, for now, something the client needs on every connection.
+    /// Disconnects from a server that temporarily rejects a connection setup request.
     fn refused(&mut self, error: &Error) {
         let code = match error {
             Error::Server { code, .. } => code.code(),
@@ -579,7 +579,7 @@ impl<T: Caller> Machine<T> {
         self.lose(LossCause::Refused(code));
     }
 
-    /// Answers a request of the program, and notes what a good reply means for the client.
+    /// Answers an application request, and applies its effect on the client's state.
     pub(super) fn replied_to_user(&mut self, request: Request<T>, result: Result<Reply, Error>) {
         let result = match result {
             // The first attempt may have succeeded, or others may have changed the znode.
@@ -718,7 +718,7 @@ impl<T: Caller> Machine<T> {
     pub(super) fn drain(&mut self, serving: Serving<T>, cause: &LossCause) {
         let mut again: VecDeque<Request<T>> = VecDeque::new();
         let (mut unknown, mut unsent) = (0, 0);
-        // Once the outcome of a write is unknown, the writes behind it fail too: the program may have counted on it.
+        // Once the outcome of a write is unknown, later writes fail too, because they may depend on it.
         let mut keeps_writes = serving.memory != Memory::None;
         // Positions in `again` up to which reads are marked as overtaken, and as followed by a write in doubt.
         let (mut marked, mut followed) = (0, 0);

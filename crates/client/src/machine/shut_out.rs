@@ -1,8 +1,8 @@
-//! A server that serves only clients with a login or a certificate, for a client that has none.
+//! Handles a server that requires a login or a certificate when the client has neither.
 //!
-//! It refuses every request, heartbeats and closeSession included, and closes the connection. The other servers of its ensemble do the
-//! same. So every request is answered, and none waits for a better server. The client connects again all the same, because the program
-//! may still add an identity.
+//! Such a server rejects every request, including heartbeats and closeSession, and closes the connection. The rest of
+//! its ensemble does the same, so all requests fail instead of waiting for another server. The client still reconnects,
+//! because the application may add an identity later.
 
 use ostler_types::ErrorCode;
 
@@ -14,11 +14,11 @@ use crate::error::Error;
 use ostler_connection::LossCause;
 use ostler_connection::exchange::Exchange;
 
-/// What such a server answers.
+/// The error code of a server that requires authentication.
 pub(super) const SHUT_OUT: ErrorCode = ErrorCode::SessionClosedRequireSaslAuth;
 
 impl<T: Caller> Machine<T> {
-    /// Handles such an answer, which is the first one on its connection.
+    /// Handles this error, which is the first reply on its connection.
     pub(super) fn shut_out(&mut self, refused: InFlight<T>) {
         let Phase::Serving(serving) = &mut self.phase else { return };
         let none = Exchange::new(1, self.last_zxid_seen);
@@ -40,7 +40,7 @@ impl<T: Caller> Machine<T> {
         self.give_up_farewell();
     }
 
-    /// Answers a request, and returns whether it may have been carried out on an earlier connection.
+    /// Answers a request, and returns whether it may have been executed on an earlier connection.
     fn answer_shut_out(&mut self, mut request: Request<T>) -> bool {
         match std::mem::take(&mut request.fate) {
             Fate::Answered(answer) => self.replied_to_user(request, *answer),

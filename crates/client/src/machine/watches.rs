@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use ostler_types::{EventType, WatcherKind, Xid, Zxid};
 use ostler_wire::{Request, SetWatches};
 
-/// A watcher, by a number that the submitter of its request has chosen.
+/// Identifies a watcher. Chosen by the submitter of the request that sets the watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WatcherId(pub u64);
 
-/// What a watch waits for.
+/// The events that trigger a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WatchKind {
     /// Once: a znode that exists is changed or deleted.
@@ -141,7 +141,7 @@ impl Watches {
                 }
             }
         }
-        // Watchers of a watch that is still to be set again get no event yet. They are first told that events may be
+        // Watchers of a watch that is not restored yet get no event. They are first notified that events may be
         // missing.
         let is_set = |watch: &&Watch| watch.since.is_none();
         if let Some(watch) = self.by_path[WatchKind::Persistent as usize].get(path).filter(is_set) {
@@ -163,7 +163,7 @@ impl Watches {
         self.by_watcher.contains_key(&watcher)
     }
 
-    /// Removes a watcher. Returns its watch if nobody else waits for it and the server must remove it too.
+    /// Removes a watcher. Returns its watch if this was the last watcher and the server must remove the watch too.
     pub(super) fn forget(&mut self, watcher: WatcherId) -> Option<(WatcherKind, String)> {
         let (kind, path) = self.by_watcher.remove(&watcher)?;
         let watches = &mut self.by_path[kind as usize];
@@ -228,8 +228,8 @@ impl Watches {
         batches
     }
 
-    /// Notes that the server has set a batch again. Returns the watchers that may have missed events: the server makes
-    /// up for that only with watches that fire once.
+    /// Records that the server has restored a batch. Returns the watchers that may have missed events: the server
+    /// replays events only for one-shot watches.
     pub(super) fn armed(&mut self, batch: &[(WatchKind, String)]) -> Vec<WatcherId> {
         let mut missed = Vec::new();
         for (kind, path) in batch {
@@ -375,7 +375,7 @@ mod tests {
             [(Zxid(5), 1), (Zxid(9), 2)]
         );
         assert_eq!(batches[0].watches, both[1..]);
-        // A persistent watch hears nothing until it is set again. Then it is told that events may be missing.
+        // A persistent watch gets no events until it is restored. It is then notified that events may be missing.
         assert_eq!(watches.fire(EventType::NodeCreated, "/b/x"), []);
         assert_eq!(watches.armed(&batches[0].watches), [B]);
         assert_eq!(watches.fire(EventType::NodeCreated, "/b/x"), [B]);

@@ -38,7 +38,7 @@ impl Read {
         }
     }
 
-    /// Makes a request of its own.
+    /// Sends this read as a separate request.
     fn submit(&self, client: &Client) -> Pending<ReadResult> {
         match self {
             Read::Data(path) => client.get_data(path).map(|(data, stat)| ReadResult::Data(data, stat)),

@@ -13,7 +13,7 @@ use crate::error::{Error, Invalid, RequestName};
 use crate::machine::Effect;
 use crate::operations::{CreateOptions, Version, entries};
 
-/// A write as the program asks for it. Paths are those at the server.
+/// A write as requested by the application. Paths are server paths.
 #[derive(Clone, Debug)]
 pub(super) enum Step<'a> {
     Create { path: String, data: Cow<'a, [u8]>, options: CreateOptions },
@@ -47,7 +47,7 @@ impl Step<'_> {
         }
     }
 
-    /// The operation of a server that has them all.
+    /// Converts the step to an operation for a server that supports all features.
     fn write<'s>(&'s self, client: &'s Client) -> Result<AnyWrite<'s>, Invalid> {
         Ok(match self {
             Step::Create { path, data, options } => AnyWrite::ZooKeeper(WriteOp::Create(Create {
@@ -78,7 +78,7 @@ impl Step<'_> {
     }
 }
 
-/// Fits every znode.
+/// A Stat that matches every znode.
 const ANY_STAT: Stat = Stat {
     czxid: Zxid(-1),
     mzxid: Zxid(-1),
@@ -107,15 +107,15 @@ struct Operation<'a> {
 
 #[derive(Clone, Copy)]
 enum Role {
-    /// It is the whole step.
+    /// The operation implements the whole step.
     Whole,
-    /// It creates a znode to see whether that is possible.
+    /// The operation creates a znode to test that it is absent.
     Probe,
-    /// It deletes that znode.
+    /// The operation deletes the probe znode.
     EndOfProbe,
 }
 
-/// Sends the steps in one multi. If the server does not have all of them, ZooKeeper's operations take their place.
+/// Sends the steps in one multi. Falls back to standard ZooKeeper operations if the server lacks a feature.
 pub(super) fn commit(client: &Client, steps: Vec<Step<'_>>) -> Pending<Vec<WriteResult>> {
     let mut operations = Vec::with_capacity(steps.len());
     for (index, step) in steps.iter().enumerate() {
@@ -179,8 +179,8 @@ fn submit(
     })
 }
 
-/// Commits with ZooKeeper's operations. That a znode is absent shows when it can be created, and it is deleted at once.
-/// If its parent is missing too, that is probed instead.
+/// Commits with standard ZooKeeper operations. A znode's absence is tested by creating and immediately deleting it. If
+/// its parent is missing too, the parent is probed instead.
 async fn commit_plainly(client: &Client, steps: Vec<Step<'static>>) -> Result<Vec<WriteResult>, Error> {
     let mut probed: Vec<&str> = Vec::with_capacity(steps.len());
     let mut versions = Vec::with_capacity(steps.len());
@@ -224,7 +224,7 @@ async fn commit_plainly(client: &Client, steps: Vec<Step<'static>>) -> Result<Ve
         };
         match code {
             ErrorCode::NoNode => probed[index] = parent(probed[index]),
-            // Somebody has created the parent meanwhile.
+            // Another client has created the parent in the meantime.
             ErrorCode::NodeExists if probed[index] != path => probed[index] = path,
             code => {
                 let request = RequestName::new(OpCode::Check, Some(path.clone()));
@@ -234,7 +234,7 @@ async fn commit_plainly(client: &Client, steps: Vec<Step<'static>>) -> Result<Ve
     }
 }
 
-/// The version to check, which no znode has if this one has changed.
+/// Returns the version to check. If the znode has changed, this is a version that no znode has.
 async fn version_if_unchanged(client: &Client, path: &str, stat: &Stat) -> Result<i32, Error> {
     let client = client.with_real_root();
     // The server may be behind.
@@ -242,7 +242,7 @@ async fn version_if_unchanged(client: &Client, path: &str, stat: &Stat) -> Resul
     synced.await?;
     match found.await {
         Ok(Some(found)) if found.mzxid != stat.mzxid => Ok(i32::MIN),
-        // If it is missing, or may not be read, the check fails in its turn.
+        // If the znode is missing or unreadable, the check in the multi reports that.
         Ok(_) | Err(Error::Server { .. }) => Ok(stat.version),
         Err(error) => Err(error),
     }

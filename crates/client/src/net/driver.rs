@@ -58,7 +58,7 @@ impl Drop for Call {
     }
 }
 
-/// A request from a client's handle.
+/// A command from a client handle to the driver.
 #[derive(Debug)]
 pub(crate) enum Command {
     Submit {
@@ -83,15 +83,15 @@ pub(crate) enum Command {
 
 /// Bytes to read at a time.
 const READ_CHUNK: usize = 64 << 10;
-/// Warn when no attempt to connect has succeeded for this long, and again after [`BETWEEN_COMPLAINTS`].
+/// Time without a successful connection before the first warning, which repeats every [`BETWEEN_COMPLAINTS`].
 const PATIENCE: Duration = Duration::from_secs(5);
 const BETWEEN_COMPLAINTS: Duration = Duration::from_secs(60);
-/// Look at the clock at least this often, because tokio's timers stand still while the computer sleeps.
+/// Maximum interval between clock checks. Tokio's timers do not advance while the system is suspended.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
 type Task<T> = Option<Pin<Box<dyn Future<Output = T> + Send>>>;
 
-/// Performs what a machine decides.
+/// Performs the machine's actions.
 pub(crate) struct Driver {
     pub(crate) machine: Machine<Call>,
     pub(crate) commands: mpsc::UnboundedReceiver<Command>,
@@ -109,12 +109,12 @@ pub(crate) struct Driver {
 pub(crate) struct Io {
     watchers: HashMap<WatcherId, WatchSender>,
     stream: Option<Box<dyn Stream>>,
-    /// The attempt under way, with its number.
+    /// The connection attempt in progress, with its number.
     dialing: Option<(u64, Connecting)>,
     listing: Task<io::Result<Vec<ServerAddress>>>,
     probing: Task<bool>,
     input: Vec<u8>,
-    /// When to warn next that no attempt succeeds; `None` while connected.
+    /// Time of the next warning about failing attempts; `None` while connected.
     complaint: Option<Duration>,
     /// The span of log lines, with session and server of the latest connection.
     span: Option<Span>,
@@ -131,7 +131,7 @@ enum Wake {
 }
 
 impl Driver {
-    /// Runs until the client has ended for good.
+    /// Runs until the client has terminated.
     pub(crate) async fn run(mut self) {
         let mut batch = Vec::new();
         let mut has_handles = true;
@@ -144,7 +144,7 @@ impl Driver {
                 break;
             }
             let wake = self.sleep(&mut batch, has_handles).await;
-            // Bytes from the server count before the clock does, because they may have waited for this task.
+            // Process received bytes before timers, because they may have arrived before this task was scheduled.
             self.read();
             let now = self.clock.now();
             match wake {
@@ -180,8 +180,8 @@ impl Driver {
         let pause = pause.map_or(LONGEST_SLEEP, |pause| pause.min(LONGEST_SLEEP));
         let Io { stream, dialing, listing, probing, .. } = &mut self.io;
         tokio::select! {
-            // A fixed order, so that the simulator can repeat a run. Nothing waits for ever: the first branches are
-            // gone once they are done, commands look at the clock too, and every round reads and writes the socket.
+            // A fixed order keeps simulator runs reproducible. No branch starves: the first branches are disabled once
+            // they complete, commands also check the clock, and every iteration reads and writes the socket.
             biased;
             (attempt, dialed) = dialed(dialing) => Wake::Dialed(attempt, dialed),
             listed = done(listing) => Wake::Listed(listed),
@@ -215,8 +215,8 @@ impl Driver {
         }
     }
 
-    /// Reads what the socket has, up to a few chunks, and gives it to the machine at once. Bytes that waited while this
-    /// process was not running count before the clock does.
+    /// Reads up to a few chunks from the socket and passes them to the machine immediately. Bytes that arrived while
+    /// this process was paused are processed before timers.
     fn read(&mut self) {
         let Some(stream) = &self.io.stream else { return };
         self.io.input.clear();
@@ -283,7 +283,7 @@ impl Driver {
         }
     }
 
-    /// Performs what the machine has decided.
+    /// Performs the machine's pending actions.
     fn perform(&mut self) {
         while let Some(action) = self.machine.next_action() {
             let span = self.io.span.get_or_insert_with(|| info_span!(parent: None, "client"));
@@ -399,7 +399,7 @@ impl Driver {
         if let Some(metrics) = &self.metrics {
             metrics.status(&status);
         }
-        // A further failed attempt changes the status but wakes nobody.
+        // A repeated failure updates the status without waking receivers.
         self.status.send_if_modified(|known| {
             let end = |status: &Status| status.ended.as_ref().map(Arc::as_ptr);
             let is_news = known.state != status.state
@@ -413,7 +413,7 @@ impl Driver {
     }
 }
 
-/// Waits until the connection can be read, or written if that is wanted, or has failed.
+/// Waits until the connection is readable, is writable (if `wants_to_write`), or has failed.
 async fn ready(stream: Option<&dyn Stream>, wants_to_write: bool) {
     let Some(stream) = stream else { return std::future::pending().await };
     std::future::poll_fn(|context| stream.poll_ready(context, wants_to_write)).await;

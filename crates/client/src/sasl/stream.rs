@@ -1,7 +1,7 @@
-//! A connection that logs in by itself.
+//! A stream that performs the SASL login transparently.
 //!
-//! SASL comes between the answer to the session's handshake and the first request. This stream keeps that answer back until the login
-//! is over, so whoever uses it notices nothing but the time.
+//! The SASL exchange takes place between the handshake response and the first request. The stream withholds the
+//! response until the login completes, so its reader observes only a delay.
 //!
 //! ```text
 //! user        this stream        server
@@ -39,7 +39,7 @@ struct State {
     /// Tokens for the server.
     unsent: Vec<u8>,
     received: FrameBuffer,
-    /// What the user may read: from the answer to the handshake on.
+    /// Bytes buffered for the reader, starting with the handshake response.
     kept: Vec<u8>,
 }
 
@@ -50,7 +50,7 @@ enum Phase {
     /// A handshake has been sent.
     Greeting,
     LoggingIn,
-    /// Everything passes.
+    /// The login is complete; bytes pass through unchanged.
     Open,
 }
 
@@ -104,7 +104,7 @@ impl Stream for LoggedIn {
         if state.phase == Phase::Open && !state.kept.is_empty() {
             return Poll::Ready(());
         }
-        // What the user wants to write has to wait for the login.
+        // The caller's writes must wait for the login.
         let wants_to_write = match state.phase {
             Phase::LoggingIn => !state.unsent.is_empty(),
             Phase::Begun | Phase::Greeting | Phase::Open => wants_to_write,
@@ -114,7 +114,7 @@ impl Stream for LoggedIn {
 }
 
 impl State {
-    /// Sends as much of the token as there is room for.
+    /// Sends as much of the token as the stream accepts.
     fn send(&mut self, inner: &dyn Stream) -> io::Result<()> {
         while !self.unsent.is_empty() {
             match inner.try_write(&self.unsent) {
@@ -140,7 +140,7 @@ impl State {
         Ok(())
     }
 
-    /// Begins the login, unless there is no session to log in with: the user finds out why.
+    /// Starts the login, unless the handshake yielded no session. In that case the reader handles the response.
     fn greeted(&mut self, payload: &[u8]) -> io::Result<()> {
         // It fits, since its length came in four bytes.
         self.kept.extend_from_slice(&(payload.len() as u32).to_be_bytes());
@@ -183,7 +183,7 @@ impl State {
     }
 }
 
-/// A client that meets this error gives up. After every other one it tries another server.
+/// The error that terminates the client. After any other error it tries another server.
 fn refused() -> io::Error {
     let text = "the server refuses the login: its JAAS file has no such user, or another password; its log says which";
     io::Error::new(io::ErrorKind::PermissionDenied, text)

@@ -1,4 +1,4 @@
-//! Lists are stored once and counted, because most znodes share a few.
+//! Interns ACLs with reference counts, because most znodes share a few lists.
 
 use hashbrown::HashTable;
 use ostler_types::{Acl, open_acl};
@@ -6,7 +6,7 @@ use ostler_types::{Acl, open_acl};
 use super::AclList;
 use crate::{digest, footprint};
 
-/// A list in the cache.
+/// Id of an ACL in the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct AclId(pub(crate) u32);
 
@@ -19,7 +19,7 @@ struct Entry {
     list: AclList,
     /// Digest of the list's content, equal on every server whatever the ids are.
     hash: u64,
-    /// How many holders there are; 0 for a free entry.
+    /// Reference count; 0 for a free entry.
     count: u32,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct AclCache {
     free: Vec<u32>,
     /// Memory of the lists.
     bytes: u64,
-    /// While a snapshot walk is under way ids are not given to other lists: the walk names lists by id.
+    /// Set during a snapshot walk, which refers to lists by id. Ids are not reused while it is set.
     pinned: bool,
     unused_while_pinned: Vec<u32>,
 }
@@ -59,7 +59,7 @@ impl AclCache {
         self.entries[id.0 as usize].hash
     }
 
-    /// Stores a list, or finds it, for one more holder.
+    /// Stores or finds a list, and increments its reference count.
     pub(crate) fn intern(&mut self, list: Vec<Acl>) -> AclId {
         let hash = digest::of_acl(&list);
         if let Some(id) = self.find(hash, &list) {
@@ -98,12 +98,12 @@ impl AclCache {
         self.bytes
     }
 
-    /// One holder more.
+    /// Increments the reference count.
     pub(crate) fn share(&mut self, id: AclId) {
         self.entries[id.0 as usize].count += 1;
     }
 
-    /// One holder less. The open list stays without any.
+    /// Decrements the reference count. The open ACL is never removed.
     pub(crate) fn release(&mut self, id: AclId) {
         let entry = &mut self.entries[id.0 as usize];
         entry.count -= 1;
@@ -119,16 +119,16 @@ impl AclCache {
         }
     }
 
-    /// From now on every id keeps its list.
+    /// Stops the reuse of ids.
     pub(crate) fn pin(&mut self) {
         self.pinned = true;
     }
 
-    /// Ids of lists nobody holds may be given to others again.
+    /// Allows the ids of unreferenced lists to be reused again.
     pub(crate) fn unpin(&mut self) {
         self.pinned = false;
         for id in std::mem::take(&mut self.unused_while_pinned) {
-            // It may have found holders again, or be noted twice.
+            // The list may be referenced again, or be recorded twice.
             if self.entries[id as usize].count == 0 {
                 self.forget(id);
             }
@@ -151,12 +151,12 @@ impl AclCache {
         entries.map(|(id, entry)| (AclId(id), &entry.list))
     }
 
-    /// The lists in the places from `first` on; empty where none is in use.
+    /// Returns the lists in the slots from `first` on; an unused slot yields an empty list.
     pub(crate) fn lists_from(&self, first: usize) -> impl Iterator<Item = &AclList> {
         self.entries.iter().skip(first).map(|entry| &entry.list)
     }
 
-    /// All ids are below this.
+    /// Exclusive upper bound of all ids.
     pub(crate) fn places(&self) -> usize {
         self.entries.len()
     }
@@ -190,7 +190,7 @@ mod tests {
         cache.release(a);
         assert_eq!((cache.len(), cache.bytes()), (1, empty));
         assert!(cache.lists_from(1).all(|list| list.is_empty()), "nobody finds its user any more");
-        // The open list stays without holders.
+        // The open ACL remains without references.
         (0..3).for_each(|_| cache.release(AclId::OPEN));
         assert_eq!(cache.iter().map(|(id, _)| id).collect::<Vec<_>>(), [AclId::OPEN]);
         assert_eq!(cache.intern(list("b:x")), a, "the id is free for another list");

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use ostler_types::AuthId;
 use sha1::{Digest, Sha1};
 
-/// The identity that `user:password` proves. Any bytes do: without a colon the whole is the user's name, and only the name has
-/// replacements for what is not UTF-8.
+/// Returns the identity for `user:password`. Any bytes are accepted: without a colon the whole input is the user name.
+/// Invalid UTF-8 is replaced only in the name.
 ///
 /// ```
 /// let id = ostler_tree::acl::digest_auth_id("user:pass");

@@ -14,7 +14,7 @@ pub fn ip_auth_id(address: IpAddr) -> AuthId {
     AuthId::new("ip", id)
 }
 
-/// Addresses that begin with the same bits.
+/// An IP network: an address and a prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network(IpAddr, u32);
 
@@ -31,7 +31,7 @@ impl Network {
         (bits <= width).then_some(Network(address, bits))
     }
 
-    /// Whether `address` lies in it; an IPv4 address never lies in an IPv6 network.
+    /// Whether the network contains `address`. An IPv6 network never contains an IPv4 address.
     pub fn has(self, address: IpAddr) -> bool {
         let Network(network, bits) = self;
         match (address.to_canonical(), network) {

@@ -1,4 +1,4 @@
-//! Access control (semantics, "ACLs"): who may do what, and which lists a client may set.
+//! Access control (semantics, "ACLs"): permission checks and validation of ACLs.
 
 mod cache;
 mod digest_scheme;
@@ -27,8 +27,8 @@ use crate::digest;
 pub struct AclList(Arc<[Acl]>);
 
 impl AclList {
-    /// Whether somebody with the identities `auth` has any of `wanted`: an empty list and the scheme `super`
-    /// allow everything, permissions are not inherited. `skipACL` is not looked at.
+    /// Whether the identities `auth` have any of the permissions `wanted`. An empty list and the scheme `super` allow
+    /// everything. Permissions are not inherited. `skipACL` is not checked here.
     pub fn allows(&self, wanted: Perms, auth: &[AuthId]) -> bool {
         self.is_empty()
             || auth.iter().any(|id| id.scheme == "super")
@@ -66,7 +66,7 @@ impl From<Vec<Acl>> for AclList {
     }
 }
 
-/// Whether a client can be the one that an entry names: not without a provider for its scheme.
+/// Whether any client can match the entry, which requires a provider for its scheme.
 pub(crate) fn can_be_met(entry: &AuthId) -> bool {
     entry.scheme == "world" || Scheme::named(&entry.scheme).is_some()
 }
@@ -79,7 +79,7 @@ fn names(entry: &AuthId, auth: &[AuthId]) -> bool {
     auth.iter().any(|id| id.scheme == entry.scheme && scheme.matches(&id.id, &entry.id))
 }
 
-/// The identities of a requester that the log knows at this [level](Scheme::level).
+/// Returns the identities whose schemes are supported at this feature [level](Scheme::level).
 pub(crate) fn known(auth: &[AuthId], level: u32) -> Cow<'_, [AuthId]> {
     let is_known = |id: &&AuthId| Scheme::named(&id.scheme).is_none_or(|scheme| scheme.level() <= level);
     match auth.iter().all(|id| is_known(&id)) {
@@ -88,8 +88,8 @@ pub(crate) fn known(auth: &[AuthId], level: u32) -> Cow<'_, [AuthId]> {
     }
 }
 
-/// Turns a list from a request into one that can be stored: duplicates go (the first stays), `auth` becomes
-/// the requester's authenticated identities, everything else must be valid. Order is kept.
+/// Validates and normalizes an ACL from a request: removes duplicates (keeping the first) and expands `auth` to the
+/// requester's authenticated identities. Order is preserved.
 ///
 /// # Errors
 /// `InvalidAcl` for a null or empty list, a null string, an unknown scheme, an id its scheme rejects, and
@@ -127,8 +127,8 @@ pub(crate) fn fix_up(
     Ok(fixed)
 }
 
-/// `scheme:id` with `perms`, if a list may hold it: `world:anyone`, `digest:user:hash`, `ip:address/bits`, `x509:name`,
-/// `sasl:user`.
+/// Parses `scheme:id` into an entry with `perms`, if it is valid in an ACL: `world:anyone`, `digest:user:hash`,
+/// `ip:address/bits`, `x509:name`, `sasl:user`.
 ///
 /// ```
 /// use ostler_types::Perms;

@@ -1,9 +1,9 @@
 //! Scheme `sasl`: the user of a SASL login, such as `bob` or `app/host1@EXAMPLE.COM`.
 
-/// The user whom every `sasl` entry means. He passes no entry of another scheme.
+/// The user that matches every `sasl` entry, but no entry of another scheme.
 const SUPER: &str = "super";
 
-/// Whether this is a name as Kerberos has them. Without a realm any text is one; in front of a realm are one part or two.
+/// Whether `id` is a valid Kerberos name. Without a realm any text is valid; a realm must follow one or two components.
 pub(super) fn accepts(id: &str) -> bool {
     match id.split_once('@') {
         Some((parts, realm)) => parts.matches('/').count() <= 1 && !realm.contains(['/', '@']),

@@ -1,5 +1,5 @@
-//! The authentication schemes an ACL can name. `world` and `auth` are not among them: one needs no identity,
-//! the other never reaches a stored list; `super` identities pass every check and can stand in no list.
+//! The authentication schemes that an ACL can name. Excludes `world`, which needs no identity, `auth`, which is never
+//! stored, and `super`, whose identities pass every check and are not valid in an ACL.
 
 use super::{digest_scheme, ip_scheme, sasl_scheme, x509_scheme};
 
@@ -27,8 +27,8 @@ impl Scheme {
         }
     }
 
-    /// Since which level of [`Settings::feature_level`](crate::Settings) the log knows the scheme. Before, it is as if nobody had
-    /// such an identity: servers of an earlier release, which see it so, may be taking part.
+    /// The first [`Settings::feature_level`](crate::Settings) that supports the scheme. Below it, such identities are
+    /// ignored, because servers of an earlier release may be members and would ignore them.
     pub(super) fn level(self) -> u32 {
         match self {
             Scheme::Digest | Scheme::Ip => 1,
@@ -36,7 +36,7 @@ impl Scheme {
         }
     }
 
-    /// Whether an identity of this scheme proves who the client is, so that `auth` expands to it.
+    /// Whether identities of this scheme are authenticated, so that `auth` expands to them.
     pub(super) fn is_authenticated(self) -> bool {
         match self {
             Scheme::Digest | Scheme::X509 | Scheme::Sasl => true,
@@ -54,7 +54,7 @@ impl Scheme {
         }
     }
 
-    /// Whether a connection's `identity` is meant by an ACL's `id`.
+    /// Whether a connection's `identity` matches an ACL's `id`.
     pub(super) fn matches(self, identity: &str, id: &str) -> bool {
         match self {
             Scheme::Digest | Scheme::X509 => identity == id,

@@ -1,5 +1,5 @@
-//! The members of the ensemble, and the change of them that is under way. Users call a server by its [`ServerId`]. The
-//! log calls it by its [`Slot`], and its disk by its [`NodeId`].
+//! The ensemble's membership and its pending change. Users identify a server by its [`ServerId`]. The log identifies it
+//! by its [`Slot`], and its disk by its [`NodeId`].
 //!
 //! A change begins as a command, which is validated and kept as [`PendingReconfig`]. The leader then takes
 //! [steps](Membership::next_step), one node at a time, until [`Membership::may_finish`] holds. It ends the change with
@@ -35,43 +35,43 @@ pub struct Membership {
     pub voters: BTreeSet<NodeId>,
     /// Nodes that receive the log and do not vote.
     pub learners: BTreeSet<NodeId>,
-    /// The change under way; there is one at a time.
+    /// The change in progress; at most one at a time.
     pub pending: Option<PendingReconfig>,
 }
 
 /// One server of the ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its node, once one has joined as this server.
+    /// The server's node, once one has joined.
     pub node: Option<NodeId>,
     /// Its addresses and role.
     pub spec: ServerSpec,
 }
 
-/// A change of the membership that the leader is bringing about.
+/// A membership change in progress, driven by the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingReconfig {
-    /// The entry that began it. The commands that end it refer to it by this.
+    /// Index of the entry that started the change. The commands that end the change refer to it.
     pub begun: LogIndex,
-    /// The wanted membership.
+    /// The target membership.
     pub change: PendingChange,
 }
 
-/// The wanted membership.
+/// The target of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PendingChange {
     /// A client's reconfig.
     Reconfig {
         /// The request that waits for the answer.
         id: WriteId,
-        /// The members it asks for.
+        /// The requested members.
         target: BTreeMap<Slot, Member>,
     },
-    /// A member has returned with an empty disk, so under a new node.
+    /// A member has rejoined with an empty disk, and therefore with a new node id.
     Replace {
-        /// Which member.
+        /// Slot of the member.
         server: Slot,
-        /// Its new node.
+        /// The member's new node.
         node: NodeId,
     },
 }
@@ -83,7 +83,7 @@ pub enum MembershipChange {
     AddVoter { node: NodeId },
     /// The node receives the log and does not vote; a voter loses its vote.
     AddLearner { node: NodeId },
-    /// The node is gone.
+    /// The node is removed.
     Remove { node: NodeId },
 }
 
@@ -108,7 +108,7 @@ impl Membership {
         self.slots.slot_of(id).or_else(|| alone().filter(|_| self.members.is_empty()))
     }
 
-    /// Some of these members, or of the pending change's, by server id.
+    /// Re-keys `members`, which are current or pending members, by server id.
     pub fn by_id<'m>(&self, members: &'m BTreeMap<Slot, Member>) -> BTreeMap<ServerId, &'m Member> {
         members.iter().map(|(&slot, member)| (self.id_of(slot), member)).collect()
     }
@@ -139,9 +139,9 @@ impl Membership {
         of(&self.members).or_else(|| target.and_then(of))
     }
 
-    /// Whether the pending change may be finished. Every wanted server that has a node must have its role, no other
-    /// node may vote, and the voters must be a majority of the wanted ones. A wanted server that has not come yet joins
-    /// later.
+    /// Whether the pending change may be finished. Every target server that has a node must have its role, no other
+    /// node may vote, and the voters must be a majority of the target voters. A target server that has not connected
+    /// yet joins later.
     pub fn may_finish(&self) -> bool {
         if self.pending.is_none() {
             return false;
@@ -159,7 +159,7 @@ impl Membership {
         voters == self.voters.len() && self.is_quorum(&wanted)
     }
 
-    /// Whether most of the wanted voters are connected. If they are not for some time, the leader abandons a client's
+    /// Whether a majority of the target voters is connected. If not for some time, the leader abandons a client's
     /// reconfig with [`NewConfigNoQuorum`](ostler_types::ErrorCode::NewConfigNoQuorum).
     pub fn has_wanted_quorum(&self, is_connected: impl Fn(Slot) -> bool) -> bool {
         let wanted = self.wanted();
@@ -241,8 +241,8 @@ impl Membership {
         }
     }
 
-    /// Whether [`Command::BeginReplace`](crate::Command::BeginReplace) would be taken: nothing is pending,
-    /// `server` is a member with another node or none, and `node` is nobody's.
+    /// Whether [`Command::BeginReplace`](crate::Command::BeginReplace) would be accepted: no change is pending,
+    /// `server` is a member with another node or none, and `node` belongs to no member.
     pub fn may_replace(&self, server: Slot, node: NodeId) -> bool {
         let has_other = self.members.get(&server).is_some_and(|member| member.node != Some(node));
         let is_new = node != NodeId::NONE

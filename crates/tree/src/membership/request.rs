@@ -78,7 +78,7 @@ impl Membership {
         let members = self.by_id(&self.members).into_iter();
         let mut specs: BTreeMap<_, _> = members.map(|(id, member)| (id, member.spec.clone())).collect();
         for leaving in items(request.leaving.unwrap_or_default(), &[',']) {
-            // A server that is not there has left.
+            // Removing a server that is not a member is a no-op.
             if let Some(server) = ServerId::new(number(leaving)?) {
                 specs.remove(&server);
             }
@@ -101,7 +101,7 @@ impl Membership {
     }
 }
 
-/// Reads a list of properties, with the part of Java's format that a membership can need.
+/// Parses a list of properties, in the subset of Java's format that a membership needs.
 fn all_members(list: &str, any_id: bool) -> Result<BTreeMap<ServerId, ServerSpec>, ErrorCode> {
     let mut specs = BTreeMap::new();
     for line in items(list, &[',', '\n', '\r']) {
@@ -130,7 +130,7 @@ fn items<'a>(list: &'a str, separators: &'static [char]) -> impl Iterator<Item =
     list.split(separators).map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// Reads a number. ZooKeeper answers one that cannot be read like a body that cannot be decoded.
+/// Parses a number. Like ZooKeeper, reports an invalid one as a marshalling error.
 fn number(text: &str) -> Result<i64, ErrorCode> {
     text.parse().map_err(|_| ErrorCode::MarshallingError)
 }

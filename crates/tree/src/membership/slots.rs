@@ -34,7 +34,7 @@ impl Slots {
         self.given.iter().map(|(&slot, &id)| (slot, id))
     }
 
-    /// The reverse of [`given`](Self::given). `None` if the list is not possible.
+    /// The inverse of [`given`](Self::given). `None` if the list is invalid.
     pub(crate) fn from_given(given: impl Iterator<Item = (Slot, ServerId)>) -> Option<Slots> {
         let mut slots = Slots::default();
         for (slot, id) in given {
@@ -55,7 +55,7 @@ impl Slots {
         given.or_else(|| own_slot(id).filter(|slot| !self.given.contains_key(slot)))
     }
 
-    /// The slots of these servers. Servers without one get a free slot. `None` if there are too few.
+    /// Returns the slots of these servers, assigning a free slot to each that has none. `None` if slots run out.
     pub(crate) fn seat<T>(
         &mut self,
         servers: BTreeMap<ServerId, T>,
@@ -126,7 +126,7 @@ mod tests {
             assert_eq!((slots.id_of(slot), slots.slot_of(id(number))), (id(number), Some(slot)));
         }
         assert_eq!(Slots::from_given(slots.given()), Some(slots.clone()));
-        // 250 is taken by 1001, and comes to have another's slot itself.
+        // Slot 250 is taken by server 1001, so server 250 is assigned another slot.
         assert_eq!(slots.slot_of(id(250)), None);
         let taken: Vec<u8> = (250..=254).collect();
         assert_eq!(seat(&mut slots, &[250], &taken), [(249, 250)]);

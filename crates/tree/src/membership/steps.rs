@@ -1,4 +1,4 @@
-//! The way from one membership to another, one node at a time.
+//! Computes the steps from one membership to another, one node at a time.
 //!
 //! Sets of voters that differ by one node have overlapping majorities, so no joint consensus is needed. Nodes are added
 //! before others leave. The leader hands over before it leaves.
@@ -9,7 +9,7 @@ use ostler_types::{NodeId, Slot};
 
 use super::{Member, Membership, MembershipChange, PendingChange};
 
-/// What the leader should do next.
+/// The leader's next step in a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Do nothing: every member's node has its role.
@@ -23,28 +23,28 @@ pub enum Step {
     },
     /// Wait for servers. Ask again when one has connected or caught up.
     Wait {
-        /// Wanted servers that have not connected.
+        /// Target servers that have not connected.
         absent: Vec<Slot>,
         /// Nodes that are to vote once they have caught up.
         behind: Vec<NodeId>,
     },
-    /// Transfer leadership to one of these voters; the next leader goes on.
+    /// Transfer leadership to one of these voters; the new leader continues the change.
     HandOver {
-        /// Wanted voters, at least one.
+        /// Target voters, at least one.
         to: Vec<NodeId>,
     },
-    /// Everything is as wanted: propose [`Command::FinishReconfig`](crate::Command::FinishReconfig).
+    /// The target is reached: propose [`Command::FinishReconfig`](crate::Command::FinishReconfig).
     Finish,
 }
 
 impl Membership {
-    /// What the leader, whose node is `leader`, should do next to bring about the pending change. Without a pending
-    /// change it corrects the nodes: it adds a member that comes for the first time, and removes nodes that an
-    /// abandoned change has left.
+    /// Returns the next step of the pending change for the leader, whose node is `leader`. Without a pending change,
+    /// reconciles the nodes: adds a member that connects for the first time, and removes nodes left by an abandoned
+    /// change.
     ///
-    /// `node_of` is the node of a connected server. `caught_up` says whether a learner has enough of the log to vote.
-    /// With `await_absent`, no node leaves before every wanted server has connected. Without, a majority of the wanted
-    /// voters is enough, as in ZooKeeper.
+    /// `node_of` returns the node of a connected server. `caught_up` returns whether a learner has enough of the log to
+    /// vote. With `await_absent`, no node leaves before every target server has connected. Otherwise a majority of the
+    /// target voters is enough, as in ZooKeeper.
     pub fn next_step(
         &self,
         leader: NodeId,
@@ -76,7 +76,7 @@ impl Membership {
         self.let_go(&wanted, leader).unwrap_or(done)
     }
 
-    /// A node that takes part already although no entry has said whose it is: its entry is repeated, with the server.
+    /// Finds a participating node that no entry has bound to a server, and repeats its entry with the server.
     fn name_arrived(&self, arrived: &[(Slot, NodeId)]) -> Option<Step> {
         arrived.iter().find_map(|&(server, node)| {
             let change = if self.voters.contains(&node) {
@@ -90,7 +90,7 @@ impl Membership {
         })
     }
 
-    /// The next wanted node that can be added: first as a learner, and when it has caught up as a voter.
+    /// Returns the next target node to add: first as a learner, then as a voter once it has caught up.
     fn let_in(&self, wanted: &BTreeMap<Slot, Member>, caught_up: impl Fn(NodeId) -> bool) -> Option<Step> {
         wanted.iter().find_map(|(&server, Member { node, spec })| {
             let node = (*node)?;
@@ -106,7 +106,7 @@ impl Membership {
         })
     }
 
-    /// The next node that loses its vote or leaves. The leader itself hands over before its turn comes.
+    /// Returns the next node to demote or remove. The leader transfers leadership before it is demoted itself.
     fn let_go(&self, wanted: &BTreeMap<Slot, Member>, leader: NodeId) -> Option<Step> {
         let votes =
             |node: NodeId| wanted.values().find(|member| member.node == Some(node)).map(|m| m.spec.votes());
@@ -114,7 +114,8 @@ impl Membership {
             let change = match votes(node) {
                 Some(false) if self.voters.contains(&node) => MembershipChange::AddLearner { node },
                 Some(_) => continue,
-                // It stops voting at once. It leaves when the change has ended: its clients may wait for that.
+                // Demote the node now, but remove it only after the change ends, because its clients may be waiting for
+                // the result.
                 None if self.voters.contains(&node) => MembershipChange::AddLearner { node },
                 None if self.pending.is_some() => continue,
                 None => MembershipChange::Remove { node },

@@ -1,8 +1,8 @@
-//! Snapshots: the state at one log index, written while it goes on changing.
+//! Snapshots: the state at one log index, written concurrently with apply.
 //!
-//! Only the small tables are copied. A walk visits the sessions and then the places of the znodes one by one, in slices
-//! of any length. A write that changes one which the walk has not reached first puts the old record aside, and the walk
-//! writes that one. So the result is exactly the state at the moment when the walk began (invariant 16).
+//! Only the small tables are copied. A walk visits the sessions and then the znode slots, in slices of any length.
+//! Before a write changes an item that the walk has not reached, it stashes the old record for the walk to write. The
+//! result is exactly the state at the start of the walk (invariant 16).
 //!
 //! A snapshot is a sequence of records; `docs/reference/log-and-snapshot.md` describes them byte by byte.
 

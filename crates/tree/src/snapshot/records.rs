@@ -16,7 +16,7 @@ use crate::state::{Position, TreeDigest};
 use crate::witness::{Era, Witness};
 use crate::znodes::{Meta, Owner, Znode, ZnodeId};
 
-/// What a record holds: its second field, after the length.
+/// The type of a record: its second field, after the length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -59,18 +59,17 @@ impl Kind {
     }
 }
 
-/// The version of every kind of record; settings and sessions know more.
+/// The base version of every record type. Some types have later versions too.
 const VERSION: u8 = 1;
-/// Settings that begin with standaloneEnabled. Written only if that is off, so that older software reads what
-/// it can.
+/// Settings that begin with standaloneEnabled. Written only if that is off, to stay readable by older releases.
 const SETTINGS_WITH_STANDALONE: u8 = 2;
-/// A membership that ends with slots whose server has another number. Written only if there are such, so that older
-/// software reads what it can.
+/// A membership that ends with the slots that differ from their server's id. Written only if there are any, to stay
+/// readable by older releases.
 const MEMBERSHIP_WITH_SLOTS: u8 = 2;
 /// Sessions with an in-doubt record.
 const SESSION_IN_DOUBT: u8 = 2;
-/// Sessions that begin with what is to become of their secrets. Written only if something is, so that older software reads
-/// what it can.
+/// Sessions that begin with their secret rotation state. Written only during a rotation, to stay readable by older
+/// releases.
 const SESSION_WITH_NEXT_SECRET: u8 = 3;
 /// Sessions that begin with the program they belong to. Written only if that is known.
 const SESSION_OF_PROGRAM: u8 = 4;
@@ -90,7 +89,7 @@ pub(super) struct ZnodeRecord<'a> {
     pub(super) data: Option<&'a [u8]>,
 }
 
-/// What must come out of a restore.
+/// Expected values for verifying a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Footer {
     pub(super) znodes: u64,
@@ -171,7 +170,7 @@ pub(super) fn lane(payload: &[u8]) -> Option<(Slot, Lane)> {
     decode(payload, |fields| Some((fields.slot()?, Lane { boot: fields.u32()?, last: fields.u64()? })))
 }
 
-/// Nothing for a standalone server, so that older software can read its snapshots.
+/// Writes nothing for a standalone server, so that older releases can read its snapshots.
 pub(super) fn put_membership(out: &mut Vec<u8>, membership: &Membership) {
     if *membership != Membership::default() {
         let version = if membership.slots.are_plain() { VERSION } else { MEMBERSHIP_WITH_SLOTS };
@@ -248,7 +247,7 @@ pub(super) fn membership(payload: &[u8], layout: u8) -> Option<Membership> {
     })
 }
 
-/// Nothing as long as entries do not tell how much time has passed, so that older software can read the snapshot.
+/// Writes nothing until entries carry witnessed time, so that older releases can read the snapshot.
 pub(super) fn put_witness(out: &mut Vec<u8>, witness: &Witness) {
     if witness.has_begun() {
         record(out, Kind::Witness, |out| encode_witness(out, witness));
@@ -374,12 +373,12 @@ pub(super) fn put_session(out: &mut Vec<u8>, id: SessionId, row: &Session) {
     });
 }
 
-/// Whether what a session of this version adds to the digest includes its last write: see [`session`].
+/// Whether the digest of a session in this version may include its last write: see [`session`].
 pub(super) fn may_count_last_write(version: u8) -> bool {
     version == VERSION
 }
 
-/// A session. Once, version 1 ended with what had become of its last write, which nobody ever asked for.
+/// Decodes a session. Version 1 may end with the outcome of the session's last write, which is unused.
 pub(super) fn session(payload: &[u8], version: u8) -> Option<(SessionId, Session)> {
     decode(payload, |fields| {
         let program = if version == SESSION_OF_PROGRAM { Some(fields.str()?.into()) } else { None };
@@ -602,7 +601,7 @@ fn put_str(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// Decodes a whole payload: too few bytes, too many, or a value that cannot be, are nothing.
+/// Decodes a whole payload. Returns `None` for missing bytes, trailing bytes or an invalid value.
 fn decode<'a, T>(payload: &'a [u8], read: impl FnOnce(&mut Fields<'a>) -> Option<T>) -> Option<T> {
     let mut fields = Fields(payload);
     read(&mut fields).filter(|_| fields.0.is_empty())

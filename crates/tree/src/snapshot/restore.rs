@@ -1,4 +1,4 @@
-//! Reading a snapshot back, and believing nothing of it that is not checked.
+//! Restores a snapshot, validating all of its content.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,36 +20,36 @@ pub struct Restorer {
     offset: u64,
     header_seen: bool,
     footer: Option<Footer>,
-    /// Ids in the snapshot to ids in the state. Lists hold one holder until the end.
+    /// Maps the snapshot's ACL ids to the state's. Holds one reference to each until the restore finishes.
     acls: BTreeMap<u32, AclId>,
     znodes: ZnodeIds,
     /// Child and parent by the ids of the snapshot; a parent may come after its children.
     links: Vec<(ZnodeId, u32)>,
     root: Option<ZnodeId>,
-    /// By how much the sum over the sessions was greater when their last writes were counted.
+    /// Amount that the sessions' last writes added to the digest in the older format.
     last_writes: u64,
 }
 
-/// Why a stream is not a snapshot.
+/// An error from restoring a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RestoreError {
-    /// The record at this offset is of a kind or version that is not known here: newer software wrote it.
+    /// The record at this offset has an unknown kind or version, so a newer release wrote it.
     Unsupported {
-        /// Where the record begins in the stream.
+        /// Offset of the record in the stream.
         offset: u64,
         kind: u8,
         version: u8,
     },
-    /// The record at this offset is damaged or contradicts what came before.
+    /// The record at this offset is corrupt or contradicts an earlier one.
     Damaged {
-        /// Where the record begins in the stream.
+        /// Offset of the record in the stream.
         offset: u64,
-        /// What is wrong with it.
+        /// Description of the defect.
         what: &'static str,
     },
     /// The stream ends too early.
     Truncated,
-    /// Every record can be read, but they do not make the state they should.
+    /// All records are readable, but together they do not form a valid state.
     Inconsistent(&'static str),
 }
 
@@ -72,7 +72,7 @@ impl fmt::Display for RestoreError {
 impl std::error::Error for RestoreError {}
 
 impl Restorer {
-    /// Ready for the first byte; `index_seed` as for [`State::with_index_seed`].
+    /// Creates a restorer. `index_seed` is as for [`State::with_index_seed`].
     pub fn new(index_seed: u64) -> Restorer {
         Restorer {
             state: State::without_znodes(index_seed),
@@ -91,6 +91,7 @@ impl Restorer {
     /// Takes the next bytes of the stream.
     ///
     /// # Errors
+    /// The first invalid record. The restorer cannot be used afterwards.
     /// The first record that is wrong; the restorer is of no use afterwards.
     pub fn feed(&mut self, mut bytes: &[u8]) -> Result<(), RestoreError> {
         while !self.partial.is_empty() {
@@ -146,7 +147,7 @@ impl Restorer {
         Ok(state)
     }
 
-    /// Takes in one complete record.
+    /// Processes one complete record.
     fn record(&mut self, record: &[u8]) -> Result<(), RestoreError> {
         let offset = self.offset;
         self.offset += record.len() as u64;
@@ -210,7 +211,7 @@ impl Restorer {
         Ok(())
     }
 
-    /// Stores a znode; its place in the hierarchy follows when all are there.
+    /// Stores a znode. It is linked to its parent after all znodes are read.
     fn znode(&mut self, record: ZnodeRecord<'_>) -> Result<(), &'static str> {
         let ZnodeRecord { id, parent, mut meta, name, data } = record;
         let acl = *self.acls.get(&meta.acl.0).ok_or("its ACL does not come before it")?;
@@ -224,7 +225,7 @@ impl Restorer {
         {
             return Err("its session is not there");
         }
-        // The path is known when the hierarchy is; the hash of the content follows then.
+        // The content hash needs the path, so it is computed after linking.
         let content = digest::of_content("", None);
         let znode = Znode::new(meta, name, data.map(Into::into), content);
         let new = self.state.tree.znodes.insert_unlinked(znode);
@@ -255,7 +256,7 @@ impl Restorer {
         Ok(())
     }
 
-    /// Computes what depends on paths, for every znode below the root. Those on a cycle are not.
+    /// Computes the path-dependent data of every znode reachable from the root. Znodes on a cycle are not reachable.
     fn derive(&mut self) -> Result<(), RestoreError> {
         let tree = &mut self.state.tree;
         let mut reached = 0;
@@ -281,8 +282,8 @@ fn record_length(bytes: &[u8]) -> Option<usize> {
     usize::try_from(length).ok()?.checked_add(4)
 }
 
-/// Ids in the snapshot to ids in the state. Snapshots have theirs in ascending order and nearly without gaps,
-/// so a sorted list does.
+/// Maps the snapshot's znode ids to the state's. Snapshot ids are ascending and nearly dense, so a sorted list
+/// suffices.
 #[derive(Default)]
 struct ZnodeIds(Vec<(u32, ZnodeId)>);
 

@@ -15,24 +15,24 @@ use crate::znodes::{Znode, ZnodeId};
 /// A slice ends early once it has written this many bytes: half a millisecond of copying.
 const SLICE_BYTES: usize = 1 << 20;
 
-/// The number of no walk: a handle that has written its footer writes nothing more.
+/// Walk number of a finished handle, which has written its footer and writes nothing more.
 const FINISHED: u64 = 0;
 
 /// Memory of an entry in the stash beside its record, bytes.
 const KEPT_BYTES: u64 = 64;
 
-/// A snapshot under way; belongs to the thread that writes it.
+/// A snapshot in progress, owned by the thread that writes it.
 pub struct SnapshotWalk {
     number: u64,
-    /// Header, settings, membership and lanes as they were, until the first slice writes them.
+    /// Header, settings, membership and lanes at the start of the walk; written by the first slice.
     preamble: Vec<u8>,
     /// The next session, until all are written.
     next_session: Option<SessionId>,
-    /// As they were, until they follow the last session.
+    /// The digest history at the start of the walk; written after the last session.
     tree_digests: Vec<u8>,
     next: u32,
     end: u32,
-    /// Lists written so far: each goes before the first znode that has it.
+    /// ACLs written so far. Each precedes the first znode that uses it.
     acls: BTreeSet<AclId>,
     footer: Footer,
     has_overflowed: bool,
@@ -55,25 +55,25 @@ impl SnapshotWalk {
     }
 }
 
-/// How far a slice brought the walk.
+/// The state of the walk after a slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
     More,
     /// The stream is complete.
     Done,
-    /// The walk was ended, or replaced by another: its stream is of no use.
+    /// The walk was cancelled or replaced by another; its stream must be discarded.
     Ended,
 }
 
-/// What a walk leaves behind. Large after a long walk over a busy tree, so drop it where nobody waits.
+/// The leftover stash of a walk. Large after a long walk over a busy tree, so drop it off the critical path.
 pub struct WalkRemains {
     _znodes: Option<Stash>,
     _sessions: Option<SessionStash>,
 }
 
 impl State {
-    /// Begins a snapshot of the state as it is now, replacing a walk that is still under way. Copies small
-    /// tables, but no session and no znode.
+    /// Starts a snapshot of the current state, replacing any walk in progress. Copies the small tables, but no sessions
+    /// or znodes.
     pub fn begin_snapshot_walk(&mut self) -> SnapshotWalk {
         self.end_snapshot_walk();
         self.walks += 1;
@@ -182,7 +182,7 @@ impl State {
         Progress::Done
     }
 
-    /// Ends the walk that is under way, if any, whether it is complete or not.
+    /// Ends the current walk, if any, whether or not it is complete.
     pub fn end_snapshot_walk(&mut self) -> WalkRemains {
         self.tree.acls.unpin();
         WalkRemains { _znodes: self.tree.znodes.stash.take(), _sessions: self.sessions.stash.take() }
@@ -225,7 +225,7 @@ impl State {
     }
 }
 
-/// Records of what has changed since the walk began, as it was then; nothing for what was not there.
+/// The original records of items changed since the walk began; `None` for items that did not exist.
 struct Changed<K, R>(BTreeMap<K, Option<R>>);
 
 impl<K, R> Default for Changed<K, R> {
@@ -246,7 +246,7 @@ impl<K: Ord + Copy, R> Changed<K, R> {
         if id < reached || self.0.contains_key(&id) {
             return;
         }
-        // Two written ones go for each one that comes: memory returns, and no single change pays for it.
+        // Drop two written entries per insertion, which spreads the cost of freeing memory over many changes.
         for _ in 0..2 {
             if let Some(first) = self.0.first_entry().filter(|first| *first.key() < reached) {
                 release(first.remove());
@@ -258,7 +258,7 @@ impl<K: Ord + Copy, R> Changed<K, R> {
 
 /// Slots that have changed.
 pub(crate) struct Stash {
-    /// Slots from here on were not there.
+    /// Slots from this index on did not exist when the walk began.
     end: u32,
     /// Slots below have been written.
     reached: AtomicU32,

@@ -1,5 +1,5 @@
-//! The state beside the model: the same steps to both, and everything that can be seen compared after each. Used by
-//! the property tests and by the fuzzer (`fuzz/`).
+//! Runs the same steps on the state and on the model, and compares all observable state after each. Used by the
+//! property tests and by the fuzzer (`fuzz/`).
 
 use ostler_tree::{Command, Settings};
 use ostler_types::{EventType, Slot};

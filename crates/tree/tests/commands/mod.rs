@@ -1,4 +1,4 @@
-//! Random commands over a small world: few paths, sessions, ACLs and texts, so that they meet often.
+//! Random commands over few paths, sessions, ACLs and values, so that they often collide.
 
 #![allow(dead_code, reason = "each test file uses its part")]
 
@@ -19,7 +19,7 @@ pub(crate) fn session_id(number: u64) -> SessionId {
     SessionId((1 << 56) | (1 << 32) | number as i64)
 }
 
-/// A command with everything it refers to; numbers are relative to the state they meet.
+/// A generated command. Its numbers are relative to the state that it is applied to.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     Entry {
@@ -56,7 +56,7 @@ pub(crate) enum Step {
         session: u64,
         error: ErrorCode,
     },
-    /// The outcome of a session's last write is remembered. So many writes before it are unanswered.
+    /// Records the outcome of a session's last write, with this many earlier writes unanswered.
     Remember {
         session: u64,
         unanswered: usize,
@@ -169,7 +169,7 @@ pub(crate) enum Op {
 }
 
 impl Op {
-    /// Whether the order of its events is promised to nobody.
+    /// Whether the order of the step's events is unspecified.
     pub(crate) fn removes_subtree(&self) -> bool {
         match self {
             Op::RemoveRecursive { .. } => true,

@@ -1,6 +1,5 @@
-//! A second opinion: the rules of `docs/reference/semantics.md` over a sorted map from path to znode. It is slow, copies
-//! everything for a multi, and computes all counts anew. It shares nothing with the tree but the types of commands and
-//! answers.
+//! A reference model: the rules of `docs/reference/semantics.md` over a sorted map from path to znode. It is slow,
+//! copies everything for a multi, and recomputes all counts. It shares only the command and result types with the tree.
 
 use std::collections::BTreeMap;
 
@@ -373,7 +372,7 @@ impl Model {
         for key in doomed.iter().rev() {
             self.remove(key);
             if key != path {
-                // Its parent goes as well.
+                // The parent is deleted too.
                 self.events.pop();
             }
         }

@@ -1,4 +1,4 @@
-//! Writes in doubt, at servers that remember their outcome and at others.
+//! Writes in doubt, on servers with and without a record of write outcomes.
 
 use ostler_types::{ErrorCode, Generation, Stat, Xid, Zxid};
 use ostler_wire::{OpCode, Request, WriteEnd, WritesInDoubt};
@@ -18,7 +18,7 @@ pub(super) fn xid(number: i32, unanswered: usize) -> i32 {
     Xid::telling(number, unanswered).0
 }
 
-/// Answers the first question on a connection.
+/// Answers the query for write outcomes, the first request on a connection.
 pub(super) fn remembers(script: &mut Script, generation: u64, written_in: u64, writes: Vec<WriteEnd<'_>>) {
     assert_eq!(script.requests(), [(OpCode::GetData, Xid(xid(1, 0)))]);
     let (generation, written_in) = (Generation(generation), Generation(written_in));
@@ -218,7 +218,7 @@ fn a_write_that_costs_the_connection_every_time_is_given_up() {
     ));
 }
 
-/// The question about earlier writes is under way, in a session that takes over an ephemeral from its predecessor.
+/// The query for write outcomes is in flight, in a successor session that has an ephemeral to recreate.
 fn succeeding() -> Script {
     let mut script = Script::new(|config| config.exactly_once = true);
     script.connect();

@@ -29,7 +29,7 @@ fn codes(script: &mut Script) -> Vec<i32> {
     script.sent().iter().map(|frame| RequestHeader::decode(frame).unwrap().0.op).collect()
 }
 
-/// Answers the question for the features.
+/// Answers the query for the server's features.
 fn has(script: &mut Script, xid: i32, features: &[Feature]) {
     let flags = feature_flags(features.iter().copied());
     script.reply(xid, 100, None, |reply| reply.data_and_stat(Some(&flags), &Stat::default()));
@@ -110,7 +110,7 @@ fn a_missing_feature_is_asked_for_again_after_a_while() {
     assert_eq!(codes(&mut script), [LIST]);
 }
 
-/// The server before understood it, and did not carry it out.
+/// The previous server supported the write, but did not apply it.
 #[test]
 fn a_write_in_doubt_is_not_sent_to_a_server_that_does_not_understand_it() {
     let mut script = Script::new(|config| config.exactly_once = true);

@@ -367,7 +367,7 @@ impl Bench {
         bench
     }
 
-    /// Performs the machine's actions, and keeps those that a test may look at.
+    /// Performs the machine's actions, and keeps those that a test may inspect.
     pub(super) fn perform(&mut self) {
         while let Some(action) = self.machine.next_action() {
             match action {
@@ -443,7 +443,7 @@ impl Bench {
         }
     }
 
-    /// Delivers everything without faults. When nothing is under way, time passes.
+    /// Delivers everything without faults. Advances the time when nothing is in flight.
     pub(super) fn settle(&mut self) {
         for _ in 0..10_000 {
             self.answer_dial(true);

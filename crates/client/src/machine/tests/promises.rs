@@ -1,5 +1,5 @@
-//! The client's promises, whatever happens: each request is answered once, no write is sent twice, no event is lost or
-//! repeated without notice, and states follow each other as documented.
+//! Property tests of the client's guarantees under faults: each request is answered once, no write is sent twice, no
+//! event is lost or repeated without notice, and state transitions are as documented.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -209,7 +209,7 @@ impl Judge {
         self.look(bench);
     }
 
-    /// Checks the promises after everything has settled.
+    /// Checks the guarantees after all activity has stopped.
     fn judge(&self, bench: &Bench, is_exact: bool) {
         let applied: Vec<&[u8]> = bench.world.changes.iter().map(|change| &change.data[..]).collect();
         for id in (0..self.submitted).map(Id) {

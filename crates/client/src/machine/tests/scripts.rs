@@ -78,7 +78,7 @@ impl Script {
         self.receive(&out);
     }
 
-    /// The next server says that the session has expired, and another session follows.
+    /// The next server reports that the session has expired, and a successor is opened.
     pub(super) fn succeed(&mut self) {
         self.accept();
         self.refuse();
@@ -517,7 +517,7 @@ fn an_identity_that_several_tasks_add_is_sent_once() {
     script.lose();
     script.connect();
     assert_eq!(script.ops(), [OpCode::Auth, OpCode::Auth]);
-    // This error says nothing about the identity.
+    // This error is unrelated to the identity.
     script.reply(-4, 0, Some(ErrorCode::SessionMoved), |_| {});
     assert_eq!(script.state(), State::Disconnected);
 }
@@ -586,14 +586,14 @@ fn a_process_that_slept_for_less_still_has_its_session() {
 fn an_idle_process_that_slept_sends_a_heartbeat_first() {
     let mut script = Script::new(|_| {});
     script.connect();
-    // The client is idle, and then sleeps past the heartbeat and the time for its answer. The server owes no answer.
+    // The client is idle, then sleeps past the heartbeat and its timeout. No reply is outstanding.
     script.0.now += TIMEOUT * 5 / 6;
     script.0.machine.tick(script.0.now);
     assert_eq!((script.state(), script.ops()), (State::Connected, vec![OpCode::Ping]));
     script.reply(-2, 0, None, |_| {});
     script.0.advance(TIMEOUT / 6);
     assert_eq!(script.state(), State::Connected);
-    // A server that was asked something owes an answer.
+    // With a request in flight, the server must reply.
     script.submit(read(0));
     script.sent();
     script.0.now += TIMEOUT * 2 / 3;
@@ -635,7 +635,7 @@ fn servers_that_do_not_work_are_tried_ever_more_slowly() {
         let problem = script.0.machine.status.problem.clone().unwrap();
         assert!(is_expected(&problem), "{problem:?}");
     }
-    // One server accepts and closes, one accepts and says nothing, and one does not accept.
+    // One server accepts and closes, one accepts and stays silent, and one refuses the connection.
     script.accept();
     script.lose();
     assert!(matches!(**script.0.machine.status.problem.as_ref().unwrap(), AttemptError::Refused { .. }));
@@ -649,13 +649,13 @@ fn servers_that_do_not_work_are_tried_ever_more_slowly() {
     let long = Duration::from_secs(1)..=Duration::from_secs(2);
     let longest = script.longest_pause(Script::lose);
     assert!(long.contains(&longest), "{longest:?}");
-    // A server that grants a session and closes is no better: the pauses go on growing.
+    // A server that grants a session and then closes does not reset the backoff.
     let longest = script.longest_pause(|script| {
         script.grant(SESSION, false);
         script.lose();
     });
     assert!(long.contains(&longest), "{longest:?}");
-    // A server that answers a request is better.
+    // A server that answers a request resets the backoff.
     for _ in 0..30 {
         script.connect();
         script.submit(read(0));
@@ -680,7 +680,7 @@ fn a_server_that_refuses_what_the_client_needs_is_tried_ever_more_slowly() {
         script.reply(-4, 0, Some(ErrorCode::ThrottledOp), |_| {});
     });
     assert!(longest > Duration::from_secs(1), "{longest:?}");
-    // A given-up session is to be closed, and the server closes the connection.
+    // The server drops the connection while the client closes an abandoned session.
     let mut script = Script::new(|_| {});
     script.connect();
     script.0.advance(TIMEOUT);
@@ -726,7 +726,7 @@ fn a_long_reply_that_goes_on_coming_is_a_sign_of_life() {
 
 #[test]
 fn a_server_that_shows_an_older_state_is_left() {
-    // An old server may also say that a znode does not exist.
+    // A lagging server may also report that a znode does not exist.
     for error in [None, Some(ErrorCode::NoNode)] {
         let mut script = Script::new(|_| {});
         script.connect();
@@ -926,12 +926,12 @@ fn closing_waits_two_seconds_and_says_that_there_was_no_connection() {
     while !script.0.machine.is_over() {
         let deadline = script.0.machine.deadline().unwrap();
         script.0.advance(deadline - script.0.now);
-        // One server does not answer, and the others have their turns.
+        // One server does not answer, so the others are tried.
         attempts += usize::from(script.0.dialing.take().is_some());
     }
     assert_eq!(script.0.now - begun, Duration::from_secs(2));
     assert!(attempts >= 3, "{attempts}");
-    // The servers have still not heard of it.
+    // closeSession has still not reached a server.
     script.0.machine.close(script.0.now, Some(Id(2)));
     script.0.perform();
     assert!(matches!(

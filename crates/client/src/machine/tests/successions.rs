@@ -44,7 +44,7 @@ fn a_session_given_up_by_the_clock_is_closed_before_the_next_one_begins() {
     script.grant(SessionId(0x78), false);
     assert_eq!(script.state(), State::Connected);
     assert_eq!(script.ops(), [OpCode::Create2, OpCode::Exists]);
-    // Another client was faster, but its znode is gone at the next look.
+    // Another client created the znode first, but it is deleted before the next check.
     script.reply(1, 7, Some(ErrorCode::NodeExists), |_| {});
     script.reply(2, 7, None, stat);
     assert_eq!(script.ops(), [OpCode::Exists]);
@@ -169,7 +169,7 @@ fn an_ephemeral_that_a_busy_server_would_not_create_is_asked_for_again() {
     assert_eq!(succession.ephemerals, [("/kept".to_owned(), refused)]);
     assert_eq!(times, 13);
 
-    // The client stops when nobody wants the ephemeral any more.
+    // The client stops retrying when the ephemeral is unregistered.
     let mut script = succeeding();
     refuse(&mut script, ErrorCode::ThrottledOp);
     script.0.machine.unregister("/kept", 1);

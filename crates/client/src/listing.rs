@@ -153,7 +153,7 @@ impl Client {
         );
         let (client, chroot) = (self.with_real_root(), self.chroot.clone());
         let found = asked.or_else(Error::is_refusal, move || async move {
-            descendants(&client, &path, Unreadable::LeftOut).await
+            descendants(&client, &path, Unreadable::Skip).await
         });
         found.map(move |mut paths| {
             // Siblings have no order at the servers.
@@ -223,7 +223,7 @@ async fn list_singly(client: &Client, path: &str, with_data: bool) -> Result<(Ve
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unreadable {
     /// Skip them and their descendants.
-    LeftOut,
+    Skip,
     /// Fail.
     Refused,
 }
@@ -249,8 +249,7 @@ pub(crate) async fn descendants(
                         found.push(path);
                     }
                     Err(Error::Server { code: ErrorCode::NoNode, .. }) => {}
-                    Err(Error::Server { code: ErrorCode::NoAuth, .. })
-                        if unreadable == Unreadable::LeftOut => {}
+                    Err(Error::Server { code: ErrorCode::NoAuth, .. }) if unreadable == Unreadable::Skip => {}
                     Err(error) => return Err(error),
                 }
                 Ok(())

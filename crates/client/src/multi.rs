@@ -255,7 +255,7 @@ fn results(reply: Result<Reply, Error>) -> Result<Vec<OpResult>, Error> {
 }
 
 /// The error for a result that does not match its operation.
-fn misfit() -> Error {
+fn mismatched_result() -> Error {
     Error::reply(DecodeError::OperationNotAllowed(0))
 }
 

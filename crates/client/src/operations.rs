@@ -339,7 +339,7 @@ impl Client {
                 Err(exists @ Error::Server { code: ErrorCode::NodeExists, .. }) if may_be_there => {
                     let request = Request::Exists { path: full_path.as_str().into(), watch: false };
                     let session = here.shared_session();
-                    match here.submit(&request, effect, None, stat_if_there).await? {
+                    match here.submit(&request, effect, None, optional_stat).await? {
                         Some(stat) if Some(stat.ephemeral_owner) == session => {
                             return Ok((registration, stat));
                         }
@@ -425,7 +425,7 @@ impl Client {
     pub fn exists(&self, path: &str) -> Pending<Option<Stat>> {
         let path = path!(self, path);
         let request = Request::Exists { path: path.into(), watch: false };
-        self.submit(&request, Effect::None, None, stat_if_there)
+        self.submit(&request, Effect::None, None, optional_stat)
     }
 
     /// The znode's Stat, or NONODE.
@@ -449,7 +449,7 @@ impl Client {
     pub fn exists_and_watch(&self, path: &str) -> Pending<(Option<Stat>, OneshotWatch)> {
         let path = path!(self, path);
         let request = Request::Exists { path: path.as_str().into(), watch: true };
-        self.submit_with_watch(&request, WatchKind::Data, path.clone(), stat_if_there)
+        self.submit_with_watch(&request, WatchKind::Data, path.clone(), optional_stat)
     }
 
     /// Returns the znode's data and Stat. Null data, which only other clients write, is returned as empty.
@@ -729,7 +729,7 @@ impl Client {
     /// ```
     pub fn check_watches(&self, path: &str, kind: WatcherKind) -> Pending<bool> {
         let path = path!(self, path);
-        self.submit(&Request::CheckWatches { path: path.into(), kind }, Effect::None, None, there_or_not)
+        self.submit(&Request::CheckWatches { path: path.into(), kind }, Effect::None, None, watch_exists)
     }
 
     /// Removes this client's watches of this kind on the path, regardless of the task that set them. Returns false if
@@ -748,7 +748,7 @@ impl Client {
     pub fn remove_watches(&self, path: &str, kind: WatcherKind) -> Pending<bool> {
         let path = path!(self, path);
         let effect = Effect::Unwatch { kind, path: path.clone() };
-        self.submit(&Request::RemoveWatches { path: path.into(), kind }, effect, None, there_or_not)
+        self.submit(&Request::RemoveWatches { path: path.into(), kind }, effect, None, watch_exists)
     }
 
     /// Returns the ensemble's configuration, with one line per server, and its Stat.
@@ -842,7 +842,7 @@ fn stat(reply: Result<Reply, Error>) -> Result<Stat, Error> {
     expect!(reply, Response::Stat { stat } => stat)
 }
 
-fn stat_if_there(reply: Result<Reply, Error>) -> Result<Option<Stat>, Error> {
+fn optional_stat(reply: Result<Reply, Error>) -> Result<Option<Stat>, Error> {
     match reply {
         Err(Error::Server { code: ErrorCode::NoNode, .. }) => Ok(None),
         reply => stat(reply).map(Some),
@@ -857,7 +857,7 @@ fn children_and_stat(reply: Result<Reply, Error>) -> Result<(Vec<String>, Stat),
     expect!(reply, Response::ChildrenAndStat { children, stat } => (children, stat))
 }
 
-fn there_or_not(reply: Result<Reply, Error>) -> Result<bool, Error> {
+fn watch_exists(reply: Result<Reply, Error>) -> Result<bool, Error> {
     match reply {
         Err(Error::Server { code: ErrorCode::NoWatcher, .. }) => Ok(false),
         reply => expect!(reply, Response::Empty => true),

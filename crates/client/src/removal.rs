@@ -13,11 +13,11 @@ use crate::operations::Version;
 use crate::pipeline;
 
 /// Maximum znodes deleted in one request. Ostler 0.2 rejects more, and the request blocks other writes on the server.
-const MOST_AT_ONCE: u32 = 50_000;
+const MAX_PER_REQUEST: u32 = 50_000;
 /// Maximum znodes deleted in one multi.
-const MOST_IN_MULTI: u32 = 1_000;
+const MAX_PER_MULTI: u32 = 1_000;
 /// Maximum bytes of paths in one multi, well below the servers' request limit.
-const MOST_BYTES_IN_MULTI: usize = 512 << 10;
+const MAX_MULTI_BYTES: usize = 512 << 10;
 /// Maximum number of passes when other clients create or delete znodes concurrently.
 const ROUNDS: u32 = 10;
 
@@ -40,7 +40,7 @@ impl Client {
     /// # Errors
     /// [`Error`]. If the outcome is unknown, a part may have been deleted. It is safe to try again.
     pub fn delete_recursive(&self, path: &str) -> Pending<()> {
-        self.delete_below(path, MOST_AT_ONCE, MOST_IN_MULTI)
+        self.delete_below(path, MAX_PER_REQUEST, MAX_PER_MULTI)
     }
 
     /// Like [`delete_recursive`](Self::delete_recursive), but deletes at most `most` znodes (at least one) per request.
@@ -57,7 +57,7 @@ impl Client {
     /// # Errors
     /// [`Error`], as for `delete_recursive`.
     pub fn delete_recursive_in_parts(&self, path: &str, most: u32) -> Pending<()> {
-        self.delete_below(path, most.min(MOST_AT_ONCE), most)
+        self.delete_below(path, most.min(MAX_PER_REQUEST), most)
     }
 
     fn delete_below(&self, path: &str, limit: u32, most_in_multi: u32) -> Pending<()> {
@@ -124,7 +124,7 @@ fn batches(paths: Vec<String>, most: usize) -> impl Iterator<Item = Vec<String>>
         let mut batch = vec![paths.next()?];
         let mut bytes = batch[0].len();
         while batch.len() < most
-            && let Some(path) = paths.next_if(|path| bytes + path.len() <= MOST_BYTES_IN_MULTI)
+            && let Some(path) = paths.next_if(|path| bytes + path.len() <= MAX_MULTI_BYTES)
         {
             bytes += path.len();
             batch.push(path);
@@ -144,8 +144,8 @@ mod tests {
             batches(paths, most).map(|batch| batch.len()).collect()
         };
         assert_eq!(lengths(&["/a"; 5], 2), [2, 2, 1]);
-        let long = "x".repeat(MOST_BYTES_IN_MULTI / 2);
+        let long = "x".repeat(MAX_MULTI_BYTES / 2);
         assert_eq!(lengths(&[&long, &long, &long, "/a"], 9), [2, 2]);
-        assert_eq!(lengths(&[&"x".repeat(MOST_BYTES_IN_MULTI + 1), "/a"], 9), [1, 1]);
+        assert_eq!(lengths(&[&"x".repeat(MAX_MULTI_BYTES + 1), "/a"], 9), [1, 1]);
     }
 }

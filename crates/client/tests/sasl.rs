@@ -42,7 +42,7 @@ fn a_server_that_takes_no_logins_is_left_with_the_reason() {
 }
 
 #[test]
-fn a_refused_login_is_told_with_the_reason() {
+fn a_rejected_login_reports_the_reason() {
     ostler_doctest::with_users(async |servers| {
         let wrong = Options::new().login(Login::password("ann", "another")).connect(servers).await;
         let Err(error @ ConnectError::SessionEnded(_)) = wrong else { panic!("{:?}", wrong.map(drop)) };

@@ -130,7 +130,7 @@ async fn an_expired_certificate_is_refused_with_its_date() {
 }
 
 #[tokio::test]
-async fn a_server_that_wants_a_certificate_says_so() {
+async fn a_missing_client_certificate_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     let (server, trust) = serve(directory.path(), "localhost", YEAR, ClientAuth::Need);
     // The server validates the certificate after the client's part of the handshake.

@@ -15,9 +15,9 @@ use crate::in_doubt::WriteOutcome;
 use crate::membership::Membership;
 use crate::session::{Lanes, NextSecret, Session};
 use crate::settings::Settings;
-use crate::snapshot::{encode_membership, encode_witness};
+use crate::snapshot::{encode_membership, encode_witnessed_clock};
 use crate::state::Position;
-use crate::witness::Witness;
+use crate::witnessed_clock::WitnessedClock;
 use crate::znodes::{Meta, Znode};
 
 /// Version of ZooKeeper's digest algorithm that [`crate::State::tree_digest`] follows.
@@ -186,10 +186,10 @@ pub(crate) fn of_membership(membership: &Membership) -> Option<u64> {
 }
 
 /// Returns the witnessed clock's contribution to the agreement digest; `None` until an entry carries witnessed time.
-pub(crate) fn of_witness(witness: &Witness) -> Option<u64> {
-    witness.has_begun().then(|| {
+pub(crate) fn of_witnessed_clock(witnessed_clock: &WitnessedClock) -> Option<u64> {
+    witnessed_clock.has_begun().then(|| {
         let mut bytes = Vec::new();
-        encode_witness(&mut bytes, witness);
+        encode_witnessed_clock(&mut bytes, witnessed_clock);
         xxh3_64(&bytes)
     })
 }

@@ -306,7 +306,7 @@ impl Importer {
         for acl in std::mem::take(&mut self.acls).into_values() {
             self.state.tree.acls.release(acl);
         }
-        let census = self.census()?;
+        let count_znodes = self.count_znodes()?;
 
         let mut state = self.state;
         state.tree.add_missing_built_in();
@@ -320,17 +320,17 @@ impl Importer {
             Position { term: Term(1), index: LogIndex(1), zxid: last.zxid, time_ms: last.time_ms };
         // ZooKeeper's membership is not carried over.
         state.refound(BTreeMap::new());
-        let Census { locked, containers, ttls } = census;
+        let ZnodeCounts { locked, containers, ttls } = count_znodes;
         let entries = state.acl_lists().flat_map(|(_, list)| list.iter());
-        let unknown = entries.filter(|entry| !acl::can_be_met(&entry.id));
+        let unknown = entries.filter(|entry| !acl::has_provider(&entry.id));
         let unknown_schemes = unknown.map(|entry| entry.id.scheme.clone()).collect();
         Ok(Imported { state, orphans, hidden, locked, containers, ttls, unknown_schemes })
     }
 
     /// Scans all znodes once to count and validate them.
-    fn census(&self) -> Result<Census, ImportError> {
+    fn count_znodes(&self) -> Result<ZnodeCounts, ImportError> {
         let tree = &self.state.tree;
-        let mut census = Census::default();
+        let mut count_znodes = ZnodeCounts::default();
         let mut cursor = PathCursor::at_root();
         loop {
             let (id, path) = cursor.znode();
@@ -340,12 +340,12 @@ impl Importer {
                     return Err(ImportError::EphemeralParent(path.to_owned()));
                 }
                 Owner::Persistent | Owner::Ephemeral(_) => {}
-                Owner::Container => census.containers += 1,
-                Owner::Ttl(_) => census.ttls += 1,
+                Owner::Container => count_znodes.containers += 1,
+                Owner::Ttl(_) => count_znodes.ttls += 1,
             }
-            census.locked += usize::from(is_nobody(tree.acl(id)));
+            count_znodes.locked += usize::from(is_deny_all_acl(tree.acl(id)));
             if !cursor.advance(&tree.znodes) {
-                return Ok(census);
+                return Ok(count_znodes);
             }
         }
     }
@@ -374,7 +374,7 @@ impl Importer {
                 known
             }
             None if acl == OPEN_ACL => acls.intern(open_acl()),
-            None => acls.intern(nobody()),
+            None => acls.intern(deny_all_acl()),
         };
         let &StoredStat { czxid, mzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner, pzxid } =
             stat;
@@ -390,18 +390,18 @@ fn split(path: &str) -> Option<(&str, &str)> {
 
 /// Counts of znodes that the state does not track.
 #[derive(Default)]
-struct Census {
+struct ZnodeCounts {
     locked: usize,
     containers: usize,
     ttls: usize,
 }
 
 /// The ACL for a znode whose own ACL is missing. An empty ACL would grant all access.
-fn nobody() -> Vec<Acl> {
+fn deny_all_acl() -> Vec<Acl> {
     vec![Acl::new(Perms(0), "world", "anyone")]
 }
 
-fn is_nobody(list: &[Acl]) -> bool {
+fn is_deny_all_acl(list: &[Acl]) -> bool {
     matches!(list, [only] if only.perms == Perms(0) && only.id.scheme == "world")
 }
 

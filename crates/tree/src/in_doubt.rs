@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_its_client_has_a_reply_to_is_forgotten() {
+    fn acknowledged_outcomes_are_dropped() {
         let mut record = InDoubt::new(Generation(1));
         for (number, unanswered, expected) in [
             (1, 0, &[1][..]),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_replies_go_first_but_never_how_a_write_ended() {
+    fn the_oldest_replies_are_dropped_but_outcomes_are_kept() {
         let mut record = InDoubt::new(Generation(1));
         for number in 0..4 {
             record.push(outcome(number, number as usize, MAX_REPLY_BYTES / 3));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn it_has_no_more_than_an_xid_can_tell() {
+    fn the_record_is_bounded_by_the_count_in_an_xid() {
         let mut record = InDoubt::new(Generation(1));
         for number in 0..3_000 {
             record.push(outcome(number, number as usize, 0));

@@ -78,7 +78,7 @@ pub const MOST_REMOVED: u32 = 50_000;
 /// Returns the maximum number of znodes that a request's operations may delete recursively. A recursive delete in last
 /// position is never undone. If it is the only one, only the client's limit applies: ClickHouse drops S3Queue tables
 /// this way.
-pub(crate) fn most_removed(operations: &[Operation<'_>], settings: &Settings) -> u32 {
+pub(crate) fn removal_limit(operations: &[Operation<'_>], settings: &Settings) -> u32 {
     let may_be_undone = operations.iter().rev().skip(1).any(is_removal);
     if may_be_undone || settings.feature_level < Settings::LARGE_REMOVALS { MOST_REMOVED } else { u32::MAX }
 }
@@ -96,7 +96,7 @@ pub(crate) struct Removal {
     /// Index in `found` at which the last complete level ends.
     level_end: usize,
     /// Numbers of znodes that have been validated, and whose children have been collected.
-    judged: usize,
+    validated: usize,
     expanded: usize,
     /// The next znode to be found, if it is a sibling of the last one.
     sibling: Option<ZnodeId>,
@@ -111,7 +111,7 @@ impl Removal {
             top,
             found: vec![top],
             level_end: 1,
-            judged: 0,
+            validated: 0,
             expanded: 0,
             sibling: None,
             counted: 1,
@@ -128,12 +128,12 @@ impl Removal {
 impl Transaction<'_, '_> {
     pub(crate) fn run_keeper(
         &mut self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         operation: &KeeperOperation<'_>,
     ) -> Result<OpResult, ErrorCode> {
         let result = match operation {
             KeeperOperation::CheckNotExists { path, version } => {
-                self.check_not_exists(who, path, *version)?;
+                self.check_not_exists(requester, path, *version)?;
                 KeeperResult::CheckedNotExists
             }
             KeeperOperation::CreateIfNotExists { path, data, acl, flags } => {
@@ -141,30 +141,30 @@ impl Transaction<'_, '_> {
                 if !matches!(mode, Some(CreateMode::Persistent | CreateMode::Ephemeral)) {
                     return Err(ErrorCode::BadArguments);
                 }
-                match self.create(who, path, *data, acl.as_deref(), *flags, NodeKind::Plain) {
+                match self.create(requester, path, *data, acl.as_deref(), *flags, NodeKind::Plain) {
                     Ok(created) => KeeperResult::Exists(created.path),
                     Err(ErrorCode::NodeExists) => KeeperResult::Exists((*path).into()),
                     Err(error) => return Err(error),
                 }
             }
             KeeperOperation::RemoveRecursive { path, limit } => {
-                if let Some(mut removal) = self.begin_removal(who, path)? {
+                if let Some(mut removal) = self.begin_removal(requester, path)? {
                     let limit = self.removable.min(*limit);
-                    while self.find_some(who, &mut removal, limit, usize::MAX)? {}
+                    while self.find_some(requester, &mut removal, limit, usize::MAX)? {}
                     self.removable -= removal.len();
                     while self.remove_some(&mut removal, usize::MAX) {}
                 }
                 KeeperResult::RemovedRecursive
             }
             KeeperOperation::CheckStat { path, version, stat } => {
-                self.check(who, path, *version)?;
+                self.check(requester, path, *version)?;
                 let actual = self.tree.znodes.get(self.valid(path)?).stat();
                 if !is_as_expected(&actual, stat) {
                     return Err(ErrorCode::BadVersion);
                 }
                 KeeperResult::CheckedStat
             }
-            KeeperOperation::TryRemove { path, version } => match self.delete(who, path, *version) {
+            KeeperOperation::TryRemove { path, version } => match self.delete(requester, path, *version) {
                 Ok(_) | Err(ErrorCode::NoNode | ErrorCode::BadVersion | ErrorCode::NotEmpty) => {
                     KeeperResult::TriedRemove
                 }
@@ -174,12 +174,12 @@ impl Transaction<'_, '_> {
         Ok(OpResult::Keeper(result))
     }
 
-    fn check_not_exists(&self, who: Requester<'_>, path: &str, version: i32) -> Result<(), ErrorCode> {
+    fn check_not_exists(&self, requester: Requester<'_>, path: &str, version: i32) -> Result<(), ErrorCode> {
         let id = match self.valid(path) {
             Err(ErrorCode::NoNode) => return Ok(()),
             found => found?,
         };
-        self.permit(id, Perms::READ, who)?;
+        self.permit(id, Perms::READ, requester)?;
         match expect_version(self.tree.znodes.get(id).meta.version, version) {
             Ok(()) => Err(ErrorCode::NodeExists),
             Err(_) => Ok(()),
@@ -187,13 +187,17 @@ impl Transaction<'_, '_> {
     }
 
     /// Starts a recursive delete; `None` if the znode does not exist. Built-in znodes cannot be deleted this way.
-    pub(crate) fn begin_removal(&self, who: Requester<'_>, path: &str) -> Result<Option<Removal>, ErrorCode> {
+    pub(crate) fn begin_removal(
+        &self,
+        requester: Requester<'_>,
+        path: &str,
+    ) -> Result<Option<Removal>, ErrorCode> {
         let slash = last_slash(path)?;
         if path == "/" || path == "/zookeeper" || path.starts_with("/zookeeper/") {
             return Err(ErrorCode::BadArguments);
         }
         let Some(parent) = self.tree.znodes.lookup(&path[..slash]) else { return Ok(None) };
-        self.permit(parent, Perms::DELETE, who)?;
+        self.permit(parent, Perms::DELETE, requester)?;
         Ok(self.tree.znodes.lookup(path).map(Removal::new))
     }
 
@@ -204,18 +208,18 @@ impl Transaction<'_, '_> {
     /// is chosen: all servers must return the same error.
     pub(crate) fn find_some(
         &self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         removal: &mut Removal,
         limit: u32,
         most: usize,
     ) -> Result<bool, ErrorCode> {
         let znodes = &self.tree.znodes;
         for _ in 0..most {
-            if removal.judged < removal.level_end {
-                let id = removal.found[removal.judged];
-                removal.judged += 1;
+            if removal.validated < removal.level_end {
+                let id = removal.found[removal.validated];
+                removal.validated += 1;
                 removal.counted += znodes.get(id).child_count() as usize;
-                removal.is_allowed &= self.permit(id, Perms::DELETE, who).is_ok();
+                removal.is_allowed &= self.permit(id, Perms::DELETE, requester).is_ok();
                 if removal.counted > limit as usize {
                     return Err(ErrorCode::NotEmpty);
                 }

@@ -48,30 +48,32 @@ mod digest;
 pub mod footprint;
 mod import;
 mod in_doubt;
+pub mod incremental_apply;
 mod keeper;
 mod listing;
-pub mod long;
 mod membership;
 mod outcome;
 mod pin;
-mod put_back;
 mod quota;
 mod read;
+mod restore_subtree;
+mod scan;
 mod session;
 mod settings;
 pub mod snapshot;
 mod state;
-mod survey;
 mod transaction;
 mod tree;
 mod view;
-mod witness;
+mod witnessed_clock;
 mod znodes;
 
 pub use command::{AclEntry, Command, EndCause, EndCondition, MAX_BOOT, Operation};
 pub use digest::TREE_DIGEST_VERSION;
 pub use import::{ImportError, Imported, Importer, NewZnode, Stamp, StoredZnode};
 pub use in_doubt::{InDoubt, WriteOutcome};
+#[doc(hidden)]
+pub use incremental_apply as long;
 pub use keeper::{KeeperOperation, KeeperResult, MOST_REMOVED};
 pub use listing::{Listed, ListingCursor};
 pub use membership::{
@@ -82,11 +84,11 @@ pub use outcome::{
     Void,
 };
 pub use pin::Pin;
-pub use put_back::PutBack;
 pub use read::{CleanerCandidate, CleanerCursor, Moment, Quota, ZnodeRef};
+pub use restore_subtree::PutBack;
+pub use scan::SurveyCursor;
 pub use session::{NextSecret, SecretChange, Session};
 pub use settings::Settings;
 pub use state::{State, TreeDigest};
-pub use survey::SurveyCursor;
 pub use view::{View, ZnodeKey};
 pub use znodes::Owner;

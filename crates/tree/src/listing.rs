@@ -10,17 +10,17 @@ use crate::znodes::ZnodeId;
 /// New children are appended, so a resumed listing is still complete. If children were removed in the meantime, it may
 /// contain stale names and must restart.
 #[derive(Debug, Default)]
-pub struct ListingCursor(Option<Place>);
+pub struct ListingCursor(Option<ListingPosition>);
 
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct ListingPosition {
     /// The parent's id and czxid. The czxid detects reuse of the slot.
     parent: (ZnodeId, Zxid),
     /// Number of children removed from the parent so far.
     removed: i32,
     /// Number of znodes reinserted by rollbacks anywhere in the tree. A reinserted znode becomes its parent's last
     /// child.
-    put_back: u64,
+    reinsertions: u64,
     next: ZnodeId,
 }
 
@@ -44,17 +44,18 @@ impl ZnodeRef<'_> {
     ) -> Listed {
         let znodes = &self.tree.znodes;
         let znode = znodes.get(self.id);
-        let now = Place {
+        let now = ListingPosition {
             parent: (self.id, znode.meta.czxid),
             // The stored cversion counts creations.
             removed: znode.meta.cversion.wrapping_sub(znode.child_count().cast_signed()),
-            put_back: znodes.put_back,
+            reinsertions: znodes.reinsertions,
             next: self.id,
         };
         let from = match cursor.0.take() {
             None => None,
             Some(then)
-                if (then.parent, then.removed, then.put_back) == (now.parent, now.removed, now.put_back) =>
+                if (then.parent, then.removed, then.reinsertions)
+                    == (now.parent, now.removed, now.reinsertions) =>
             {
                 Some(then.next)
             }
@@ -66,7 +67,7 @@ impl ZnodeRef<'_> {
         }
         match children.next() {
             Some(next) => {
-                cursor.0 = Some(Place { next, ..now });
+                cursor.0 = Some(ListingPosition { next, ..now });
                 Listed::More
             }
             None => Listed::All,
@@ -135,7 +136,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_list_in_parts_is_what_the_children_are_at_its_end() {
+    fn an_incremental_listing_matches_the_final_children() {
         type Change = fn(&mut Writer);
         let nothing: Change = |_| {};
         let create_one: Change = |writer| writer.create("/p/new");

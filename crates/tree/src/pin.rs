@@ -35,7 +35,7 @@ pub(crate) struct Saved {
 pub(crate) struct SavedSlot {
     /// Whether a znode was put into the slot. The slot's present znode is then not part of the pinned state.
     pub(crate) is_refilled: bool,
-    pub(crate) family: Option<Family>,
+    pub(crate) family: Option<ChildLinks>,
     /// Saved apart from the family, so that a change of a znode does not copy the data of its siblings.
     pub(crate) content: Option<Box<(Znode, AclList)>>,
     /// Children that the index of names does not find any more.
@@ -44,7 +44,7 @@ pub(crate) struct SavedSlot {
 
 /// The links that a walk follows from a znode.
 #[derive(Clone, Copy)]
-pub(crate) struct Family {
+pub(crate) struct ChildLinks {
     pub(crate) first_child: Option<ZnodeId>,
     pub(crate) next_sibling: Option<ZnodeId>,
     pub(crate) child_count: u32,

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn quota_znodes_are_told_by_their_path() {
+    fn quota_znodes_are_recognized_by_path() {
         for (path, expected) in [
             ("/zookeeper/quota/a/b/zookeeper_limits", Some(QuotaNode::Limits("/a/b"))),
             ("/zookeeper/quota/a/zookeeper_stats", Some(QuotaNode::Stats("/a"))),

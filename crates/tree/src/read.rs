@@ -194,7 +194,7 @@ impl State {
 
     /// Returns the witnessed time, if the log carries it.
     pub fn witnessed_ms(&self) -> Option<i64> {
-        self.witness.has_begun().then_some(self.witness.now_ms)
+        self.witnessed_clock.has_begun().then_some(self.witnessed_clock.now_ms)
     }
 
     /// Whether any znodes may expire by age.

@@ -138,7 +138,7 @@ impl SessionTable {
     }
 
     /// Validates a write's sequence number: only the next one of the current generation is accepted (invariant 6).
-    pub(crate) fn judge(&self, write: WriteId) -> Result<(), Void> {
+    pub(crate) fn check_sequence(&self, write: WriteId) -> Result<(), Void> {
         let WriteId { session, generation, sequence } = write;
         let row = self.get(session).ok_or(Void::NoSession)?;
         if generation < row.generation {

@@ -10,8 +10,8 @@ use crate::acl;
 use crate::command::{Command, EndCause, EndCondition, Operation};
 use crate::digest::{self, TREE_DIGEST_VERSION};
 use crate::in_doubt::{InDoubt, WriteOutcome};
-use crate::keeper::most_removed;
-use crate::long::Underway;
+use crate::incremental_apply::ApplyProgress;
+use crate::keeper::removal_limit;
 use crate::membership::{self, Member, Membership, Slots};
 use crate::outcome::{Change, Ignored, Outcome, SessionEnded, Verdict, Void};
 use crate::read::Moment;
@@ -19,7 +19,7 @@ use crate::session::{Lanes, NextSecret, SecretChange, Session, SessionTable};
 use crate::settings::Settings;
 use crate::transaction::{Requester, Transaction};
 use crate::tree::Tree;
-use crate::witness::Witness;
+use crate::witnessed_clock::WitnessedClock;
 use crate::znodes::{Meta, Owner, PathCursor, ZnodeId};
 
 /// There are 254 slots.
@@ -36,12 +36,12 @@ pub struct State {
     pub(crate) settings: Settings,
     pub(crate) membership: Membership,
     pub(crate) position: Position,
-    pub(crate) witness: Witness,
+    pub(crate) witnessed_clock: WitnessedClock,
     pub(crate) tree_digests: VecDeque<TreeDigest>,
     /// Number of snapshot walks, by which the handle of an ended walk is recognised.
     pub(crate) walks: u64,
     /// Progress of a command that is applied in steps.
-    pub(crate) underway: Underway,
+    pub(crate) apply_progress: ApplyProgress,
     /// Znodes that the command in progress has changed without updating their zxids.
     pub(crate) unmarked: BTreeSet<ZnodeId>,
 }
@@ -74,7 +74,7 @@ pub(crate) const TREE_DIGEST_LIMIT: usize = 1024;
 pub(crate) const MAX_BOOTSTRAP_ZXID: Zxid = Zxid(0x7fff_0000_0000_0000);
 
 /// Maximum number of ephemeral paths in [`SessionEnded`].
-pub(crate) const TOLD_EPHEMERALS: usize = 4;
+pub(crate) const MAX_REPORTED_EPHEMERALS: usize = 4;
 
 /// Seed of the hash index if none is given.
 const DEFAULT_INDEX_SEED: u64 = 0x6f73_746c_6572;
@@ -101,10 +101,10 @@ impl State {
             settings: Settings::default(),
             membership: Membership::default(),
             position: Position::default(),
-            witness: Witness::default(),
+            witnessed_clock: WitnessedClock::default(),
             tree_digests: VecDeque::new(),
             walks: 0,
-            underway: Underway::default(),
+            apply_progress: ApplyProgress::default(),
             unmarked: BTreeSet::new(),
         }
     }
@@ -123,7 +123,7 @@ impl State {
         let mut state = State::with_index_seed(index_seed);
         state.position = Position { term: Term(1), index: LogIndex(1), zxid: Zxid::ZERO, time_ms };
         state.membership =
-            Membership::founding(Zxid::ZERO, Slots::default(), members, voters).expect(AT_MOST_254);
+            Membership::initial(Zxid::ZERO, Slots::default(), members, voters).expect(AT_MOST_254);
         state.put_config(Zxid::ZERO, None);
         state
     }
@@ -137,7 +137,7 @@ impl State {
         let version = self.position.zxid;
         let voters = membership::voters(&members);
         let slots = if members.is_empty() { Slots::default() } else { self.membership.slots.clone() };
-        self.membership = Membership::founding(version, slots, members, voters).expect(AT_MOST_254);
+        self.membership = Membership::initial(version, slots, members, voters).expect(AT_MOST_254);
         self.put_config(version, None);
     }
 
@@ -166,9 +166,9 @@ impl State {
             self.position.term = term;
             self.position.zxid = self.position.zxid.next_epoch();
         }
-        self.witness.begin_entry(self.position.zxid.next(), time_ms, witnessed_ms);
+        self.witnessed_clock.begin_entry(self.position.zxid.next(), time_ms, witnessed_ms);
         if is_new_term {
-            self.date_founding();
+            self.set_initial_version();
         }
     }
 
@@ -197,8 +197,8 @@ impl State {
                 self.attach(*session, *seen, *timeout_ms, *server, *secret)
             }
             Command::EndSession { session, condition, cause, last_heard_ms, owner } => {
-                let evidence = Evidence { cause: *cause, last_heard_ms: *last_heard_ms, owner: *owner };
-                self.end_session(*session, *condition, evidence, changes)
+                let details = EndDetails { cause: *cause, last_heard_ms: *last_heard_ms, owner: *owner };
+                self.end_session(*session, *condition, details, changes)
             }
             Command::Clean { path, czxid, mzxid } => self.clean(path, *czxid, *mzxid, changes),
             Command::Configure(settings) => {
@@ -227,7 +227,7 @@ impl State {
         operation: &Operation<'_>,
         changes: Option<&mut Vec<Change>>,
     ) -> Verdict {
-        if let Err(void) = self.judge_write(id) {
+        if let Err(void) = self.validate_write(id) {
             return Verdict::Void(void);
         }
         if let Operation::Reconfig(request) = operation {
@@ -245,12 +245,12 @@ impl State {
     }
 
     /// Checks that a write is next in its session's sequence.
-    pub(crate) fn judge_write(&self, id: WriteId) -> Result<(), Void> {
-        self.sessions.judge(id)
+    pub(crate) fn validate_write(&self, id: WriteId) -> Result<(), Void> {
+        self.sessions.check_sequence(id)
     }
 
     fn refused(&mut self, id: WriteId, error: ErrorCode) -> Verdict {
-        match self.sessions.judge(id) {
+        match self.sessions.check_sequence(id) {
             Ok(()) => self.fail(id, error),
             Err(void) => Verdict::Void(void),
         }
@@ -326,10 +326,10 @@ impl State {
         &mut self,
         session: SessionId,
         condition: EndCondition,
-        evidence: Evidence,
+        details: EndDetails,
         changes: Option<&mut Vec<Change>>,
     ) -> Outcome {
-        if let Err(reason) = self.judge_end(session, condition) {
+        if let Err(reason) = self.validate_end(session, condition) {
             return Outcome::EndVoid { session, reason };
         }
         let mut owned: Vec<(String, ZnodeId)> =
@@ -340,19 +340,19 @@ impl State {
             transaction.delete_node(path, *id);
         }
         let ephemerals = owned.len();
-        let paths = owned.into_iter().take(TOLD_EPHEMERALS).map(|(path, _)| path).collect();
-        self.session_ended(session, evidence, ephemerals, paths)
+        let paths = owned.into_iter().take(MAX_REPORTED_EPHEMERALS).map(|(path, _)| path).collect();
+        self.session_ended(session, details, ephemerals, paths)
     }
 
     /// Checks the condition of an `EndSession`.
-    pub(crate) fn judge_end(&self, session: SessionId, condition: EndCondition) -> Result<(), Void> {
+    pub(crate) fn validate_end(&self, session: SessionId, condition: EndCondition) -> Result<(), Void> {
         let row = self.sessions.get(session).ok_or(Void::NoSession)?;
         match condition {
             EndCondition::Always => Ok(()),
             EndCondition::StillGeneration(expected) if expected == row.generation => Ok(()),
             EndCondition::StillGeneration(_) => Err(Void::Moved),
             EndCondition::InSequence(generation, sequence) => {
-                self.sessions.judge(WriteId { session, generation, sequence })
+                self.sessions.check_sequence(WriteId { session, generation, sequence })
             }
         }
     }
@@ -361,7 +361,7 @@ impl State {
     pub(crate) fn session_ended(
         &mut self,
         session: SessionId,
-        evidence: Evidence,
+        details: EndDetails,
         ephemerals: usize,
         paths: Vec<String>,
     ) -> Outcome {
@@ -370,7 +370,7 @@ impl State {
         let zxid = self.position.zxid.next();
         self.sessions.remove(session);
         self.commit(zxid);
-        let Evidence { cause, last_heard_ms, owner } = evidence;
+        let EndDetails { cause, last_heard_ms, owner } = details;
         Outcome::SessionEnded(SessionEnded {
             session,
             generation,
@@ -405,8 +405,8 @@ impl State {
 
     /// Returns the age of a znode. Uses wall time if the log carries no witnessed time.
     fn age_ms(&self, meta: &Meta, now: Moment) -> i64 {
-        if self.witness.has_begun() {
-            now.witnessed_ms.saturating_sub(self.witness.written_ms(meta.mtime, meta.mzxid))
+        if self.witnessed_clock.has_begun() {
+            now.witnessed_ms.saturating_sub(self.witnessed_clock.written_ms(meta.mtime, meta.mzxid))
         } else {
             now.time_ms.saturating_sub(meta.mtime).min(now.witnessed_ms)
         }
@@ -439,7 +439,7 @@ impl State {
             time_ms: self.position.time_ms,
             changes,
             over_quota: Vec::new(),
-            removable: most_removed(&[], &self.settings),
+            removable: removal_limit(&[], &self.settings),
         }
     }
 
@@ -517,13 +517,13 @@ impl State {
 
     fn combine_digests(&self, znodes: u64, sessions: u64) -> u64 {
         let membership = digest::of_membership(&self.membership);
-        let rare = membership.into_iter().chain(digest::of_witness(&self.witness));
+        let rare = membership.into_iter().chain(digest::of_witnessed_clock(&self.witnessed_clock));
         digest::agreement(znodes, sessions, &self.position, &self.settings, &self.lanes, rare)
     }
 }
 
 /// Diagnostic details from the command that ends a session.
-pub(crate) struct Evidence {
+pub(crate) struct EndDetails {
     pub(crate) cause: EndCause,
     pub(crate) last_heard_ms: i64,
     pub(crate) owner: Slot,

@@ -54,21 +54,23 @@ impl Transaction<'_, '_> {
     /// Performs an operation.
     pub(crate) fn run(
         &mut self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         operation: &Operation<'_>,
     ) -> Result<OpResult, ErrorCode> {
         match operation {
             Operation::Create { path, data, acl, flags, kind, want_stat } => {
-                let created = self.create(who, path, *data, acl.as_deref(), *flags, *kind)?;
+                let created = self.create(requester, path, *data, acl.as_deref(), *flags, *kind)?;
                 Ok(OpResult::Created { path: created.path, stat: want_stat.then_some(created.stat) })
             }
-            Operation::Delete { path, version } => self.delete(who, path, *version),
-            Operation::SetData { path, data, version } => self.set_data(who, path, *data, *version),
-            Operation::SetAcl { path, acl, version } => self.set_acl(who, path, acl.as_deref(), *version),
-            Operation::Check { path, version } => self.check(who, path, *version),
-            Operation::Keeper(operation) => self.run_keeper(who, operation),
-            Operation::PutBack(step) => self.put_back(who, step),
-            Operation::Multi(operations) => Ok(OpResult::Multi(self.multi(who, operations))),
+            Operation::Delete { path, version } => self.delete(requester, path, *version),
+            Operation::SetData { path, data, version } => self.set_data(requester, path, *data, *version),
+            Operation::SetAcl { path, acl, version } => {
+                self.set_acl(requester, path, acl.as_deref(), *version)
+            }
+            Operation::Check { path, version } => self.check(requester, path, *version),
+            Operation::Keeper(operation) => self.run_keeper(requester, operation),
+            Operation::PutBack(step) => self.restore_subtree(requester, step),
+            Operation::Multi(operations) => Ok(OpResult::Multi(self.multi(requester, operations))),
             // `State` handles reconfigs, so this one is nested in a multi.
             Operation::Reconfig(_) => Err(ErrorCode::MarshallingError),
         }
@@ -116,7 +118,7 @@ impl Transaction<'_, '_> {
 
     pub(crate) fn create(
         &mut self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         path: &str,
         data: Option<&[u8]>,
         acl: Option<&[AclEntry<'_>]>,
@@ -127,11 +129,11 @@ impl Transaction<'_, '_> {
         if mode.is_ttl() && !self.settings.extended_types_enabled {
             return Err(ErrorCode::Unimplemented);
         }
-        let owner = owner(mode, kind, who.session)?;
+        let owner = owner(mode, kind, requester.session)?;
         let slash = last_slash(path)?;
-        let acl = acl::fix_up(acl, who.auth, self.settings.feature_level)?;
+        let acl = acl::fix_up(acl, requester.auth, self.settings.feature_level)?;
         let parent = self.tree.znodes.lookup(&path[..slash]).ok_or(ErrorCode::NoNode)?;
-        self.permit(parent, Perms::CREATE, who)?;
+        self.permit(parent, Perms::CREATE, requester)?;
         let path = if mode.is_sequential() {
             Cow::Owned(format!("{path}{}", self.next_suffix(parent)))
         } else {
@@ -200,7 +202,7 @@ impl Transaction<'_, '_> {
 
     pub(crate) fn delete(
         &mut self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         path: &str,
         version: i32,
     ) -> Result<OpResult, ErrorCode> {
@@ -209,7 +211,7 @@ impl Transaction<'_, '_> {
             return Err(ErrorCode::BadArguments);
         }
         let parent = self.tree.znodes.lookup(&path[..slash]).ok_or(ErrorCode::NoNode)?;
-        self.permit(parent, Perms::DELETE, who)?;
+        self.permit(parent, Perms::DELETE, requester)?;
         // The whole path is looked up, not the name in the parent: the parent of "//a" is the root, but "//a" is not
         // "/a".
         let id = self.tree.znodes.lookup(path).ok_or(ErrorCode::NoNode)?;
@@ -224,13 +226,13 @@ impl Transaction<'_, '_> {
 
     pub(crate) fn set_data(
         &mut self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         path: &str,
         data: Option<&[u8]>,
         version: i32,
     ) -> Result<OpResult, ErrorCode> {
         let id = self.valid(path)?;
-        self.permit(id, Perms::WRITE, who)?;
+        self.permit(id, Perms::WRITE, requester)?;
         let znode = self.tree.znodes.get(id);
         let (current, old_len) = (znode.meta.version, znode.data_len());
         let growth = data.map_or(0, <[u8]>::len) as i64 - old_len as i64;
@@ -253,15 +255,15 @@ impl Transaction<'_, '_> {
 
     fn set_acl(
         &mut self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         path: &str,
         acl: Option<&[AclEntry<'_>]>,
         version: i32,
     ) -> Result<OpResult, ErrorCode> {
         ZnodePath::parse(path).map_err(|_| ErrorCode::BadArguments)?;
-        let acl = acl::fix_up(acl, who.auth, self.settings.feature_level)?;
+        let acl = acl::fix_up(acl, requester.auth, self.settings.feature_level)?;
         let id = self.tree.znodes.lookup(path).ok_or(ErrorCode::NoNode)?;
-        self.permit(id, Perms::ADMIN, who)?;
+        self.permit(id, Perms::ADMIN, requester)?;
         let aversion = self.tree.znodes.get(id).meta.aversion;
         expect_version(aversion, version)?;
 
@@ -272,22 +274,22 @@ impl Transaction<'_, '_> {
 
     pub(crate) fn check(
         &mut self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         path: &str,
         version: i32,
     ) -> Result<OpResult, ErrorCode> {
         let id = self.valid(path)?;
-        self.permit(id, Perms::READ, who)?;
+        self.permit(id, Perms::READ, requester)?;
         expect_version(self.tree.znodes.get(id).meta.version, version)?;
         Ok(OpResult::Checked)
     }
 
-    fn multi(&mut self, who: Requester<'_>, operations: &[Operation<'_>]) -> Vec<MultiResult> {
+    fn multi(&mut self, requester: Requester<'_>, operations: &[Operation<'_>]) -> Vec<MultiResult> {
         let noted = self.changes.as_ref().map_or(0, |changes| changes.len());
         self.tree.begin_undoable();
-        self.removable = crate::keeper::most_removed(operations, self.settings);
+        self.removable = crate::keeper::removal_limit(operations, self.settings);
         let mut results = Vec::with_capacity(operations.len());
-        let Err(error) = self.run_all(who, operations, &mut results) else {
+        let Err(error) = self.run_all(requester, operations, &mut results) else {
             self.tree.keep();
             return results;
         };
@@ -301,14 +303,14 @@ impl Transaction<'_, '_> {
     /// Runs operations of a multi up to the first that fails.
     pub(crate) fn run_all(
         &mut self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         operations: &[Operation<'_>],
         results: &mut Vec<MultiResult>,
     ) -> Result<(), ErrorCode> {
         for operation in operations {
             let result = match operation {
                 Operation::Multi(_) => Err(ErrorCode::MarshallingError),
-                operation => self.run(who, operation),
+                operation => self.run(requester, operation),
             };
             results.push(MultiResult::Done(result?));
         }
@@ -321,8 +323,13 @@ impl Transaction<'_, '_> {
         self.tree.znodes.lookup(path).ok_or(ErrorCode::NoNode)
     }
 
-    pub(crate) fn permit(&self, id: ZnodeId, wanted: Perms, who: Requester<'_>) -> Result<(), ErrorCode> {
-        let allowed = self.settings.skip_acl || self.tree.acl(id).allows(wanted, who.auth);
+    pub(crate) fn permit(
+        &self,
+        id: ZnodeId,
+        wanted: Perms,
+        requester: Requester<'_>,
+    ) -> Result<(), ErrorCode> {
+        let allowed = self.settings.skip_acl || self.tree.acl(id).allows(wanted, requester.auth);
         if allowed { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
@@ -470,9 +477,9 @@ mod tests {
                 over_quota: Vec::new(),
                 removable: 0,
             };
-            let who = Requester { session: SessionId(1), auth: &[] };
+            let requester = Requester { session: SessionId(1), auth: &[] };
             let open = AclEntry::open();
-            let created = transaction.create(who, "/n", None, Some(&open), 2, NodeKind::Plain).unwrap();
+            let created = transaction.create(requester, "/n", None, Some(&open), 2, NodeKind::Plain).unwrap();
             names.push(created.path.to_string());
         }
         assert_eq!(names, ["/n2147483647", "/n-2147483648", "/n-2147483647"]);

@@ -303,7 +303,7 @@ impl Tree {
                 self.acls.release(znode.meta.acl);
             }
             Undo::Remove { id, parent, znode, path_len } => {
-                self.znodes.put_back(id, parent, *znode);
+                self.znodes.reinsert(id, parent, *znode);
                 self.derive(id, path_len);
             }
             Undo::Meta { id, meta } => self.alter(id, |znode| znode.meta = meta),

@@ -5,7 +5,7 @@ use std::sync::MutexGuard;
 use ostler_types::{AuthId, Perms, Stat};
 
 use crate::acl::AclList;
-use crate::pin::{Family, Pin, Saved, SavedSlot};
+use crate::pin::{ChildLinks, Pin, Saved, SavedSlot};
 use crate::state::State;
 use crate::tree::Tree;
 use crate::znodes::{Owner, Znode, ZnodeId};
@@ -110,7 +110,7 @@ impl View<'_> {
         self.content(znode).map_or_else(|| self.tree.znodes.get(znode.0), |(znode, _)| znode)
     }
 
-    fn family(&self, znode: ZnodeKey) -> Family {
+    fn family(&self, znode: ZnodeKey) -> ChildLinks {
         let saved = self.slot(znode.0).and_then(|slot| slot.family);
         saved.unwrap_or_else(|| self.tree.znodes.get(znode.0).family())
     }

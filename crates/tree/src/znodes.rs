@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::acl::{AclCache, AclId};
 use crate::digest::ContentHash;
-use crate::pin::{Family, Pins};
+use crate::pin::{ChildLinks, Pins};
 use crate::snapshot::Stash;
 
 /// A znode's index in the slab. Ids are local to one server: they are reused, and are exported only inside a snapshot.
@@ -114,10 +114,10 @@ impl Znode {
         self.links.child_count
     }
 
-    pub(crate) fn family(&self) -> Family {
+    pub(crate) fn family(&self) -> ChildLinks {
         let Links { first_child, next, child_count, .. } = self.links;
         let linked = |id: u32| (id != NONE).then_some(ZnodeId(id));
-        Family { first_child: linked(first_child), next_sibling: linked(next), child_count }
+        ChildLinks { first_child: linked(first_child), next_sibling: linked(next), child_count }
     }
 
     pub(crate) fn data_len(&self) -> usize {
@@ -164,13 +164,13 @@ struct Chunk {
     /// Bitmap of the free slots.
     free: [u64; CHUNK / 64],
     live: usize,
-    /// Whether it is in [`ZnodeStore::roomy`].
-    is_roomy: bool,
+    /// Whether it is in [`ZnodeStore::non_full`].
+    is_non_full: bool,
 }
 
 impl Chunk {
     fn new() -> Chunk {
-        Chunk { slots: Vec::new(), free: [u64::MAX; CHUNK / 64], live: 0, is_roomy: false }
+        Chunk { slots: Vec::new(), free: [u64::MAX; CHUNK / 64], live: 0, is_non_full: false }
     }
 
     fn first_free(&self) -> Option<usize> {
@@ -187,15 +187,15 @@ impl Chunk {
 pub(crate) struct ZnodeStore {
     chunks: Vec<Chunk>,
     /// Chunks with free slots. May include chunks that have since been filled or deallocated.
-    roomy: Vec<u32>,
+    non_full: Vec<u32>,
     /// Deallocated chunks, used when no other has a free slot. May include chunks that have since been reallocated.
     vacant: Vec<u32>,
     /// Number of empty chunks that are still allocated.
     spare: usize,
     live: usize,
-    /// Number of removed znodes that were [reinserted](Self::put_back). A reinserted znode becomes its parent's last
+    /// Number of removed znodes that were [reinserted](Self::reinsert). A reinserted znode becomes its parent's last
     /// child.
-    pub(crate) put_back: u64,
+    pub(crate) reinsertions: u64,
     index: NameIndex,
     /// Present during a snapshot walk.
     pub(crate) stash: Option<Stash>,
@@ -207,11 +207,11 @@ impl ZnodeStore {
     pub(crate) fn new(index_seed: u64) -> Self {
         ZnodeStore {
             chunks: Vec::new(),
-            roomy: Vec::new(),
+            non_full: Vec::new(),
             vacant: Vec::new(),
             spare: 0,
             live: 0,
-            put_back: 0,
+            reinsertions: 0,
             index: NameIndex::new(index_seed),
             stash: None,
             pins: Pins::default(),
@@ -355,12 +355,12 @@ impl ZnodeStore {
     }
 
     /// Reinserts a removed znode into its former slot, as the last child of its parent.
-    pub(crate) fn put_back(&mut self, id: ZnodeId, parent: Option<ZnodeId>, znode: Znode) {
+    pub(crate) fn reinsert(&mut self, id: ZnodeId, parent: Option<ZnodeId>, znode: Znode) {
         self.fill(id, znode);
         if let Some(parent) = parent {
             self.link(parent, id);
         }
-        self.put_back += 1;
+        self.reinsertions += 1;
     }
 
     /// Makes `id` the last child of `parent`, which has none of that name.
@@ -416,15 +416,15 @@ impl ZnodeStore {
 
     /// A free slot.
     fn free_id(&mut self) -> ZnodeId {
-        while let Some(&number) = self.roomy.last() {
+        while let Some(&number) = self.non_full.last() {
             let chunk = &mut self.chunks[number as usize];
             if !chunk.has_memory() {
                 self.vacant.push(number);
             } else if let Some(slot) = chunk.first_free() {
                 return ZnodeId(number * CHUNK as u32 + slot as u32);
             }
-            chunk.is_roomy = false;
-            self.roomy.pop();
+            chunk.is_non_full = false;
+            self.non_full.pop();
         }
         let vacant = std::iter::from_fn(|| self.vacant.pop());
         let mut vacant = vacant.filter(|&number| !self.chunks[number as usize].has_memory());
@@ -446,8 +446,8 @@ impl ZnodeStore {
         let chunk = &mut self.chunks[number];
         if !chunk.has_memory() {
             chunk.slots.reserve_exact(CHUNK);
-            if !std::mem::replace(&mut chunk.is_roomy, true) {
-                self.roomy.push(number as u32);
+            if !std::mem::replace(&mut chunk.is_non_full, true) {
+                self.non_full.push(number as u32);
             }
         } else if chunk.live == 0 {
             self.spare -= 1;
@@ -470,8 +470,8 @@ impl ZnodeStore {
         chunk.free[slot / 64] |= 1 << (slot % 64);
         chunk.live -= 1;
         self.live -= 1;
-        if !std::mem::replace(&mut chunk.is_roomy, true) {
-            self.roomy.push(number as u32);
+        if !std::mem::replace(&mut chunk.is_non_full, true) {
+            self.non_full.push(number as u32);
         }
         if chunk.live == 0 {
             if self.spare < SPARE_CHUNKS {
@@ -579,7 +579,7 @@ struct NameIndex {
 
 const TABLES: usize = 1024;
 /// Tables up to this capacity are never shrunk.
-const LEAST_SHRUNK: usize = 64;
+const MIN_SHRINK_CAPACITY: usize = 64;
 
 impl NameIndex {
     fn new(seed: u64) -> Self {
@@ -607,7 +607,7 @@ impl NameIndex {
         if let Ok(entry) = table.find_entry(hash, |&other| other == id) {
             entry.remove();
         }
-        if table.capacity() > LEAST_SHRUNK && table.len() < table.capacity() / 8 {
+        if table.capacity() > MIN_SHRINK_CAPACITY && table.len() < table.capacity() / 8 {
             table.shrink_to(table.len() * 2, |&id| {
                 let (parent, name) = key(id);
                 name_hash(seed, parent, name)
@@ -654,12 +654,12 @@ mod tests {
         znodes.chunks.iter().filter(|chunk| chunk.has_memory()).count()
     }
 
-    fn room_in_index(znodes: &ZnodeStore) -> usize {
+    fn index_capacity(znodes: &ZnodeStore) -> usize {
         znodes.index.tables.iter().map(HashTable::capacity).sum()
     }
 
     #[test]
-    fn memory_goes_with_the_znodes_and_places_are_given_back() {
+    fn removing_znodes_frees_memory_and_slots() {
         const ZNODES: usize = 200 * CHUNK;
         let mut znodes = ZnodeStore::new(1);
         let root = znodes.insert(None, znode(""));
@@ -669,13 +669,13 @@ mod tests {
             assert_eq!(znodes.len(), ZNODES + 1);
             // Slots are used again.
             assert_eq!(znodes.slots() as usize, 201 * CHUNK, "round {round}");
-            assert!(room_in_index(&znodes) >= ZNODES);
+            assert!(index_capacity(&znodes) >= ZNODES);
             let mut removed: Vec<(ZnodeId, Znode)> = ids.iter().map(|&id| (id, znodes.remove(id))).collect();
             assert_eq!(with_memory(&znodes), SPARE_CHUNKS + 1);
-            assert!(room_in_index(&znodes) <= TABLES * LEAST_SHRUNK, "{}", room_in_index(&znodes));
+            assert!(index_capacity(&znodes) <= TABLES * MIN_SHRINK_CAPACITY, "{}", index_capacity(&znodes));
             // After the undo, each znode is in its original slot.
             while let Some((id, znode)) = removed.pop() {
-                znodes.put_back(id, Some(root), znode);
+                znodes.reinsert(id, Some(root), znode);
             }
             for (number, &id) in ids.iter().enumerate() {
                 assert_eq!(znodes.child(root, &number.to_string()), Some(id));
@@ -692,7 +692,7 @@ mod tests {
         znodes.chunks.resize_with(CHUNKS, Chunk::new);
         let one_in_each = || (0..CHUNKS).map(|chunk| ZnodeId((chunk * CHUNK + 70) as u32));
         for round in 0..2 {
-            one_in_each().for_each(|id| znodes.put_back(id, None, znode("")));
+            one_in_each().for_each(|id| znodes.reinsert(id, None, znode("")));
             assert_eq!(with_memory(&znodes), CHUNKS);
             one_in_each().for_each(|id| drop(znodes.remove(id)));
             assert_eq!(with_memory(&znodes), SPARE_CHUNKS, "round {round}");
@@ -736,7 +736,7 @@ mod tests {
         znodes.index.tables[table(name_hash(1, root.0, "last"))] = HashTable::with_capacity(1_000);
         let last = znodes.insert(Some(root), znode("last"));
         znodes.remove(last);
-        assert!(room_in_index(&znodes) <= LEAST_SHRUNK, "{}", room_in_index(&znodes));
+        assert!(index_capacity(&znodes) <= MIN_SHRINK_CAPACITY, "{}", index_capacity(&znodes));
     }
 
     #[test]

@@ -138,7 +138,7 @@ fn the_newest_version_is_what_is_written() {
 
 /// Older releases can read the snapshots of an ensemble that uses no newer features.
 #[test]
-fn what_older_versions_could_say_is_written_as_then() {
+fn states_without_new_features_use_the_older_format() {
     for (version, joining) in [(5, "server.3=c:1:2;3"), (6, JOINING)] {
         let stream = snapshot(&mut state_with_everything(joining, None));
         assert!(stream == std::fs::read(golden(version, "bin")).unwrap(), "version {version}");

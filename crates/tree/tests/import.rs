@@ -75,13 +75,13 @@ fn stored(state: &State) -> Stored {
 }
 
 /// A random request of a client: a kind, two names, a session.
-type Wish = (u8, u8, u8, u8);
+type ClientRequest = (u8, u8, u8, u8);
 
 /// The transactions that a server makes of these requests. Impossible ones do not enter the log.
-fn history(wishes: &[Wish]) -> Vec<Change> {
+fn history(client_requests: &[ClientRequest]) -> Vec<Change> {
     let mut changes = vec![Change::Open(1), Change::Open(2)];
     let mut next_session = 3;
-    for &(kind, parent, name, session) in wishes {
+    for &(kind, parent, name, session) in client_requests {
         let state = server_after(&changes);
         let znodes = stored(&state);
         let parent = ["", "/a", "/b", "/a/c"][usize::from(parent) % 4];
@@ -153,11 +153,11 @@ proptest! {
 
     #[test]
     fn a_snapshot_written_meanwhile_and_the_log_make_the_state_of_the_server(
-        wishes in prop::collection::vec(any::<Wish>(), 1..50),
+        client_requests in prop::collection::vec(any::<ClientRequest>(), 1..50),
         from in any::<prop::sample::Index>(),
         pace in prop::collection::vec(any::<u8>(), 1..20),
     ) {
-        let changes = history(&wishes);
+        let changes = history(&client_requests);
         let from = from.index(changes.len() + 1);
         let mut importer = fuzzy_snapshot(&changes, from, &pace);
         for (change, number) in changes.iter().zip(1..).skip(from) {
@@ -175,7 +175,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_no_tree_is_refused() {
+fn an_invalid_tree_is_rejected() {
     let stat = StoredStat::default();
     let mut importer = Importer::new(1);
     let no_parent = importer.znode("/a", None, -1, &stat);
@@ -200,7 +200,7 @@ fn what_is_no_tree_is_refused() {
 }
 
 #[test]
-fn what_has_no_list_is_for_the_super_user_alone() {
+fn a_znode_without_an_acl_is_restricted_to_the_super_user() {
     let mut importer = Importer::of_new_server(1);
     importer.acl(4, vec![Acl::new(Perms::ALL, "other", "app")]);
     for (path, acl) in [("/locked", 9), ("/open", -1), ("/other", 4)] {
@@ -230,7 +230,7 @@ fn new_sessions_get_ids_that_imported_ones_do_not_have() {
 }
 
 #[test]
-fn what_nobody_could_reach_is_left_out() {
+fn unreachable_znodes_are_omitted() {
     let stat = StoredStat { pzxid: Zxid(3), ..StoredStat::default() };
     let mut importer = Importer::of_new_server(1);
     for path in ["/zookeeper/ostler", "/zookeeper/ostler/a", "/zookeeper/ostlers"] {
@@ -292,7 +292,7 @@ fn a_parent_that_is_newer_than_a_transaction_does_not_go_back() {
 }
 
 #[test]
-fn the_stored_owner_tells_the_kind_of_a_znode_and_the_kinds_are_counted() {
+fn znode_kinds_are_decoded_from_the_owner_and_counted() {
     const TTL: i64 = 0xff << 56;
     let ephemeral = |id| (id, Some(Owner::Ephemeral(SessionId(id))));
     // Two sessions of a server 255, and one that has ended.
@@ -322,7 +322,7 @@ fn the_stored_owner_tells_the_kind_of_a_znode_and_the_kinds_are_counted() {
 }
 
 #[test]
-fn a_history_is_continued_from_any_zxid_that_leaves_room() {
+fn a_history_continues_from_any_zxid_below_the_limit() {
     const GREATEST: i64 = 0x7fff << 48;
     for (zxid, is_continued) in [(-1, false), (0, true), (GREATEST, true), (GREATEST + 1, false)] {
         let zxid = Zxid(zxid);
@@ -362,7 +362,7 @@ fn the_end_of_a_session_deletes_what_it_owns_and_what_it_names() {
 }
 
 #[test]
-fn what_the_snapshot_has_already_is_replaced_and_lists_of_no_znode_are_dropped() {
+fn replay_replaces_existing_znodes_and_drops_unused_acls() {
     let mut importer = Importer::of_new_server(1);
     importer.open_session(SessionId(1), 10_000, [1; 32]);
     importer.acl(4, acl(5));

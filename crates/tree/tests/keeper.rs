@@ -56,7 +56,7 @@ fn checks_and_refusals_are_answered_and_change_no_znode() {
 }
 
 #[test]
-fn a_recursive_delete_tells_of_each_znode_and_of_the_children_of_the_parent_that_stays() {
+fn a_recursive_delete_triggers_events_for_each_znode_and_the_parent() {
     let changes = write(&mut state(), 2, Op::RemoveRecursive { path: "/a", limit: 2 }).unwrap();
     let events: Vec<_> = changes.iter().map(|change| (change.event, &*change.path)).collect();
     assert_eq!(events, [(NodeDeleted, "/a/b"), (NodeDeleted, "/a"), (NodeChildrenChanged, "/")]);

@@ -220,7 +220,7 @@ fn assert_settled(state: &State, leader: &Leader, roles: &BTreeMap<u8, Role>) {
 }
 
 #[test]
-fn a_snapshot_has_the_change_of_a_disk_that_is_under_way() {
+fn a_snapshot_includes_a_pending_disk_replacement() {
     let mut state = ensemble(&[(1, Role::Participant), (2, Role::Participant)].into(), &[]);
     let (server, node) = (Slot(2), NodeId(200));
     assert_eq!(
@@ -231,7 +231,7 @@ fn a_snapshot_has_the_change_of_a_disk_that_is_under_way() {
 }
 
 #[test]
-fn a_state_that_is_founded_again_has_only_the_new_members() {
+fn resetting_the_membership_keeps_only_the_new_members() {
     let mut state = ensemble(&[(1, Role::Participant), (2, Role::Participant)].into(), &[]);
     let member = Member { node: Some(disk(3)), spec: spec(3, Role::Participant) };
     state.refound([(3.into(), member)].into());

@@ -69,7 +69,7 @@ proptest! {
     /// A snapshot written in slices during changes equals the state at its start, and the restored state behaves like
     /// the original.
     #[test]
-    fn a_snapshot_is_exact_and_a_restored_state_goes_on_alike(
+    fn a_snapshot_is_exact_and_a_restored_state_behaves_identically(
         before in prop::collection::vec(step(), 0..120),
         after in prop::collection::vec(step(), 0..120),
         slots in 1u32..4,
@@ -110,7 +110,7 @@ proptest! {
 
     /// Corruption is detected: if a corrupted stream can be restored at all, the result is the original state.
     #[test]
-    fn a_damaged_snapshot_is_refused(
+    fn a_corrupt_snapshot_is_rejected(
         steps in prop::collection::vec(step(), 0..60),
         damage in prop::collection::vec((any::<prop::sample::Index>(), 1u8..), 1..3),
         cut in prop::option::of(any::<prop::sample::Index>()),

@@ -63,7 +63,7 @@ fn error_of(parts: &[&[u8]]) -> Option<RestoreError> {
 }
 
 #[test]
-fn a_snapshot_shows_its_beginning_wherever_it_stands_when_things_change() {
+fn a_snapshot_shows_its_start_state_despite_concurrent_changes() {
     for slices in 0..12 {
         let mut state = world();
         for (session, path, flags) in [(1, "/a", 0), (1, "/a/b", 0), (3, "/e", 1), (1, "/z", 0)] {
@@ -126,7 +126,7 @@ fn a_stream_may_come_in_pieces_of_any_size() {
 }
 
 #[test]
-fn zeros_in_place_of_a_record_are_damage_wherever_a_piece_ends() {
+fn a_zeroed_record_is_corrupt_at_any_chunk_boundary() {
     let (second, ..) = records(STREAM)[1];
     let stream = [&STREAM[..second], &[0; 16]].concat();
     let expected = Some(RestoreError::Damaged { offset: second as u64, what: "it is too short" });
@@ -136,7 +136,7 @@ fn zeros_in_place_of_a_record_are_damage_wherever_a_piece_ends() {
 }
 
 #[test]
-fn a_record_of_a_newer_version_is_refused_with_its_place() {
+fn a_record_of_a_newer_version_is_rejected_with_its_offset() {
     for (at, kind, _) in records(STREAM) {
         let version = match kind {
             SETTINGS | MEMBERSHIP => 3,
@@ -151,7 +151,7 @@ fn a_record_of_a_newer_version_is_refused_with_its_place() {
 }
 
 #[test]
-fn each_figure_of_the_footer_is_checked() {
+fn each_footer_field_is_checked() {
     for (from_end, what) in [
         (1, "the digest is not that of the footer"),
         (9, "the digest is not that of the footer"),
@@ -165,7 +165,7 @@ fn each_figure_of_the_footer_is_checked() {
 }
 
 #[test]
-fn a_record_that_no_server_writes_is_damage() {
+fn an_impossible_record_is_reported_as_corrupt() {
     const UNREADABLE: Option<&str> = Some("its fields cannot be read");
     let (at, footer) = first(FOOTER);
     let longs = |longs: &[i64]| Vec::from_iter(longs.iter().flat_map(|long| long.to_be_bytes()));

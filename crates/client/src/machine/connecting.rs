@@ -15,7 +15,7 @@ use ostler_connection::frames::FrameBuffer;
 
 /// A connection that is waiting for the handshake response.
 #[derive(Debug)]
-pub(super) struct Greeting {
+pub(super) struct Handshaking {
     pub(super) server: ServerAddress,
     pub(super) deadline: Duration,
     pub(super) timeout: Duration,
@@ -99,8 +99,8 @@ impl<T: Caller> Machine<T> {
         self.output.clear();
         (self.written, self.written_total) = (0, 0);
         // An abandoned session must be closed first.
-        let given_up = self.given_up.as_ref().map(|given_up| &given_up.session);
-        let known = given_up.or(self.session.as_ref()).filter(|session| session.is_real);
+        let abandoned = self.abandoned.as_ref().map(|abandoned| &abandoned.session);
+        let known = abandoned.or(self.session.as_ref()).filter(|session| session.has_quorum);
         let asked = self.rotation.spread(self.config.session_timeout, self.config.timeout_jitter);
         ConnectRequest {
             protocol_version: 0,
@@ -114,7 +114,8 @@ impl<T: Caller> Machine<T> {
         }
         .encode(&mut self.output);
         let session = known.map_or(SessionId::NONE, |session| session.id);
-        self.phase = Phase::Greeting(Greeting { server, timeout, deadline, sent_at: self.now, session });
+        self.phase =
+            Phase::Handshaking(Handshaking { server, timeout, deadline, sent_at: self.now, session });
     }
 
     /// Reports that an attempt has failed.
@@ -141,24 +142,24 @@ impl<T: Caller> Machine<T> {
     }
 
     /// Handles the handshake response.
-    pub(super) fn greeted(&mut self, payload: &[u8]) {
-        let Phase::Greeting(greeting) = std::mem::replace(&mut self.phase, Phase::Over) else { return };
-        let Greeting { server, sent_at, session: asked, .. } = &greeting;
+    pub(super) fn handle_handshake(&mut self, payload: &[u8]) {
+        let Phase::Handshaking(greeting) = std::mem::replace(&mut self.phase, Phase::Over) else { return };
+        let Handshaking { server, sent_at, session: asked, .. } = &greeting;
         let refuse = |error: ProtocolError| AttemptError::Protocol { server: server.clone(), error };
         let response = match ConnectResponse::decode(payload) {
             Ok(response) => response,
             Err(error) => {
                 let error = refuse(error.into());
-                self.phase = Phase::Greeting(greeting);
-                return self.give_up_attempt(error);
+                self.phase = Phase::Handshaking(greeting);
+                return self.cancel_attempt(error);
             }
         };
         let is_resumed = *asked != SessionId::NONE;
         if response.is_expired() && is_resumed {
             self.actions.push_back(Action::Disconnect);
             self.phase = Phase::Waiting { until: self.now };
-            if self.given_up.is_some() {
-                return self.forget_given_up();
+            if self.abandoned.is_some() {
+                return self.forget_abandoned();
             }
             return self.expire(EndCause::ExpiredAtServer);
         }
@@ -167,11 +168,11 @@ impl<T: Caller> Machine<T> {
             || response.session == SessionId::NONE
         {
             let error = refuse(ProtocolError::WrongSession { got: response.session, asked: *asked });
-            self.phase = Phase::Greeting(greeting);
-            return self.give_up_attempt(error);
+            self.phase = Phase::Handshaking(greeting);
+            return self.cancel_attempt(error);
         }
-        if let Some(given_up) = &mut self.given_up {
-            given_up.was_told = true;
+        if let Some(abandoned) = &mut self.abandoned {
+            abandoned.may_have_sent_close = true;
             ostler_wire::Request::CloseSession.encode(ostler_types::Xid(1), &mut self.output);
             self.phase = Phase::Leaving { deadline: self.now + greeting.timeout };
             return;
@@ -185,15 +186,15 @@ impl<T: Caller> Machine<T> {
         if is_new {
             self.sessions += 1;
         }
-        if self.continuity.pending.is_none() {
-            self.continuity.resumed();
+        if self.carry_over.pending.is_none() {
+            self.carry_over.resumed();
         }
-        if is_new && let Some(pending) = &mut self.continuity.pending {
-            pending.away = self.now.saturating_sub(pending.heard_at);
+        if is_new && let Some(pending) = &mut self.carry_over.pending {
+            pending.away = self.now.saturating_sub(pending.last_contact);
         }
         // A server without a quorum does not keep sessions alive.
-        let heard_at = match &self.session {
-            Some(session) if is_resumed && is_read_only => session.heard_at,
+        let last_contact = match &self.session {
+            Some(session) if is_resumed && is_read_only => session.last_contact,
             _ => *sent_at,
         };
         self.session = Some(Session {
@@ -201,8 +202,8 @@ impl<T: Caller> Machine<T> {
             password,
             timeout,
             number: self.sessions - 1,
-            heard_at,
-            is_real: is_resumed || !is_read_only,
+            last_contact,
+            has_quorum: is_resumed || !is_read_only,
         });
         self.begin_serving(greeting.server, is_read_only);
     }
@@ -213,9 +214,9 @@ impl<T: Caller> Machine<T> {
         // reachable.
         let setting_watches = &mut self.setting_watches;
         self.queue.retain(|request| {
-            let is_taken_back = request.is_taken_back();
-            *setting_watches -= usize::from(is_taken_back && request.sets_watch());
-            !is_taken_back
+            let is_cancelled = request.is_cancelled();
+            *setting_watches -= usize::from(is_cancelled && request.sets_watch());
+            !is_cancelled
         });
         let Some(server) = self.rotation.next() else {
             self.phase = Phase::Listing { deadline: self.now + listing_timeout(&self.config) };
@@ -228,13 +229,14 @@ impl<T: Caller> Machine<T> {
             let share = session_timeout / self.rotation.servers().max(2);
             share.clamp(ATTEMPT_BOUNDS.0, ATTEMPT_BOUNDS.1)
         });
-        let timeout = if self.farewell.is_some() { timeout.min(self.farewell_share()) } else { timeout };
+        let timeout =
+            if self.deferred_close.is_some() { timeout.min(self.close_attempt_timeout()) } else { timeout };
         self.actions.push_back(Action::Connect { attempt: self.attempts, server: server.clone() });
         self.phase = Phase::Dialing { server, timeout, deadline: self.now + timeout };
     }
 
     /// Cancels the attempt in progress.
-    pub(super) fn give_up_attempt(&mut self, error: AttemptError) {
+    pub(super) fn cancel_attempt(&mut self, error: AttemptError) {
         self.actions.push_back(Action::Disconnect);
         self.fail_attempt(error);
     }
@@ -258,11 +260,11 @@ impl<T: Caller> Machine<T> {
 
     /// Pauses before the next attempt.
     pub(super) fn wait(&mut self) {
-        let session = self.session.as_ref().filter(|session| session.is_real && self.sessions > 0);
+        let session = self.session.as_ref().filter(|session| session.has_quorum && self.sessions > 0);
         // The backoff is capped by the session's remaining time only until the session expires.
         let left = session.map(|session| session.expires_at().saturating_sub(self.now));
-        let pause = match self.farewell {
-            Some(_) => self.rotation.below(self.farewell_share() / self.rotation.servers()),
+        let pause = match self.deferred_close {
+            Some(_) => self.rotation.below(self.close_attempt_timeout() / self.rotation.servers()),
             None => self.rotation.pause(left.filter(|left| !left.is_zero())),
         };
         let until = self.now + pause;

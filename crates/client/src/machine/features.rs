@@ -10,9 +10,9 @@ use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_wire::keeper::{self, Feature};
 use ostler_wire::{OpCode, Request as Frame, Response};
 
-use super::doubt::Fate;
+use super::in_doubt::DeliveryState;
 use super::requests::{Reply, Request, Submission};
-use super::serving::What;
+use super::serving::Purpose;
 use super::{Caller, Machine, Phase};
 use crate::error::Error;
 
@@ -39,7 +39,7 @@ impl Features {
 
 /// Interval after which a missing feature is queried again. A server can gain features on an existing connection, when
 /// the last member of its ensemble is upgraded.
-const ASK_AGAIN: Duration = Duration::from_secs(60);
+const FEATURE_RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the data of a virtual znode, which the server provides and no transaction created. Other servers may have a
 /// real znode of that name.
@@ -76,17 +76,20 @@ impl<T: Caller> Machine<T> {
     }
 
     /// Whether the first queued request must wait for feature detection. Starts the detection if necessary.
-    pub(super) fn must_learn_features(&mut self) -> bool {
+    pub(super) fn must_detect_features(&mut self) -> bool {
         let (Phase::Serving(serving), Some(request)) = (&mut self.phase, self.queue.front()) else {
             return false;
         };
-        if request.needs.is_empty() || !matches!(request.fate, Fate::ToSend) || request.is_taken_back() {
+        if request.needs.is_empty()
+            || !matches!(request.delivery, DeliveryState::ToSend)
+            || request.is_cancelled()
+        {
             return false;
         }
         match &serving.features {
             Features::Asked => return true,
             Features::Known { since, .. }
-                if serving.features.have(&request.needs) || self.now < *since + ASK_AGAIN =>
+                if serving.features.have(&request.needs) || self.now < *since + FEATURE_RECHECK_INTERVAL =>
             {
                 return false;
             }
@@ -94,11 +97,11 @@ impl<T: Caller> Machine<T> {
         }
         let mut frame = Vec::new();
         Frame::GetData { path: keeper::FEATURE_FLAGS.into(), watch: false }.encode(Xid(0), &mut frame);
-        self.send(OpCode::GetData, &frame, What::Features);
+        self.send(OpCode::GetData, &frame, Purpose::Features);
         true
     }
 
-    pub(super) fn told_features(&mut self, result: Result<Reply, Error>) {
+    pub(super) fn handle_features(&mut self, result: Result<Reply, Error>) {
         if let Phase::Serving(serving) = &mut self.phase {
             let flags = data_of_server(result).unwrap_or_default();
             serving.features = Features::Known { flags, since: self.now };

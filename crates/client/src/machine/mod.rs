@@ -8,7 +8,7 @@
 //! ```text
 //!            .----------- every failure: Waiting ------------.
 //!            v                                               |
-//! Listing -> Waiting -> Dialing -> Greeting -> Serving ------'
+//! Listing -> Waiting -> Dialing -> Handshaking -> Serving ------'
 //!   (who?)   (pause)     (TCP)    (handshake)     |
 //!                                                 '-> Over: closed, refused, or expired without a successor
 //! ```
@@ -76,16 +76,16 @@
 //! A session that expired by the client's clock may still exist on the servers. Before opening the successor, the
 //! client uses one connection to close the old session (`Phase::Leaving`), which deletes its ephemerals.
 
+mod auth_required;
+mod carry_over;
 mod connecting;
-mod continuity;
-mod doubt;
-mod ending;
 mod features;
-mod overtaken;
+mod in_doubt;
+mod read_ordering;
 mod requests;
 mod rotation;
 mod serving;
-mod shut_out;
+mod session_end;
 mod watches;
 
 use std::collections::VecDeque;
@@ -96,7 +96,7 @@ use std::time::Duration;
 use ostler_types::{EventType, SessionId, Zxid};
 use ostler_wire::{OpCode, Response};
 
-pub use continuity::{Ephemeral, Recreated, Succession};
+pub use carry_over::{Ephemeral, Recreated, Succession};
 pub(crate) use features::data_of_server;
 pub use requests::{Caller, Effect, Reply, Retry, Submission};
 pub use rotation::Backoff;
@@ -109,13 +109,13 @@ use ostler_connection::LossCause;
 use ostler_connection::exchange::ProtocolError;
 use ostler_connection::frames::FrameBuffer;
 
-use connecting::Greeting;
-use continuity::Continuity;
-use ending::Farewell;
+use auth_required::AUTH_REQUIRED;
+use carry_over::CarryOver;
+use connecting::Handshaking;
 use requests::Request;
 use rotation::Rotation;
 use serving::Serving;
-use shut_out::SHUT_OUT;
+use session_end::DeferredClose;
 use watches::Watches;
 
 /// The settings of a machine. [`Options`](crate::Options) explains them.
@@ -219,10 +219,10 @@ struct Session {
     number: u64,
     /// Send time of the newest request that a server is known to have received. The servers restarted the session
     /// timeout at this time or later.
-    heard_at: Duration,
+    last_contact: Duration,
     /// Whether the session exists on a server with a quorum. A session opened by a read-only server cannot be resumed
     /// elsewhere.
-    is_real: bool,
+    has_quorum: bool,
 }
 
 impl Session {
@@ -231,16 +231,16 @@ impl Session {
     }
 
     fn expires_at(&self) -> Duration {
-        self.heard_at + self.timeout
+        self.last_contact + self.timeout
     }
 }
 
 /// A session that was closed or has expired locally, but may still exist on the servers.
 #[derive(Debug)]
-struct GivenUp {
+struct AbandonedSession {
     session: Session,
     /// Whether a server may have received closeSession.
-    was_told: bool,
+    may_have_sent_close: bool,
 }
 
 #[derive(Debug)]
@@ -256,7 +256,7 @@ enum Phase<T> {
         timeout: Duration,
         deadline: Duration,
     },
-    Greeting(Greeting),
+    Handshaking(Handshaking),
     /// Closing an abandoned session.
     Leaving {
         deadline: Duration,
@@ -296,7 +296,7 @@ pub struct Machine<T> {
     /// Number of sessions so far.
     sessions: u64,
     /// Must be closed before another session is opened.
-    given_up: Option<GivenUp>,
+    abandoned: Option<AbandonedSession>,
     last_zxid_seen: Zxid,
     /// Requests not sent yet, oldest first.
     queue: VecDeque<Request<T>>,
@@ -304,11 +304,11 @@ pub struct Machine<T> {
     watches: Watches,
     /// Number of requests without an answer that set a watch.
     setting_watches: usize,
-    continuity: Continuity,
+    carry_over: CarryOver,
     /// Callers waiting for the session to be closed. `Some` once closing has been requested.
     closing: Option<Vec<(T, Duration)>>,
     /// `Some` when the client is closed and closeSession is still to be sent.
-    farewell: Option<Farewell<T>>,
+    deferred_close: Option<DeferredClose<T>>,
     status: Status,
     input: FrameBuffer,
     output: Vec<u8>,
@@ -320,7 +320,7 @@ pub struct Machine<T> {
 }
 
 /// Lower bound of `max_reply_bytes` with `exactly_once`: the server's record of recent writes must fit.
-const LEAST_REPLY_BYTES: usize = 128 << 10;
+const MIN_REPLY_BYTES: usize = 128 << 10;
 
 impl<T: Caller> Machine<T> {
     /// Creates a machine that is about to connect.
@@ -335,15 +335,15 @@ impl<T: Caller> Machine<T> {
     /// ```
     pub fn new(mut config: Config, now: Duration) -> Self {
         if config.exactly_once {
-            config.max_reply_bytes = config.max_reply_bytes.max(LEAST_REPLY_BYTES);
+            config.max_reply_bytes = config.max_reply_bytes.max(MIN_REPLY_BYTES);
         }
         let session = config.resume.clone().map(|Credentials { id, password }| Session {
             id,
             password,
             timeout: config.session_timeout,
             number: 0,
-            heard_at: now,
-            is_real: true,
+            last_contact: now,
+            has_quorum: true,
         });
         let mut machine = Machine {
             now,
@@ -352,15 +352,15 @@ impl<T: Caller> Machine<T> {
             rotation: Rotation::new(config.backoff, config.seed),
             sessions: 0,
             session,
-            given_up: None,
+            abandoned: None,
             last_zxid_seen: config.last_zxid_seen,
             queue: VecDeque::new(),
             identities: Vec::new(),
             watches: Watches::default(),
             setting_watches: 0,
-            continuity: Continuity::default(),
+            carry_over: CarryOver::default(),
             closing: None,
-            farewell: None,
+            deferred_close: None,
             status: Status::new(),
             input: FrameBuffer::new(config.max_reply_bytes),
             output: Vec::new(),
@@ -419,19 +419,19 @@ impl<T: Caller> Machine<T> {
             Phase::Listing { deadline } | Phase::Dialing { deadline, .. } | Phase::Leaving { deadline } => {
                 Some(*deadline)
             }
-            Phase::Greeting(greeting) => Some(greeting.deadline),
+            Phase::Handshaking(greeting) => Some(greeting.deadline),
             Phase::Serving(serving) => {
                 self.session.as_ref().and_then(|session| serving.deadline(session.timeout))
             }
         };
-        let farewell = self.farewell.as_ref().map(|farewell| farewell.until);
-        [phase, self.expires_at(), farewell].into_iter().flatten().min()
+        let deferred_close = self.deferred_close.as_ref().map(|deferred_close| deferred_close.until);
+        [phase, self.expires_at(), deferred_close].into_iter().flatten().min()
     }
 
     /// When the session expires by this client's own clock.
     fn expires_at(&self) -> Option<Duration> {
         // The timeout of a session to resume is unknown until the server responds.
-        let session = self.session.as_ref().filter(|session| session.is_real && self.sessions > 0)?;
+        let session = self.session.as_ref().filter(|session| session.has_quorum && self.sessions > 0)?;
         (self.config.expire_by_clock && !self.is_over()).then(|| session.expires_at())
     }
 
@@ -452,8 +452,8 @@ impl<T: Caller> Machine<T> {
         if self.expires_at().is_some_and(|at| self.now >= at) {
             self.expire(EndCause::ExpiredByClock);
         }
-        if self.farewell.as_ref().is_some_and(|farewell| self.now >= farewell.until) {
-            self.give_up_farewell();
+        if self.deferred_close.as_ref().is_some_and(|deferred_close| self.now >= deferred_close.until) {
+            self.cancel_deferred_close();
         }
         match &self.phase {
             Phase::Waiting { until } if self.now >= *until => self.dial(),
@@ -462,11 +462,11 @@ impl<T: Caller> Machine<T> {
             }
             Phase::Dialing { server, timeout, deadline } if self.now >= *deadline => {
                 let error = AttemptError::TimedOut { server: server.clone(), timeout: *timeout };
-                self.give_up_attempt(error);
+                self.cancel_attempt(error);
             }
-            Phase::Greeting(greeting) if self.now >= greeting.deadline => {
+            Phase::Handshaking(greeting) if self.now >= greeting.deadline => {
                 let (server, timeout) = (greeting.server.clone(), greeting.timeout);
-                self.give_up_attempt(AttemptError::TimedOut { server, timeout });
+                self.cancel_attempt(AttemptError::TimedOut { server, timeout });
             }
             Phase::Leaving { deadline } if self.now >= *deadline => {
                 self.actions.push_back(Action::Disconnect);
@@ -477,7 +477,7 @@ impl<T: Caller> Machine<T> {
             Phase::Listing { .. }
             | Phase::Waiting { .. }
             | Phase::Dialing { .. }
-            | Phase::Greeting(_)
+            | Phase::Handshaking(_)
             | Phase::Leaving { .. }
             | Phase::Over => {}
         }
@@ -505,7 +505,7 @@ impl<T: Caller> Machine<T> {
         self.now = self.now.max(now);
         match &self.phase {
             Phase::Serving(_) => self.lose(cause),
-            Phase::Greeting(Greeting { server, .. }) => {
+            Phase::Handshaking(Handshaking { server, .. }) => {
                 let server = server.clone();
                 let is_refusal =
                     matches!(&cause, LossCause::Io(error) if error.kind() == ErrorKind::PermissionDenied);
@@ -526,7 +526,7 @@ impl<T: Caller> Machine<T> {
                 };
                 match is_refusal {
                     true => self.refuse_login(error),
-                    false => self.give_up_attempt(error),
+                    false => self.cancel_attempt(error),
                 }
             }
             // The next connection shows whether the session is closed.
@@ -624,17 +624,17 @@ impl<T: Caller> Machine<T> {
 
     /// Whether the program's requests are refused, because the client is closing or has ended.
     fn is_leaving(&self) -> bool {
-        self.is_over() || self.closing.is_some() || self.farewell.is_some()
+        self.is_over() || self.closing.is_some() || self.deferred_close.is_some()
     }
 
     fn has_connection(&self) -> bool {
-        matches!(self.phase, Phase::Greeting(_) | Phase::Leaving { .. } | Phase::Serving(_))
+        matches!(self.phase, Phase::Handshaking(_) | Phase::Leaving { .. } | Phase::Serving(_))
     }
 
     fn frame(&mut self, payload: &[u8]) {
         match &self.phase {
             Phase::Serving(_) => self.serve(payload),
-            Phase::Greeting(_) => self.greeted(payload),
+            Phase::Handshaking(_) => self.handle_handshake(payload),
             // The reply to closeSession, or a frame that was already in flight.
             Phase::Leaving { .. } => {
                 let Ok((header, _)) = ostler_wire::ReplyHeader::decode(payload) else { return };
@@ -642,10 +642,10 @@ impl<T: Caller> Machine<T> {
                     return;
                 }
                 self.actions.push_back(Action::Disconnect);
-                if header.err == 0 || self.farewell.is_none() {
-                    self.forget_given_up();
-                } else if header.err == SHUT_OUT.code() {
-                    self.give_up_farewell();
+                if header.err == 0 || self.deferred_close.is_none() {
+                    self.forget_abandoned();
+                } else if header.err == AUTH_REQUIRED.code() {
+                    self.cancel_deferred_close();
                 } else {
                     // For example, the server is read-only.
                     self.rotation.failed();
@@ -794,7 +794,7 @@ impl<T: Caller> Machine<T> {
     /// machine.unregister("/here", 7);
     /// ```
     pub fn unregister(&mut self, path: &str, id: u64) {
-        self.continuity.unregister(path, id);
+        self.carry_over.unregister(path, id);
     }
 
     /// The credentials to resume this session elsewhere.
@@ -807,7 +807,7 @@ impl<T: Caller> Machine<T> {
     /// assert_eq!(machine.credentials(), None);
     /// ```
     pub fn credentials(&self) -> Option<Credentials> {
-        let session = self.session.as_ref().filter(|session| session.is_real)?;
+        let session = self.session.as_ref().filter(|session| session.has_quorum)?;
         Some(Credentials { id: session.id, password: session.password.clone() })
     }
 

@@ -7,9 +7,9 @@ use ostler_wire::keeper::{AnyWrite, Feature, KeeperOp, Writes};
 use ostler_wire::multi::OpResult;
 use ostler_wire::{DecodeError, Limits, OpCode, Request as Frame, Response};
 
-use super::continuity::Ephemeral;
-use super::doubt::Fate;
-use super::overtaken::Overtaken;
+use super::carry_over::Ephemeral;
+use super::in_doubt::DeliveryState;
+use super::read_ordering::Overtaken;
 use super::watches::{WatchKind, WatcherId};
 use crate::error::{Error, RequestName, error_code};
 use ostler_connection::frames::{BODY_AT, XID_AT};
@@ -164,11 +164,11 @@ pub enum Retry {
 }
 
 /// Capacity in bytes that a frame keeps after it is truncated to the request's name.
-const MOST_NAMING: usize = 1 << 10;
+const MAX_NAME_CAPACITY: usize = 1 << 10;
 
 /// Maximum number of connections on which a request is sent, so that a request that breaks every connection is not
 /// retried forever.
-pub(super) const MOST_SENDS: u32 = 8;
+pub(super) const MAX_SENDS: u32 = 8;
 
 /// Whether an operation changes no znode.
 pub(super) fn is_read(op: OpCode) -> bool {
@@ -226,7 +226,7 @@ pub(super) struct Request<T> {
     pub(super) sends: u32,
     /// Whether it may have been executed before it was sent again.
     pub(super) is_repeated: bool,
-    pub(super) fate: Fate,
+    pub(super) delivery: DeliveryState,
     pub(super) overtaken: Option<Box<Overtaken>>,
 }
 
@@ -245,7 +245,7 @@ impl<T> Request<T> {
             submitted_at: now,
             sends: 0,
             is_repeated: false,
-            fate: Fate::ToSend,
+            delivery: DeliveryState::ToSend,
             overtaken: None,
         }
     }
@@ -302,18 +302,18 @@ impl<T> Request<T> {
         if self.op != OpCode::Multi {
             let path = Frame::path_of(self.op, &self.frame[BODY_AT..]).map_or(0, |path| path.len());
             self.frame.truncate(BODY_AT + size_of::<i32>() + path);
-            self.frame.shrink_to(MOST_NAMING);
+            self.frame.shrink_to(MAX_NAME_CAPACITY);
         }
     }
 
     /// Whether this waiting request is a write that may have been executed on an earlier connection.
-    pub(super) fn may_be_carried_out(&self) -> bool {
+    pub(super) fn may_be_applied(&self) -> bool {
         self.is_repeated && !is_read(self.op)
     }
 
     /// Whether it may be sent once more.
     pub(super) fn is_repeatable(&self, retry: Retry) -> bool {
-        self.sends < MOST_SENDS
+        self.sends < MAX_SENDS
             && match retry {
                 Retry::Never => false,
                 Retry::Reads => is_read(self.op),
@@ -325,7 +325,7 @@ impl<T> Request<T> {
 impl<T: Caller> Request<T> {
     /// Whether the caller is gone and the request need not be sent. A write that has been sent once cannot be
     /// cancelled, because later requests may depend on it.
-    pub(super) fn is_taken_back(&self) -> bool {
+    pub(super) fn is_cancelled(&self) -> bool {
         self.caller.is_gone() && (self.sends == 0 || is_read(self.op))
     }
 }

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_up_to_a_limit_and_start_again_after_a_good_connection() {
+    fn backoff_grows_to_a_limit_and_resets_after_a_healthy_connection() {
         let backoff = Backoff { first: Duration::from_millis(10), most: Duration::from_millis(100) };
         let longest = |failures: u32, good: bool| {
             (0..500)

@@ -7,13 +7,13 @@ use ostler_types::{ErrorCode, WatcherKind, Xid, Zxid};
 use ostler_wire::multi::OpResult;
 use ostler_wire::{DecodeError, OpCode, ReplyHeader, Request as Frame, Response};
 
+use super::auth_required::AUTH_REQUIRED;
+use super::carry_over::Step;
 use super::connecting::listing_timeout;
-use super::continuity::Step;
-use super::doubt::{Doubt, Fate, Memory};
 use super::features::Features;
-use super::overtaken::{self, Overtaken};
-use super::requests::{self, Effect, MOST_SENDS, Reply, Request};
-use super::shut_out::SHUT_OUT;
+use super::in_doubt::{DeliveryState, Doubt, OutcomeRecord};
+use super::read_ordering::{self, Overtaken};
+use super::requests::{self, Effect, MAX_SENDS, Reply, Request};
 use super::watches::{Batch, WatchKind};
 use super::{Action, Caller, Machine, Phase};
 use crate::address::ServerAddress;
@@ -31,11 +31,11 @@ const PROBE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration
 
 /// The purpose of a request.
 #[derive(Debug)]
-pub(super) enum What<T> {
+pub(super) enum Purpose<T> {
     User(Request<T>),
     Ping,
     /// Reads the server's record of earlier writes.
-    Memory,
+    OutcomeRecord,
     /// Reads the server's feature flags.
     Features,
     Identity(usize),
@@ -45,10 +45,10 @@ pub(super) enum What<T> {
     Close,
 }
 
-impl<T> What<T> {
+impl<T> Purpose<T> {
     fn decode_reply(&self, op: OpCode, body: &[u8]) -> Result<Response, DecodeError> {
         match self {
-            What::User(request) => request.decode_reply(body),
+            Purpose::User(request) => request.decode_reply(body),
             _ => Response::decode(op, body),
         }
     }
@@ -57,7 +57,7 @@ impl<T> What<T> {
 /// A request that waits for its reply on this connection.
 #[derive(Debug)]
 pub(super) struct InFlight<T> {
-    pub(super) what: What<T>,
+    pub(super) purpose: Purpose<T>,
     sent_at: Duration,
     /// The newest transaction known when it was sent.
     pub(super) seen: Zxid,
@@ -85,7 +85,7 @@ struct Probe {
 pub(super) struct Serving<T> {
     server: ServerAddress,
     pub(super) exchange: Exchange<InFlight<T>>,
-    pub(super) memory: Memory,
+    pub(super) outcome_record: OutcomeRecord,
     pub(super) features: Features,
     last_sent: Duration,
     pub(super) last_received: Duration,
@@ -96,7 +96,7 @@ pub(super) struct Serving<T> {
     /// Ephemerals that a throttled server did not create, and when to try each again.
     throttled: Vec<(Duration, String)>,
     /// Whether the connection has done more than the handshake.
-    is_good: bool,
+    is_healthy: bool,
     pub(super) close_sent: bool,
     pub(super) close_confirmed: bool,
 }
@@ -141,14 +141,14 @@ impl<T: Caller> Machine<T> {
         self.phase = Phase::Serving(Box::new(Serving {
             server,
             exchange: if self.config.exactly_once { exchange.telling() } else { exchange },
-            memory: Memory::None,
+            outcome_record: OutcomeRecord::None,
             features: Features::Unknown,
             last_sent: self.now,
             last_received: self.now,
             unanswered_ping: None,
             probe,
             throttled: Vec::new(),
-            is_good: false,
+            is_healthy: false,
             close_sent: false,
             close_confirmed: false,
         }));
@@ -159,7 +159,7 @@ impl<T: Caller> Machine<T> {
         for batch in self.watches.to_arm(self.config.max_watches_bytes) {
             self.set_watches(batch);
         }
-        self.ask_what_is_remembered(is_read_only);
+        self.query_write_outcomes(is_read_only);
         self.create_ephemerals();
         self.publish();
         self.complete_succession();
@@ -170,17 +170,17 @@ impl<T: Caller> Machine<T> {
     fn create_ephemerals(&mut self) {
         let Phase::Serving(serving) = &self.phase else { return };
         // Read-only servers create nothing. Before any write, the outcome of the earlier ones must be known.
-        if serving.probe.is_none() && serving.memory != Memory::Asked {
-            for path in self.continuity.to_create() {
+        if serving.probe.is_none() && serving.outcome_record != OutcomeRecord::Asked {
+            for path in self.carry_over.to_create() {
                 self.send_step(path, Step::Create);
             }
         }
     }
 
-    pub(super) fn send(&mut self, op: OpCode, frame: &[u8], what: What<T>) {
+    pub(super) fn send(&mut self, op: OpCode, frame: &[u8], purpose: Purpose<T>) {
         if let Phase::Serving(_) = &self.phase {
             let at = self.write(frame);
-            self.written_at(at, op, what);
+            self.written_at(at, op, purpose);
         }
     }
 
@@ -192,12 +192,12 @@ impl<T: Caller> Machine<T> {
     }
 
     /// Assigns the xid of the frame at `at`, and records the request as in flight.
-    fn written_at(&mut self, at: usize, op: OpCode, what: What<T>) {
+    fn written_at(&mut self, at: usize, op: OpCode, purpose: Purpose<T>) {
         let starts_at = self.written_total + (at - self.written) as u64;
         let Phase::Serving(serving) = &mut self.phase else { return };
         let seen = serving.exchange.last_zxid_seen();
         let in_flight =
-            InFlight { what, sent_at: self.now, seen, starts_at, is_poison: false, then: Vec::new() };
+            InFlight { purpose, sent_at: self.now, seen, starts_at, is_poison: false, then: Vec::new() };
         serving.last_sent = self.now;
         let xid = serving.exchange.send(op, in_flight);
         self.output[at..][XID_AT].copy_from_slice(&xid.0.to_be_bytes());
@@ -205,17 +205,17 @@ impl<T: Caller> Machine<T> {
 
     fn set_watches(&mut self, batch: Batch) {
         let (op, frame) = batch.request();
-        self.send(op, &frame, What::SetWatches(batch));
+        self.send(op, &frame, Purpose::SetWatches(batch));
     }
 
     pub(super) fn send_identity(&mut self, index: usize) {
         let frame = self.identities[index].frame.clone();
-        self.send(OpCode::Auth, &frame, What::Identity(index));
+        self.send(OpCode::Auth, &frame, Purpose::Identity(index));
     }
 
     fn send_step(&mut self, path: String, step: Step) {
-        if let Some((op, frame)) = self.continuity.request(&path, &step) {
-            self.send(op, &frame, What::Ephemeral(path, step));
+        if let Some((op, frame)) = self.carry_over.request(&path, &step) {
+            self.send(op, &frame, Purpose::Ephemeral(path, step));
         }
     }
 
@@ -224,8 +224,8 @@ impl<T: Caller> Machine<T> {
         // A request in flight or in the queue may set the same watch again. Its reply must find the watch set.
         let Phase::Serving(serving) = &self.phase else { return };
         if self.setting_watches > 0 {
-            let under_way = serving.exchange.tags().filter_map(|in_flight| match &in_flight.what {
-                What::User(request) => Some(request),
+            let under_way = serving.exchange.tags().filter_map(|in_flight| match &in_flight.purpose {
+                Purpose::User(request) => Some(request),
                 _ => None,
             });
             let sets_it = |request: &Request<T>| {
@@ -238,7 +238,7 @@ impl<T: Caller> Machine<T> {
         }
         let mut frame = Vec::new();
         Frame::RemoveWatches { path: path.into(), kind }.encode(Xid(0), &mut frame);
-        self.send(OpCode::RemoveWatches, &frame, What::RemoveWatch);
+        self.send(OpCode::RemoveWatches, &frame, Purpose::RemoveWatch);
     }
 
     /// Sends queued requests up to the limits on requests in flight and unwritten bytes.
@@ -249,8 +249,8 @@ impl<T: Caller> Machine<T> {
             if room == 0 || self.output.len() - self.written >= MAX_UNWRITTEN {
                 return;
             }
-            let (close_sent, memory) = (serving.close_sent, serving.memory);
-            if self.next_must_wait() || self.must_learn_features() {
+            let (close_sent, outcome_record) = (serving.close_sent, serving.outcome_record);
+            if self.next_must_wait() || self.must_detect_features() {
                 return;
             }
             let Some(mut request) = self.queue.pop_front() else {
@@ -260,33 +260,34 @@ impl<T: Caller> Machine<T> {
                     self.publish();
                     let mut frame = Vec::new();
                     Frame::CloseSession.encode(Xid(0), &mut frame);
-                    self.send(OpCode::CloseSession, &frame, What::Close);
+                    self.send(OpCode::CloseSession, &frame, Purpose::Close);
                     if let Phase::Serving(serving) = &mut self.phase {
                         serving.close_sent = true;
                     }
                 }
                 return;
             };
-            if let Fate::Answered(answer) = std::mem::take(&mut request.fate) {
-                self.answer_in_turn(request, answer);
+            if let DeliveryState::Answered(answer) = std::mem::take(&mut request.delivery) {
+                self.answer_in_order(request, answer);
                 continue;
             }
-            if request.is_taken_back() {
+            if request.is_cancelled() {
                 self.setting_watches -= usize::from(request.sets_watch());
                 continue;
             }
             let overtaken = request.overtaken.as_ref().and_then(|overtaken| overtaken.refuse(request.op));
             if let Some(error) = overtaken.or_else(|| self.missing_feature(&request)) {
-                self.answer_in_turn(request, Box::new(Err(error)));
+                self.answer_in_order(request, Box::new(Err(error)));
                 continue;
             }
             request.sends += 1;
             let at = self.write(&request.frame);
-            let may_repeat = request.is_repeatable(self.config.retry) || memory != Memory::None;
+            let may_repeat =
+                request.is_repeatable(self.config.retry) || outcome_record != OutcomeRecord::None;
             if !may_repeat {
                 request.forget_content();
             }
-            self.written_at(at, request.op, What::User(request));
+            self.written_at(at, request.op, Purpose::User(request));
         }
     }
 
@@ -302,7 +303,7 @@ impl<T: Caller> Machine<T> {
             serving.unanswered_ping = Some(self.now);
             let mut frame = Vec::new();
             Frame::Ping.encode(Xid::PING, &mut frame);
-            self.send(OpCode::Ping, &frame, What::Ping);
+            self.send(OpCode::Ping, &frame, Purpose::Ping);
         }
         let Phase::Serving(serving) = &mut self.phase else { return };
         let now = self.now;
@@ -391,8 +392,8 @@ impl<T: Caller> Machine<T> {
 
     /// Handles a reply, unless it shows an older state than the program has seen.
     fn reply(&mut self, in_flight: InFlight<T>, op: OpCode, header: ReplyHeader, body: &[u8]) {
-        if header.err == SHUT_OUT.code() {
-            return self.shut_out(in_flight);
+        if header.err == AUTH_REQUIRED.code() {
+            return self.auth_required(in_flight);
         }
         let seen = self.last_zxid_seen;
         let Phase::Serving(serving) = &mut self.phase else { return };
@@ -400,79 +401,82 @@ impl<T: Caller> Machine<T> {
         let shows_state = !matches!(op, OpCode::Ping | OpCode::Auth | OpCode::Sasl);
         let is_old = header.zxid.0 > 0 && header.zxid < seen;
         // A lagging server may also report that a znode does not exist.
-        let went_back = shows_state && is_old && (header.err == 0 || requests::is_read(op));
-        self.note_contact(&in_flight, header.err != 0, went_back);
-        if went_back && self.can_ask_again(&in_flight.what, op) {
+        let is_stale = shows_state && is_old && (header.err == 0 || requests::is_read(op));
+        self.note_contact(&in_flight, header.err != 0, is_stale);
+        if is_stale && self.can_retry_elsewhere(&in_flight.purpose, op) {
             if let Phase::Serving(serving) = &mut self.phase {
                 // Restore its position, because other requests were sent after it.
                 serving.exchange.put_back(header.xid, op, in_flight);
             }
         } else {
             let result = match header.err {
-                0 => match in_flight.what.decode_reply(op, body) {
+                0 => match in_flight.purpose.decode_reply(op, body) {
                     Ok(response) => Ok(Reply { zxid: header.zxid, response }),
                     Err(error) => Err(Error::reply(error)),
                 },
                 code => Err(Error::refused(code)),
             };
-            let InFlight { what, then, .. } = in_flight;
-            self.replied(what, result);
+            let InFlight { purpose, then, .. } = in_flight;
+            self.replied(purpose, result);
             for mut request in then {
-                if let Fate::Answered(answer) = std::mem::take(&mut request.fate) {
+                if let DeliveryState::Answered(answer) = std::mem::take(&mut request.delivery) {
                     self.replied_to_user(request, *answer);
                 }
             }
         }
-        if went_back {
+        if is_stale {
             self.lose(LossCause::Protocol(ProtocolError::ZxidWentBack { got: header.zxid, seen }));
         }
     }
 
     /// Updates the connection's health and the session's last contact from a reply.
-    fn note_contact(&mut self, in_flight: &InFlight<T>, is_error: bool, went_back: bool) {
+    fn note_contact(&mut self, in_flight: &InFlight<T>, is_error: bool, is_stale: bool) {
         let Phase::Serving(serving) = &mut self.phase else { return };
         // A connection is not healthy while the server rejects, or may still reject, a setup request.
-        let is_refusal = is_error && !matches!(in_flight.what, What::User(_));
+        let is_refusal = is_error && !matches!(in_flight.purpose, Purpose::User(_));
         let may_refuse = |in_flight: &InFlight<T>| {
-            matches!(in_flight.what, What::Identity(_) | What::SetWatches(_) | What::Ephemeral(..))
+            matches!(
+                in_flight.purpose,
+                Purpose::Identity(_) | Purpose::SetWatches(_) | Purpose::Ephemeral(..)
+            )
         };
-        if !(serving.is_good || went_back || is_refusal)
-            && self.continuity.open() == 0
+        if !(serving.is_healthy || is_stale || is_refusal)
+            && self.carry_over.open() == 0
             && !serving.exchange.tags().any(may_refuse)
         {
-            serving.is_good = true;
+            serving.is_healthy = true;
             self.rotation.good();
         }
         // A read-only server keeps no session alive.
         if let Some(session) = &mut self.session
             && serving.probe.is_none()
         {
-            session.heard_at = session.heard_at.max(in_flight.sent_at);
+            session.last_contact = session.last_contact.max(in_flight.sent_at);
         }
     }
 
     /// Whether a request with a stale reply can be retried on another server.
-    fn can_ask_again(&self, what: &What<T>, op: OpCode) -> bool {
+    fn can_retry_elsewhere(&self, purpose: &Purpose<T>, op: OpCode) -> bool {
         let Phase::Serving(serving) = &self.phase else { return false };
-        match what {
-            What::User(request) => {
-                let is_remembered = serving.memory.of(op).is_some();
+        match purpose {
+            Purpose::User(request) => {
+                let is_remembered = serving.outcome_record.of(op).is_some();
                 requests::is_read(op) || !is_remembered && request.is_repeatable(self.config.retry)
             }
-            What::Close => false,
-            What::Ping
-            | What::Memory
-            | What::Features
-            | What::Identity(_)
-            | What::SetWatches(_)
-            | What::RemoveWatch
-            | What::Ephemeral(..) => true,
+            Purpose::Close => false,
+            Purpose::Ping
+            | Purpose::OutcomeRecord
+            | Purpose::Features
+            | Purpose::Identity(_)
+            | Purpose::SetWatches(_)
+            | Purpose::RemoveWatch
+            | Purpose::Ephemeral(..) => true,
         }
     }
 
-    fn replied(&mut self, what: What<T>, result: Result<Reply, Error>) {
-        match what {
-            What::User(request) => {
+    fn replied(&mut self, purpose: Purpose<T>, result: Result<Reply, Error>) {
+        match purpose {
+            Purpose::User(request) => {
                 let result = match &request.overtaken {
                     Some(overtaken) => overtaken.check(result),
                     None => result,
@@ -480,15 +484,15 @@ impl<T: Caller> Machine<T> {
                 self.replied_to_user(request, result);
             }
             // An error means that the watch does not exist, which is equivalent to its removal.
-            What::Ping | What::RemoveWatch => {}
-            What::Memory => {
-                self.told_what_is_remembered(result);
+            Purpose::Ping | Purpose::RemoveWatch => {}
+            Purpose::OutcomeRecord => {
+                self.handle_write_outcomes(result);
                 self.create_ephemerals();
                 // Some ephemerals may no longer be wanted, so the succession may be complete now.
                 self.complete_succession();
             }
-            What::Features => self.told_features(result),
-            What::Identity(index) => match result {
+            Purpose::Features => self.handle_features(result),
+            Purpose::Identity(index) => match result {
                 Ok(_) => {
                     let callers = std::mem::take(&mut self.identities[index].callers);
                     self.answer_all(callers, OpCode::Auth, Ok(()));
@@ -498,7 +502,7 @@ impl<T: Caller> Machine<T> {
                 }
                 Err(error) => self.refused(&error),
             },
-            What::SetWatches(batch) => match result {
+            Purpose::SetWatches(batch) => match result {
                 Ok(_) => {
                     for watcher in self.watches.armed(&batch.watches) {
                         self.actions.push_back(Action::Missed { watcher });
@@ -506,8 +510,8 @@ impl<T: Caller> Machine<T> {
                 }
                 Err(error) => self.watches_refused(batch, &error),
             },
-            What::Ephemeral(path, step) => self.told_of_ephemeral(path, &step, result),
-            What::Close => {
+            Purpose::Ephemeral(path, step) => self.handle_recreate_reply(path, &step, result),
+            Purpose::Close => {
                 if let Phase::Serving(serving) = &mut self.phase {
                     serving.close_confirmed = result.is_ok();
                 }
@@ -517,7 +521,7 @@ impl<T: Caller> Machine<T> {
     }
 
     /// Handles the answer to a step of creating an ephemeral again in a successor session.
-    fn told_of_ephemeral(&mut self, path: String, step: &Step, result: Result<Reply, Error>) {
+    fn handle_recreate_reply(&mut self, path: String, step: &Step, result: Result<Reply, Error>) {
         let Some(session) = self.session.as_ref().map(|session| session.id) else { return };
         let answer = result.map(|reply| reply.response).map_err(|error| error.code());
         match answer {
@@ -525,7 +529,7 @@ impl<T: Caller> Machine<T> {
             Err(Some(code @ (ErrorCode::SessionExpired | ErrorCode::SessionMoved))) => {
                 return self.lose(LossCause::Refused(code.code()));
             }
-            Err(Some(ErrorCode::ThrottledOp)) if let Some(times) = self.continuity.throttled(&path) => {
+            Err(Some(ErrorCode::ThrottledOp)) if let Some(times) = self.carry_over.throttled(&path) => {
                 let at = self.now + self.rotation.pause_after(times);
                 if let Phase::Serving(serving) = &mut self.phase {
                     serving.throttled.push((at, path));
@@ -533,7 +537,7 @@ impl<T: Caller> Machine<T> {
                 return;
             }
             answer => {
-                if let Some(step) = self.continuity.answered(&path, step, answer, session) {
+                if let Some(step) = self.carry_over.answered(&path, step, answer, session) {
                     self.send_step(path, step);
                 }
             }
@@ -613,19 +617,19 @@ impl<T: Caller> Machine<T> {
                 }
             }
             (Effect::Ephemeral, Ok(Reply { response, .. })) => match response {
-                Response::Path { path } | Response::PathAndStat { path, .. } => self.continuity.created(path),
+                Response::Path { path } | Response::PathAndStat { path, .. } => self.carry_over.created(path),
                 _ => {}
             },
             (Effect::Register(ephemeral), Ok(Reply { response, .. })) => {
                 let session = self.session.as_ref().map(|session| session.id);
                 match response {
                     Response::PathAndStat { path, .. } => {
-                        self.continuity.created(path);
-                        self.continuity.register(ephemeral.clone());
+                        self.carry_over.created(path);
+                        self.carry_over.register(ephemeral.clone());
                     }
                     Response::Stat { stat } if Some(stat.ephemeral_owner) == session => {
-                        self.continuity.created(&ephemeral.path);
-                        self.continuity.register(ephemeral.clone());
+                        self.carry_over.created(&ephemeral.path);
+                        self.carry_over.register(ephemeral.clone());
                     }
                     _ => {}
                 }
@@ -634,16 +638,16 @@ impl<T: Caller> Machine<T> {
                 Effect::Multi { ephemerals, deleted },
                 Ok(Reply { response: Response::Multi { results }, .. }),
             ) => {
-                deleted.iter().for_each(|path| self.continuity.deleted(path));
+                deleted.iter().for_each(|path| self.carry_over.deleted(path));
                 for &index in ephemerals {
                     if let Some(OpResult::Create2 { path, .. }) = results.get(index) {
-                        self.continuity.created(path);
+                        self.carry_over.created(path);
                     }
                 }
             }
             (Effect::Multi { .. }, Ok(_)) => {}
             (Effect::Deleted { path }, Ok(_) | Err(Error::Server { code: ErrorCode::NoNode, .. })) => {
-                self.continuity.deleted(path);
+                self.carry_over.deleted(path);
             }
             (Effect::None, _) | (_, Err(_)) => {}
         }
@@ -658,7 +662,7 @@ impl<T: Caller> Machine<T> {
                     self.remove_watch(kind, path);
                 }
             }
-            Effect::Register(ephemeral) => self.continuity.unregister(&ephemeral.path, ephemeral.id),
+            Effect::Register(ephemeral) => self.carry_over.unregister(&ephemeral.path, ephemeral.id),
             Effect::None
             | Effect::Unwatch { .. }
             | Effect::Ephemeral
@@ -673,7 +677,7 @@ impl<T: Caller> Machine<T> {
         let Some(session) = self.session.as_ref().filter(|_| !is_read_only).map(super::Session::info) else {
             return;
         };
-        if let Some(succession) = self.continuity.finish(session, self.watches.count()) {
+        if let Some(succession) = self.carry_over.finish(session, self.watches.count()) {
             self.actions.push_back(Action::Succeeded(Box::new(succession)));
         }
     }
@@ -684,7 +688,7 @@ impl<T: Caller> Machine<T> {
         let Phase::Serving(serving) = &mut self.phase else { return };
         let Some(oldest) = serving.exchange.oldest() else { return };
         oldest.is_poison = true;
-        if let What::User(request) = std::mem::replace(&mut oldest.what, What::Ping) {
+        if let Purpose::User(request) = std::mem::replace(&mut oldest.purpose, Purpose::Ping) {
             let limit = self.config.max_reply_bytes;
             self.answer(request, Err(Error::ReplyTooLong { bytes, limit, request: Default::default() }));
         }
@@ -693,12 +697,12 @@ impl<T: Caller> Machine<T> {
     /// Handles the loss of the connection. Another one follows.
     pub(super) fn lose(&mut self, cause: LossCause) {
         let Phase::Serving(serving) = &self.phase else { return };
-        let is_good = serving.is_good;
+        let is_healthy = serving.is_healthy;
         if self.closing.is_some() {
             self.status.lost = Some(cause);
             return self.finish(EndCause::Closed, State::Closed);
         }
-        if !is_good {
+        if !is_healthy {
             self.rotation.failed();
         }
         self.watches.disarm(self.last_zxid_seen);
@@ -719,35 +723,36 @@ impl<T: Caller> Machine<T> {
         let mut again: VecDeque<Request<T>> = VecDeque::new();
         let (mut unknown, mut unsent) = (0, 0);
         // Once the outcome of a write is unknown, later writes fail too, because they may depend on it.
-        let mut keeps_writes = serving.memory != Memory::None;
+        let mut keeps_writes = serving.outcome_record != OutcomeRecord::None;
         // Positions in `again` up to which reads are marked as overtaken, and as followed by a write in doubt.
         let (mut marked, mut followed) = (0, 0);
         for (xid, in_flight) in serving.exchange.into_waiting() {
-            let InFlight { what, seen, starts_at, is_poison, then, .. } = in_flight;
+            let InFlight { purpose, seen, starts_at, is_poison, then, .. } = in_flight;
             let was_sent = starts_at < self.written_total;
             // All other requests are made anew on the next connection if they are needed.
-            if let What::User(mut request) = what {
+            if let Purpose::User(mut request) = purpose {
                 let op = request.op;
                 let is_repeatable = !is_poison && request.is_repeatable(self.config.retry);
-                let may_repeat = keeps_writes && !is_poison && request.sends < MOST_SENDS;
+                let may_repeat = keeps_writes && !is_poison && request.sends < MAX_SENDS;
                 if !was_sent {
                     request.sends -= 1;
                 }
-                if was_sent && !requests::is_read(op) && serving.memory.of(op).is_none() {
+                if was_sent && !requests::is_read(op) && serving.outcome_record.of(op).is_none() {
                     let overtaken = Overtaken { as_of: seen, cause: cause.clone() };
                     overtaken.mark(&mut again, &mut marked);
                 }
-                match serving.memory.of(op) {
+                match serving.outcome_record.of(op) {
                     Some(generation) if was_sent => {
-                        let before = again.range_mut(followed..).filter(|it| overtaken::shows_state(it.op));
-                        for read in before
-                            .filter(|read| matches!(read.fate, Fate::ToSend) && read.overtaken.is_none())
-                        {
-                            read.fate = Fate::BeforeDoubt;
+                        let before =
+                            again.range_mut(followed..).filter(|it| read_ordering::shows_state(it.op));
+                        for read in before.filter(|read| {
+                            matches!(read.delivery, DeliveryState::ToSend) && read.overtaken.is_none()
+                        }) {
+                            read.delivery = DeliveryState::BeforeDoubt;
                         }
                         followed = again.len();
                         let doubt = Doubt { xid, generation, seen, may_repeat, cause: cause.clone() };
-                        request.fate = Fate::InDoubt(doubt);
+                        request.delivery = DeliveryState::InDoubt(doubt);
                         again.push_back(request);
                     }
                     _ if keeps_writes && !was_sent => again.push_back(request),
@@ -755,7 +760,7 @@ impl<T: Caller> Machine<T> {
                         request.is_repeated |= was_sent;
                         again.push_back(request);
                     }
-                    _ if was_sent || request.may_be_carried_out() => {
+                    _ if was_sent || request.may_be_applied() => {
                         unknown += 1;
                         keeps_writes &= requests::is_read(op);
                         self.answer(request, Err(Error::outcome_unknown(cause.clone())));
@@ -769,11 +774,11 @@ impl<T: Caller> Machine<T> {
             again.extend(then);
         }
         for request in std::mem::take(&mut self.queue) {
-            let is_new = matches!(request.fate, Fate::ToSend);
-            let is_taken_back = request.caller.is_gone() && request.sends == 0;
-            if keeps_writes || !is_new || requests::is_read(request.op) || is_taken_back {
+            let is_new = matches!(request.delivery, DeliveryState::ToSend);
+            let is_cancelled = request.caller.is_gone() && request.sends == 0;
+            if keeps_writes || !is_new || requests::is_read(request.op) || is_cancelled {
                 again.push_back(request);
-            } else if request.may_be_carried_out() {
+            } else if request.may_be_applied() {
                 unknown += 1;
                 self.answer(request, Err(Error::outcome_unknown(cause.clone())));
             } else {
@@ -785,6 +790,6 @@ impl<T: Caller> Machine<T> {
         // A request that is reported as unsent must not be sent any more.
         self.output.clear();
         self.written = 0;
-        self.continuity.failed(unknown, unsent);
+        self.carry_over.failed(unknown, unsent);
     }
 }

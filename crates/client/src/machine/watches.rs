@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn the_server_is_told_when_the_last_watcher_of_a_kind_goes() {
+    fn removing_the_last_watcher_removes_the_watch_at_the_server() {
         let mut watches = Watches::default();
         watches.set(A, WatchKind::Data, "/a");
         watches.set(B, WatchKind::Exist, "/a");

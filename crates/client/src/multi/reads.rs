@@ -5,7 +5,7 @@ use ostler_wire::OpCode;
 use ostler_wire::keeper::{self, Feature, Kinds, List, ListForm};
 use ostler_wire::multi::OpResult;
 
-use super::{ReadResult, misfit, results};
+use super::{ReadResult, mismatched_result, results};
 use crate::client::{Client, Encoded, Pending};
 use crate::error::{Error, error_code};
 use crate::machine::Effect;
@@ -65,7 +65,7 @@ pub(super) fn send(client: &Client, reads: Vec<Read>) -> Pending<Results> {
                 Some(code) => Ok(Err(code)),
                 None => Err(Error::refused(code)),
             },
-            _ => Err(misfit()),
+            _ => Err(mismatched_result()),
         });
         results.collect()
     });

@@ -7,7 +7,7 @@ use ostler_wire::keeper::{AnyWrite, Feature, Write, Writes};
 use ostler_wire::multi::{OpResult, WriteOp};
 use ostler_wire::{Create, CreateForm, OpCode};
 
-use super::{WriteResult, misfit, results};
+use super::{WriteResult, mismatched_result, results};
 use crate::client::{Client, Encoded, Pending};
 use crate::error::{Error, Invalid, RequestName};
 use crate::machine::Effect;
@@ -131,7 +131,7 @@ pub(super) fn commit(client: &Client, steps: Vec<Step<'_>>) -> Pending<Vec<Write
         return committed;
     }
     let (client, steps) = (client.clone(), steps.into_iter().map(Step::into_owned).collect());
-    committed.or_else(Error::is_unimplemented, move || async move { commit_plainly(&client, steps).await })
+    committed.or_else(Error::is_unimplemented, move || async move { commit_emulated(&client, steps).await })
 }
 
 fn submit(
@@ -173,7 +173,9 @@ fn submit(
                 (Role::Whole, OpResult::Delete) => Some(Ok(WriteResult::Deleted)),
                 (Role::Whole, OpResult::Check) => Some(Ok(WriteResult::Checked)),
                 (Role::Whole, OpResult::Error(code)) => Some(Err(Error::refused(code))),
-                (Role::Whole, OpResult::GetData { .. } | OpResult::GetChildren { .. }) => Some(Err(misfit())),
+                (Role::Whole, OpResult::GetData { .. } | OpResult::GetChildren { .. }) => {
+                    Some(Err(mismatched_result()))
+                }
             });
         results.collect()
     })
@@ -181,7 +183,7 @@ fn submit(
 
 /// Commits with standard ZooKeeper operations. A znode's absence is tested by creating and immediately deleting it. If
 /// its parent is missing too, the parent is probed instead.
-async fn commit_plainly(client: &Client, steps: Vec<Step<'static>>) -> Result<Vec<WriteResult>, Error> {
+async fn commit_emulated(client: &Client, steps: Vec<Step<'static>>) -> Result<Vec<WriteResult>, Error> {
     let mut probed: Vec<&str> = Vec::with_capacity(steps.len());
     let mut versions = Vec::with_capacity(steps.len());
     for step in &steps {

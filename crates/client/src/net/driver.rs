@@ -83,9 +83,9 @@ pub(crate) enum Command {
 
 /// Bytes to read at a time.
 const READ_CHUNK: usize = 64 << 10;
-/// Time without a successful connection before the first warning, which repeats every [`BETWEEN_COMPLAINTS`].
-const PATIENCE: Duration = Duration::from_secs(5);
-const BETWEEN_COMPLAINTS: Duration = Duration::from_secs(60);
+/// Time without a successful connection before the first warning, which repeats every [`WARNING_INTERVAL`].
+const FIRST_WARNING_DELAY: Duration = Duration::from_secs(5);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum interval between clock checks. Tokio's timers do not advance while the system is suspended.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
@@ -115,7 +115,7 @@ pub(crate) struct Io {
     probing: Task<bool>,
     input: Vec<u8>,
     /// Time of the next warning about failing attempts; `None` while connected.
-    complaint: Option<Duration>,
+    next_warning: Option<Duration>,
     /// The span of log lines, with session and server of the latest connection.
     span: Option<Span>,
 }
@@ -345,9 +345,9 @@ impl Driver {
 
     fn attempt_failed(&mut self, error: &AttemptError) {
         let now = self.clock.now();
-        let complaint = self.io.complaint.get_or_insert(now + PATIENCE);
-        if now >= *complaint {
-            *complaint = now + BETWEEN_COMPLAINTS;
+        let next_warning = self.io.next_warning.get_or_insert(now + FIRST_WARNING_DELAY);
+        if now >= *next_warning {
+            *next_warning = now + WARNING_INTERVAL;
             warn!(%error, "still cannot connect");
         } else {
             debug!(%error, "cannot connect");
@@ -377,7 +377,7 @@ impl Driver {
         if before != status.state {
             match status.state {
                 State::Connected | State::ConnectedReadOnly => {
-                    self.io.complaint = None;
+                    self.io.next_warning = None;
                     let session = status.session.map(|session| tracing::field::display(session.id));
                     let server = status.server.as_ref().map(tracing::field::display);
                     // A new span, because a field that is recorded twice is printed twice.

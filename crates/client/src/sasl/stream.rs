@@ -48,7 +48,7 @@ enum Phase {
     /// Nothing has been sent.
     Begun,
     /// A handshake has been sent.
-    Greeting,
+    Handshaking,
     LoggingIn,
     /// The login is complete; bytes pass through unchanged.
     Open,
@@ -70,7 +70,7 @@ impl LoggedIn {
 impl Stream for LoggedIn {
     fn try_read(&self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         let mut state = self.state();
-        while matches!(state.phase, Phase::Greeting | Phase::LoggingIn) {
+        while matches!(state.phase, Phase::Handshaking | Phase::LoggingIn) {
             state.send(&*self.inner)?;
             state.received.compact();
             state.received.bytes.reserve(CHUNK);
@@ -91,10 +91,10 @@ impl Stream for LoggedIn {
         let mut state = self.state();
         match (state.phase, bytes.first()) {
             // A frame begins with its length, whose first byte is 0. A four-letter word needs no login.
-            (Phase::Begun, Some(0)) => state.phase = Phase::Greeting,
+            (Phase::Begun, Some(0)) => state.phase = Phase::Handshaking,
             (Phase::Begun, Some(_)) => state.phase = Phase::Open,
             (Phase::LoggingIn, _) => return Err(io::ErrorKind::WouldBlock.into()),
-            (Phase::Begun | Phase::Greeting | Phase::Open, _) => {}
+            (Phase::Begun | Phase::Handshaking | Phase::Open, _) => {}
         }
         self.inner.try_write(bytes)
     }
@@ -107,7 +107,7 @@ impl Stream for LoggedIn {
         // The caller's writes must wait for the login.
         let wants_to_write = match state.phase {
             Phase::LoggingIn => !state.unsent.is_empty(),
-            Phase::Begun | Phase::Greeting | Phase::Open => wants_to_write,
+            Phase::Begun | Phase::Handshaking | Phase::Open => wants_to_write,
         };
         self.inner.poll_ready(context, wants_to_write)
     }
@@ -131,7 +131,7 @@ impl State {
             let Some(range) = self.received.next_frame().map_err(io::Error::other)? else { return Ok(()) };
             let payload = self.received.bytes[range].to_vec();
             match self.phase {
-                Phase::Greeting => self.greeted(&payload)?,
+                Phase::Handshaking => self.handle_handshake(&payload)?,
                 _ => self.answered(&payload)?,
             }
         }
@@ -141,7 +141,7 @@ impl State {
     }
 
     /// Starts the login, unless the handshake yielded no session. In that case the reader handles the response.
-    fn greeted(&mut self, payload: &[u8]) -> io::Result<()> {
+    fn handle_handshake(&mut self, payload: &[u8]) -> io::Result<()> {
         // It fits, since its length came in four bytes.
         self.kept.extend_from_slice(&(payload.len() as u32).to_be_bytes());
         self.kept.extend_from_slice(payload);

@@ -67,7 +67,7 @@ impl From<Vec<Acl>> for AclList {
 }
 
 /// Whether any client can match the entry, which requires a provider for its scheme.
-pub(crate) fn can_be_met(entry: &AuthId) -> bool {
+pub(crate) fn has_provider(entry: &AuthId) -> bool {
     entry.scheme == "world" || Scheme::named(&entry.scheme).is_some()
 }
 
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sasl_user_super_is_whomever_a_sasl_entry_names() {
+    fn the_sasl_user_super_matches_every_sasl_entry() {
         let sasl_super = [AuthId::new("sasl", "super")];
         let allows = |scheme: &str, auth: &[AuthId]| {
             AclList::from(vec![Acl::new(Perms::ALL, scheme, "bob:x")]).allows(Perms::READ, auth)
@@ -263,7 +263,7 @@ mod tests {
 
     /// Clients cannot set such entries, but imported lists may have them.
     #[test]
-    fn an_entry_that_is_not_valid_names_nobody_and_is_shown_as_it_is() {
+    fn an_invalid_entry_never_matches_and_is_shown_unchanged() {
         for (scheme, id) in [("world", "all"), ("digest", "anyone")] {
             let list = AclList::from(vec![Acl::new(Perms::ALL, scheme, id)]);
             assert!(!list.allows(Perms::READ, &[]), "{scheme}:{id}");

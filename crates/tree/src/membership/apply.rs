@@ -102,7 +102,7 @@ impl State {
         members: &BTreeMap<ServerId, Member>,
         changes: Option<&mut Vec<Change>>,
     ) -> Outcome {
-        let adopted = Membership::founding(Zxid::ZERO, Slots::default(), members.clone(), voters(members));
+        let adopted = Membership::initial(Zxid::ZERO, Slots::default(), members.clone(), voters(members));
         let is_possible =
             |adopted: &Membership| self.membership.members.is_empty() && !adopted.voters.is_empty();
         let Some(adopted) = adopted.filter(is_possible) else {
@@ -132,7 +132,7 @@ impl State {
     }
 
     /// Sets the version of a new ensemble's members when its first epoch begins.
-    pub(crate) fn date_founding(&mut self) {
+    pub(crate) fn set_initial_version(&mut self) {
         if !self.membership.members.is_empty() && self.membership.version == Zxid::ZERO {
             self.put_config(self.position.zxid, None);
         }

@@ -104,7 +104,7 @@ impl Membership {
     /// The slot of a server. A server that is no member has the slot of its own number, unless another server has that.
     /// A standalone server has the slot that it would get as the first member.
     pub fn slot_of(&self, id: ServerId) -> Option<Slot> {
-        let alone = || Slots::default().seat([(id, ())].into(), |_| false)?.into_keys().next();
+        let alone = || Slots::default().assign([(id, ())].into(), |_| false)?.into_keys().next();
         self.slots.slot_of(id).or_else(|| alone().filter(|_| self.members.is_empty()))
     }
 
@@ -114,13 +114,13 @@ impl Membership {
     }
 
     /// The first members of an ensemble. `slots` are their earlier slots. `None` if there are more members than slots.
-    pub(crate) fn founding(
+    pub(crate) fn initial(
         version: Zxid,
         mut slots: Slots,
         members: BTreeMap<ServerId, Member>,
         voters: BTreeSet<NodeId>,
     ) -> Option<Membership> {
-        let members = slots.seat(members, |_| false)?;
+        let members = slots.assign(members, |_| false)?;
         let nodes: BTreeSet<NodeId> = members.values().filter_map(|member| member.node).collect();
         let learners = nodes.difference(&voters).copied().collect();
         Some(Membership { version, members, slots, voters, learners, pending: None })

@@ -63,10 +63,10 @@ impl Membership {
         }
         let mut slots = self.slots.clone();
         // A server that leaves keeps its slot until the change is done.
-        let seated =
-            slots.seat(specs, |slot| self.members.contains_key(&slot)).ok_or(ErrorCode::BadArguments)?;
+        let assigned =
+            slots.assign(specs, |slot| self.members.contains_key(&slot)).ok_or(ErrorCode::BadArguments)?;
         let node = |slot: Slot| self.members.get(&slot).and_then(|member| member.node);
-        let members = seated.into_iter().map(|(slot, spec)| (slot, Member { node: node(slot), spec }));
+        let members = assigned.into_iter().map(|(slot, spec)| (slot, Member { node: node(slot), spec }));
         Ok((slots, members.collect()))
     }
 
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_tells_whether_it_brings_a_number_that_older_releases_refuse() {
+    fn detects_server_ids_that_older_releases_reject() {
         for (id, expected) in [(0, true), (1, false), (254, false), (255, true)] {
             let (list, none) = (format!("server.7=a:1:2;3, server.{id}=b:1:2;3"), ReconfigRequest::default());
             assert_eq!(ReconfigRequest { joining: Some(&list), ..none }.names_any_id(), expected, "{id}");

@@ -56,24 +56,24 @@ impl Slots {
     }
 
     /// Returns the slots of these servers, assigning a free slot to each that has none. `None` if slots run out.
-    pub(crate) fn seat<T>(
+    pub(crate) fn assign<T>(
         &mut self,
         servers: BTreeMap<ServerId, T>,
         is_taken: impl Fn(Slot) -> bool,
     ) -> Option<BTreeMap<Slot, T>> {
-        let mut seated = BTreeMap::new();
+        let mut assigned = BTreeMap::new();
         let mut others = Vec::new();
         for (id, server) in servers {
             match self.slot_of(id) {
-                Some(slot) => drop(seated.insert(slot, server)),
+                Some(slot) => drop(assigned.insert(slot, server)),
                 None => others.push((id, server)),
             }
         }
         for (id, server) in others {
-            let slot = self.give(id, |slot| is_taken(slot) || seated.contains_key(&slot))?;
-            seated.insert(slot, server);
+            let slot = self.give(id, |slot| is_taken(slot) || assigned.contains_key(&slot))?;
+            assigned.insert(slot, server);
         }
-        Some(seated)
+        Some(assigned)
     }
 
     /// Gives a server its own number if that is free. Otherwise it gets the highest free slot, because most servers
@@ -102,26 +102,26 @@ mod tests {
         ServerId::new(id).unwrap()
     }
 
-    fn seat(slots: &mut Slots, ids: &[i64], taken: &[u8]) -> Vec<(u8, i64)> {
+    fn assign(slots: &mut Slots, ids: &[i64], taken: &[u8]) -> Vec<(u8, i64)> {
         let servers = ids.iter().map(|&number| (id(number), number)).collect();
-        let seated = slots.seat(servers, |slot| taken.contains(&slot.0)).unwrap();
-        seated.into_iter().map(|(slot, number)| (slot.0, number)).collect()
+        let assigned = slots.assign(servers, |slot| taken.contains(&slot.0)).unwrap();
+        assigned.into_iter().map(|(slot, number)| (slot.0, number)).collect()
     }
 
     #[test]
     fn numbers_that_are_slots_are_their_own() {
         let mut slots = Slots::default();
-        assert_eq!(seat(&mut slots, &[1, 3, 254], &[]), [(1, 1), (3, 3), (254, 254)]);
+        assert_eq!(assign(&mut slots, &[1, 3, 254], &[]), [(1, 1), (3, 3), (254, 254)]);
         assert!(slots.are_plain());
     }
 
     #[test]
-    fn other_numbers_are_given_what_is_free() {
+    fn other_ids_get_free_slots() {
         let mut slots = Slots::default();
         let ids = [i64::MIN, 0, 1, 254, 255, 1001];
-        let seated = seat(&mut slots, &ids, &[]);
-        assert_eq!(seated, [(1, 1), (250, 1001), (251, 255), (252, 0), (253, i64::MIN), (254, 254)]);
-        for (slot, number) in seated {
+        let assigned = assign(&mut slots, &ids, &[]);
+        assert_eq!(assigned, [(1, 1), (250, 1001), (251, 255), (252, 0), (253, i64::MIN), (254, 254)]);
+        for (slot, number) in assigned {
             let slot = Slot(slot);
             assert_eq!((slots.id_of(slot), slots.slot_of(id(number))), (id(number), Some(slot)));
         }
@@ -129,27 +129,27 @@ mod tests {
         // Slot 250 is taken by server 1001, so server 250 is assigned another slot.
         assert_eq!(slots.slot_of(id(250)), None);
         let taken: Vec<u8> = (250..=254).collect();
-        assert_eq!(seat(&mut slots, &[250], &taken), [(249, 250)]);
+        assert_eq!(assign(&mut slots, &[250], &taken), [(249, 250)]);
     }
 
     #[test]
     fn a_slot_stays_its_servers_own_until_it_is_needed() {
         let mut slots = Slots::default();
-        assert_eq!(seat(&mut slots, &[1001], &[]), [(254, 1001)]);
-        assert_eq!(seat(&mut slots, &[1002], &[]), [(253, 1002)]);
-        assert_eq!(seat(&mut slots, &[1001], &[]), [(254, 1001)], "it comes back");
-        assert_eq!(seat(&mut slots, &[254], &[]), [(254, 254)], "its own number, and nobody has it now");
+        assert_eq!(assign(&mut slots, &[1001], &[]), [(254, 1001)]);
+        assert_eq!(assign(&mut slots, &[1002], &[]), [(253, 1002)]);
+        assert_eq!(assign(&mut slots, &[1001], &[]), [(254, 1001)], "it comes back");
+        assert_eq!(assign(&mut slots, &[254], &[]), [(254, 254)], "its own number, and nobody has it now");
         assert_eq!(slots.slot_of(id(1001)), None);
-        assert_eq!(seat(&mut slots, &[253], &[]), [(253, 253)]);
+        assert_eq!(assign(&mut slots, &[253], &[]), [(253, 253)]);
         assert!(slots.are_plain(), "older releases can read it again");
         let all: Vec<i64> = (2000..2254).collect();
-        assert_eq!(seat(&mut slots, &all, &[]).len(), 254);
+        assert_eq!(assign(&mut slots, &all, &[]).len(), 254);
         let servers = BTreeMap::from([(id(5000), ())]);
-        assert_eq!(slots.seat(servers, |_| true), None);
+        assert_eq!(slots.assign(servers, |_| true), None);
     }
 
     #[test]
-    fn what_cannot_be_is_not_read() {
+    fn invalid_slot_lists_are_rejected() {
         for given in [vec![(0, id(7))], vec![(255, id(7))], vec![(1, id(7)), (2, id(7))]] {
             assert_eq!(Slots::from_given(given.into_iter().map(|(slot, id)| (Slot(slot), id))), None);
         }

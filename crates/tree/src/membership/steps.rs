@@ -60,7 +60,9 @@ impl Membership {
         }
         let mut wanted = self.wanted();
         let arrived = find_nodes(&mut wanted, node_of);
-        if let Some(step) = self.name_arrived(&arrived).or_else(|| self.let_in(&wanted, caught_up)) {
+        if let Some(step) =
+            self.bind_unnamed_node(&arrived).or_else(|| self.next_addition(&wanted, caught_up))
+        {
             return step;
         }
         let absent: Vec<Slot> =
@@ -73,11 +75,11 @@ impl Membership {
             return Step::Wait { absent, behind };
         }
         let done = if is_pending { Step::Finish } else { Step::Idle };
-        self.let_go(&wanted, leader).unwrap_or(done)
+        self.next_removal(&wanted, leader).unwrap_or(done)
     }
 
     /// Finds a participating node that no entry has bound to a server, and repeats its entry with the server.
-    fn name_arrived(&self, arrived: &[(Slot, NodeId)]) -> Option<Step> {
+    fn bind_unnamed_node(&self, arrived: &[(Slot, NodeId)]) -> Option<Step> {
         arrived.iter().find_map(|&(server, node)| {
             let change = if self.voters.contains(&node) {
                 MembershipChange::AddVoter { node }
@@ -91,7 +93,11 @@ impl Membership {
     }
 
     /// Returns the next target node to add: first as a learner, then as a voter once it has caught up.
-    fn let_in(&self, wanted: &BTreeMap<Slot, Member>, caught_up: impl Fn(NodeId) -> bool) -> Option<Step> {
+    fn next_addition(
+        &self,
+        wanted: &BTreeMap<Slot, Member>,
+        caught_up: impl Fn(NodeId) -> bool,
+    ) -> Option<Step> {
         wanted.iter().find_map(|(&server, Member { node, spec })| {
             let node = (*node)?;
             let is_learner = self.learners.contains(&node);
@@ -107,7 +113,7 @@ impl Membership {
     }
 
     /// Returns the next node to demote or remove. The leader transfers leadership before it is demoted itself.
-    fn let_go(&self, wanted: &BTreeMap<Slot, Member>, leader: NodeId) -> Option<Step> {
+    fn next_removal(&self, wanted: &BTreeMap<Slot, Member>, leader: NodeId) -> Option<Step> {
         let votes =
             |node: NodeId| wanted.values().find(|member| member.node == Some(node)).map(|m| m.spec.votes());
         for &node in self.learners.iter().chain(&self.voters).filter(|&&node| node != leader) {

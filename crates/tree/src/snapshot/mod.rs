@@ -10,7 +10,7 @@ mod records;
 mod restore;
 mod walk;
 
-pub(crate) use records::{encode_membership, encode_witness};
+pub(crate) use records::{encode_membership, encode_witnessed_clock};
 pub use restore::{RestoreError, Restorer};
-pub use walk::{Progress, SnapshotWalk, WalkRemains};
+pub use walk::{Progress, SnapshotWalk, WalkLeftovers};
 pub(crate) use walk::{SessionStash, Stash};

@@ -13,7 +13,7 @@ use crate::membership::{Member, Membership, PendingChange, PendingReconfig, Slot
 use crate::session::{Lane, NextSecret, Session};
 use crate::settings::Settings;
 use crate::state::{Position, TreeDigest};
-use crate::witness::{Era, Witness};
+use crate::witnessed_clock::{Era, WitnessedClock};
 use crate::znodes::{Meta, Owner, Znode, ZnodeId};
 
 /// The type of a record: its second field, after the length.
@@ -29,7 +29,7 @@ pub(super) enum Kind {
     Znode = 7,
     Footer = 8,
     Membership = 9,
-    Witness = 10,
+    WitnessedClock = 10,
 }
 
 impl Kind {
@@ -43,7 +43,7 @@ impl Kind {
         Kind::Znode,
         Kind::Footer,
         Kind::Membership,
-        Kind::Witness,
+        Kind::WitnessedClock,
     ];
 
     pub(super) fn from_code(code: u8) -> Option<Kind> {
@@ -248,30 +248,31 @@ pub(super) fn membership(payload: &[u8], layout: u8) -> Option<Membership> {
 }
 
 /// Writes nothing until entries carry witnessed time, so that older releases can read the snapshot.
-pub(super) fn put_witness(out: &mut Vec<u8>, witness: &Witness) {
-    if witness.has_begun() {
-        record(out, Kind::Witness, |out| encode_witness(out, witness));
+pub(super) fn put_witnessed_clock(out: &mut Vec<u8>, witnessed_clock: &WitnessedClock) {
+    if witnessed_clock.has_begun() {
+        record(out, Kind::WitnessedClock, |out| encode_witnessed_clock(out, witnessed_clock));
     }
 }
 
 /// The payload. As with the membership, the agreement digest is computed from it.
-pub(crate) fn encode_witness(out: &mut Vec<u8>, witness: &Witness) {
-    put_i64(out, witness.begun_ms);
-    put_i64(out, witness.now_ms);
-    for &Era { from, ahead_ms } in &witness.eras {
+pub(crate) fn encode_witnessed_clock(out: &mut Vec<u8>, witnessed_clock: &WitnessedClock) {
+    put_i64(out, witnessed_clock.begun_ms);
+    put_i64(out, witnessed_clock.now_ms);
+    for &Era { from, ahead_ms } in &witnessed_clock.eras {
         put_i64(out, from.0);
         put_i64(out, ahead_ms);
     }
 }
 
-pub(super) fn witness(payload: &[u8]) -> Option<Witness> {
+pub(super) fn witnessed_clock(payload: &[u8]) -> Option<WitnessedClock> {
     decode(payload, |fields| {
-        let mut witness = Witness { begun_ms: fields.i64()?, now_ms: fields.i64()?, eras: Vec::new() };
+        let mut witnessed_clock =
+            WitnessedClock { begun_ms: fields.i64()?, now_ms: fields.i64()?, eras: Vec::new() };
         while !fields.0.is_empty() {
-            witness.eras.push(Era { from: Zxid(fields.i64()?), ahead_ms: fields.i64()? });
+            witnessed_clock.eras.push(Era { from: Zxid(fields.i64()?), ahead_ms: fields.i64()? });
         }
-        let is_sorted = witness.eras.is_sorted_by_key(|era| era.from);
-        (is_sorted && witness.has_begun()).then_some(witness)
+        let is_sorted = witnessed_clock.eras.is_sorted_by_key(|era| era.from);
+        (is_sorted && witnessed_clock.has_begun()).then_some(witnessed_clock)
     })
 }
 

@@ -163,10 +163,10 @@ impl Restorer {
             return Err(damaged("it follows the footer"));
         }
         self.header_seen = true;
-        self.take_in(kind, version, payload).map_err(damaged)
+        self.load_record(kind, version, payload).map_err(damaged)
     }
 
-    fn take_in(&mut self, kind: Kind, version: u8, payload: &[u8]) -> Result<(), &'static str> {
+    fn load_record(&mut self, kind: Kind, version: u8, payload: &[u8]) -> Result<(), &'static str> {
         const UNREADABLE: &str = "its fields cannot be read";
         match kind {
             Kind::Header => self.state.position = records::header(payload).ok_or(UNREADABLE)?,
@@ -174,7 +174,9 @@ impl Restorer {
             Kind::Membership => {
                 self.state.membership = records::membership(payload, version).ok_or(UNREADABLE)?
             }
-            Kind::Witness => self.state.witness = records::witness(payload).ok_or(UNREADABLE)?,
+            Kind::WitnessedClock => {
+                self.state.witnessed_clock = records::witnessed_clock(payload).ok_or(UNREADABLE)?
+            }
             Kind::Lane => {
                 let (server, lane) = records::lane(payload).ok_or(UNREADABLE)?;
                 self.state.lanes.put(server, lane);

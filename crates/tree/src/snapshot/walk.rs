@@ -66,7 +66,7 @@ pub enum Progress {
 }
 
 /// The leftover stash of a walk. Large after a long walk over a busy tree, so drop it off the critical path.
-pub struct WalkRemains {
+pub struct WalkLeftovers {
     _znodes: Option<Stash>,
     _sessions: Option<SessionStash>,
 }
@@ -94,7 +94,7 @@ impl State {
         records::put_header(&mut preamble, &self.position);
         records::put_settings(&mut preamble, &self.settings);
         records::put_membership(&mut preamble, &self.membership);
-        records::put_witness(&mut preamble, &self.witness);
+        records::put_witnessed_clock(&mut preamble, &self.witnessed_clock);
         for (server, lane) in self.lanes.iter() {
             records::put_lane(&mut preamble, server, lane);
         }
@@ -160,7 +160,7 @@ impl State {
             walk.next += 1;
             match stash.kept.0.get(&id) {
                 Some(None) => {}
-                Some(Some(Kept { acl, record })) => {
+                Some(Some(StashedZnode { acl, record })) => {
                     self.write_acl_once(walk, *acl, out);
                     out.extend_from_slice(record);
                 }
@@ -183,9 +183,9 @@ impl State {
     }
 
     /// Ends the current walk, if any, whether or not it is complete.
-    pub fn end_snapshot_walk(&mut self) -> WalkRemains {
+    pub fn end_snapshot_walk(&mut self) -> WalkLeftovers {
         self.tree.acls.unpin();
-        WalkRemains { _znodes: self.tree.znodes.stash.take(), _sessions: self.sessions.stash.take() }
+        WalkLeftovers { _znodes: self.tree.znodes.stash.take(), _sessions: self.sessions.stash.take() }
     }
 
     /// Appends up to `most` sessions from `from` on, until `out` has `enough` bytes; returns the next one.
@@ -262,7 +262,7 @@ pub(crate) struct Stash {
     end: u32,
     /// Slots below have been written.
     reached: AtomicU32,
-    kept: Changed<ZnodeId, Kept>,
+    kept: Changed<ZnodeId, StashedZnode>,
     /// Memory of `kept`.
     bytes: u64,
     limit: u64,
@@ -270,7 +270,7 @@ pub(crate) struct Stash {
 }
 
 /// A znode's record, and the list that must precede it.
-struct Kept {
+struct StashedZnode {
     acl: AclId,
     record: Box<[u8]>,
 }
@@ -281,14 +281,15 @@ impl Stash {
         if id.0 >= self.end || self.has_overflowed {
             return;
         }
-        let bytes =
-            |kept: &Option<Kept>| KEPT_BYTES + kept.as_ref().map_or(0, |kept| kept.record.len() as u64);
+        let bytes = |kept: &Option<StashedZnode>| {
+            KEPT_BYTES + kept.as_ref().map_or(0, |kept| kept.record.len() as u64)
+        };
         let (mut added, mut released) = (0, 0);
         let copy = || {
             let kept = znode.map(|znode| {
                 let mut record = Vec::with_capacity(128 + znode.data_len());
                 records::put_znode(&mut record, id, znode);
-                Kept { acl: znode.meta.acl, record: record.into() }
+                StashedZnode { acl: znode.meta.acl, record: record.into() }
             });
             added = bytes(&kept);
             kept
@@ -332,7 +333,7 @@ mod tests {
     use crate::listing::tests::Writer;
 
     #[test]
-    fn a_walk_holds_copies_only_of_what_it_has_yet_to_write() {
+    fn a_walk_stashes_only_unwritten_znodes() {
         let mut writer = Writer::new();
         for path in ["/a", "/b", "/c"] {
             writer.create(path);

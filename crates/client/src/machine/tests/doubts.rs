@@ -184,7 +184,7 @@ fn a_reconfig_stays_in_doubt() {
 }
 
 #[test]
-fn no_more_writes_are_under_way_than_can_be_remembered() {
+fn writes_in_flight_are_limited_to_the_size_of_the_record() {
     let mut script = Script::new(|config| (config.exactly_once, config.max_outstanding) = (true, 5_000));
     script.connect();
     remembers(&mut script, 1, 0, vec![]);

@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::state::State;
 
 #[test]
-fn a_client_that_must_log_in_is_told_so_and_may_do_it_then() {
+fn a_client_can_log_in_after_an_authentication_error() {
     for exactly_once in [false, true] {
         let mut script = Script::new(|config| config.exactly_once = exactly_once);
         script.connect();

@@ -4,7 +4,7 @@ mod doubts;
 mod features;
 mod logins;
 mod model;
-mod overtaken;
 mod promises;
+mod read_ordering;
 mod scripts;
 mod successions;

@@ -78,14 +78,14 @@ struct Connection {
 
 /// The server's record of a session's writes, as docs/reference/protocol.md describes it.
 #[derive(Debug, Default)]
-struct Memory {
+struct OutcomeRecord {
     connections: u64,
     written_in: u64,
     /// xid, zxid, error, reply.
     writes: Vec<(i32, i64, i32, Vec<u8>)>,
 }
 
-impl Memory {
+impl OutcomeRecord {
     fn encode(&self) -> Vec<u8> {
         let mut data = [&1i32.to_be_bytes()[..], &self.connections.to_be_bytes()].concat();
         data.extend(self.written_in.to_be_bytes());
@@ -111,7 +111,7 @@ pub(super) struct World {
     next_session: i64,
     /// Whether the servers remember the outcome of writes.
     pub(super) remembers: bool,
-    memory: BTreeMap<SessionId, Memory>,
+    outcome_record: BTreeMap<SessionId, OutcomeRecord>,
     /// Paths of ephemerals and their owners.
     pub(super) ephemerals: BTreeMap<String, SessionId>,
     pub(super) changes: Vec<Change>,
@@ -216,9 +216,9 @@ impl World {
             }
             connection.session = granted;
             if let Some(session) = granted {
-                let memory = self.memory.entry(session).or_default();
-                memory.connections += 1;
-                connection.generation = memory.connections;
+                let outcome_record = self.outcome_record.entry(session).or_default();
+                outcome_record.connections += 1;
+                connection.generation = outcome_record.connections;
             }
             self.connection = Some(connection);
             return;
@@ -247,7 +247,7 @@ impl World {
             }
             Request::GetData { path, .. } if path == "/zookeeper/ostler/writes" => {
                 if self.remembers {
-                    let data = self.memory[&session].encode();
+                    let data = self.outcome_record[&session].encode();
                     ReplyWriter::begin(out, header.xid, zxid, None)
                         .data_and_stat(Some(&data), &Stat::default());
                     connection.is_remembered = true;
@@ -328,16 +328,16 @@ impl World {
             other => panic!("unexpected {other:?}"),
         }
         if connection.is_remembered && matches!(op, OpCode::SetData | OpCode::Create2) {
-            let memory = self.memory.get_mut(&session).unwrap();
-            if memory.written_in != connection.generation {
-                memory.written_in = connection.generation;
-                memory.writes.clear();
+            let outcome_record = self.outcome_record.get_mut(&session).unwrap();
+            if outcome_record.written_in != connection.generation {
+                outcome_record.written_in = connection.generation;
+                outcome_record.writes.clear();
             }
-            let answered = memory.writes.len().saturating_sub((header.xid.0 & 1023) as usize);
-            memory.writes.drain(..answered);
+            let answered = outcome_record.writes.len().saturating_sub((header.xid.0 & 1023) as usize);
+            outcome_record.writes.drain(..answered);
             let reply = &connection.to_client[reply_at..];
             let error = i32::from_be_bytes(reply[16..20].try_into().unwrap());
-            memory.writes.push((header.xid.0, self.zxid, error, reply[20..].to_vec()));
+            outcome_record.writes.push((header.xid.0, self.zxid, error, reply[20..].to_vec()));
         }
         self.connection = Some(connection);
     }

@@ -282,7 +282,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, max_shrink_iters: 2_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn promises_are_kept_whatever_happens(
+    fn guarantees_hold_under_faults(
         seed in 0u64..1_000,
         (exactly_once, remembers) in any::<(bool, bool)>(),
         is_cut in any::<Option<bool>>(),

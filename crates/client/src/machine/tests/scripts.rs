@@ -241,7 +241,7 @@ fn requests_when_their_connection_ends() {
 }
 
 #[test]
-fn a_write_that_waits_its_turn_is_not_kept_for_the_next_connection() {
+fn a_queued_write_is_not_kept_for_the_next_connection() {
     let mut script = Script::new(|config| config.max_outstanding = 1);
     script.connect();
     (0..3).for_each(|id| script.submit(write(id)));
@@ -603,7 +603,7 @@ fn an_idle_process_that_slept_sends_a_heartbeat_first() {
 }
 
 #[test]
-fn servers_that_do_not_work_are_tried_ever_more_slowly() {
+fn failing_servers_increase_the_backoff() {
     let mut script = Script::new(|config| config.expire_by_clock = false);
     let mut garbage = vec![0, 0, 0, 3];
     garbage.extend_from_slice(b"abc");
@@ -667,7 +667,7 @@ fn servers_that_do_not_work_are_tried_ever_more_slowly() {
 }
 
 #[test]
-fn a_server_that_refuses_what_the_client_needs_is_tried_ever_more_slowly() {
+fn rejected_setup_requests_increase_the_backoff() {
     // The server accepts the first identity but, for now, not the second.
     let mut script = Script::new(|config| config.expire_by_clock = false);
     for scheme in ["digest", "ip"] {
@@ -692,7 +692,7 @@ fn a_server_that_refuses_what_the_client_needs_is_tried_ever_more_slowly() {
 }
 
 #[test]
-fn a_server_that_comes_back_in_time_is_found_in_time() {
+fn a_recovered_server_is_found_before_the_session_expires() {
     let mut script = Script::new(|_| {});
     script.connect();
     script.lose();
@@ -709,7 +709,7 @@ fn a_server_that_comes_back_in_time_is_found_in_time() {
 }
 
 #[test]
-fn a_long_reply_that_goes_on_coming_is_a_sign_of_life() {
+fn a_partial_reply_keeps_the_connection_alive() {
     let mut script = Script::new(|_| {});
     script.connect();
     script.submit(read(0));
@@ -894,7 +894,7 @@ fn closing_without_a_connection() -> Script {
 }
 
 /// Closes the session on a connection of its own.
-fn say_farewell(script: &mut Script, error: Option<ErrorCode>) {
+fn start_deferred_close(script: &mut Script, error: Option<ErrorCode>) {
     assert_eq!(script.accept().0, SESSION);
     script.grant(SESSION, false);
     assert_eq!(script.ops(), [OpCode::CloseSession]);
@@ -905,9 +905,9 @@ fn say_farewell(script: &mut Script, error: Option<ErrorCode>) {
 fn closing_waits_for_the_next_connection() {
     let mut script = closing_without_a_connection();
     // For instance, the server only reads.
-    say_farewell(&mut script, Some(ErrorCode::NotReadOnly));
+    start_deferred_close(&mut script, Some(ErrorCode::NotReadOnly));
     assert!(matches!(script.answers()[..], []));
-    say_farewell(&mut script, None);
+    start_deferred_close(&mut script, None);
     assert!(matches!(script.answers()[..], [(1, Ok(()))]));
     assert!(script.0.machine.is_over());
 
@@ -919,7 +919,7 @@ fn closing_waits_for_the_next_connection() {
 }
 
 #[test]
-fn closing_waits_two_seconds_and_says_that_there_was_no_connection() {
+fn closing_times_out_without_a_connection() {
     let mut script = closing_without_a_connection();
     let begun = script.0.now;
     let mut attempts = 0;
@@ -960,7 +960,7 @@ fn a_connection_lost_while_closing_leaves_no_doubt_if_another_one_follows() {
     carried_out.refuse();
     assert!(matches!(carried_out.answers()[..], [(0, Ok(()))]));
     let mut unheard = closing();
-    say_farewell(&mut unheard, None);
+    start_deferred_close(&mut unheard, None);
     assert!(matches!(unheard.answers()[..], [(0, Ok(()))]));
     let mut alone = closing();
     alone.0.advance(Duration::from_secs(2));
@@ -969,7 +969,7 @@ fn a_connection_lost_while_closing_leaves_no_doubt_if_another_one_follows() {
 }
 
 #[test]
-fn an_attempt_under_way_closes_the_session() {
+fn an_attempt_in_progress_closes_the_session() {
     let mut script = Script::new(|_| {});
     script.connect();
     script.lose();
@@ -993,7 +993,7 @@ fn a_session_given_up_by_the_clock_is_closed_when_the_program_leaves() {
     assert_eq!(script.state(), State::Expired);
     script.0.machine.close(script.0.now, Some(Id(0)));
     script.0.perform();
-    say_farewell(&mut script, None);
+    start_deferred_close(&mut script, None);
     assert!(matches!(script.answers()[..], [(0, Ok(()))]));
 }
 
@@ -1095,7 +1095,7 @@ fn no_list_of_servers_is_a_failed_attempt() {
 }
 
 #[test]
-fn a_list_of_servers_that_does_not_come_is_asked_for_again() {
+fn the_server_list_is_requested_again_after_a_timeout() {
     let mut machine = crate::machine::Machine::<Id>::new(config(1), Duration::ZERO);
     let mut asked = 0;
     while asked < 3 {

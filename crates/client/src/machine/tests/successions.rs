@@ -74,7 +74,7 @@ fn create_ephemeral(id: usize, path: &str, effect: Effect) -> crate::machine::Su
 }
 
 #[test]
-fn an_ephemeral_that_somebody_else_deleted_is_not_lost_with_its_session() {
+fn an_ephemeral_deleted_by_another_client_is_not_reported_as_lost() {
     let mut script = Script::new(|_| {});
     script.connect();
     script.submit(create_ephemeral(0, "/mine", Effect::Ephemeral));

@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use ostler_wire::OpCode;
 
-use super::connecting::Greeting;
+use super::connecting::Handshaking;
 use super::requests::{self, Request};
-use super::{Action, Caller, GivenUp, Machine, Phase, Session};
+use super::{AbandonedSession, Action, Caller, Machine, Phase, Session};
 use crate::error::Error;
 use crate::state::{EndCause, SessionEnd, State};
 use ostler_connection::LossCause;
 
 /// Timeout for finding a connection on which to close the session, after the application has closed the client.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The client is closed, but closeSession must still reach a server so that the ephemerals are deleted immediately.
 #[derive(Debug)]
-pub(super) struct Farewell<T> {
+pub(super) struct DeferredClose<T> {
     /// Callers waiting for the session to be closed, with their submission times.
     callers: Vec<(T, Duration)>,
     /// Deadline after which the session is left to time out.
@@ -46,8 +46,8 @@ impl<T: Caller> Machine<T> {
             let result = self.status.closed();
             return self.answer_all(caller.into_iter().collect(), OpCode::CloseSession, result);
         }
-        if let Some(farewell) = &mut self.farewell {
-            return farewell.callers.extend(caller);
+        if let Some(deferred_close) = &mut self.deferred_close {
+            return deferred_close.callers.extend(caller);
         }
         self.closing.get_or_insert_default().extend(caller);
         match self.phase {
@@ -67,10 +67,10 @@ impl<T: Caller> Machine<T> {
     /// ```
     pub fn abandon(&mut self, now: Duration) {
         self.now = self.now.max(now);
-        if !self.is_over() && self.farewell.is_none() {
+        if !self.is_over() && self.deferred_close.is_none() {
             self.finish(EndCause::Closed, State::Closed);
         }
-        self.give_up_farewell();
+        self.cancel_deferred_close();
     }
 
     /// The error for a request whose session has ended.
@@ -84,7 +84,8 @@ impl<T: Caller> Machine<T> {
 
     pub(super) fn end_of_session(&self, cause: EndCause) -> Arc<SessionEnd> {
         let session = self.session.as_ref();
-        let silent_for = session.map_or(Duration::ZERO, |session| self.now.saturating_sub(session.heard_at));
+        let silent_for =
+            session.map_or(Duration::ZERO, |session| self.now.saturating_sub(session.last_contact));
         let refusal = self.status.problem.clone().filter(|_| cause == EndCause::AuthFailed);
         Arc::new(SessionEnd { session: session.map(Session::info), cause, silent_for, refusal })
     }
@@ -102,17 +103,17 @@ impl<T: Caller> Machine<T> {
         if !self.config.successor {
             return self.finish(cause, State::Expired);
         }
-        self.give_up_doubts();
+        self.fail_writes_in_doubt();
         let end = self.end_of_session(cause);
         // A session to resume counts even if no server has resumed it.
         self.sessions = self.sessions.max(1);
         self.status.ended = Some(end.clone());
         self.status.state = State::Expired;
-        let heard_at = self.session.as_ref().map_or(self.now, |session| session.heard_at);
-        self.continuity.begin(end.clone(), heard_at);
+        let last_contact = self.session.as_ref().map_or(self.now, |session| session.last_contact);
+        self.carry_over.begin(end.clone(), last_contact);
         let old = self.session.take();
         if cause == EndCause::ExpiredByClock {
-            self.given_up = old.map(|session| GivenUp { session, was_told: false });
+            self.abandoned = old.map(|session| AbandonedSession { session, may_have_sent_close: false });
         }
         // An unpinned read can be answered in the next session. A write belongs to the session it was submitted in.
         let (kept, others) = std::mem::take(&mut self.queue)
@@ -122,7 +123,7 @@ impl<T: Caller> Machine<T> {
         self.answer_ended(others, &end);
         self.publish();
         match self.phase {
-            Phase::Dialing { .. } | Phase::Greeting(_) | Phase::Leaving { .. } => {
+            Phase::Dialing { .. } | Phase::Handshaking(_) | Phase::Leaving { .. } => {
                 self.actions.push_back(Action::Disconnect);
                 self.wait();
             }
@@ -139,10 +140,10 @@ impl<T: Caller> Machine<T> {
         self.status.state = state;
         self.status.server = None;
         let phase = std::mem::replace(&mut self.phase, Phase::Over);
-        let (mut was_told, mut is_confirmed) = (false, false);
+        let (mut may_have_sent_close, mut is_confirmed) = (false, false);
         let mut attempt = None;
         if let Phase::Serving(serving) = phase {
-            (was_told, is_confirmed) = (serving.close_sent, serving.close_confirmed);
+            (may_have_sent_close, is_confirmed) = (serving.close_sent, serving.close_confirmed);
             let lost = match cause {
                 EndCause::ExpiredByClock => LossCause::Silence(end.silent_for),
                 EndCause::ExpiredAtServer | EndCause::AuthFailed | EndCause::Closed => LossCause::ClosedHere,
@@ -151,7 +152,7 @@ impl<T: Caller> Machine<T> {
         } else {
             attempt = Some(phase);
         }
-        self.give_up_doubts();
+        self.fail_writes_in_doubt();
         let queue = std::mem::take(&mut self.queue);
         self.answer_ended(queue, &end);
         for identity in std::mem::take(&mut self.identities) {
@@ -161,31 +162,34 @@ impl<T: Caller> Machine<T> {
             self.actions.push_back(Action::WatchEnded { watcher, end: Some(end.clone()) });
         }
         let callers = self.closing.take().unwrap_or_default();
-        let session = self.session.take().filter(|session| session.is_real);
+        let session = self.session.take().filter(|session| session.has_quorum);
         // A session that was to be resumed, and was not yet, is left for a later client to resume.
         let is_ours = self.sessions > 0;
-        self.given_up = self.given_up.take().or(session.map(|session| GivenUp { session, was_told }));
+        self.abandoned = self
+            .abandoned
+            .take()
+            .or(session.map(|session| AbandonedSession { session, may_have_sent_close }));
         match cause {
-            EndCause::Closed if is_confirmed || self.given_up.is_none() => self.depart(callers, Ok(())),
-            EndCause::Closed if is_ours => self.say_farewell(callers, attempt),
-            EndCause::Closed => self.depart(callers, Err(Error::not_sent(LossCause::NotConnected))),
+            EndCause::Closed if is_confirmed || self.abandoned.is_none() => self.terminate(callers, Ok(())),
+            EndCause::Closed if is_ours => self.start_deferred_close(callers, attempt),
+            EndCause::Closed => self.terminate(callers, Err(Error::not_sent(LossCause::NotConnected))),
             EndCause::ExpiredAtServer | EndCause::ExpiredByClock | EndCause::AuthFailed => {
-                self.depart(callers, Err(Error::SessionEnded(end)));
+                self.terminate(callers, Err(Error::SessionEnded(end)));
             }
         }
     }
 
     /// Connects to a server to close the session. Reuses an attempt in progress.
-    fn say_farewell(&mut self, callers: Vec<(T, Duration)>, attempt: Option<Phase<T>>) {
-        self.farewell = Some(Farewell { callers, until: self.now + PATIENCE });
+    fn start_deferred_close(&mut self, callers: Vec<(T, Duration)>, attempt: Option<Phase<T>>) {
+        self.deferred_close = Some(DeferredClose { callers, until: self.now + CLOSE_TIMEOUT });
         self.publish();
-        let latest = self.now + self.farewell_share();
+        let latest = self.now + self.close_attempt_timeout();
         self.phase = match attempt {
             Some(Phase::Dialing { server, timeout, deadline }) => {
                 Phase::Dialing { server, timeout, deadline: deadline.min(latest) }
             }
-            Some(Phase::Greeting(greeting)) => {
-                Phase::Greeting(Greeting { deadline: greeting.deadline.min(latest), ..greeting })
+            Some(Phase::Handshaking(greeting)) => {
+                Phase::Handshaking(Handshaking { deadline: greeting.deadline.min(latest), ..greeting })
             }
             Some(Phase::Leaving { deadline }) => Phase::Leaving { deadline: deadline.min(latest) },
             Some(phase @ Phase::Listing { .. }) => phase,
@@ -198,15 +202,15 @@ impl<T: Caller> Machine<T> {
 
     /// Timeout per server when closing the session. Each server gets one share of the total, and one share is reserved
     /// for backoff.
-    pub(super) fn farewell_share(&self) -> Duration {
-        PATIENCE / self.rotation.servers().saturating_add(1)
+    pub(super) fn close_attempt_timeout(&self) -> Duration {
+        CLOSE_TIMEOUT / self.rotation.servers().saturating_add(1)
     }
 
     /// Answers the requests that were waiting for a connection when the session ended.
     fn answer_ended(&mut self, requests: VecDeque<Request<T>>, end: &Arc<SessionEnd>) {
         let mut unknown = 0;
         for request in requests {
-            let error = if request.may_be_carried_out() {
+            let error = if request.may_be_applied() {
                 unknown += 1;
                 Error::outcome_unknown(LossCause::SessionEnded)
             } else {
@@ -214,33 +218,33 @@ impl<T: Caller> Machine<T> {
             };
             self.answer(request, Err(error));
         }
-        self.continuity.failed(unknown, 0);
+        self.carry_over.failed(unknown, 0);
     }
 
     /// Stops trying to close the session.
-    pub(super) fn give_up_farewell(&mut self) {
-        let Some(Farewell { callers, .. }) = self.farewell.take() else { return };
-        let error = if self.given_up.as_ref().is_some_and(|given_up| given_up.was_told) {
+    pub(super) fn cancel_deferred_close(&mut self) {
+        let Some(DeferredClose { callers, .. }) = self.deferred_close.take() else { return };
+        let error = if self.abandoned.as_ref().is_some_and(|abandoned| abandoned.may_have_sent_close) {
             Error::outcome_unknown(LossCause::ClosedHere)
         } else {
             Error::not_sent(LossCause::NotConnected)
         };
-        self.depart(callers, Err(error));
+        self.terminate(callers, Err(error));
     }
 
     /// Handles the confirmation that the abandoned session no longer exists.
-    pub(super) fn forget_given_up(&mut self) {
-        self.given_up = None;
-        match self.farewell.take() {
-            Some(Farewell { callers, .. }) => self.depart(callers, Ok(())),
+    pub(super) fn forget_abandoned(&mut self) {
+        self.abandoned = None;
+        match self.deferred_close.take() {
+            Some(DeferredClose { callers, .. }) => self.terminate(callers, Ok(())),
             None => self.wait(),
         }
     }
 
     /// Terminates the machine and answers the callers of `close`.
-    fn depart(&mut self, closing: Vec<(T, Duration)>, closed: Result<(), Error>) {
+    fn terminate(&mut self, closing: Vec<(T, Duration)>, closed: Result<(), Error>) {
         self.phase = Phase::Over;
-        self.given_up = None;
+        self.abandoned = None;
         self.status.is_final = true;
         if self.status.state == State::Closed {
             self.status.close_failed = closed.clone().err();

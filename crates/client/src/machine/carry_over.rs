@@ -94,14 +94,14 @@ pub struct Ephemeral {
 pub(super) enum Step {
     Create,
     /// The znode exists: check its owner.
-    Look,
+    CheckOwner,
     /// The znode belongs to the old session: delete it.
     Delete(Stat),
 }
 
 /// Maximum retries when a throttled server refuses to create an ephemeral. With the delays of
 /// [`Backoff`](super::Backoff) they take about ten seconds.
-const MOST_THROTTLED: u32 = 12;
+const MAX_THROTTLED_RETRIES: u32 = 12;
 
 #[derive(Debug)]
 struct Registered {
@@ -122,28 +122,28 @@ impl Registered {
 
 /// State to carry over to a successor session, and the progress of restoring it.
 #[derive(Debug, Default)]
-pub(super) struct Continuity {
+pub(super) struct CarryOver {
     registered: BTreeMap<String, Registered>,
     /// Ephemerals of the current session, as far as known.
     created: BTreeSet<String>,
     /// Requests that failed since the last succession or resumed connection.
     unknown_outcomes: usize,
     not_sent: usize,
-    pub(super) pending: Option<Pending>,
+    pub(super) pending: Option<PendingSuccession>,
 }
 
 /// A succession in progress.
 #[derive(Debug)]
-pub(super) struct Pending {
+pub(super) struct PendingSuccession {
     pub(super) ended: Vec<Arc<SessionEnd>>,
     pub(super) lost_ephemerals: Vec<String>,
     /// Time of the old session's last confirmed contact with a server.
-    pub(super) heard_at: Duration,
+    pub(super) last_contact: Duration,
     /// See [`Succession::away`]. Set when the new session starts.
     pub(super) away: Duration,
 }
 
-impl Continuity {
+impl CarryOver {
     pub(super) fn register(&mut self, ephemeral: Ephemeral) {
         let path = ephemeral.path.clone();
         self.registered.insert(path, Registered { ephemeral, current: true, result: None, throttled: 0 });
@@ -185,13 +185,13 @@ impl Continuity {
     }
 
     /// Starts a succession after a session has ended.
-    pub(super) fn begin(&mut self, end: Arc<SessionEnd>, heard_at: Duration) {
+    pub(super) fn begin(&mut self, end: Arc<SessionEnd>, last_contact: Duration) {
         let created = std::mem::take(&mut self.created);
         let lost = created.into_iter().filter(|path| !self.registered.contains_key(path));
-        let pending = self.pending.get_or_insert_with(|| Pending {
+        let pending = self.pending.get_or_insert_with(|| PendingSuccession {
             ended: Vec::new(),
             lost_ephemerals: Vec::new(),
-            heard_at,
+            last_contact,
             away: Duration::ZERO,
         });
         pending.ended.push(end);
@@ -220,7 +220,7 @@ impl Continuity {
     pub(super) fn throttled(&mut self, path: &str) -> Option<u32> {
         let registered = self.registered.get_mut(path).filter(|registered| registered.is_open())?;
         registered.throttled += 1;
-        (registered.throttled <= MOST_THROTTLED).then_some(registered.throttled)
+        (registered.throttled <= MAX_THROTTLED_RETRIES).then_some(registered.throttled)
     }
 
     /// The request for a step, without its xid.
@@ -234,7 +234,7 @@ impl Continuity {
                 acl: Some(ephemeral.acl.iter().map(AclEntry::from).collect()),
                 flags: CreateMode::Ephemeral as i32,
             }),
-            Step::Look => Request::Exists { path: path.into(), watch: false },
+            Step::CheckOwner => Request::Exists { path: path.into(), watch: false },
             Step::Delete(stat) => Request::Delete { path: path.into(), version: stat.version },
         };
         let mut frame = Vec::new();
@@ -255,16 +255,18 @@ impl Continuity {
         }
         let result = match (step, answer) {
             (Step::Create, Ok(Response::PathAndStat { stat, .. })) => Recreated::Yes(stat),
-            (Step::Create, Err(Some(ErrorCode::NodeExists))) => return Some(Step::Look),
-            (Step::Look, Ok(Response::Stat { stat })) if stat.ephemeral_owner == session => {
+            (Step::Create, Err(Some(ErrorCode::NodeExists))) => return Some(Step::CheckOwner),
+            (Step::CheckOwner, Ok(Response::Stat { stat })) if stat.ephemeral_owner == session => {
                 Recreated::Yes(stat)
             }
-            (Step::Look, Ok(Response::Stat { stat })) if self.was_ours(stat.ephemeral_owner) => {
+            (Step::CheckOwner, Ok(Response::Stat { stat })) if self.was_ours(stat.ephemeral_owner) => {
                 return Some(Step::Delete(stat));
             }
-            (Step::Look, Ok(Response::Stat { stat })) => Recreated::Taken { owner: stat.ephemeral_owner },
+            (Step::CheckOwner, Ok(Response::Stat { stat })) => {
+                Recreated::Taken { owner: stat.ephemeral_owner }
+            }
             // The znode has disappeared between two steps.
-            (Step::Look | Step::Delete(_), Err(Some(ErrorCode::NoNode | ErrorCode::BadVersion)))
+            (Step::CheckOwner | Step::Delete(_), Err(Some(ErrorCode::NoNode | ErrorCode::BadVersion)))
             | (Step::Delete(_), Ok(_)) => return Some(Step::Create),
             (_, Err(Some(code))) => Recreated::Refused(code),
             (_, Ok(_) | Err(None)) => Recreated::Unclear,

@@ -9,10 +9,10 @@ use ostler_types::{AuthId, ErrorCode, SessionId, WriteId};
 
 use crate::acl;
 use crate::command::{Command, Operation};
-use crate::keeper::{KeeperOperation, KeeperResult, is_removal, most_removed};
+use crate::keeper::{KeeperOperation, KeeperResult, is_removal, removal_limit};
 use crate::outcome::{Change, MultiResult, OpResult, Outcome, Verdict};
 use crate::quota::QUOTA_ROOT;
-use crate::state::{Evidence, State, TOLD_EPHEMERALS};
+use crate::state::{EndDetails, MAX_REPORTED_EPHEMERALS, State};
 use crate::transaction::{Requester, failed_multi};
 use crate::znodes::ZnodeId;
 
@@ -20,9 +20,9 @@ use crate::znodes::ZnodeId;
 /// each, so readers wait a fraction of a millisecond. Commands of no more than this are applied at once.
 pub const STEP: usize = 64;
 /// Undo records that are dropped in one step. This only frees memory.
-const FORGOTTEN: usize = 16 * STEP;
+const UNDO_DROP_STEP: usize = 16 * STEP;
 /// Ephemerals that are merged in one step of a sort.
-const MERGED: usize = 64 * STEP;
+const MERGE_STEP: usize = 64 * STEP;
 
 /// The write lock of the state, held by the thread that applies commands.
 pub trait Hold {
@@ -39,7 +39,7 @@ pub trait Hold {
 
 /// Progress of a command that is applied in steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Underway {
+pub(crate) enum ApplyProgress {
     /// No command is in progress.
     #[default]
     Nothing,
@@ -52,16 +52,16 @@ pub(crate) enum Underway {
 impl State {
     /// Whether no command is half applied.
     pub fn is_settled(&self) -> bool {
-        self.underway == Underway::Nothing
+        self.apply_progress == ApplyProgress::Nothing
     }
 
     /// Whether a read of `path` shows only complete commands, also if there is no such znode. This covers the names of
     /// the children, and nothing below them.
     pub fn is_settled_at(&self, path: &str) -> bool {
-        match self.underway {
-            Underway::Nothing => return true,
-            Underway::Undoing => return false,
-            Underway::Changing => {}
+        match self.apply_progress {
+            ApplyProgress::Nothing => return true,
+            ApplyProgress::Undoing => return false,
+            ApplyProgress::Changing => {}
         }
         // A change of quota statistics leaves the zxid of their znode as it was.
         if path.starts_with(QUOTA_ROOT) {
@@ -123,10 +123,10 @@ pub fn apply(hold: &mut impl Hold, command: &Command<'_>, changes: &mut Vec<Chan
                 return Outcome::Write(remove_recursive(hold, *id, &auth, (path, *limit), changes));
             }
             Command::EndSession { session, condition, cause, last_heard_ms, owner } => {
-                let evidence = Evidence { cause: *cause, last_heard_ms: *last_heard_ms, owner: *owner };
-                return match hold.state().judge_end(*session, *condition) {
+                let details = EndDetails { cause: *cause, last_heard_ms: *last_heard_ms, owner: *owner };
+                return match hold.state().validate_end(*session, *condition) {
                     Err(reason) => Outcome::EndVoid { session: *session, reason },
-                    Ok(()) => end_session(hold, *session, evidence, changes),
+                    Ok(()) => end_session(hold, *session, details, changes),
                 };
             }
             _ => {}
@@ -144,15 +144,15 @@ fn multi(
     changes: &mut Vec<Change>,
 ) -> Verdict {
     let state = hold.state();
-    if let Err(void) = state.judge_write(id) {
+    if let Err(void) = state.validate_write(id) {
         return Verdict::Void(void);
     }
     state.tree.begin_undoable();
-    state.underway = Underway::Changing;
+    state.apply_progress = ApplyProgress::Changing;
     let noted = changes.len();
     let (mut results, mut over_quota) = (Vec::with_capacity(operations.len()), Vec::new());
-    let (mut failed, mut removable) = (None, most_removed(operations, &state.settings));
-    let who = Requester { session: id.session, auth };
+    let (mut failed, mut removable) = (None, removal_limit(operations, &state.settings));
+    let requester = Requester { session: id.session, auth };
     // A recursive delete makes steps of its own.
     let parts = operations.chunk_by(|a, b| !is_removal(a) && !is_removal(b));
     let mut undo = None;
@@ -162,7 +162,7 @@ fn multi(
             if results.len() + 1 == operations.len() {
                 undo = Some(hold.state().tree.take_undo());
             }
-            let removed = remove_subtree(hold, who, (path, *limit), &mut removable, changes);
+            let removed = remove_subtree(hold, requester, (path, *limit), &mut removable, changes);
             removed.map(|result| results.push(MultiResult::Done(result)))
         } else {
             let is_watched = hold.is_watched();
@@ -172,7 +172,7 @@ fn multi(
                 _ => None,
             }));
             let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
-            let done = transaction.run_all(who, part, &mut results);
+            let done = transaction.run_all(requester, part, &mut results);
             over_quota.append(&mut transaction.over_quota);
             done
         };
@@ -188,18 +188,18 @@ fn multi(
     let mut undo = undo.unwrap_or_else(|| hold.state().tree.take_undo());
     if failed.is_some() {
         changes.truncate(noted);
-        hold.state().underway = Underway::Undoing;
+        hold.state().apply_progress = ApplyProgress::Undoing;
         while hold.state().tree.reverse_some(&mut undo, scaled(STEP)) {
             hold.pause();
         }
     } else {
-        while hold.state().tree.forget_some(&mut undo, scaled(FORGOTTEN)) {
+        while hold.state().tree.forget_some(&mut undo, scaled(UNDO_DROP_STEP)) {
             hold.pause();
         }
     }
     let state = hold.state();
     let zxid = state.position.zxid.next();
-    state.underway = Underway::Nothing;
+    state.apply_progress = ApplyProgress::Nothing;
     state.unmarked.clear();
     state.consume(id);
     state.commit(zxid);
@@ -213,15 +213,15 @@ fn remove_recursive(
     what: (&str, u32),
     changes: &mut Vec<Change>,
 ) -> Verdict {
-    if let Err(void) = hold.state().judge_write(id) {
+    if let Err(void) = hold.state().validate_write(id) {
         return Verdict::Void(void);
     }
-    let who = Requester { session: id.session, auth };
-    let mut removable = most_removed(&[], &hold.state().settings);
-    let result = remove_subtree(hold, who, what, &mut removable, changes);
+    let requester = Requester { session: id.session, auth };
+    let mut removable = removal_limit(&[], &hold.state().settings);
+    let result = remove_subtree(hold, requester, what, &mut removable, changes);
     let state = hold.state();
     let zxid = state.position.zxid.next();
-    state.underway = Underway::Nothing;
+    state.apply_progress = ApplyProgress::Nothing;
     state.consume(id);
     state.commit(zxid);
     Verdict::Applied { zxid, result, over_quota: Vec::new() }
@@ -231,19 +231,21 @@ fn remove_recursive(
 /// delete.
 fn remove_subtree(
     hold: &mut impl Hold,
-    who: Requester<'_>,
+    requester: Requester<'_>,
     (path, limit): (&str, u32),
     removable: &mut u32,
     changes: &mut Vec<Change>,
 ) -> Result<OpResult, ErrorCode> {
     let removed = Ok(OpResult::Keeper(KeeperResult::RemovedRecursive));
-    let Some(mut removal) = hold.state().transaction(None).begin_removal(who, path)? else { return removed };
+    let Some(mut removal) = hold.state().transaction(None).begin_removal(requester, path)? else {
+        return removed;
+    };
     let limit = limit.min(*removable);
-    while hold.state().transaction(None).find_some(who, &mut removal, limit, scaled(STEP))? {
+    while hold.state().transaction(None).find_some(requester, &mut removal, limit, scaled(STEP))? {
         hold.pause();
     }
     *removable -= removal.len();
-    hold.state().underway = Underway::Changing;
+    hold.state().apply_progress = ApplyProgress::Changing;
     loop {
         let is_watched = hold.is_watched();
         let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
@@ -260,11 +262,11 @@ fn remove_subtree(
 fn end_session(
     hold: &mut impl Hold,
     session: SessionId,
-    evidence: Evidence,
+    details: EndDetails,
     changes: &mut Vec<Change>,
 ) -> Outcome {
     let owned = sorted_ephemerals(hold, session);
-    hold.state().underway = Underway::Changing;
+    hold.state().apply_progress = ApplyProgress::Changing;
     let mut told = Vec::new();
     for (done, &id) in owned.iter().enumerate() {
         if done > 0 && done.is_multiple_of(scaled(STEP)) {
@@ -274,13 +276,13 @@ fn end_session(
         let path = hold.state().tree.znodes.path(id);
         hold.state().transaction(is_watched.then_some(&mut *changes)).delete_node(&path, id);
         hold.pack(changes);
-        if done < TOLD_EPHEMERALS {
+        if done < MAX_REPORTED_EPHEMERALS {
             told.push(path);
         }
     }
     let state = hold.state();
-    state.underway = Underway::Nothing;
-    state.session_ended(session, evidence, owned.len(), told)
+    state.apply_progress = ApplyProgress::Nothing;
+    state.session_ended(session, details, owned.len(), told)
 }
 
 /// Returns a session's ephemerals sorted by path. The paths might exhaust memory, so only ids are sorted. Comparing ids
@@ -288,7 +290,7 @@ fn end_session(
 fn sorted_ephemerals(hold: &mut impl Hold, session: SessionId) -> Vec<ZnodeId> {
     let mut ids: Vec<ZnodeId> = hold.state().tree.ephemerals(session).collect();
     let mut merged = Vec::with_capacity(ids.len());
-    let (mut width, mut budget) = (1, MERGED);
+    let (mut width, mut budget) = (1, MERGE_STEP);
     while width < ids.len() {
         for pair in ids.chunks(2 * width) {
             let (mut left, mut right) = pair.split_at(width.min(pair.len()));
@@ -298,7 +300,7 @@ fn sorted_ephemerals(hold: &mut impl Hold, session: SessionId) -> Vec<ZnodeId> {
                 budget -= 1;
                 if budget == 0 {
                     hold.pause();
-                    budget = MERGED;
+                    budget = MERGE_STEP;
                 }
             }
             merged.extend(left.iter().chain(right));
@@ -486,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_multi_tells_of_the_quota_that_it_exceeds() {
+    fn a_long_multi_reports_an_exceeded_quota() {
         let (_, outcome) = compare(&[], |session| {
             let path = "/zookeeper/quota/p/zookeeper_limits";
             let mut all = vec![Operation::SetData { path, data: Some(b"count=91"), version: -1 }];
@@ -631,20 +633,20 @@ mod tests {
         for (mut removable, second) in [(3, removed.clone()), (2, Err(ErrorCode::NotEmpty))] {
             let expected = [removed.clone(), second];
             let (mut at_once, session) = state(&[]);
-            let who = Requester { session, auth: &[] };
+            let requester = Requester { session, auth: &[] };
             let mut transaction = at_once.transaction(None);
             transaction.removable = removable;
-            assert_eq!(paths.map(|path| transaction.run(who, &remove(path, 9))), expected);
+            assert_eq!(paths.map(|path| transaction.run(requester, &remove(path, 9))), expected);
             let mut reader = Reader::new(state(&[]).0, &[]);
             let in_steps =
-                |path| remove_subtree(&mut reader, who, (path, 9), &mut removable, &mut Vec::new());
+                |path| remove_subtree(&mut reader, requester, (path, 9), &mut removable, &mut Vec::new());
             assert_eq!(paths.map(in_steps), expected);
         }
     }
 
     /// The result must not depend on a server's internal order of znodes.
     #[test]
-    fn the_nearest_obstacle_to_a_recursive_delete_is_told() {
+    fn a_recursive_delete_reports_the_shallowest_error() {
         let locked = Some(vec![AclEntry::new(ostler_types::Perms::READ, "world", "anyone")]);
         let create = |path, acl: &Option<Vec<AclEntry<'static>>>| Operation::Create {
             path,
@@ -722,12 +724,16 @@ mod tests {
         let own = vec![AclEntry::new(ostler_types::Perms::ADMIN, "world", "anyone")];
         state.apply(&write(session, 2, set_acl(own.clone())), None);
         assert_eq!(state.acl_list_count(), lists + 1);
-        let mut all = vec![Operation::SetData { path: "/e", data: None, version: -1 }; FORGOTTEN];
+        let mut all = vec![Operation::SetData { path: "/e", data: None, version: -1 }; UNDO_DROP_STEP];
         all.push(set_acl(AclEntry::open()));
         let mut reader = Reader::new(state, &[]);
         apply(&mut reader, &write(session, 3, Operation::Multi(all)), &mut Vec::new());
         assert_eq!(reader.state.acl_list_count(), lists);
-        assert_eq!(reader.pauses, FORGOTTEN / STEP + 2, "after each step, and one while memory is freed");
+        assert_eq!(
+            reader.pauses,
+            UNDO_DROP_STEP / STEP + 2,
+            "after each step, and one while memory is freed"
+        );
         for (number, acl) in [(4, own), (5, AclEntry::open())] {
             reader.state.apply(&write(session, number, set_acl(acl)), None);
         }

@@ -11,16 +11,16 @@ use ostler_types::{Generation, Xid, Zxid};
 use ostler_wire::{OpCode, Request as Frame, Response, WriteEnd, WritesInDoubt, in_doubt};
 
 use super::features::data_of_server;
-use super::overtaken::Overtaken;
+use super::read_ordering::Overtaken;
 use super::requests::{self, Reply, Request};
-use super::serving::What;
+use super::serving::Purpose;
 use super::{Caller, Machine, Phase};
 use crate::error::Error;
 use ostler_connection::LossCause;
 
 /// Delivery state of a queued request.
 #[derive(Debug, Default)]
-pub(super) enum Fate {
+pub(super) enum DeliveryState {
     /// No server has received it, or none has carried it out.
     #[default]
     ToSend,
@@ -47,7 +47,7 @@ pub(super) struct Doubt {
 
 /// Whether the server records the outcomes of this connection's writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Memory {
+pub(super) enum OutcomeRecord {
     /// Not supported, or not requested.
     None,
     /// Requested; the reply is pending.
@@ -56,12 +56,12 @@ pub(super) enum Memory {
     Since(Generation),
 }
 
-impl Memory {
+impl OutcomeRecord {
     /// The generation under which the outcome of such a request is remembered, if it is.
     pub(super) fn of(self, op: OpCode) -> Option<Generation> {
         match self {
-            Memory::Since(generation) if in_doubt::is_remembered(op) => Some(generation),
-            Memory::None | Memory::Asked | Memory::Since(_) => None,
+            OutcomeRecord::Since(generation) if in_doubt::is_remembered(op) => Some(generation),
+            OutcomeRecord::None | OutcomeRecord::Asked | OutcomeRecord::Since(_) => None,
         }
     }
 }
@@ -69,7 +69,7 @@ impl Memory {
 /// The outcome of a write in doubt.
 enum End {
     /// Its transaction, and its answer.
-    CarriedOutOrRefused(Zxid, Result<Reply, Error>),
+    AppliedOrRejected(Zxid, Result<Reply, Error>),
     NothingDone,
     Unknown,
 }
@@ -92,7 +92,7 @@ impl Doubt {
         // The server may still remember an older write with this xid.
         let is_it = |end: &&WriteEnd<'_>| end.xid == self.xid && end.zxid > self.seen;
         match record.writes.iter().filter(|_| record.written_in == self.generation).find(is_it) {
-            Some(end) => End::CarriedOutOrRefused(end.zxid, answer(op, end)),
+            Some(end) => End::AppliedOrRejected(end.zxid, answer(op, end)),
             None => End::NothingDone,
         }
     }
@@ -117,46 +117,47 @@ impl<T: Caller> Machine<T> {
         let (Phase::Serving(serving), Some(request)) = (&self.phase, self.queue.front()) else {
             return false;
         };
-        match (&request.fate, serving.memory) {
-            (Fate::Answered(_), _) => false,
-            (Fate::InDoubt(_) | Fate::BeforeDoubt, _) => true,
+        match (&request.delivery, serving.outcome_record) {
+            (DeliveryState::Answered(_), _) => false,
+            (DeliveryState::InDoubt(_) | DeliveryState::BeforeDoubt, _) => true,
             // A read may be for an ephemeral that the session takes over from its predecessor, and that is not created
             // yet.
-            (Fate::ToSend, Memory::Asked) if self.continuity.open() > 0 => true,
-            (Fate::ToSend, _) if requests::is_read(request.op) => false,
-            (Fate::ToSend, Memory::None) => false,
-            (Fate::ToSend, Memory::Asked) => true,
+            (DeliveryState::ToSend, OutcomeRecord::Asked) if self.carry_over.open() > 0 => true,
+            (DeliveryState::ToSend, _) if requests::is_read(request.op) => false,
+            (DeliveryState::ToSend, OutcomeRecord::None) => false,
+            (DeliveryState::ToSend, OutcomeRecord::Asked) => true,
             // The server drops a write's outcome when more than this many later writes are unanswered. Writes that
             // recreate ephemerals bypass this queue, so capacity is reserved for them.
-            (Fate::ToSend, Memory::Since(_)) => {
-                serving.exchange.writes_waiting() + self.continuity.open() > Xid::MOST_UNANSWERED
+            (DeliveryState::ToSend, OutcomeRecord::Since(_)) => {
+                serving.exchange.writes_waiting() + self.carry_over.open() > Xid::MOST_UNANSWERED
             }
         }
     }
 
     /// Queries the outcome of earlier writes, which also enables recording of later ones. Does nothing without
     /// `exactly_once`, or on a read-only server.
-    pub(super) fn ask_what_is_remembered(&mut self, is_read_only: bool) {
+    pub(super) fn query_write_outcomes(&mut self, is_read_only: bool) {
         if !self.config.exactly_once || is_read_only {
             return self.remember(None);
         }
         if let Phase::Serving(serving) = &mut self.phase {
-            serving.memory = Memory::Asked;
+            serving.outcome_record = OutcomeRecord::Asked;
         }
         let mut frame = Vec::new();
         Frame::GetData { path: in_doubt::PATH.into(), watch: false }.encode(Xid(0), &mut frame);
-        self.send(OpCode::GetData, &frame, What::Memory);
+        self.send(OpCode::GetData, &frame, Purpose::OutcomeRecord);
     }
 
     /// Handles the reply to the query for write outcomes.
-    pub(super) fn told_what_is_remembered(&mut self, result: Result<Reply, Error>) {
+    pub(super) fn handle_write_outcomes(&mut self, result: Result<Reply, Error>) {
         let data = data_of_server(result);
         self.remember(data.as_ref().and_then(|data| WritesInDoubt::decode(data).ok()));
     }
 
     fn remember(&mut self, record: Option<WritesInDoubt<'_>>) {
         if let Phase::Serving(serving) = &mut self.phase {
-            serving.memory = record.as_ref().map_or(Memory::None, |record| Memory::Since(record.generation));
+            serving.outcome_record =
+                record.as_ref().map_or(OutcomeRecord::None, |record| OutcomeRecord::Since(record.generation));
         }
         self.resolve(record.as_ref());
     }
@@ -168,12 +169,12 @@ impl<T: Caller> Machine<T> {
         let mut failed: Option<LossCause> = None;
         let mut marked = 0;
         for mut request in std::mem::take(&mut self.queue) {
-            match std::mem::take(&mut request.fate) {
-                Fate::InDoubt(doubt) => match doubt.end(request.op, record) {
-                    End::CarriedOutOrRefused(zxid, answer) => {
+            match std::mem::take(&mut request.delivery) {
+                DeliveryState::InDoubt(doubt) => match doubt.end(request.op, record) {
+                    End::AppliedOrRejected(zxid, answer) => {
                         let overtaken = Overtaken { as_of: Zxid(zxid.0 - 1), cause: doubt.cause };
                         overtaken.mark(&mut self.queue, &mut marked);
-                        request.fate = Fate::Answered(Box::new(answer));
+                        request.delivery = DeliveryState::Answered(Box::new(answer));
                         self.queue.push_back(request);
                     }
                     End::NothingDone if doubt.may_repeat && failed.is_none() => self.queue.push_back(request),
@@ -189,29 +190,29 @@ impl<T: Caller> Machine<T> {
                         failed = Some(doubt.cause);
                     }
                 },
-                Fate::ToSend
+                DeliveryState::ToSend
                     if let Some(cause) = &failed
                         && !requests::is_read(request.op) =>
                 {
                     unsent += 1;
                     self.answer(request, Err(Error::not_sent(cause.clone())));
                 }
-                Fate::BeforeDoubt => self.queue.push_back(request),
-                fate => {
-                    request.fate = fate;
+                DeliveryState::BeforeDoubt => self.queue.push_back(request),
+                delivery => {
+                    request.delivery = delivery;
                     self.queue.push_back(request);
                 }
             }
         }
-        self.continuity.failed(unknown, unsent);
+        self.carry_over.failed(unknown, unsent);
     }
 
     /// Delivers a recovered result after all earlier requests are answered.
-    pub(super) fn answer_in_turn(&mut self, mut request: Request<T>, answer: Box<Result<Reply, Error>>) {
+    pub(super) fn answer_in_order(&mut self, mut request: Request<T>, answer: Box<Result<Reply, Error>>) {
         if let Phase::Serving(serving) = &mut self.phase
             && let Some(newest) = serving.exchange.newest()
         {
-            request.fate = Fate::Answered(answer);
+            request.delivery = DeliveryState::Answered(answer);
             newest.then.push(request);
         } else {
             self.replied_to_user(request, *answer);
@@ -219,14 +220,14 @@ impl<T: Caller> Machine<T> {
     }
 
     /// Fails the writes in doubt when the session has ended and their outcome can no longer be queried.
-    pub(super) fn give_up_doubts(&mut self) {
+    pub(super) fn fail_writes_in_doubt(&mut self) {
         let (mut unknown, mut marked) = (0, 0);
         let mut others = VecDeque::new();
         for mut request in std::mem::take(&mut self.queue) {
-            match std::mem::take(&mut request.fate) {
-                Fate::ToSend | Fate::BeforeDoubt => others.push_back(request),
-                Fate::Answered(answer) => self.replied_to_user(request, *answer),
-                Fate::InDoubt(doubt) => {
+            match std::mem::take(&mut request.delivery) {
+                DeliveryState::ToSend | DeliveryState::BeforeDoubt => others.push_back(request),
+                DeliveryState::Answered(answer) => self.replied_to_user(request, *answer),
+                DeliveryState::InDoubt(doubt) => {
                     doubt.overtakes().mark(&mut others, &mut marked);
                     unknown += 1;
                     self.answer(request, Err(Error::outcome_unknown(LossCause::SessionEnded)));
@@ -234,6 +235,6 @@ impl<T: Caller> Machine<T> {
             }
         }
         self.queue = others;
-        self.continuity.failed(unknown, 0);
+        self.carry_over.failed(unknown, 0);
     }
 }

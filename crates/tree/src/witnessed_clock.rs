@@ -10,14 +10,14 @@ use ostler_types::Zxid;
 
 /// Tolerance for clock drift: no new era starts while the offset changes by at most this many milliseconds. A znode's
 /// age may be underestimated by this much.
-const SPREAD_MS: i64 = 1_000;
+const DRIFT_TOLERANCE_MS: i64 = 1_000;
 /// Maximum number of eras. Beyond it, the two adjacent eras with the closest offsets are merged, using the offset that
 /// gives the lower age.
 const MAX_ERAS: usize = 256;
 
 /// The witnessed time and the history of its offsets from wall time. The default is for a log without witnessed time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Witness {
+pub(crate) struct WitnessedClock {
     /// Witnessed time of the first entry that carried one. Older znodes count as written at this time.
     pub(crate) begun_ms: i64,
     /// Witnessed time of the newest entry.
@@ -35,7 +35,7 @@ pub(crate) struct Era {
     pub(crate) ahead_ms: i64,
 }
 
-impl Witness {
+impl WitnessedClock {
     /// Whether any entry has carried witnessed time.
     pub(crate) fn has_begun(&self) -> bool {
         !self.eras.is_empty()
@@ -51,7 +51,7 @@ impl Witness {
         }
         let ahead_ms = time_ms.saturating_sub(self.now_ms);
         if let Some(newest) = self.eras.last() {
-            if (0..=SPREAD_MS).contains(&ahead_ms.saturating_sub(newest.ahead_ms)) {
+            if (0..=DRIFT_TOLERANCE_MS).contains(&ahead_ms.saturating_sub(newest.ahead_ms)) {
                 return;
             }
             // The newest era has no transactions.
@@ -59,7 +59,7 @@ impl Witness {
                 self.eras.pop();
             }
         }
-        self.eras.push(Era { from: first, ahead_ms: ahead_ms.saturating_sub(SPREAD_MS / 2) });
+        self.eras.push(Era { from: first, ahead_ms: ahead_ms.saturating_sub(DRIFT_TOLERANCE_MS / 2) });
         if self.eras.len() > MAX_ERAS {
             self.merge();
         }
@@ -93,49 +93,49 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_wrong_for_a_moment_makes_nothing_older() {
-        let mut witness = Witness::default();
-        assert_eq!(witness.written_ms(5, Zxid(1)), 0);
-        witness.begin_entry(Zxid(10), 1_000_000, Some(50));
-        witness.begin_entry(Zxid(11), 1_000_000 + 3 * DAY_MS, Some(60));
-        witness.begin_entry(Zxid(12), 1_000_000 - DAY_MS, Some(70));
-        witness.begin_entry(Zxid(13), 1_000_030, Some(80));
-        assert_eq!(witness.written_ms(7, Zxid(9)), 50, "written before anybody counted");
+        let mut witnessed_clock = WitnessedClock::default();
+        assert_eq!(witnessed_clock.written_ms(5, Zxid(1)), 0);
+        witnessed_clock.begin_entry(Zxid(10), 1_000_000, Some(50));
+        witnessed_clock.begin_entry(Zxid(11), 1_000_000 + 3 * DAY_MS, Some(60));
+        witnessed_clock.begin_entry(Zxid(12), 1_000_000 - DAY_MS, Some(70));
+        witnessed_clock.begin_entry(Zxid(13), 1_000_030, Some(80));
+        assert_eq!(witnessed_clock.written_ms(7, Zxid(9)), 50, "written before anybody counted");
         for (mtime, mzxid, written) in [
             (1_000_000, 10, 50),
             (1_000_000 + 3 * DAY_MS, 11, 60),
             (1_000_000 - DAY_MS, 12, 70),
             (1_000_030, 13, 80),
         ] {
-            let found = witness.written_ms(mtime, Zxid(mzxid));
-            assert!((written..=written + SPREAD_MS).contains(&found), "{mzxid}: {found}");
+            let found = witnessed_clock.written_ms(mtime, Zxid(mzxid));
+            assert!((written..=written + DRIFT_TOLERANCE_MS).contains(&found), "{mzxid}: {found}");
         }
     }
 
     #[test]
-    fn an_entry_that_does_not_tell_makes_nothing_older() {
-        let mut witness = Witness::default();
-        witness.begin_entry(Zxid(1), 1_000_000, Some(500));
-        witness.begin_entry(Zxid(2), 1_000_000 - DAY_MS, None);
-        let found = witness.written_ms(1_000_000 - DAY_MS, Zxid(2));
-        assert!((500..=500 + SPREAD_MS).contains(&found), "{found}");
+    fn an_entry_without_witnessed_time_makes_nothing_older() {
+        let mut witnessed_clock = WitnessedClock::default();
+        witnessed_clock.begin_entry(Zxid(1), 1_000_000, Some(500));
+        witnessed_clock.begin_entry(Zxid(2), 1_000_000 - DAY_MS, None);
+        let found = witnessed_clock.written_ms(1_000_000 - DAY_MS, Zxid(2));
+        assert!((500..=500 + DRIFT_TOLERANCE_MS).contains(&found), "{found}");
     }
 
     #[test]
-    fn a_clock_that_is_set_back_in_an_entry_that_does_not_tell_begins_an_era() {
-        let mut witness = Witness::default();
-        witness.begin_entry(Zxid(1), 1_000_000, Some(500));
-        witness.begin_entry(Zxid(2), 1_060_000, Some(60_500));
-        witness.begin_entry(Zxid(3), 1_060_000 - DAY_MS, None);
-        assert_eq!(witness.written_ms(1_060_000 - DAY_MS, Zxid(3)), 60_500 + SPREAD_MS / 2);
+    fn a_backward_clock_step_without_witnessed_time_begins_an_era() {
+        let mut witnessed_clock = WitnessedClock::default();
+        witnessed_clock.begin_entry(Zxid(1), 1_000_000, Some(500));
+        witnessed_clock.begin_entry(Zxid(2), 1_060_000, Some(60_500));
+        witnessed_clock.begin_entry(Zxid(3), 1_060_000 - DAY_MS, None);
+        assert_eq!(witnessed_clock.written_ms(1_060_000 - DAY_MS, Zxid(3)), 60_500 + DRIFT_TOLERANCE_MS / 2);
     }
 
     #[test]
     fn neither_drift_nor_a_setting_under_which_nothing_was_written_leaves_an_era() {
-        let mut witness = Witness::default();
+        let mut witnessed_clock = WitnessedClock::default();
         for (first, time_ms) in [(1, 0), (2, 100), (3, DAY_MS), (3, 2 * DAY_MS)] {
-            witness.begin_entry(Zxid(first), time_ms, Some(0));
+            witnessed_clock.begin_entry(Zxid(first), time_ms, Some(0));
         }
-        assert_eq!(Vec::from_iter(witness.eras.iter().map(|era| era.from)), [Zxid(1), Zxid(3)]);
+        assert_eq!(Vec::from_iter(witnessed_clock.eras.iter().map(|era| era.from)), [Zxid(1), Zxid(3)]);
     }
 
     /// All servers must merge the same eras: they are part of the state.
@@ -144,15 +144,15 @@ mod tests {
         let mut ahead: Vec<i64> = (0..=MAX_ERAS as i64).map(|era| era * DAY_MS).collect();
         ahead[101] = ahead[100] - 5_000;
         ahead[MAX_ERAS] = ahead[MAX_ERAS - 1] + 2_000;
-        let mut witness = Witness::default();
+        let mut witnessed_clock = WitnessedClock::default();
         let mut expected = Vec::new();
         for (from, &ahead_ms) in (0..).map(Zxid).zip(&ahead) {
-            assert_eq!(witness.eras, expected);
-            witness.begin_entry(from, ahead_ms, Some(0));
-            expected.push(Era { from, ahead_ms: ahead_ms - SPREAD_MS / 2 });
+            assert_eq!(witnessed_clock.eras, expected);
+            witnessed_clock.begin_entry(from, ahead_ms, Some(0));
+            expected.push(Era { from, ahead_ms: ahead_ms - DRIFT_TOLERANCE_MS / 2 });
         }
         expected[100].ahead_ms = expected.remove(101).ahead_ms;
-        assert_eq!(witness.eras, expected);
+        assert_eq!(witnessed_clock.eras, expected);
     }
 
     proptest! {
@@ -162,20 +162,20 @@ mod tests {
         fn no_znode_is_taken_for_older_than_it_is(
             steps in prop::collection::vec((0..5_000i64, prop_oneof![9 => -3..3i64, 1 => -DAY_MS..DAY_MS]), 1..800),
         ) {
-            let (mut witness, mut written) = (Witness::default(), Vec::new());
+            let (mut witnessed_clock, mut written) = (WitnessedClock::default(), Vec::new());
             let (mut count, mut time_ms) = (0, 1_700_000_000_000);
             for (zxid, &(passed, set)) in (1..).zip(&steps) {
                 count += passed;
                 time_ms += passed + set;
-                witness.begin_entry(Zxid(zxid), time_ms, Some(count));
+                witnessed_clock.begin_entry(Zxid(zxid), time_ms, Some(count));
                 written.push((zxid, time_ms, count));
-                prop_assert!(witness.eras.len() <= MAX_ERAS);
+                prop_assert!(witnessed_clock.eras.len() <= MAX_ERAS);
             }
-            let has_room = witness.eras.len() < MAX_ERAS;
+            let has_room = witnessed_clock.eras.len() < MAX_ERAS;
             for (zxid, mtime, at) in written {
-                let found = witness.written_ms(mtime, Zxid(zxid));
+                let found = witnessed_clock.written_ms(mtime, Zxid(zxid));
                 prop_assert!(found >= at, "{zxid}: {found} {at}");
-                prop_assert!(!has_room || found <= at + SPREAD_MS, "{zxid}: {found} {at}");
+                prop_assert!(!has_room || found <= at + DRIFT_TOLERANCE_MS, "{zxid}: {found} {at}");
             }
         }
     }

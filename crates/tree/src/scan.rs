@@ -96,7 +96,7 @@ mod tests {
     use ostler_types::{NodeKind, Perms};
 
     #[test]
-    fn a_survey_sees_each_znode_that_stays_once() {
+    fn a_scan_visits_each_surviving_znode_once() {
         let mut writer = Writer::new();
         writer.create("/p");
         (0..20).for_each(|child| writer.create(&format!("/p/{child}")));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_survey_that_is_stopped_goes_on_from_the_number_of_its_cursor() {
+    fn a_stopped_scan_resumes_from_its_cursor() {
         let mut writer = Writer::new();
         for path in ["/a", "/b", "/c"] {
             writer.create(path);

@@ -73,8 +73,12 @@ fn stored(entries: &[AclEntry<'_>]) -> Result<Vec<Acl>, ErrorCode> {
 }
 
 impl Transaction<'_, '_> {
-    pub(crate) fn put_back(&mut self, who: Requester<'_>, step: &PutBack<'_>) -> Result<OpResult, ErrorCode> {
-        if !who.auth.iter().any(|id| id.scheme == "super") {
+    pub(crate) fn restore_subtree(
+        &mut self,
+        requester: Requester<'_>,
+        step: &PutBack<'_>,
+    ) -> Result<OpResult, ErrorCode> {
+        if !requester.auth.iter().any(|id| id.scheme == "super") {
             return Err(ErrorCode::NoAuth);
         }
         let path = step.path();
@@ -83,7 +87,7 @@ impl Transaction<'_, '_> {
         }
         match step {
             PutBack::Create { path, data, acl, kind, version, aversion, ctime, mtime } => {
-                let id = self.create_again(who, path, *data, acl, *kind)?;
+                let id = self.recreate(requester, path, *data, acl, *kind)?;
                 let ages = self.tree.znodes.get(id).meta.owner != Owner::Persistent;
                 self.tree.set_meta(id, |meta| {
                     (meta.version, meta.aversion, meta.ctime) = (*version, *aversion, *ctime);
@@ -92,7 +96,7 @@ impl Transaction<'_, '_> {
             }
             PutBack::SetData { path, data, seen, version } => {
                 let id = self.unchanged(path, *seen)?;
-                self.set_data(who, path, *data, -1)?;
+                self.set_data(requester, path, *data, -1)?;
                 self.tree.set_meta(id, |meta| meta.version = later(meta.version, *version));
             }
             PutBack::SetAcl { path, acl, created, seen, aversion } => {
@@ -106,7 +110,7 @@ impl Transaction<'_, '_> {
             }
             PutBack::Delete { path, seen } => {
                 self.unchanged(path, *seen)?;
-                self.delete(who, path, -1)?;
+                self.delete(requester, path, -1)?;
             }
             PutBack::Count { path, next } => {
                 let id = self.valid(path)?;
@@ -122,9 +126,9 @@ impl Transaction<'_, '_> {
         if self.tree.znodes.get(id).meta.mzxid == seen { Ok(id) } else { Err(ErrorCode::BadVersion) }
     }
 
-    fn create_again(
+    fn recreate(
         &mut self,
-        who: Requester<'_>,
+        requester: Requester<'_>,
         path: &str,
         data: Option<&[u8]>,
         acl: &[AclEntry<'_>],
@@ -137,7 +141,7 @@ impl Transaction<'_, '_> {
             NodeKind::Ttl(_) => CreateMode::PersistentWithTtl,
             NodeKind::Plain | NodeKind::Container => CreateMode::Persistent,
         };
-        let (owner, acl) = (owner(mode, kind, who.session)?, stored(acl)?);
+        let (owner, acl) = (owner(mode, kind, requester.session)?, stored(acl)?);
         match self.valid(path) {
             Err(ErrorCode::NoNode) => {}
             Ok(_) => return Err(ErrorCode::NodeExists),
@@ -190,7 +194,7 @@ mod tests {
             }
         }
 
-        fn put_back(&mut self, steps: &[PutBack<'_>]) -> Result<(), ErrorCode> {
+        fn restore_subtree(&mut self, steps: &[PutBack<'_>]) -> Result<(), ErrorCode> {
             let steps = steps.iter().cloned().map(Operation::PutBack).collect();
             let Ok(OpResult::Multi(results)) = self.write("super", Operation::Multi(steps)) else { panic!() };
             assert_eq!(
@@ -221,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_subtree_comes_back_with_its_history() {
+    fn a_deleted_subtree_is_restored_with_its_history() {
         let mut world = World::new();
         let steps = [
             created("/t", NodeKind::Plain),
@@ -229,7 +233,7 @@ mod tests {
             created("/t/ttl", NodeKind::Ttl(60_000)),
             PutBack::Count { path: "/t", next: 41 },
         ];
-        world.put_back(&steps).unwrap();
+        world.restore_subtree(&steps).unwrap();
         let top = world.stat("/t");
         assert_eq!((top.version, top.aversion, top.ctime, top.mtime), (7, 3, 1_000, 2_000));
         assert_eq!(top.cversion, 2 * 41 - 2);
@@ -242,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_rely_on_never_goes_back() {
+    fn versions_and_counters_never_decrease() {
         let mut world = World::new();
         world.create("/t", 0);
         for _ in 0..3 {
@@ -257,17 +261,17 @@ mod tests {
             PutBack::SetAcl { path, acl, created: now.czxid, seen: 0, aversion: 0 },
             PutBack::Count { path, next: 1 },
         ];
-        world.put_back(&steps).unwrap();
+        world.restore_subtree(&steps).unwrap();
         let after = world.stat("/t");
         assert_eq!((after.version, after.aversion, after.cversion), (4, 1, now.cversion));
         let steps = [PutBack::SetData { path, data: None, seen: after.mzxid, version: 90 }];
-        world.put_back(&steps).unwrap();
+        world.restore_subtree(&steps).unwrap();
         assert_eq!(world.stat("/t").version, 90, "nor is a version given twice for other data");
         assert_eq!(later(i32::MAX, i32::MIN), i32::MIN, "they wrap");
     }
 
     #[test]
-    fn whatever_has_changed_since_somebody_looked_refuses_everything() {
+    fn a_concurrent_change_fails_the_whole_restore() {
         let mut world = World::new();
         for path in ["/t", "/t/a", "/t/b"] {
             world.create(path, 0);
@@ -297,7 +301,7 @@ mod tests {
             (PutBack::Count { path: "/none", next: 1 }, ErrorCode::NoNode),
         ] {
             let steps = [created("/t/new", NodeKind::Plain), step];
-            assert_eq!(world.put_back(&steps), Err(expected), "{:?}", steps[1]);
+            assert_eq!(world.restore_subtree(&steps), Err(expected), "{:?}", steps[1]);
             assert!(world.state.lookup("/t/new").is_none());
         }
         assert_eq!(world.stat("/t/a"), now);
@@ -312,16 +316,16 @@ mod tests {
     }
 
     #[test]
-    fn a_znode_with_a_ttl_comes_back_only_where_such_can_be_created() {
+    fn restoring_a_ttl_znode_requires_extended_types() {
         let mut world = World::new();
         let settings = Settings { extended_types_enabled: false, ..*world.state.settings() };
         world.state.apply(&Command::Configure(settings), None);
-        assert_eq!(world.put_back(&[created("/t", NodeKind::Ttl(1))]), Err(ErrorCode::Unimplemented));
-        assert_eq!(world.put_back(&[created("/t", NodeKind::Container)]), Ok(()));
+        assert_eq!(world.restore_subtree(&[created("/t", NodeKind::Ttl(1))]), Err(ErrorCode::Unimplemented));
+        assert_eq!(world.restore_subtree(&[created("/t", NodeKind::Container)]), Ok(()));
     }
 
     #[test]
-    fn what_comes_back_must_fit_into_a_quota_that_is_enforced() {
+    fn a_restore_respects_enforced_quotas() {
         const LIMITS: &str = "/zookeeper/quota/t/zookeeper_limits";
         let mut world = World::new();
         let settings = Settings { enforce_quota: true, ..*world.state.settings() };
@@ -331,7 +335,7 @@ mod tests {
         }
         let limit = Operation::SetData { path: LIMITS, data: Some(b"countHardLimit=2"), version: -1 };
         world.write("super", limit).unwrap();
-        assert_eq!(world.put_back(&[created("/t/a", NodeKind::Plain)]), Ok(()));
-        assert_eq!(world.put_back(&[created("/t/b", NodeKind::Plain)]), Err(ErrorCode::QuotaExceeded));
+        assert_eq!(world.restore_subtree(&[created("/t/a", NodeKind::Plain)]), Ok(()));
+        assert_eq!(world.restore_subtree(&[created("/t/b", NodeKind::Plain)]), Err(ErrorCode::QuotaExceeded));
     }
 }

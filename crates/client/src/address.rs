@@ -84,12 +84,12 @@ impl From<std::net::SocketAddr> for ServerAddress {
 /// use ostler_client::ConnectString;
 ///
 /// let error = "zk1:2181,::1".parse::<ConnectString>().unwrap_err();
-/// assert_eq!(error.to_string(), r#""::1" is no server's address (host:port, or [ipv6]:port)"#);
+/// assert_eq!(error.to_string(), r#""::1" is not a valid server address (host:port, or [ipv6]:port)"#);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// A server address is invalid.
-    #[error("{0:?} is no server's address (host:port, or [ipv6]:port)")]
+    #[error("{0:?} is not a valid server address (host:port, or [ipv6]:port)")]
     Server(String),
     /// The connection string contains no servers.
     #[error("the connection string names no server")]

@@ -85,7 +85,7 @@ pub enum Error {
     #[error("{0}")]
     Invalid(#[from] Invalid),
     /// The request queue is full, and the request was never sent. Wait for pending requests to complete.
-    #[error("{limit} requests wait already (Options::max_queued)")]
+    #[error("request queue is full: {limit} requests are pending (Options::max_queued)")]
     Busy {
         /// [`Options::max_queued`](crate::Options::max_queued).
         limit: usize,
@@ -100,7 +100,7 @@ pub enum Error {
     },
     /// The request was executed, but its reply was lost with the connection and was too large for the server to retain.
     /// Occurs only with [`Options::exactly_once`](crate::Options::exactly_once). Read the znode to get the result.
-    #[error("{}carried out, but the reply was lost and is no longer known", .request.prefix())]
+    #[error("{}the request was applied, but its reply was lost", .request.prefix())]
     ReplyForgotten {
         /// The request.
         request: RequestName,
@@ -425,10 +425,10 @@ pub enum Invalid {
         limit: usize,
     },
     /// TTL modes require a TTL of at least one millisecond. Other modes must not have one.
-    #[error("a TTL goes with the modes that have one, and with no other")]
+    #[error("invalid TTL: TTL modes require one of at least 1 ms, other modes accept none")]
     Ttl,
     /// The operation is reserved for the client's internal use.
-    #[error("{} is for the client itself to send", .0.name())]
+    #[error("{} is reserved for the client's internal use", .0.name())]
     Reserved(OpCode),
 }
 
@@ -484,7 +484,7 @@ pub enum AttemptError {
     /// The server closed the connection during the handshake: it is not serving, is behind the last zxid that this
     /// client has seen, does not accept this kind of client, or is at its connection limit.
     #[error(
-        "{server} closed the connection instead of answering: it may have no majority, no room for more clients or on its disk, or not be ready"
+        "{server} closed the connection during the handshake: it may have no quorum, be at its connection limit, be out of disk space, or not be ready"
     )]
     Refused {
         /// The server.

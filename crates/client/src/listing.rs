@@ -148,7 +148,7 @@ impl Client {
             Feature::GetChildrenRecursive,
             |reply| match reply?.response {
                 Response::Strings { strings } => Ok(strings),
-                other => unreachable!("decoding chose {other:?} by another operation"),
+                other => unreachable!("response {other:?} does not match the operation"),
             },
         );
         let (client, chroot) = (self.with_real_root(), self.chroot.clone());

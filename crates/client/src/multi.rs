@@ -250,7 +250,7 @@ impl<'a> Multi<'a> {
 fn results(reply: Result<Reply, Error>) -> Result<Vec<OpResult>, Error> {
     match reply?.response {
         Response::Multi { results } => Ok(results),
-        other => unreachable!("decoding chose {other:?} by another operation"),
+        other => unreachable!("response {other:?} does not match the operation"),
     }
 }
 

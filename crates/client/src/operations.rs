@@ -206,7 +206,7 @@ macro_rules! expect {
     ($reply:expr, $pattern:pat => $value:expr) => {
         $reply.map(|reply: Reply| match reply.response {
             $pattern => $value,
-            other => unreachable!("decoding chose {other:?} by another operation"),
+            other => unreachable!("response {other:?} does not match the operation"),
         })
     };
 }

@@ -185,13 +185,17 @@ impl fmt::Display for SessionEnd {
         }
         match (self.cause, &self.refusal) {
             (EndCause::ExpiredAtServer, _) => {
-                write!(f, "has expired: the server says so, {:.1?} after it last heard us", self.silent_for)
+                write!(
+                    f,
+                    "has expired: reported by the server {:.1?} after the last contact",
+                    self.silent_for
+                )
             }
             (EndCause::ExpiredByClock, _) => {
-                write!(f, "has expired: no server is known to have heard us for {:.1?}", self.silent_for)
+                write!(f, "has expired: no contact with any server for {:.1?}", self.silent_for)
             }
             (EndCause::AuthFailed, Some(refusal)) => write!(f, "ended: {refusal}"),
-            (EndCause::AuthFailed, None) => f.write_str("ended: an identity was refused"),
+            (EndCause::AuthFailed, None) => f.write_str("ended: authentication failed"),
             (EndCause::Closed, _) => f.write_str("was closed by this program"),
         }
     }

@@ -82,7 +82,7 @@ pub struct WatchEnded {
 impl fmt::Display for WatchEnded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.session {
-            Some(end) => write!(f, "the watch is over: {end}"),
+            Some(end) => write!(f, "the watch has ended: {end}"),
             None => f.write_str("the watch was removed"),
         }
     }

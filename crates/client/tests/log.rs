@@ -42,7 +42,7 @@ fn log_lines_name_the_session_and_the_server() {
         for (session, said, times) in [
             (first, "Connected", 2),
             (first, "Disconnected cause=", 2),
-            (next, "another session has taken the expired one's place", 1),
+            (next, "opened a new session to replace the expired one", 1),
         ] {
             let span = format!("client{{session={session} server={server}}}: ");
             let lines = log.lines().filter(|line| line.contains(&span) && line.contains(said));

@@ -58,11 +58,11 @@ impl fmt::Display for ImportError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ImportError::NoParent(path) => write!(f, "znode {path:?} has no parent"),
-            ImportError::Twice(path) => write!(f, "znode {path:?} is there twice"),
-            ImportError::Path(path) => write!(f, "{path:?} is not the path of a znode"),
+            ImportError::Twice(path) => write!(f, "znode {path:?} appears twice"),
+            ImportError::Path(path) => write!(f, "{path:?} is not a valid znode path"),
             ImportError::NoRoot => f.write_str("there is no root znode"),
             ImportError::EphemeralParent(path) => write!(f, "the ephemeral znode {path:?} has children"),
-            ImportError::Zxid(zxid) => write!(f, "zxid {zxid} cannot be continued"),
+            ImportError::Zxid(zxid) => write!(f, "zxid {zxid} is too large to continue from"),
         }
     }
 }

@@ -365,7 +365,7 @@ impl State {
         ephemerals: usize,
         paths: Vec<String>,
     ) -> Outcome {
-        let row = self.sessions.get(session).expect("its end was judged");
+        let row = self.sessions.get(session).expect("the session was validated");
         let (generation, timeout_ms) = (row.generation, row.timeout_ms);
         let zxid = self.position.zxid.next();
         self.sessions.remove(session);

@@ -153,10 +153,10 @@ fn a_record_of_a_newer_version_is_rejected_with_its_offset() {
 #[test]
 fn each_footer_field_is_checked() {
     for (from_end, what) in [
-        (1, "the digest is not that of the footer"),
-        (9, "the digest is not that of the footer"),
-        (17, "the number of sessions is not that of the footer"),
-        (25, "the number of znodes is not that of the footer"),
+        (1, "the digest does not match the footer"),
+        (9, "the digest does not match the footer"),
+        (17, "the number of sessions does not match the footer"),
+        (25, "the number of znodes does not match the footer"),
     ] {
         let mut stream = STREAM.to_vec();
         stream[STREAM.len() - from_end] ^= 1;
@@ -187,12 +187,12 @@ fn an_impossible_record_is_reported_as_corrupt() {
         // More outcomes than a client can have in doubt.
         (record(SESSION, 2, &vec![0; 69 + 17 * (Xid::MOST_UNANSWERED + 2)]), UNREADABLE),
         (first(HEADER).1.to_vec(), Some("the header is not the first record, or not the only one")),
-        (first(SESSION).1.to_vec(), Some("the session is there already")),
-        (first(ACL).1.to_vec(), Some("the ACL is there already")),
+        (first(SESSION).1.to_vec(), Some("duplicate session")),
+        (first(ACL).1.to_vec(), Some("duplicate ACL")),
         (znode(1_000, NONE, "", None), Some("it is a second root")),
-        (znode(1_000, 0, "x/y", None), Some("its name is not that of a znode")),
-        (znode(1_000, 0, "x", Some(9)), Some("its session is not there")),
-        (znode(1, 0, "x", None), Some("its id is there already")),
+        (znode(1_000, 0, "x/y", None), Some("invalid znode name")),
+        (znode(1_000, 0, "x", Some(9)), Some("its session does not exist")),
+        (znode(1, 0, "x", None), Some("duplicate znode id")),
     ] {
         let expected = damage.map(|what| RestoreError::Damaged { offset: at as u64, what });
         assert_eq!(error_of(&[&STREAM[..at], &record, footer]), expected);

@@ -112,9 +112,9 @@ pub fn config_text<'a>(
 ) -> String {
     let mut text = String::new();
     for (server, spec) in members {
-        writeln!(text, "server.{server}={spec}").expect("a String takes everything");
+        writeln!(text, "server.{server}={spec}").expect("writing to a string cannot fail");
     }
-    write!(text, "version={version:x}").expect("a String takes everything");
+    write!(text, "version={version:x}").expect("writing to a string cannot fail");
     text
 }
 

@@ -364,7 +364,7 @@ impl Driver {
             ephemerals = succession.ephemerals.len(),
             lost_ephemerals = succession.lost_ephemerals.len(),
             watches = succession.one_shot_watches + succession.persistent_watches,
-            "another session has taken the expired one's place"
+            "opened a new session to replace the expired one"
         );
         if let Some(hook) = &self.on_succession {
             hook(succession);

@@ -156,7 +156,7 @@ impl State {
     fn answered(&mut self, payload: &[u8]) -> io::Result<()> {
         let (header, body) = ReplyHeader::decode(payload).map_err(io::Error::other)?;
         if header.xid != self.xid {
-            return Err(io::Error::other("the server answers another request than the login"));
+            return Err(io::Error::other("unexpected reply from the server during the SASL login"));
         }
         if header.err != 0 {
             return Err(refused());

@@ -61,10 +61,10 @@ impl fmt::Display for RestoreError {
                 "snapshot record of kind {kind} version {version} at byte {offset} is not known to this version"
             ),
             RestoreError::Damaged { offset, what } => {
-                write!(f, "snapshot record at byte {offset} is damaged: {what}")
+                write!(f, "snapshot record at byte {offset} is corrupt: {what}")
             }
             RestoreError::Truncated => f.write_str("snapshot ends before its footer"),
-            RestoreError::Inconsistent(what) => write!(f, "snapshot contradicts itself: {what}"),
+            RestoreError::Inconsistent(what) => write!(f, "snapshot is inconsistent: {what}"),
         }
     }
 }
@@ -135,14 +135,14 @@ impl Restorer {
         }
         let state = self.state;
         if footer.sessions != state.sessions.len() as u64 {
-            return Err(RestoreError::Inconsistent("the number of sessions is not that of the footer"));
+            return Err(RestoreError::Inconsistent("the number of sessions does not match the footer"));
         }
         if footer.znodes != state.tree.znodes.len() as u64 {
-            return Err(RestoreError::Inconsistent("the number of znodes is not that of the footer"));
+            return Err(RestoreError::Inconsistent("the number of znodes does not match the footer"));
         }
         let agreement_digest = state.agreement_digest_with(self.last_writes);
         if footer.agreement_digest != agreement_digest || footer.tree_digest != state.tree_digest() {
-            return Err(RestoreError::Inconsistent("the digest is not that of the footer"));
+            return Err(RestoreError::Inconsistent("the digest does not match the footer"));
         }
         Ok(state)
     }
@@ -184,7 +184,7 @@ impl Restorer {
             Kind::Session => {
                 let (id, row) = records::session(payload, version).ok_or(UNREADABLE)?;
                 if self.state.sessions.get(id).is_some() {
-                    return Err("the session is there already");
+                    return Err("duplicate session");
                 }
                 if records::may_count_last_write(version) {
                     let counted = digest::of_session_with_last_write(payload);
@@ -204,7 +204,7 @@ impl Restorer {
                 let (id, list) = records::acl(payload).ok_or(UNREADABLE)?;
                 let known = self.state.tree.acls.intern(list);
                 if self.acls.insert(id, known).is_some() {
-                    return Err("the ACL is there already");
+                    return Err("duplicate ACL");
                 }
             }
             Kind::Znode => self.znode(records::znode(payload).ok_or(UNREADABLE)?)?,
@@ -220,19 +220,19 @@ impl Restorer {
         self.state.tree.acls.share(acl);
         meta.acl = acl;
         if parent.is_some() == (name.is_empty() || name.contains('/')) {
-            return Err("its name is not that of a znode");
+            return Err("invalid znode name");
         }
         if let Owner::Ephemeral(session) = meta.owner
             && self.state.sessions.get(session).is_none()
         {
-            return Err("its session is not there");
+            return Err("its session does not exist");
         }
         // The content hash needs the path, so it is computed after linking.
         let content = digest::of_content("", None);
         let znode = Znode::new(meta, name, data.map(Into::into), content);
         let new = self.state.tree.znodes.insert_unlinked(znode);
         if !self.znodes.insert(id, new) {
-            return Err("its id is there already");
+            return Err("duplicate znode id");
         }
         match parent {
             Some(parent) => self.links.push((new, parent)),

@@ -12,12 +12,6 @@
 //! * `incremental_apply` applies large commands in steps, so that readers are not blocked.
 //! * `snapshot` writes the state at one log index concurrently with apply, and restores it.
 //! * `import` converts from and to the state of Apache ZooKeeper.
-//! * `tree` has the changes that a transaction is made of. Each keeps digests, sizes and ephemerals right, and can be
-//!   undone. `znodes` is the memory of the znodes.
-//! * `session` judges numbered writes. `membership` has the members and the way from one membership to the next.
-//! * `long` applies large commands in steps, so that readers need not wait.
-//! * `snapshot` writes the state at one log index while it goes on changing, and reads it back.
-//! * `import` converts from and to the state of Apache ZooKeeper.
 //!
 //! ```
 //! use ostler_tree::{AclEntry, Command, Operation, OpResult, Outcome, State, Verdict};

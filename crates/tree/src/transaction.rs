@@ -335,7 +335,7 @@ impl Transaction<'_, '_> {
 
     /// Checks a write against the quota on its path; a hard limit counts before a soft one. An exceeded limit is added
     /// to `over_quota`, and fails the write if it is hard and enforced. Within a multi earlier operations count.
-    /// (Apache ZooKeeper looks at the state before the multi.)
+    /// (Apache ZooKeeper checks the state before the multi.)
     pub(crate) fn check_quota(&mut self, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
         let Some(subtree) = self.tree.quotas.governing(path) else { return Ok(()) };
         let text = |path: String| {

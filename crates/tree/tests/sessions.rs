@@ -1,4 +1,4 @@
-//! What the state keeps of a session: its secrets, the outcomes of its writes, and the account of its end.
+//! Session state: secrets, write outcomes, and the details of a session's end.
 
 mod commands;
 mod writes;

@@ -1,4 +1,4 @@
-//! Snapshots that are written while the state changes (invariant 16), and streams that must not be believed. The
+//! Snapshots that are written while the state changes (invariant 16), and streams that must be rejected. The
 //! records are those of `docs/reference/log-and-snapshot.md`.
 
 mod commands;

@@ -110,7 +110,7 @@ struct Registered {
     current: bool,
     /// Result in the succession in progress.
     result: Option<Recreated>,
-    /// How often a throttled server has refused it.
+    /// Number of times that a throttled server has rejected the create.
     throttled: u32,
 }
 

@@ -498,7 +498,7 @@ impl<T: Caller> Machine<T> {
     /// // The server closes before it answers the handshake.
     /// machine.connection_ended(now, LossCause::ClosedByServer);
     /// let Some(Action::Disconnect) = machine.next_action() else { panic!("it is given up") };
-    /// let Some(Action::Failed(error)) = machine.next_action() else { panic!("somebody may want to know") };
+    /// let Some(Action::Failed(error)) = machine.next_action() else { panic!("the failure is reported") };
     /// assert!(matches!(*error, AttemptError::Refused { .. }));
     /// ```
     pub fn connection_ended(&mut self, now: Duration, cause: LossCause) {

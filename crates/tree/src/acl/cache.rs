@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(cache.len(), 2);
         cache.release(a);
         assert_eq!((cache.len(), cache.bytes()), (1, empty));
-        assert!(cache.lists_from(1).all(|list| list.is_empty()), "nobody finds its user any more");
+        assert!(cache.lists_from(1).all(|list| list.is_empty()), "its user is no longer listed");
         // The open ACL remains without references.
         (0..3).for_each(|_| cache.release(AclId::OPEN));
         assert_eq!(cache.iter().map(|(id, _)| id).collect::<Vec<_>>(), [AclId::OPEN]);

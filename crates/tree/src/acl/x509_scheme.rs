@@ -1,7 +1,7 @@
 //! Scheme `x509`: the subject of a client's certificate, such as `CN=app,O=Example`.
 //!
-//! An entry may hold what Java can parse as a name (`X500Name.java` and `AVA.java` of OpenJDK). It is compared with identities as
-//! text. So one may be valid and match nobody, such as `CN=a, O=b` with its blank.
+//! An entry may hold any name that Java can parse (`X500Name.java` and `AVA.java` of OpenJDK). It is compared with identities as
+//! text. A valid entry may thus never match, such as `CN=a, O=b` with its space.
 
 /// Attribute types that Java accepts by name.
 const TYPES: [&str; 21] = [

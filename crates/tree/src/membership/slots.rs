@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(assign(&mut slots, &[1001], &[]), [(254, 1001)]);
         assert_eq!(assign(&mut slots, &[1002], &[]), [(253, 1002)]);
         assert_eq!(assign(&mut slots, &[1001], &[]), [(254, 1001)], "it comes back");
-        assert_eq!(assign(&mut slots, &[254], &[]), [(254, 254)], "its own number, and nobody has it now");
+        assert_eq!(assign(&mut slots, &[254], &[]), [(254, 254)], "its own number, which is free now");
         assert_eq!(slots.slot_of(id(1001)), None);
         assert_eq!(assign(&mut slots, &[253], &[]), [(253, 253)]);
         assert!(slots.are_plain(), "older releases can read it again");

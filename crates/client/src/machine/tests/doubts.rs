@@ -103,7 +103,7 @@ fn without_a_record_outcomes_are_unknown_and_later_writes_are_not_sent() {
     let unknown = unknown.map(|(id, outcome)| (id, Some(outcome)));
     type Answer = fn(&mut Script);
     let servers: [(&str, Answer); 5] = [
-        ("somebody else's writes", |script| remembers(script, 3, 2, vec![end(xid(2, 0), 101, 0, None)])),
+        ("another client's writes", |script| remembers(script, 3, 2, vec![end(xid(2, 0), 101, 0, None)])),
         ("another history", |script| remembers(script, 1, 0, vec![])),
         ("Apache ZooKeeper", |script| {
             assert_eq!(script.ops(), [OpCode::GetData]);

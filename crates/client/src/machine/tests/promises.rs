@@ -108,7 +108,7 @@ impl Judge {
                     let watch = self.watches.get_mut(&watcher).unwrap();
                     assert_eq!(watch.path, path);
                     assert!(watch.set.is_some(), "an event before the reply that set the watch");
-                    // A persistent watch must also be told how it ends, which may be known before the event is passed
+                    // A persistent watch must also be notified of its end, which may be known before the event is passed
                     // on. So none of its events may be marked as the last.
                     assert_eq!(is_last, watch.kind.is_one_shot());
                     assert!(!watch.forgotten, "an event for a watch that was dropped");

@@ -69,6 +69,7 @@ impl InDoubt {
         self.sum = self.sum.wrapping_add(digest::of_outcome(&outcome));
         self.reply_bytes += outcome.reply_bytes();
         self.outcomes.push_back(outcome);
+        debug_assert!(self.outcomes.len() <= Xid::MOST_UNANSWERED + 1, "the in-doubt record is bounded (5d)");
         if self.reply_bytes <= MAX_REPLY_BYTES {
             return;
         }

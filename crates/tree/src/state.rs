@@ -445,6 +445,7 @@ impl State {
 
     /// Notes that a write has been applied, successfully or not.
     pub(crate) fn consume(&mut self, id: WriteId) {
+        debug_assert!(self.sessions.check_sequence(id).is_ok(), "only the next write is applied (6)");
         self.sessions.update(id.session, |row| row.sequence = id.sequence);
     }
 
@@ -470,6 +471,7 @@ impl State {
 
     /// Completes a transaction.
     pub(crate) fn commit(&mut self, zxid: Zxid) {
+        debug_assert_eq!(zxid, self.position.zxid.next(), "a transaction takes the next zxid (10a)");
         self.position.zxid = zxid;
         if zxid.0 % TREE_DIGEST_INTERVAL == 0 && self.settings.digest_enabled {
             if self.tree_digests.len() == TREE_DIGEST_LIMIT {

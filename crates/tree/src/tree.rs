@@ -359,10 +359,15 @@ impl Tree {
     fn underive(&mut self, id: ZnodeId, path_len: usize) {
         let znode = self.znodes.get(id);
         self.sums.subtract(digest::of_node(znode, self.acls.hash(znode.meta.acl)));
+        debug_assert!(
+            self.data_size >= (path_len + znode.data_len()) as u64,
+            "the data size includes every znode"
+        );
         self.data_size -= (path_len + znode.data_len()) as u64;
         match znode.meta.owner {
             Owner::Persistent => {}
             Owner::Ephemeral(session) => {
+                debug_assert!(self.ephemeral_count > 0, "the count includes every ephemeral");
                 self.ephemeral_count -= 1;
                 if let Some(owned) = self.ephemerals.get_mut(&session) {
                     owned.remove(&id);

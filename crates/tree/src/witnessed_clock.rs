@@ -43,12 +43,17 @@ impl WitnessedClock {
 
     /// Begins an entry whose first transaction would be `first`. `witnessed_ms` is the entry's witnessed time, if any.
     pub(crate) fn begin_entry(&mut self, first: Zxid, time_ms: i64, witnessed_ms: Option<i64>) {
+        let before = self.has_begun().then_some(self.now_ms);
         match witnessed_ms {
             Some(witnessed_ms) if self.has_begun() => self.now_ms = self.now_ms.max(witnessed_ms),
             Some(witnessed_ms) => (self.begun_ms, self.now_ms) = (witnessed_ms, witnessed_ms),
             None if self.has_begun() => {}
             None => return,
         }
+        debug_assert!(
+            before.is_none_or(|before| before <= self.now_ms),
+            "witnessed time never decreases (14)"
+        );
         let ahead_ms = time_ms.saturating_sub(self.now_ms);
         if let Some(newest) = self.eras.last() {
             if (0..=DRIFT_TOLERANCE_MS).contains(&ahead_ms.saturating_sub(newest.ahead_ms)) {

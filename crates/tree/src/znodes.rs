@@ -468,6 +468,7 @@ impl ZnodeStore {
         let chunk = &mut self.chunks[number];
         let znode = chunk.slots[slot].take().expect("ids are only kept while their znode lives");
         chunk.free[slot / 64] |= 1 << (slot % 64);
+        debug_assert!(chunk.live > 0 && self.live > 0, "the counts include every znode");
         chunk.live -= 1;
         self.live -= 1;
         if !std::mem::replace(&mut chunk.is_non_full, true) {

@@ -106,6 +106,7 @@ impl AclCache {
     /// Decrements the reference count. The open ACL is never removed.
     pub(crate) fn release(&mut self, id: AclId) {
         let entry = &mut self.entries[id.0 as usize];
+        debug_assert!(entry.count > 0, "an ACL is released once per reference");
         entry.count -= 1;
         if entry.count > 0 {
             return;

@@ -64,16 +64,21 @@ def tool() -> Path:
     return program
 
 
-def copy_sources() -> None:
-    """Makes the copy equal to the sources. Files that are equal keep their time, so that cargo does not build them again."""
+def read_sources() -> dict[str, bytes]:
+    """Returns the files of the workspace by their path from the root."""
     git = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "Cargo.*", ".cargo", "crates", "testing", "docs"]
     names = subprocess.run(git, cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout.split("\0")
-    wanted = {COPY / name: (ROOT / name).read_bytes() for name in names if (ROOT / name).is_file()}
-    for path in list(COPY.rglob("*")):
+    return {name: (ROOT / name).read_bytes() for name in names if (ROOT / name).is_file()}
+
+
+def write_copy(copy: Path, files: dict[str, bytes]) -> None:
+    """Makes `copy` hold exactly these files. Unchanged files keep their modification time, so that cargo does not rebuild them."""
+    wanted = {copy / name: content for name, content in files.items()}
+    for path in list(copy.rglob("*")):
         if path.is_file() and path not in wanted:
             path.unlink()
     # An empty directory would count as a crate.
-    for path in sorted(COPY.rglob("*"), reverse=True):
+    for path in sorted(copy.rglob("*"), reverse=True):
         if path.is_dir() and not any(path.iterdir()):
             path.rmdir()
     for path, content in wanted.items():

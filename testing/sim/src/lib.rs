@@ -47,7 +47,7 @@ use std::time::Duration;
 
 pub use clock::Clock;
 pub use faults::{Aim, Kind, Mix, Moment, Scenario};
-pub use plant::{BUGS, Bug, Plant, Planted, Plants, RARE};
+pub use plant::{BUGS, Bug, IS_PATCHED, NOT_PATCHED, Plant, Planted, Plants, RARE};
 pub use promises::Promise;
 pub use random::Random;
 pub use reach::Situation;
@@ -321,6 +321,9 @@ pub struct Failure {
 ///
 /// # Errors
 /// A promise was broken, or a server panicked.
+///
+/// # Panics
+/// If the planted bug needs the patched build and this is not it.
 pub fn run(options: Options, keep_lines: bool) -> Result<Outcome, Box<Failure>> {
     begin(options, Trace::new(keep_lines, false))
 }
@@ -334,8 +337,11 @@ pub fn run_printing(options: Options) -> Result<Outcome, Box<Failure>> {
 }
 
 fn begin(options: Options, trace: Trace) -> Result<Outcome, Box<Failure>> {
+    assert!(IS_PATCHED || !options.plant.is_some_and(Plant::is_patch), "{NOT_PATCHED}");
     let own = options.clone();
     let course = move || {
+        // Both settings are thread-local, and each run has its own thread.
+        own.plant.map_or(Plants::default(), Plant::inside).enable();
         bounds::scale_thresholds(&own);
         let (mut result, took) = effort::measured(|| World::new(own, trace).whole_run());
         match &mut result {

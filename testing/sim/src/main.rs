@@ -14,9 +14,9 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use ostler_sim::Planted;
 use ostler_sim::{
-    Aim, Failure, Kind, Moment, Options, Outcome, Plant, RARE, Scenario, Search, run, run_printing, shrink,
+    Aim, BUGS, Failure, IS_PATCHED, Kind, Moment, NOT_PATCHED, Options, Outcome, Plant, Planted, RARE,
+    Scenario, Search, run, run_printing, shrink,
 };
 use report::Summary;
 use work::{Progress, on_threads};
@@ -25,6 +25,9 @@ use work::{Progress, on_threads};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// The command that builds and runs this program.
+const COMMAND: &str =
+    if IS_PATCHED { "testing/sim/planted/run" } else { "cargo run -p ostler-sim --release --" };
 /// Seeds that are run if nobody says which.
 const DEFAULT_SEEDS: u64 = 100;
 /// Runs that are spent on making a failure smaller if nobody says how many.
@@ -236,6 +239,13 @@ impl Arguments {
         self.run_for.or(self.soak).or(self.search.map(|_| DEFAULT_SEARCH))
     }
 
+    /// Returns whether the arguments enable a bug that only the patched build contains.
+    fn needs_patches(&self) -> bool {
+        let is_patch =
+            |name: &String| BUGS.iter().any(|bug| bug.plant.is_patch() && bug.is_selected_by(name));
+        self.rare.is_some() || !self.with.is_empty() || self.planted.as_ref().is_some_and(is_patch)
+    }
+
     fn is_pressed(&self) -> bool {
         self.pressure.map_or(self.search.is_some(), |pressure| pressure > 0)
     }
@@ -343,10 +353,10 @@ impl Plan {
     /// Prints the failure, the command that repeats it, and the smallest run that fails in the same way.
     fn explain(&self, failure: &Failure) {
         println!("FAILED seed {}: {}", failure.options.seed, failure.why);
-        println!("  replay: cargo run -p ostler-sim --release -- {} --trace", failure.options);
+        println!("  replay: {COMMAND} {} --trace", failure.options);
         let smaller = shrink(failure.clone(), self.arguments.shrink.unwrap_or(DEFAULT_SHRINK));
         if smaller.options != failure.options {
-            println!("  smaller: cargo run -p ostler-sim --release -- {} --trace", smaller.options);
+            println!("  smaller: {COMMAND} {} --trace", smaller.options);
             println!("  which fails with: {}", smaller.why);
         }
         if let Err(again) = run(smaller.options, true) {
@@ -416,7 +426,8 @@ impl Plan {
         for line in kept.unwrap_or_default().lines() {
             // Words of another revision may mean nothing now.
             let arguments = Arguments::try_parse_from(["ostler-sim"].into_iter().chain(line.split(' ')));
-            let plan = arguments.ok().and_then(|arguments| Plan::new(arguments).ok());
+            let arguments = arguments.ok().filter(|arguments| IS_PATCHED || !arguments.needs_patches());
+            let plan = arguments.and_then(|arguments| Plan::new(arguments).ok());
             search.begin_with(plan.and_then(|plan| Some(plan.options(plan.arguments.seed?))));
         }
         Some(search)
@@ -452,6 +463,10 @@ fn main() -> ExitCode {
         println!("\nMoments for which a fault can wait:");
         Moment::ALL.iter().for_each(|moment| println!("{:16} {}", moment.name(), moment.about()));
         return ExitCode::SUCCESS;
+    }
+    if arguments.needs_patches() && !IS_PATCHED {
+        eprintln!("{NOT_PATCHED}");
+        return ExitCode::from(2);
     }
     if let Some(bug) = &arguments.planted {
         return planted::look(bug, &arguments);

@@ -43,6 +43,7 @@ impl World {
     /// A turn of the core's loop.
     pub(crate) fn core_turn(&mut self, server: usize) {
         self.planted_panic(server);
+        self.planted_difference(server);
         let (at, skewed) = (self.now, &self.servers[server].clock);
         let (now, wall_ms) = (skewed.now(at), skewed.wall_ms(at));
         let is_short = self.servers[server].short_until > at;

@@ -13,6 +13,12 @@ use crate::world::World;
 use crate::{Options, Promise, Scenario};
 pub use product::{Planted, Plants};
 
+/// Whether this build contains the patches of `testing/sim/planted`, one of which sets it.
+pub const IS_PATCHED: bool = false;
+/// Error message for a bug that this build does not contain.
+pub const NOT_PATCHED: &str =
+    "bugs in the product's code need the patched build: pass the same arguments to testing/sim/planted/run";
+
 /// A bug that is put into the servers on purpose, or a change that must do no harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plant {
@@ -178,13 +184,18 @@ pub const RARE: &[Planted] = &[
 ];
 
 /// A bug and a seed that shows it, a line each. Whatever changes the course of runs changes the seeds. New ones:
-/// `cargo run -p ostler-sim --release -- --planted --new-seeds --seeds 3000 --jobs 2 > testing/sim/src/plant/seeds.txt`
+/// `testing/sim/planted/run --release --planted --new-seeds --seeds 3000 --jobs 2 > testing/sim/src/plant/seeds.txt`
 const SEEDS: &str = include_str!("plant/seeds.txt");
 
 /// Virtual milliseconds of faults in a run with a bug.
 const FAULTS_MS: u64 = 20_000;
 
 impl Plant {
+    /// Returns whether the bug is a patch of the product's code, and so needs the patched build.
+    pub fn is_patch(self) -> bool {
+        matches!(self, Plant::OneServerDiffers | Plant::Inside(_) | Plant::Several(_))
+    }
+
     /// Its part inside the servers.
     pub(crate) fn inside(self) -> Plants {
         match self {
@@ -220,6 +231,11 @@ impl Bug {
         lines.find(|(bug, _)| *bug == name).and_then(|(_, seed)| seed.parse().ok())
     }
 
+    /// Returns whether `--planted` with this value selects the bug. An empty value selects all bugs.
+    pub fn is_selected_by(&self, name: &str) -> bool {
+        name.is_empty() || self.name() == name
+    }
+
     /// A name for people.
     pub fn name(&self) -> String {
         match self.plant {
@@ -245,6 +261,13 @@ impl World {
             _ => crate::server::ELECTION_MS,
         };
         self.servers.iter_mut().for_each(|server| server.lease_ms = lease_ms);
+    }
+
+    /// Enables [`Plant::OneServerDiffers`] before the core of server 2 runs, and disables it before the others run.
+    pub(crate) fn planted_difference(&self, server: usize) {
+        if self.options.plant == Some(Plant::OneServerDiffers) {
+            Plants::from_iter((server == 1).then_some(Planted::SequenceFromChildren)).enable();
+        }
     }
 
     /// Panics in the middle of a run, as an unforeseen bug would.

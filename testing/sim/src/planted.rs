@@ -11,7 +11,7 @@ use crate::work::each;
 
 /// Does what the arguments say with the bug of this name, or with all of them if it has none.
 pub(crate) fn look(name: &str, arguments: &Arguments) -> ExitCode {
-    let bugs: Vec<&Bug> = BUGS.iter().filter(|bug| name.is_empty() || bug.name() == name).collect();
+    let bugs: Vec<&Bug> = BUGS.iter().filter(|bug| bug.is_selected_by(name)).collect();
     if bugs.is_empty() {
         let names: Vec<String> = BUGS.iter().map(Bug::name).collect();
         eprintln!("no such bug: {name}; there are {}", names.join(", "));

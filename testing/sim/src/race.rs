@@ -5,8 +5,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ostler_sim::Planted;
-use ostler_sim::{Failure, Options, Plant, RARE, Scenario, Search, run};
+use ostler_sim::{Failure, Options, Plant, Planted, RARE, Scenario, Search, run};
 
 use crate::Arguments;
 use crate::work::each;

@@ -2,16 +2,19 @@
 //! clean code passes.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use ostler_sim::{BUGS, Bug, Options, Plant, Promise, RARE, Scenario, Search, run};
 
 /// Seeds that a bug may take, from the one on that is known to show it.
 const SEEDS: u64 = 200;
 
-/// The bugs number `part` of `parts`.
-fn are_found(part: usize, parts: usize) {
+/// Checks the first or second `half` of the selected bugs.
+fn are_found(is_selected: fn(Plant) -> bool, half: usize) {
     let mut clean = BTreeSet::new();
-    for bug in BUGS.iter().filter(|bug| bug.known_seed().is_some()).skip(part).step_by(parts) {
+    for bug in
+        BUGS.iter().filter(|bug| is_selected(bug.plant) && bug.known_seed().is_some()).skip(half).step_by(2)
+    {
         let seed = found(bug);
         if clean.insert((bug.scenario, bug.servers, seed))
             && let Err(failure) = run(bug.clean(seed), false)
@@ -33,26 +36,28 @@ fn found(bug: &Bug) -> u64 {
     panic!("{} is not found by the judge of {}; others: {others:?}", bug.name(), bug.promise.name());
 }
 
-// Four parts, so that they run side by side.
+// Each group is split in two, so that its halves run in parallel.
 
 #[test]
-fn bugs_are_found_by_their_judges_1() {
-    are_found(0, 4);
+fn bugs_in_the_simulator_are_found_1() {
+    are_found(|plant| !plant.is_patch(), 0);
 }
 
 #[test]
-fn bugs_are_found_by_their_judges_2() {
-    are_found(1, 4);
+fn bugs_in_the_simulator_are_found_2() {
+    are_found(|plant| !plant.is_patch(), 1);
 }
 
 #[test]
-fn bugs_are_found_by_their_judges_3() {
-    are_found(2, 4);
+#[ignore = "needs the patched build: testing/sim/planted/run"]
+fn bugs_in_the_product_are_found_1() {
+    are_found(Plant::is_patch, 0);
 }
 
 #[test]
-fn bugs_are_found_by_their_judges_4() {
-    are_found(3, 4);
+#[ignore = "needs the patched build: testing/sim/planted/run"]
+fn bugs_in_the_product_are_found_2() {
+    are_found(Plant::is_patch, 1);
 }
 
 #[test]
@@ -74,6 +79,7 @@ fn every_bug_has_a_seed() {
 
 /// Rare bugs are planted together. One that changed every run would seem needed for the failures of all others.
 #[test]
+#[ignore = "needs the patched build: testing/sim/planted/run"]
 fn rare_bugs_leave_a_calm_run_as_it_is() {
     let calm = Options { servers: 3, faults_ms: 10_000, ..Options::of(Scenario::Calm, 1) };
     let planted = Options { plant: Some(Plant::Several(RARE.iter().copied().collect())), ..calm.clone() };
@@ -81,6 +87,7 @@ fn rare_bugs_leave_a_calm_run_as_it_is() {
 }
 
 #[test]
+#[ignore = "needs the patched build: testing/sim/planted/run"]
 fn the_search_finds_a_rare_bug() {
     let plant = Some(Plant::Several(RARE.iter().copied().collect()));
     let mut search =
@@ -104,5 +111,26 @@ fn every_judge_has_its_bug() {
     let without = [Promise::History];
     for promise in Promise::ALL {
         assert_eq!(judged.contains(promise), !without.contains(promise), "{}", promise.name());
+    }
+}
+
+#[test]
+fn every_patch_applies() {
+    let python = |arguments: [&str; 2]| Command::new("python3").args(arguments).output();
+    if !python(["-c", "import tomllib"]).is_ok_and(|output| output.status.success()) {
+        return eprintln!("skipped: needs Python 3.11 or later");
+    }
+    let output = python([concat!(env!("CARGO_MANIFEST_DIR"), "/planted/run"), "--check"]).unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn the_unpatched_simulator_refuses_product_bugs() {
+    // The patched build gives its binary another name.
+    let Some(program) = option_env!("CARGO_BIN_EXE_ostler-sim") else { return };
+    for line in ["--planted", "--planted NoBarrier", "--rare", "--with OfferNotRepeated"] {
+        let output = Command::new(program).args(line.split(' ')).output().unwrap();
+        assert_eq!(output.status.code(), Some(2), "{line}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("testing/sim/planted/run"), "{line}");
     }
 }

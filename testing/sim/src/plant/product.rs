@@ -1,4 +1,13 @@
-//! The planted bugs that belong into the code of servers and clients.
+//! Planted bugs in the code of servers and clients, and the run-time switch that enables them.
+//!
+//! The bugs themselves are patches (`testing/sim/planted/patches.toml`). The patched build compiles this file as a module of
+//! `ostler-types`, so it must not refer to the rest of the simulator.
+
+use std::cell::Cell;
+
+thread_local! {
+    static ENABLED: Cell<Plants> = const { Cell::new(Plants { set: 0 }) };
+}
 
 /// One bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,14 +117,25 @@ impl FromIterator<Planted> for Plants {
     }
 }
 
+impl Planted {
+    /// Returns whether this bug is enabled on this thread. The patches call this.
+    pub fn is_enabled(self) -> bool {
+        ENABLED.get().has(self)
+    }
+}
+
 impl Plants {
+    /// Enables exactly these bugs on this thread.
+    pub fn enable(self) {
+        ENABLED.set(self);
+    }
+
     /// A single one.
     pub fn of(planted: Planted) -> Plants {
         Plants { set: 1 << planted as u32 }
     }
 
     /// Whether this bug is among them.
-    #[inline]
     pub const fn has(self, planted: Planted) -> bool {
         self.set & (1 << planted as u32) != 0
     }

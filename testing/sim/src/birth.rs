@@ -1,5 +1,5 @@
-//! How servers come to belong to an ensemble: what a start finds on a disk, unborn servers that introduce themselves to each
-//! other, and the beginning of a life. `ostler-node` decides all of it, as for a real server.
+//! Startup and bootstrap of servers: recovery from disk, discovery between uninitialized servers, and initialization of
+//! their data. `ostler-node` makes all decisions, as in a real server.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,22 +19,22 @@ use crate::server::{FOUNDED_MS, Mail, Server};
 use crate::world::{Event, World};
 use crate::{Micros, Random};
 
-/// How often an unborn server introduces itself.
+/// Interval between the discovery messages of an uninitialized server.
 const INTRODUCE_US: Micros = 100_000;
-/// In so many per cent of the starts and births the process ends in the middle, at one of the first operations of its disk.
+/// Percentage of starts and of bootstraps in which the process crashes during one of its first disk operations.
 const ENDS_AT_START: u64 = 10;
 const ENDS_AT_BIRTH: u64 = 40;
 const OPERATIONS: u64 = 60;
 
-/// A running server without a cluster.
+/// A running server that has not joined a cluster yet.
 pub(crate) struct Newborn {
     unborn: Unborn,
     nursery: Nursery,
-    /// What it says of itself.
+    /// The state that it reports to other servers.
     says: String,
 }
 
-/// A server and its disk, before it has anything else.
+/// Startup hooks of a server that has only its disk so far.
 pub(crate) struct Starting<'a> {
     pub(crate) home: &'a Home,
     pub(crate) random: &'a mut Random,
@@ -63,13 +63,13 @@ impl Host for Starting<'_> {
     }
 }
 
-/// The line of a server in everybody's configuration.
+/// Returns a server's line in the configuration that all servers share.
 pub(crate) fn line(id: u8) -> ServerSpec {
     ServerSpec::parse(&format!("127.0.0.{id}:2888:3888;2181")).expect("is well-formed")
 }
 
 impl Server {
-    /// What there is to go on from on its disk.
+    /// Recovers the data on this server's disk, if there is any.
     fn look(&self, random: &mut Random, at: Micros) -> Result<Start<Recovered>, DataError> {
         let home = self.home();
         home.start(&mut Starting { home: &home, random, at })
@@ -85,7 +85,7 @@ impl Server {
         }
     }
 
-    /// Hears of another server while it is unborn.
+    /// Handles a discovery message from another server while this one is uninitialized.
     fn hears(&mut self, caller: Caller, standing: Option<Standing>, at: Micros) -> Option<Birth> {
         let now = self.clock.now(at);
         self.newborn.as_mut()?.nursery.heard(caller, standing, now)
@@ -93,7 +93,7 @@ impl Server {
 }
 
 impl World {
-    /// Starts a server's process on what its disk holds.
+    /// Starts a server's process from the contents of its disk.
     pub(crate) fn start(&mut self, server: usize) {
         if !self.servers[server].is_down() {
             return;
@@ -114,7 +114,7 @@ impl World {
                 }
                 machine.cluster = is.cluster_id;
                 if std::mem::take(&mut machine.is_unborn) && data.log_tail.snapshot.0 == 1 {
-                    // It had ended at the very end of its birth.
+                    // The process had crashed in the last step of its bootstrap.
                     self.has_founded(is.cluster_id, &[]);
                 }
                 self.run(server, data);
@@ -124,7 +124,7 @@ impl World {
         }
     }
 
-    /// Whether the process may end at one of the next operations of its disk.
+    /// Schedules, with the given probability, a crash at one of the next disk operations. Returns whether it did.
     fn may_end_at(&mut self, server: usize, percent: u64) -> bool {
         let ends = !self.is_calm && self.random.chance(percent);
         if ends {
@@ -138,7 +138,7 @@ impl World {
         match &unborn.past {
             Past::Lost(why) if self.servers[server].damaged.is_none() => {
                 let why =
-                    format!("server {} cannot use its data, which nobody has damaged: {why}", server + 1);
+                    format!("server {} cannot use its data, although it is not corrupt: {why}", server + 1);
                 return self.fail(Broken::new(Promise::Durable, why));
             }
             Past::Lost(why) => {
@@ -147,7 +147,7 @@ impl World {
                 if self.faults.delicate == Some(server) {
                     self.faults.delicate = None;
                 }
-                // The ensemble goes on without the old node.
+                // The ensemble continues without the old node.
                 self.trouble(self.now);
             }
             _ => self.note(format_args!("s{} starts with an empty disk", server + 1)),
@@ -166,12 +166,12 @@ impl World {
         self.at(0, Event::Introduce { server, life });
     }
 
-    /// An unborn server introduces itself to the others, until it is born.
+    /// Sends an uninitialized server's discovery messages, until it bootstraps or joins.
     pub(crate) fn introduce(&mut self, server: usize) {
         let machine = &mut self.servers[server];
         let (id, node, life) = (machine.id, machine.node, machine.life);
         let (now, has_word) = (machine.clock.now(self.now), machine.home().has_word());
-        let newborn = machine.newborn.as_mut().expect("it is unborn");
+        let newborn = machine.newborn.as_mut().expect("the server is uninitialized");
         newborn.nursery.look(now, has_word);
         newborn.says = newborn.nursery.introduction();
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
@@ -180,13 +180,13 @@ impl World {
             }
             let (caller, at) = (self.servers[peer].caller(), self.now);
             if self.servers[peer].newborn.is_some() {
-                // They tell each other.
+                // Both sides exchange their state.
                 let own = self.servers[server].caller();
                 self.servers[peer].hears(own, None, at);
                 self.servers[server].hears(caller, None, at);
                 continue;
             }
-            // Nobody listens to two disks with one id.
+            // A server refuses a second disk with the same server id.
             let is_taken = self.links.way(server, peer).is_another(node);
             if self.servers[peer].process.is_none() || is_taken {
                 continue;
@@ -197,7 +197,7 @@ impl World {
                 return self.be_born(server, birth);
             }
         }
-        let newborn = self.servers[server].newborn.as_ref().expect("it is unborn");
+        let newborn = self.servers[server].newborn.as_ref().expect("the server is uninitialized");
         let founded = newborn.nursery.found(&mut || self.random.number() | 1);
         match founded {
             Some(birth) => self.be_born(server, birth),
@@ -205,13 +205,13 @@ impl World {
         }
     }
 
-    /// What the running server at `there` says of the server with this id and disk.
+    /// Returns the membership status that the running server `there` reports for this server id and node.
     pub(crate) fn standing(&self, there: usize, id: u8, node: u64, is_born: bool) -> Standing {
-        let process = self.servers[there].process.as_ref().expect("it runs");
+        let process = self.servers[there].process.as_ref().expect("the process is running");
         Standing::of(id.into(), NodeId(node), is_born, &process.state.read())
     }
 
-    /// A server belongs to an ensemble, and makes the data of its life there, unless it ends while it does.
+    /// Initializes the data of a server that bootstraps or joins an ensemble. The process may crash midway.
     fn be_born(&mut self, server: usize, birth: Birth) {
         let (identity, members) = match birth {
             Birth::Founded(identity, members) => (identity, Some(members)),
@@ -222,7 +222,8 @@ impl World {
         let state = members.map(|members| Box::new(ostler_node::founded(members, 7, FOUNDED_MS)));
         let has_founded = state.is_some();
         let ends = self.may_end_at(server, ENDS_AT_BIRTH);
-        let Newborn { unborn, .. } = self.servers[server].newborn.take().expect("it is unborn");
+        let Newborn { unborn, .. } =
+            self.servers[server].newborn.take().expect("the server is uninitialized");
         let home = self.servers[server].home();
         let mut host = Starting { home: &home, random: &mut self.random, at: self.now };
         let born = home.begin_life(&mut host, unborn, identity, state);
@@ -261,20 +262,21 @@ impl World {
         self.clusters.insert(cluster);
         if self.clusters.len() > 1 {
             self.rare("ensembles founded beside another one");
-            // With an operator's word two servers that cannot reach each other may. One of the two never takes a write.
+            // After an operator has declared the ensemble new, two servers that cannot reach each other may both
+            // bootstrap. One of the two ensembles never accepts a write.
             if !self.is_new_ensemble {
-                self.fail("two ensembles have been founded".to_owned());
+                self.fail("two ensembles have been bootstrapped".to_owned());
             }
         }
     }
 
-    /// A running member gives its data up. The next start takes everything from the others.
+    /// Makes a running member discard its data. Its next start fetches everything from the other servers.
     pub(crate) fn give_up(&mut self, server: usize, why: &str) {
         self.note(format_args!("s{} gives its data up: {why}", server + 1));
         self.rare("members that gave their data up");
         self.servers[server].damaged = Some(self.servers[server].node);
         let home = self.servers[server].home();
-        // If this cannot be noted, the next start goes on, and learns the same.
+        // If the marker cannot be written, the next start resumes with the old data and reaches the same decision.
         let _ = LostData::mark(&*home.disk, &home.data_dir, (true, why), &mut || self.random.number() | 1);
         self.die(server, false);
         let down = self.random.between(50_000, 2_000_000);
@@ -283,7 +285,7 @@ impl World {
     }
 }
 
-/// An operator says on this machine that no server of the ensemble has ever had data.
+/// Writes the marker file by which an operator declares that no server of the ensemble has ever had data.
 pub(crate) fn say_new(server: &Server) {
     let home = server.home();
     let dir: &Path = &home.data_dir;

@@ -1,4 +1,4 @@
-//! The limits of a run's servers. A few clients never reach the usual ones, so some runs have tight ones.
+//! Resource limits of a run's servers. A few clients never reach the defaults, so some runs use tight limits.
 
 use std::num::NonZeroU32;
 
@@ -8,14 +8,14 @@ use ostler_types::threshold;
 use crate::server::SESSION_TIMEOUT_MS;
 use crate::{Micros, Options, Random};
 
-/// Settings that all servers of a run have.
+/// Limits shared by all servers of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Bounds {
-    /// Of each frontend: requests in flight, their bytes, and bytes that wait for clients besides one large answer.
+    /// Limits per frontend: requests in flight, their bytes, and unsent bytes in addition to one large response.
     pub(crate) outstanding: usize,
     pub(crate) held_bytes: usize,
     pub(crate) unsent_bytes: usize,
-    /// Writes between two snapshots. Without it each start draws a number.
+    /// Writes between two snapshots. If `None`, each start draws a random number.
     pub(crate) snap_count: Option<u64>,
     pub(crate) snap_bytes: Option<u64>,
     pub(crate) expiry: ExpirySettings,
@@ -43,7 +43,7 @@ impl Bounds {
             unsent_bytes: random.pick(&[16 << 10, usual.unsent_bytes]),
             snap_bytes: random.pick(&[Some(20 << 10), None]),
             expiry: ExpirySettings {
-                // Sessions that may not expire together take an fsync each.
+                // With a rate limit, each expiry takes an fsync of its own.
                 per_second: NonZeroU32::new(random.pick(&[0, 10]))
                     .filter(|_| options.scenario.sync_us() == 0),
                 jitter_percent: random.pick(&[0, 5]),
@@ -58,7 +58,7 @@ impl Bounds {
         }
     }
 
-    /// How much later a session may expire than with the usual settings, if there have been so many.
+    /// Returns the extra delay of an expiry under these limits, for a run with this many sessions.
     pub(crate) fn expiry_delay(&self, sessions: usize) -> Micros {
         let jitter = Micros::from(SESSION_TIMEOUT_MS.end() * self.expiry.jitter_percent) * 10;
         let queue = self.expiry.per_second.map(|rate| sessions as u64 * 1_000_000 / u64::from(rate.get()));
@@ -72,7 +72,7 @@ pub(crate) fn scale_thresholds(options: &Options) {
         let choices = [1, 2, 3, 8, usual.div_ceil(64), usual];
         Random::new(seed ^ (usual as u64) << 32).pick(&choices).min(usual)
     };
-    // Where each round takes a slow fsync, small rounds would delay expiries beyond what is promised.
+    // With slow fsyncs, small rounds would delay expiries beyond the guaranteed bound.
     let is_shrunk = options.is_tight && options.scenario.sync_us() == 0;
     threshold::set_scale(is_shrunk.then_some((options.seed, shrunk)));
 }

@@ -1,5 +1,5 @@
-//! A stock client. It keeps one session alive over any number of connections, and remembers the answers and events that
-//! it got.
+//! A simulated ZooKeeper client. It keeps one session alive across connections, and records the responses and events
+//! that it receives.
 
 mod answers;
 mod antics;
@@ -19,38 +19,38 @@ use crate::world::{Event, World};
 use crate::{Micros, Plant, Random};
 pub(crate) use workload::{EPHEMERALS, GUARDED, Mark, What};
 
-/// Requests under way at a time.
+/// Maximum number of requests in flight.
 const PIPELINE: usize = 4;
-/// The reads of this client are plain ones.
+/// Index of the client whose reads are not linearizable.
 const PLAIN: usize = 3;
-/// This client takes its time before it looks for another server.
+/// Index of the client that is slow to reconnect.
 const SLOW: usize = 4;
-/// Where the body begins in the frame of a request.
+/// Offset of the body in a request frame.
 const BODY_AT: usize = frame::LENGTH_BYTES + ostler_wire::RequestHeader::BYTES;
-/// Longest time before a client looks at its clock again.
+/// Longest interval between two timer checks of a client.
 const LOOK_US: Micros = 200_000;
 
-/// Credentials of clients, and the identities that they give. Every third client has none.
+/// Credentials of clients, and the resulting identities. Every third client has none.
 const CREDENTIALS: [(&str, &str); 3] = [
     ("user:pass", "user:smGaoVKd/cQkjm7b88GyorAUz20="),
     ("other:word", "other:tz05ELVFBMUiiBYibDY6e+xrsto="),
     ("super:admin", SUPER),
 ];
-/// The super user's.
+/// Identity of the super user.
 pub(crate) const SUPER: &str = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=";
-/// Every connection has this one.
+/// IP address of every client.
 const ADDRESS: &str = "127.0.1.1";
-/// A client that may read without a majority gives its session up after so many attempts that brought nothing.
+/// Failed connection attempts after which a client that allows read-only mode abandons its session.
 const ATTEMPTS: u32 = 2;
 
-/// How it is connected.
+/// Connection state of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Link {
-    /// Not; it tries again at this time.
+    /// Disconnected; the next attempt is at `retry`.
     Down { retry: Micros },
-    /// A ConnectRequest for a session of this timeout is under way since then.
+    /// A ConnectRequest with this session timeout has been in flight since `since`.
     Asking { socket: usize, since: Micros, timeout_ms: u32 },
-    /// It has its session.
+    /// The session is established.
     Up { socket: usize },
 }
 
@@ -60,21 +60,21 @@ struct Session {
     password: [u8; 16],
 }
 
-/// A request that is not answered.
+/// A request that awaits its response.
 #[derive(Debug)]
 struct Sent {
     xid: i32,
     what: What,
-    /// The operation whose answer has the same form.
+    /// The operation whose response has the same layout.
     op: OpCode,
-    /// The code that was sent.
+    /// The opcode on the wire.
     code: i32,
     body: Vec<u8>,
-    /// The largest zxid that any client had been shown when the request was sent ...
+    /// The largest zxid that any client had seen when the request was sent.
     floor: i64,
-    /// ... and when a serving lease before that.
+    /// The same, one serving lease earlier.
     stale_floor: i64,
-    /// The last committed index at these two moments.
+    /// The last committed index at these two times.
     committed: u64,
     stale_committed: u64,
 }
@@ -85,42 +85,43 @@ pub(crate) struct Client {
     is_linearizable: bool,
     credential: Option<usize>,
     session: Option<Session>,
-    /// Whether it takes a read-only session if there is no other.
+    /// Whether the client accepts a read-only session.
     may_read_only: bool,
-    /// It has one.
+    /// Set while the session is read-only.
     is_read_only: bool,
-    /// Its last read-only session. It tries to return to this session, and must be refused.
+    /// The last read-only session. The client tries to resume it, which servers must refuse.
     read_only: Option<Session>,
-    /// Since it had a session last.
+    /// Connection attempts since the client last had a session.
     attempts: u32,
     link: Link,
     input: Vec<u8>,
     last_heard: Micros,
     last_sent: Micros,
-    /// Largest zxid of any answer. The client sends it as lastZxidSeen.
+    /// Largest zxid of any response. The client sends it as lastZxidSeen.
     last_zxid: i64,
     /// Largest zxid of any frame.
     shown: i64,
     xid: i32,
-    /// Counts connections and, on each, requests.
+    /// Tag of the latest request: counts connections, and requests on each.
     mark: Mark,
     pending: VecDeque<Sent>,
     table: Table,
     is_rearming: bool,
     next_request: Micros,
-    /// The one look at the clock that counts.
+    /// Number of the current timer event. Older events are ignored.
     turn: u64,
     work: workload::Work,
-    /// It speaks as ClickHouse does.
+    /// Set if the client uses ClickHouse Keeper's extensions.
     keeper: Option<workload::Keeper>,
     antics: antics::Antics,
     doubts: doubts::Doubts,
-    /// It only holds its session.
+    /// Set if the client only keeps its session alive.
     idler: Option<idlers::Idler>,
 }
 
 impl Client {
-    /// Client number `number`. The first have short sessions, so that some expire in a short run.
+    /// Creates client `number`. The first clients have short session timeouts, so that some sessions expire in a short
+    /// run.
     pub(crate) fn new(number: usize, random: &mut Random) -> Client {
         let timeout_ms = match number {
             0 => 3_000,
@@ -161,19 +162,19 @@ impl Client {
         client
     }
 
-    /// As [`new`](Self::new), with its writes remembered.
+    /// Like [`new`](Self::new), for a client that asks the servers to record the outcomes of its writes.
     pub(crate) fn remembered(number: usize, random: &mut Random) -> Client {
         let mut client = Client::new(number, random);
         client.doubts.is_asking = true;
         client
     }
 
-    /// Its sessions last at least so long.
+    /// Sets a lower bound for the session timeout.
     pub(crate) fn set_shortest_timeout(&mut self, timeout_ms: u32) {
         self.timeout_ms = self.timeout_ms.max(timeout_ms);
     }
 
-    /// Its identities on every connection.
+    /// Returns the identities that the client has on every connection.
     fn who(&self) -> Vec<AuthId> {
         let own = self.credential.map(|at| AuthId::new("digest", CREDENTIALS[at].1));
         let all = self.is_super().then(|| AuthId::new("super", ""));
@@ -196,7 +197,7 @@ impl Client {
         self.is_up() && !self.is_read_only && !self.is_away() && self.pending.is_empty() && !self.is_rearming
     }
 
-    /// The connection it has, or asks for.
+    /// Returns the established or pending connection.
     pub(crate) fn socket(&self) -> Option<usize> {
         match self.link {
             Link::Down { .. } => None,
@@ -204,7 +205,7 @@ impl Client {
         }
     }
 
-    /// The time of its next attempt, if it has no connection.
+    /// Returns the time of the next connection attempt, if the client is disconnected.
     pub(crate) fn returns_at(&self) -> Option<Micros> {
         if let Link::Down { retry } = self.link { Some(retry) } else { None }
     }
@@ -213,12 +214,12 @@ impl Client {
         self.antics.is_gone()
     }
 
-    /// Whether it may ask for another membership now.
+    /// Returns whether the client may send a reconfig request now.
     pub(crate) fn may_reconfigure(&self) -> bool {
         self.is_up() && !self.is_read_only && self.pending.len() < PIPELINE && !self.is_closing()
     }
 
-    /// Whether it sends nothing before it has another answer, which gives it its next turn.
+    /// Returns whether the client is blocked until the next response arrives.
     fn awaits_answer(&self) -> bool {
         let must_wait = |sent: &Sent| matches!(sent.what, What::Close | What::Doubts | What::Features);
         self.pending.len() >= PIPELINE || self.pending.iter().any(must_wait)
@@ -228,19 +229,19 @@ impl Client {
         self.pending.iter().any(|sent| sent.what == What::Close)
     }
 
-    /// Its watches, and the events that it is due.
+    /// Returns the client's watches and the events that it must receive.
     pub(crate) fn table(&mut self) -> &mut Table {
         &mut self.table
     }
 
-    /// Its session, if it believes to have one.
+    /// Returns the session, if the client considers it alive.
     pub(crate) fn session(&self) -> Option<SessionId> {
         self.session.map(|session| session.id)
     }
 }
 
 impl World {
-    /// Has a client look at its clock at this time; an earlier plan is void.
+    /// Schedules the client's next iteration, and cancels the previous schedule.
     pub(crate) fn client_at(&mut self, client: usize, at: Micros) {
         self.clients[client].turn += 1;
         let number = self.clients[client].turn;
@@ -318,7 +319,7 @@ impl World {
         state.mark = Mark { connection: state.mark.connection + 1, number: 0, ..state.mark };
     }
 
-    /// A client that accepts read-only servers opens another session rather than wait for long.
+    /// Abandons the session. A client that accepts read-only servers opens a new one rather than wait long.
     fn give_session_up(&mut self, client: usize) {
         let state = &mut self.clients[client];
         let is_patient = state.attempts < ATTEMPTS || state.antics.haunts() || self.is_calm;
@@ -345,7 +346,7 @@ impl World {
         next.max(shortest)
     }
 
-    /// Whether a client has its session on a connection, or asks there for the one it had.
+    /// Returns whether a client's session is established, or being resumed, on this connection.
     pub(crate) fn has_session_on(&self, client: usize, socket: usize) -> bool {
         match self.program_of(client) {
             Some(program) => self.program_has_session_on(program, socket),
@@ -356,14 +357,14 @@ impl World {
         }
     }
 
-    /// The client closes its connection and looks for another.
+    /// Closes the client's connection and schedules a reconnect.
     fn hang_up(&mut self, client: usize, socket: usize) {
         self.note(format_args!("c{client} gives its connection up"));
         self.client_closes(socket);
         self.connection_lost(client);
     }
 
-    /// The server, or the network, has closed a connection.
+    /// Handles a connection closed by the server or the network.
     pub(crate) fn client_disconnected(&mut self, socket: usize) {
         let client = self.sockets[socket].client;
         if self.program_of(client).is_some() {
@@ -390,7 +391,7 @@ impl World {
         self.client_leaves(client, retry);
     }
 
-    /// The client's connection is gone, for any reason. The client looks for another one later.
+    /// Handles the loss of the client's connection, for any reason, and schedules a reconnect.
     pub(crate) fn client_leaves(&mut self, client: usize, retry: Micros) {
         let state = &mut self.clients[client];
         state.attempts += u32::from(matches!(state.link, Link::Asking { .. }));
@@ -418,20 +419,20 @@ impl World {
         self.clients[client].last_sent = self.now;
     }
 
-    /// Sends a request and remembers it, to judge the answer.
+    /// Sends a request and records it, so that its response can be checked.
     fn request(&mut self, client: usize, what: What, request: &Request<'_>) {
         let mut frame = Vec::new();
         request.encode(Xid(0), &mut frame);
         self.request_frame(client, what, request.op(), frame);
     }
 
-    /// The same for a request that has no xid yet, and is answered as `op` is.
+    /// Like `request`, for an encoded frame without an xid whose response has the layout of `op`.
     fn request_frame(&mut self, client: usize, what: What, op: OpCode, mut frame: Vec<u8>) {
         let lease = lease_us(self.clients[client].timeout_ms, self.slowness);
         let floor = self.promises.order.floor(self.now);
         let stale_at = self.now.saturating_sub(lease + 50_000);
         let known = &self.promises.committed;
-        // A server without a majority shows its last state, so the age of the answer has no limit.
+        // A server without a quorum serves its last state, so the response may be arbitrarily stale.
         let is_read_only = self.clients[client].is_read_only;
         let (stale_floor, stale_committed) = if is_read_only {
             Default::default()
@@ -513,10 +514,10 @@ impl World {
         let last_zxid = state.last_zxid;
         state.timeout_ms = answer.timeout_ms as u32;
         state.attempts = 0;
-        // A client with a session is served under its id; a read-only server's own ends with its connection.
+        // An existing session keeps its id. A session created by a read-only server ends with its connection.
         let is_own = state.session.is_some();
         if is_read_only && (!is_own && state.read_only.is_some() || !state.may_read_only) {
-            return self.fail(format!("client {client} gets a read-only session and asked for none"));
+            return self.fail(format!("client {client} gets a read-only session without allowing one"));
         }
         let had = if is_read_only && !is_own {
             state.read_only.replace(session)
@@ -536,7 +537,7 @@ impl World {
         self.outcome.connections += 1;
         self.clients[client].link = Link::Up { socket };
         if is_read_only {
-            // What events of another session have shown is not said when a new one is opened.
+            // A new session's handshake does not carry the zxids of the previous session's events.
             self.clients[client].shown = last_zxid;
             self.clients[client].table.clear();
             self.rare(if is_own { "sessions served read-only" } else { "read-only sessions" });
@@ -565,7 +566,7 @@ impl World {
         self.client_at(client, self.now + 10);
     }
 
-    /// Shows its credentials. The connection may have seen them before.
+    /// Sends the client's credentials, possibly a second time on this connection.
     fn identify(&mut self, client: usize) {
         if let Some(at) = self.clients[client].credential {
             let is_lost = self.options.plant == Some(Plant::IdentityLost);
@@ -575,7 +576,7 @@ impl World {
         }
     }
 
-    /// The session that was asked for is not there any more.
+    /// Handles a handshake response that reports the session as expired.
     fn told_expired(&mut self, client: usize) {
         self.note(format_args!("c{client} is told that its session has expired"));
         let state = &mut self.clients[client];
@@ -592,7 +593,7 @@ impl World {
         self.connection_lost(client);
     }
 
-    /// A client in a read-only session is shown something.
+    /// Records that a client has received data in a read-only session.
     fn read_only_shown(&mut self, client: usize) {
         let steady_since = (!self.changes_members()).then(|| self.steady_since());
         let result = self.promises.read_only.served(client, self.arrived, steady_since);
@@ -607,7 +608,7 @@ impl World {
             paths[0].pop();
         }
         let [data, mut exist, child, persistent, persistent_recursive] = paths;
-        // Servers take a request that is longer than this in another way, as it arrives.
+        // Servers process a longer request incrementally, as it arrives.
         if self.random.chance(15) {
             let path = format!("/none/{}", "x".repeat(1_000));
             exist.extend(std::iter::repeat_n(path.into(), 1 + self.max_frame.min(64 << 10) / 1_000));
@@ -624,7 +625,7 @@ impl World {
     }
 }
 
-/// The bytes of a ConnectRequest, with its frame.
+/// Encodes a ConnectRequest frame.
 fn connect_request(
     session: SessionId,
     password: &[u8],
@@ -645,7 +646,7 @@ fn connect_request(
     bytes
 }
 
-/// Takes a whole frame, if there is one.
+/// Removes and returns the next complete frame, if there is one.
 pub(crate) fn next_frame(input: &mut Vec<u8>) -> Option<Vec<u8>> {
     let frame::Scan::Frame(range) = frame::scan(input, usize::MAX) else { return None };
     let payload = input[range.clone()].to_vec();
@@ -653,14 +654,14 @@ pub(crate) fn next_frame(input: &mut Vec<u8>) -> Option<Vec<u8>> {
     Some(payload)
 }
 
-/// A request's body as it is sent.
+/// Encodes the body of a request.
 fn body_of(request: &Request<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     request.encode(Xid(0), &mut bytes);
     bytes.split_off(BODY_AT)
 }
 
-/// The header of an answer or an event.
+/// Splits a response or event into header and body.
 fn header_of(payload: &[u8]) -> Option<(ReplyHeader, &[u8])> {
     ReplyHeader::decode(payload).ok()
 }

@@ -4,25 +4,25 @@ use ostler_engine::Millis;
 
 use crate::{Micros, Random};
 
-/// Clocks of machines differ in speed by at most this many parts in a billion.
+/// Maximum clock drift, in parts per billion.
 const SKEW_PPB: u64 = 100_000;
 /// Unix time at the beginning of a run, milliseconds.
 pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
 
 #[derive(Clone, Debug)]
 pub struct Clock {
-    /// Time that it showed at `since`, in microseconds.
+    /// Clock reading at `since`, in microseconds.
     shown_us: u64,
     since: Micros,
-    /// Its speed: so many parts in a billion more or less than it should be.
+    /// Drift, in parts per billion.
     ppb: i64,
     wall_skew_ms: i64,
-    /// Error of the wall clock since it was set wrong, and the time from which it is right again.
+    /// Current offset of the wall clock, and the time at which it was corrected.
     wrong_by_ms: i64,
     right_since: Micros,
 }
 
-/// After a wrong clock is right again, a server may need so long to notice.
+/// Time that a server may need to notice that its wall clock was corrected.
 const MOMENT: Micros = 2_000_000;
 
 impl Clock {
@@ -38,28 +38,28 @@ impl Clock {
         }
     }
 
-    /// Makes it run at `percent` of its speed: a planted fault.
+    /// Sets the speed to `percent` of the normal speed, for planted bugs.
     pub fn speed_up(&mut self, percent: i64) {
         self.ppb += (percent - 100) * 10_000_000;
     }
 
-    /// It runs at another speed from now on, as when somebody disciplines it.
+    /// Changes the drift from now on, as NTP does.
     pub fn change_rate(&mut self, at: Micros, ppb: i64) {
         (self.shown_us, self.since) = (self.now_us(at), at);
         self.ppb = ppb;
     }
 
-    /// The wall clock is set wrong.
+    /// Steps the wall clock to a wrong time.
     pub fn jump(&mut self, ms: i64) {
         self.wrong_by_ms += ms;
     }
 
-    /// The wall clock is put right.
+    /// Corrects the wall clock.
     pub fn put_right(&mut self, at: Micros) {
         (self.wrong_by_ms, self.right_since) = (0, at);
     }
 
-    /// Whether the wall clock has been right for a moment.
+    /// Returns whether the wall clock has been correct long enough for the server to notice.
     pub fn is_right(&self, at: Micros) -> bool {
         self.wrong_by_ms == 0 && (self.right_since == 0 || at >= self.right_since + MOMENT)
     }
@@ -70,7 +70,7 @@ impl Clock {
         self.shown_us + (i128::from(passed) + gained) as u64
     }
 
-    /// The time that it shows.
+    /// Returns the monotonic time.
     pub fn now(&self, at: Micros) -> Millis {
         self.now_us(at) / 1_000
     }
@@ -80,7 +80,7 @@ impl Clock {
         EPOCH_MS + self.wall_skew_ms + self.wrong_by_ms + (at / 1_000) as i64
     }
 
-    /// When it will show `shown`, or a moment before that.
+    /// Returns the virtual time at which, or just before which, the clock reads `shown`.
     pub fn when(&self, shown: Millis, at: Micros) -> Micros {
         at + shown.saturating_sub(self.now(at)).saturating_mul(1_000).max(50)
     }

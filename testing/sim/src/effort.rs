@@ -1,8 +1,8 @@
-//! Processor time and memory of a run, for people. Nothing in the run depends on them.
+//! Measures the processor time of a run for reports. The simulation does not depend on it.
 
 use std::time::{Duration, Instant};
 
-/// Runs something; how long this thread was at work for it, or how long it took where the system does not tell.
+/// Calls `run` and returns this thread's processor time, or the elapsed time if the system does not report that.
 pub(crate) fn measured<T>(run: impl FnOnce() -> T) -> (T, Duration) {
     let (began, busy) = (Instant::now(), processor_time());
     let result = run();
@@ -13,7 +13,7 @@ pub(crate) fn measured<T>(run: impl FnOnce() -> T) -> (T, Duration) {
     (result, took)
 }
 
-/// What this thread has had of a processor, where the system tells: others may be at work on the machine.
+/// Returns this thread's processor time, if the system reports it. Unlike elapsed time it ignores other load.
 fn processor_time() -> Option<Duration> {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     text.split_whitespace().next()?.parse().ok().map(Duration::from_nanos)

@@ -1,4 +1,4 @@
-//! The course of a run, and the checks at its end.
+//! The phases of a run, and the final checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +13,17 @@ use crate::world::World;
 use crate::{Failure, Micros, Outcome, Promise};
 
 const SECOND: Micros = 1_000_000;
-/// How long clients go on after the last fault.
+/// Time for which clients keep working after the last fault.
 const AFTERWARDS: Micros = 8 * SECOND;
-/// The same under pressure, where runs are short. Servers have the rest of that time to settle.
+/// The same under pressure, where runs are short. Servers get the rest of that time to settle.
 const AFTER_PRESSURE: Micros = 2 * SECOND;
-/// Limit for the requests that clients make on purpose, so that every judge has something to judge.
+/// Time limit for the targeted requests that exercise every checker.
 const DRILLS: Micros = 40 * SECOND;
-/// Limit until every client has a session again and every request its answer.
+/// Timeout until every client has a session again and every request has its response.
 const PATIENCE: Micros = 30 * SECOND;
 
 impl World {
-    /// The phases: faults, calm, silence, and the final checks.
+    /// Runs all phases: faults, load without faults, no load, and the final checks.
     pub(crate) fn whole_run(mut self) -> Result<Outcome, Box<Failure>> {
         self.begin_faults();
         self.look_at_sessions();
@@ -32,7 +32,7 @@ impl World {
         let is_pressed = self.options.pressure > 0;
         let afterwards = if is_pressed { AFTER_PRESSURE } else { AFTERWARDS };
         self.run_until(faults + afterwards);
-        // Until every judge has had something to judge.
+        // Continue until every checker has checked something.
         while self.failure.is_none()
             && self.now < faults + AFTERWARDS + DRILLS
             && self.promises.none_was_idle(&self.options).is_err()
@@ -43,16 +43,16 @@ impl World {
             self.lose_one();
         }
         self.is_quiet = true;
-        // A program needs up to a dozen writes, one after the other, to finish its work.
+        // A program needs up to a dozen sequential writes to finish its work.
         let deadline = self.now + (AFTERWARDS - afterwards) + PATIENCE + 6 * self.options.scenario.slack_us();
-        // The last zxid when no client waited for an answer; frames under way arrive in the time after.
+        // The last zxid at a time when no request was pending. Frames in flight arrive afterwards.
         let mut due = None;
         while self.failure.is_none() {
             let is_settled = self.is_settled();
             let held = if is_settled { self.held() } else { Vec::new() };
             let is_at_rest = self.promises.at_rest.look(&held);
             if let Some(due) = due.filter(|_| is_at_rest.is_err()) {
-                // What a client could notice says more.
+                // Prefer a violation that a client could observe, because it is more informative.
                 let result = self.reckon(due);
                 self.check(result);
             }
@@ -85,7 +85,7 @@ impl World {
         self.unsettled().is_empty()
     }
 
-    /// The members, according to the server that has applied most.
+    /// Returns the members according to the server with the highest applied index.
     fn members(&self) -> Vec<u8> {
         let processes = self.servers.iter().filter_map(|server| server.process.as_ref());
         let furthest = processes.max_by_key(|process| process.core.applied());
@@ -94,7 +94,7 @@ impl World {
         })
     }
 
-    /// The outstanding work, in words.
+    /// Describes the outstanding work.
     fn unsettled(&self) -> String {
         let mut words = Vec::new();
         let members = self.members();
@@ -112,7 +112,7 @@ impl World {
         }
         for server in self.servers.iter().filter(|server| members.contains(&server.id)) {
             if server.process.is_none() {
-                words.push(format!("server {} is not there", server.id));
+                words.push(format!("server {} is not running", server.id));
             }
         }
         for (server, process) in members.iter().zip(processes()) {
@@ -142,14 +142,14 @@ impl World {
         words.join(", ")
     }
 
-    /// What servers hold although nobody works.
+    /// Returns the resources that servers still hold without any load.
     fn held(&self) -> Vec<Held> {
         let (members, mut held) = (self.members(), Vec::new());
         for (server, machine) in self.servers.iter().enumerate() {
             let Some(process) = machine.process.as_ref().filter(|_| members.contains(&machine.id)) else {
                 continue;
             };
-            // A client that is gone may have left a connection with whatever it had asked for.
+            // A vanished client may have left a connection with pending requests.
             let is_left = self.sockets.iter().any(|socket| socket.server == server && socket.is_left());
             let now = machine.clock.now(self.now);
             let workers = process.workers.iter().filter(|_| !is_left);
@@ -160,8 +160,8 @@ impl World {
         held
     }
 
-    /// The watches that servers hold for each session: how it watches, and the path. Some clients watch what never exists and do not
-    /// remember that.
+    /// Returns the kind and path of the watches that servers hold for each session. Watches on znodes that never exist
+    /// are omitted, because clients do not track them.
     fn held_watches(&self) -> BTreeMap<SessionId, BTreeSet<(String, String)>> {
         let mut held: BTreeMap<SessionId, BTreeSet<(String, String)>> = BTreeMap::new();
         let processes = self.servers.iter().filter_map(|server| server.process.as_ref());
@@ -175,13 +175,13 @@ impl World {
         held
     }
 
-    /// Every client must have heard of the zxid `due`.
+    /// Runs the final checks. Every client must have received the events up to zxid `due`.
     fn reckon(&mut self, due: i64) -> Verdict {
         let members = self.members();
         let of = |server: &Server| members.contains(&server.id) && server.process.is_some();
         let running: Vec<usize> = (0..self.servers.len()).filter(|&at| of(&self.servers[at])).collect();
         for &server in &running {
-            let process = self.servers[server].process.as_ref().expect("it runs");
+            let process = self.servers[server].process.as_ref().expect("the process is running");
             let state = process.state.read();
             if !has_diverged(&state) {
                 self.promises.history.digest(server, process.core.applied().0, state.agreement_digest())?;
@@ -190,7 +190,7 @@ impl World {
         let Some(&one) = running.first() else { return broken!(Recovery, "no member runs at the end") };
         self.compare_states(one)?;
         for &server in &running {
-            let state = self.servers[server].process.as_ref().expect("it runs").state.read();
+            let state = self.servers[server].process.as_ref().expect("the process is running").state.read();
             let Promises { replicas, chronicle, .. } = &mut self.promises;
             if server == one {
                 replicas.judge_all(server, &state, chronicle)?;
@@ -198,19 +198,19 @@ impl World {
                 replicas.judge(server, &state, chronicle)?;
             }
         }
-        let process = self.servers[one].process.as_ref().expect("it runs");
+        let process = self.servers[one].process.as_ref().expect("the process is running");
         let state = process.state.read();
         for client in 0..self.clients.len() {
             let session = self.clients[client].session().unwrap_or(SessionId::NONE);
             if state.session(session).is_none() {
-                return broken!(Ended, "client {client} believes in session {session}, which is not there");
+                return broken!(Ended, "client {client} still uses session {session}, which does not exist");
             }
         }
         let (programs, chronicle) = (self.clients.len(), &self.promises.chronicle);
         for client in programs..programs + self.programs.len() {
             let session = self.promises.client_expiry.session_of(client).unwrap_or(SessionId::NONE);
             if state.session(session).is_none() {
-                return broken!(Ended, "client {client} believes in session {session}, which is not there");
+                return broken!(Ended, "client {client} still uses session {session}, which does not exist");
             }
             self.promises.continuity.finish(client, session, chronicle)?;
         }
@@ -223,9 +223,9 @@ impl World {
             let session = client.session().unwrap_or(SessionId::NONE);
             let table = client.table();
             judges.watches.shown(number, table, due, &judges.chronicle)?;
-            // A connection that its client has left keeps its watches until its last bytes are given up.
+            // An abandoned connection keeps its watches until its unsent bytes are dropped.
             let is_left = self.sockets.iter().any(|socket| socket.client == number && socket.is_left());
-            // Otherwise an event may be on its way.
+            // Otherwise an event may still be in flight.
             if judges.chronicle.zxid == due && !is_left {
                 judges.watches.are_held(number, table, held.get(&session).unwrap_or(&BTreeSet::new()))?;
             }

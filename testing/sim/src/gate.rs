@@ -1,4 +1,4 @@
-//! What the frontends of a simulated server are told of its room, on the disk and in memory, as `crates/server/src/admission.rs` does.
+//! Admission control: reports a simulated server's disk space and memory to its frontends, as a real server does.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
@@ -24,22 +24,22 @@ impl Default for Gate {
 }
 
 impl Gate {
-    /// Returns whether there was room for ordinary writes before.
+    /// Sets the state of the log's disk. Returns whether ordinary writes had space before.
     pub(crate) fn set_space(&self, space: Space) -> bool {
         self.log.swap(space as u8, Ordering::Relaxed) == Space::Ok as u8
     }
 
-    /// Whether there is room for ordinary writes.
+    /// Returns whether there is disk space for ordinary writes.
     pub(crate) fn has_room(&self) -> bool {
         self.log.load(Ordering::Relaxed) == Space::Ok as u8
     }
 
-    /// Whether the voters with disk space are no quorum.
+    /// Records whether too few voters have disk space to form a quorum.
     pub(crate) fn set_quorum_full(&self, is_full: bool) {
         self.is_quorum_full.store(is_full, Ordering::Relaxed);
     }
 
-    /// Whether the tree may grow.
+    /// Records whether there is memory for the tree to grow.
     pub(crate) fn set_memory(&self, has_memory: bool) {
         self.has_memory.store(has_memory, Ordering::Relaxed);
     }

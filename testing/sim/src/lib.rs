@@ -1,9 +1,11 @@
-//! Whole ensembles with their clients, on one thread and in virtual time, from one number (`docs/internals/testing.md`, "The simulator").
+//! Deterministic simulation of whole ensembles and their clients, on one thread and in virtual time, from a seed
+//! (`docs/internals/testing.md`, "The simulator").
 //!
-//! A simulated server has the parts of `ostler-server`: a [`Core`](ostler_engine::Core), frontends, a log, snapshots.
-//! They run on a disk that loses power ([`SimDisk`](ostler_storage::SimDisk)), a clock of their own and a network that
-//! is slow, breaks, or goes silent. Simulated clients speak the wire protocol's bytes. The judges in `promises` check
-//! the promises of servers and clients. They see only what clients and disks see.
+//! A simulated server has the parts of `ostler-server`: a [`Core`](ostler_engine::Core), frontends, a log and
+//! snapshots. They run on a disk that can lose power ([`SimDisk`](ostler_storage::SimDisk)), their own clock, and a
+//! network that delays, breaks or drops traffic. Simulated clients use the real wire protocol. The checkers in
+//! `promises` verify the guarantees ("promises") of servers and clients. They see only the data that reaches clients
+//! and disks.
 //!
 //! ```
 //! use ostler_sim::{Options, run};
@@ -56,49 +58,49 @@ pub use shrink::shrink;
 pub use trace::Trace;
 use world::World;
 
-/// Virtual time since the beginning of a run, microseconds.
+/// Virtual time since the start of a run, in microseconds.
 pub type Micros = u64;
 
-/// How a run is set up. Displayed, it is the command line that repeats the run.
+/// Configuration of a run. `Display` gives the arguments that reproduce it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Everything follows from it.
+    /// Seed of all random choices.
     pub seed: u64,
-    /// Servers, 1 to 7 or more.
+    /// Number of servers, at least 1.
     pub servers: u8,
-    /// Session frontends of each server.
+    /// Number of frontends per server.
     pub frontends: usize,
     pub clients: usize,
-    /// Further clients, which only hold a session.
+    /// Number of additional clients that only keep a session alive.
     pub idlers: usize,
-    /// Programs on the Rust client.
+    /// Number of programs that use the Rust client.
     pub programs: usize,
-    /// Whether the servers have limits that a few clients reach.
+    /// Whether the servers' limits are low enough for a few clients to reach.
     pub is_tight: bool,
-    /// Writes between two snapshots. Without it each start of a server draws a number.
+    /// Writes between two snapshots. If `None`, each server start draws a random number.
     pub snap_count: Option<u64>,
-    /// Virtual milliseconds in which things go wrong; the time to heal comes on top.
+    /// Duration of the fault phase in virtual milliseconds, excluding the time for recovery.
     pub faults_ms: u64,
     /// The mix of faults.
     pub scenario: Scenario,
-    /// Faults are brief, follow upon each other, and come so many times as often. 0 leaves the scenario as it is.
+    /// Makes faults brief, chained, and this many times as frequent. 0 leaves the scenario unchanged.
     pub pressure: u8,
-    /// Of its faults only these kinds.
+    /// Restricts the faults to these kinds.
     pub only: Option<BTreeSet<Kind>>,
-    /// Of its faults none of these, by number.
+    /// Numbers of the faults to omit.
     pub without: BTreeSet<u64>,
-    /// No more faults than this.
+    /// Maximum number of faults.
     pub most_faults: Option<u64>,
-    /// Faults that wait for a moment, besides those of the scenario.
+    /// Triggered faults, in addition to those of the scenario.
     pub aims: BTreeSet<Aim>,
-    /// At these times chance takes another course. What came before stays as it was.
+    /// Times at which the random generators are reseeded. Earlier events are unaffected.
     pub turns: BTreeSet<Micros>,
     /// A planted bug.
     pub plant: Option<Plant>,
 }
 
 impl Options {
-    /// A run like most: three servers, half a virtual minute of what often goes wrong.
+    /// Returns a typical run: three servers and 30 virtual seconds of common faults.
     pub fn new(seed: u64) -> Options {
         Options {
             seed,
@@ -121,7 +123,7 @@ impl Options {
         }
     }
 
-    /// Its kinds of faults, and how often each comes.
+    /// Returns the kinds of faults and their frequencies.
     pub(crate) fn mix(&self) -> Mix {
         let mut random = Random::new(self.seed ^ 0x5eed);
         let mut mix = self.scenario.mix(&mut random);
@@ -144,7 +146,7 @@ impl Options {
         Options { servers, clients, is_tight: random.chance(25), faults_ms, scenario, ..Options::new(seed) }
     }
 
-    /// A run as the search makes them: small and short, so that its time goes to faults.
+    /// Returns a run for the search: small and short, so that most of its time is spent on faults.
     pub fn pressed(scenario: Scenario, seed: u64) -> Options {
         let mut random = Random::new(seed ^ 0x5ea2);
         let usual = Options::of(scenario, seed);
@@ -211,59 +213,59 @@ impl std::fmt::Display for Options {
     }
 }
 
-/// A run that kept every promise.
+/// Statistics of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// Equal for equal runs.
+    /// Hash of the trace; equal for equal runs.
     pub trace_hash: u64,
     /// Virtual time, milliseconds.
     pub virtual_ms: u64,
     pub events: u64,
     /// Log entries applied.
     pub entries: u64,
-    /// Requests clients have sent.
+    /// Requests sent by clients.
     pub requests: u64,
-    /// Of these, answered.
+    /// Requests that got a response.
     pub answers: u64,
-    /// Of these, cut off by the end of their connection.
+    /// Requests whose connection was lost before the response.
     pub unknown: u64,
-    /// Handshakes that gave a client its session.
+    /// Successful session handshakes.
     pub connections: u64,
-    /// Clients that were told that their session has expired.
+    /// Session expiries reported to clients.
     pub expired: u64,
     pub watch_events: u64,
     /// Comparisons of two servers' states.
     pub comparisons: u64,
-    /// Processes that died.
+    /// Process crashes.
     pub crashes: u64,
-    /// News of a leader, on all servers.
+    /// Leader changes, summed over all servers.
     pub leader_changes: u64,
-    /// Snapshots written, and received.
+    /// Snapshots written.
     pub snapshots: u64,
-    /// See [`snapshots`](Self::snapshots).
+    /// Snapshots installed.
     pub installs: u64,
-    /// Changes of membership that were answered with success.
+    /// Successful membership changes.
     pub reconfigs: u64,
-    /// How often each promise was judged.
+    /// Number of checks of each promise.
     pub judged: BTreeMap<Promise, u64>,
-    /// What went wrong on purpose, by kind.
+    /// Injected faults, by kind.
     pub faults: BTreeMap<Kind, u64>,
-    /// Branches that are rarely reached.
+    /// Hit counts of rarely reached branches.
     pub rare: BTreeMap<&'static str, u64>,
     /// Connections that servers closed, by reason.
     pub closed: BTreeMap<String, u64>,
-    /// Reads of a counter that was there but not yet where it was read.
+    /// Reads that saw an outdated counter.
     pub late_counters: u64,
-    /// Under pressure: the situations that it has reached since its last turn, and when.
+    /// Under pressure: the situations reached since the last reseed, and when.
     pub reach: BTreeMap<Situation, Micros>,
     /// Lines of the trace.
     pub lines: u64,
-    /// Processor time that it took.
+    /// Processor time used.
     pub took: Duration,
 }
 
 impl Outcome {
-    /// Adds another run's figures to this one's.
+    /// Adds the statistics of another run.
     pub fn add(&mut self, other: &Outcome) {
         self.trace_hash ^= other.trace_hash;
         self.took += other.took;
@@ -303,21 +305,21 @@ impl Outcome {
     }
 }
 
-/// A promise that was broken.
+/// A violated promise.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// Repeat it.
+    /// Options that reproduce the failure.
     pub options: Options,
     pub promise: Promise,
-    /// Its name, and how.
+    /// The promise's name and a description of the violation.
     pub why: String,
-    /// The run until then.
+    /// Statistics up to the failure.
     pub outcome: Outcome,
     /// The last lines of the trace, oldest first; empty if lines were not kept.
     pub tail: Vec<String>,
 }
 
-/// Runs one seed. `keep_lines` makes a failure readable and the run slower.
+/// Runs one seed. `keep_lines` keeps the end of the trace for a failure, and makes the run slower.
 ///
 /// # Errors
 /// A promise was broken, or a server panicked.

@@ -1,4 +1,4 @@
-//! How servers start, stop and die. What comes before the rest of a process is in `birth.rs`.
+//! Start, stop and crash of server processes. Recovery and bootstrap are in `bootstrap.rs`.
 
 use ostler_engine::CoreError;
 use ostler_node::{Recovered, Rejoin};
@@ -10,22 +10,23 @@ use crate::promises::Verdict;
 use crate::world::{Event, World};
 
 impl World {
-    /// A server's process begins, with nothing but its disk.
+    /// Starts a server's process, which has only its disk.
     pub(crate) fn begin_server(&mut self, server: usize) {
         let machine = &mut self.servers[server];
         machine.life += 1;
         machine.started = self.now;
-        // There servers that stay are to keep their clients, and a snapshot would close them.
+        // In this scenario the surviving servers must keep their clients, and installing a snapshot would disconnect
+        // them.
         machine.remembers_log = self.options.scenario == Scenario::LeaderChanges;
         (machine.paused_until, machine.dies_after, machine.is_powered) = (0, None, true);
         self.promises.expiry.goes_on(server, self.now);
         self.links_of_past(server);
     }
 
-    /// The rest of the process begins, with the data of its disk.
+    /// Completes the start of a process with the data recovered from its disk.
     pub(crate) fn run(&mut self, server: usize, data: Recovered) {
         self.note(format_args!("s{} starts", server + 1));
-        // A server that starts has no contact until it and the others have found each other.
+        // A starting server has no contact with the leader until its links are up.
         self.trouble(self.now);
         let (frontends, now) = (self.options.frontends, self.now);
         let is_open = self.faults.mix.has(Kind::Reconfig);
@@ -62,7 +63,7 @@ impl World {
         self.moment(server, Moment::Start);
     }
 
-    /// Compares the disk at a start with the promises that its server has made, unless it is another disk.
+    /// Checks at a start that the disk holds everything the server has acknowledged, unless the disk was replaced.
     fn judge_start(&mut self, server: usize) -> Verdict {
         let machine = &self.servers[server];
         let judges = &mut self.promises;
@@ -94,7 +95,7 @@ impl World {
         }
     }
 
-    /// An operator will see that the server needs a new disk.
+    /// Schedules the replacement of the server's disk by an operator.
     pub(crate) fn plan_wipe(&mut self, server: usize) {
         self.faults.delicate = None;
         let soon = self.random.between(200_000, 4_000_000);
@@ -103,15 +104,15 @@ impl World {
         self.at(soon, Event::Fault(Fault::Wipe { server, node }));
     }
 
-    /// Only one ensemble may ever have a leader, who writes.
+    /// Checks that only one ensemble ever has a leader that writes.
     pub(crate) fn judge_writing(&mut self, server: usize) {
         let cluster = self.servers[server].cluster;
         if *self.writing.get_or_insert(cluster) != cluster {
-            self.fail("two ensembles take writes".to_owned());
+            self.fail("two ensembles accept writes".to_owned());
         }
     }
 
-    /// The core says that going on would do harm.
+    /// Handles a fatal error of the core.
     pub(crate) fn core_stopped(&mut self, server: usize, error: &CoreError) {
         let is_expected = self.servers[server].is_suspect && matches!(error, CoreError::History(_));
         if !is_expected {
@@ -126,7 +127,7 @@ impl World {
         self.plan_wipe(server);
     }
 
-    /// An operation of the disk has failed in a way that nobody can go on from.
+    /// Handles an unrecoverable disk error.
     pub(crate) fn disk_failed(&mut self, server: usize, why: &str) {
         if self.servers[server].disk.crashed() {
             self.note(format_args!("s{} is in the middle of {why}", server + 1));
@@ -143,7 +144,7 @@ impl World {
         self.at(down, Event::Fault(Fault::Start { server }));
     }
 
-    /// The process ends without warning, and its machine perhaps too; it comes back later.
+    /// Crashes the process, and possibly its machine, and schedules a restart.
     pub(crate) fn crash(&mut self, server: usize) {
         let loses_power = self.random.chance(50);
         self.crash_as(server, loses_power);
@@ -161,7 +162,7 @@ impl World {
         self.at(down, Event::Fault(Fault::Start { server }));
     }
 
-    /// The process ends without warning.
+    /// Kills the process.
     pub(crate) fn die(&mut self, server: usize, loses_power: bool) {
         let machine = &mut self.servers[server];
         machine.is_powered &= !loses_power;

@@ -1,4 +1,4 @@
-//! One more failure when all is well, and alone, so that the time without service can be measured.
+//! Availability check: injects a single failure into a healthy ensemble and measures the downtime.
 
 use crate::faults::{Fault, Kind};
 use crate::promises::available::Loss;
@@ -7,13 +7,13 @@ use crate::world::{Event, World};
 use crate::{Micros, Scenario};
 
 const SECOND: Micros = 1_000_000;
-/// How often somebody looks whether writes are taken.
+/// Interval for polling whether writes are accepted.
 const LOOK: Micros = 5_000;
-/// How long a lost server stays away.
+/// Downtime of the failed server.
 const AWAY: Micros = 3 * SECOND;
 
 impl World {
-    /// Has a server fail, if the ensemble is well, and judges how long nobody takes writes.
+    /// Fails one server, if the ensemble is healthy, and checks how long writes are unavailable.
     pub(crate) fn lose_one(&mut self) {
         for _ in 0..5 {
             if self.is_well() {
@@ -22,7 +22,7 @@ impl World {
             self.run_until(self.now + SECOND);
         }
         let Some(leader) = self.leader().filter(|_| self.is_well()) else { return };
-        // There every connection that a server closes for another reason than its own end is a mistake.
+        // In this scenario a server may close connections only when it exits.
         let is_gentle = self.options.scenario == Scenario::LeaderChanges;
         let losses: &[Loss] = if is_gentle { &[Loss::Process, Loss::Stop] } else { Loss::ALL };
         let loss = self.random.pick(losses);
@@ -41,7 +41,7 @@ impl World {
         self.check(result);
     }
 
-    /// Whether nothing has gone wrong for a while, and every server can lead as fast as the others.
+    /// Returns whether there has been no fault for a while, and every server has the normal election timeout.
     fn is_well(&self) -> bool {
         let servers = usize::from(self.options.servers);
         let mut processes = self.servers[..servers].iter().filter_map(|server| server.process.as_ref());
@@ -54,8 +54,8 @@ impl World {
             && processes.all(|process| process.core.is_serving() && process.core.status().slowness == 1)
     }
 
-    /// Whether a server that is not lost leads, and has everything from before. A disk that stands still is lost when there is
-    /// something to write.
+    /// Returns whether a server other than the failed one is leader and has applied all earlier entries. A stalled disk
+    /// counts as failed once there is something to write.
     fn takes_writes(&self, lost: Option<usize>, loss: Loss) -> bool {
         self.servers.iter().enumerate().any(|(server, machine)| {
             machine.process.as_ref().is_some_and(|process| {
@@ -67,7 +67,7 @@ impl World {
         })
     }
 
-    /// Returns the server whose leadership does not count any more.
+    /// Injects the failure. Returns the server that no longer counts as leader.
     fn lose(&mut self, loss: Loss, leader: usize) -> Option<usize> {
         let (servers, until) = (usize::from(self.options.servers), self.now + AWAY);
         self.trouble(until);

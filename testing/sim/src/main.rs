@@ -21,140 +21,138 @@ use ostler_sim::{
 use report::Summary;
 use work::{Progress, on_threads};
 
-/// The server's allocator. Runs are a little faster with it.
+/// The server's allocator, which makes runs slightly faster.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The command that builds and runs this program.
 const COMMAND: &str =
     if IS_PATCHED { "testing/sim/planted/run" } else { "cargo run -p ostler-sim --release --" };
-/// Seeds that are run if nobody says which.
+/// Default number of seeds.
 const DEFAULT_SEEDS: u64 = 100;
-/// Runs that are spent on making a failure smaller if nobody says how many.
+/// Default number of runs spent on shrinking a failure.
 const DEFAULT_SHRINK: u32 = 400;
-/// How long a search lasts if nobody says how long.
+/// Default duration of a search.
 const DEFAULT_SEARCH: Duration = Duration::from_secs(60);
 
-/// Simulates ensembles of Ostler servers with clients, in virtual time, from seeds.
+/// Runs deterministic simulations of Ostler ensembles and their clients, in virtual time.
 ///
-/// Each seed is one run: servers and clients, things that go wrong, then a calm in which everything must become well
-/// again. A run that breaks a promise is printed with the line that repeats it, and a smaller one that fails alike.
-/// The exit code is 1 if a run failed and 2 if the arguments make no sense. docs/internals/testing.md tells more under "The
-/// simulator".
+/// Each seed is one run: a phase with faults, then a phase without faults in which the ensemble must recover. A run
+/// that violates a promise is printed with the command that reproduces it, and with a smaller run that fails in the
+/// same way. The exit code is 1 if a run failed and 2 if the arguments are invalid. See "The simulator" in
+/// docs/internals/testing.md.
 #[derive(Clone, Debug, Parser)]
 struct Arguments {
-    /// Which seeds to run: how many, from 0 on, or FROM..TO, or FROM.. without end. Without it 100, or as many as there
-    /// is time for.
-    #[arg(long, value_parser = seeds, help_heading = "Which runs")]
+    /// Seeds to run: a count (starting at 0), FROM..TO, or FROM.. without an end. Default: 100, or as many as the time
+    /// limit allows.
+    #[arg(long, value_parser = seeds, help_heading = "Run selection")]
     seeds: Option<Range<u64>>,
-    /// Only this one.
-    #[arg(long, conflicts_with = "seeds", help_heading = "Which runs")]
+    /// Run only this seed.
+    #[arg(long, conflicts_with = "seeds", help_heading = "Run selection")]
     seed: Option<u64>,
-    /// Run seeds, one after the other, for this long: 90s, 30m, 2h.
-    #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with = "seed", help_heading = "Which runs")]
+    /// Run consecutive seeds for this long: 90s, 30m, 2h.
+    #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with = "seed", help_heading = "Run selection")]
     run_for: Option<Duration>,
-    /// The same in hours.
-    #[arg(long, value_name = "HOURS", value_parser = hours, conflicts_with_all = ["run_for", "seed"], help_heading = "Which runs")]
+    /// Like --for, in hours.
+    #[arg(long, value_name = "HOURS", value_parser = hours, conflicts_with_all = ["run_for", "seed"], help_heading = "Run selection")]
     soak: Option<Duration>,
-    /// Search: make small runs under pressure, and return to the rarest situations that they reach. SEED decides where it
-    /// begins. A minute, unless --for says how long. A run that goes on from another has its own length and turns.
+    /// Coverage-guided search: run small simulations under pressure, and branch from the rarest situations that they
+    /// reach. SEED seeds the search. Runs for a minute unless --for is given. A run that branches from another has its
+    /// own duration and --turns.
     #[arg(long, value_name = "SEED", num_args = 0..=1, default_missing_value = "0", conflicts_with_all = ["seeds", "seed"],
-        help_heading = "Which runs")]
+        help_heading = "Run selection")]
     search: Option<u64>,
-    /// Begin the search with the runs in this file, as they stand there, and write those that are worth it into the file at the end.
-    #[arg(long, value_name = "FILE", requires = "search", help_heading = "Which runs")]
+    /// Start the search with the runs in this file, unmodified, and save the most useful runs to it at the end.
+    #[arg(long, value_name = "FILE", requires = "search", help_heading = "Run selection")]
     kept: Option<PathBuf>,
-    /// Threads.
-    #[arg(long, default_value_t = 1, value_parser = threads, help_heading = "Which runs")]
+    /// Number of threads.
+    #[arg(long, default_value_t = 1, value_parser = threads, help_heading = "Run selection")]
     jobs: usize,
-    /// Go on after a failure.
-    #[arg(long, help_heading = "Which runs")]
+    /// Continue after a failure.
+    #[arg(long, help_heading = "Run selection")]
     keep_going: bool,
-    /// The mix of faults; without it the scenarios take turns. `--scenario list` lists them, the kinds of faults, and moments.
-    #[arg(long, help_heading = "What happens in them")]
+    /// Mix of faults. Default: all scenarios in rotation. `--scenario list` lists scenarios, kinds of faults and
+    /// triggers.
+    #[arg(long, help_heading = "Simulation")]
     scenario: Option<String>,
-    /// Servers in the ensemble: 1, 3, 5 or 7; without it from the seed.
-    #[arg(long, value_parser = servers, help_heading = "What happens in them")]
+    /// Servers in the ensemble: 1, 3, 5 or 7. Default: derived from the seed.
+    #[arg(long, value_parser = servers, help_heading = "Simulation")]
     servers: Option<u8>,
-    /// Session frontends of each server; without it 1 or 2, from the seed.
-    #[arg(long, value_parser = frontends, help_heading = "What happens in them")]
+    /// Frontends per server. Default: 1 or 2, derived from the seed.
+    #[arg(long, value_parser = frontends, help_heading = "Simulation")]
     frontends: Option<usize>,
-    /// Clients; without it as many as suit the scenario. With fewer than 5, judges may have nothing to judge.
-    #[arg(long, value_parser = clients, help_heading = "What happens in them")]
+    /// Number of clients. Default: depends on the scenario. With fewer than 5, some checkers may not be exercised.
+    #[arg(long, value_parser = clients, help_heading = "Simulation")]
     clients: Option<usize>,
-    /// Further clients, which only hold a session; without it none, and in a search from the seed.
-    #[arg(long, help_heading = "What happens in them")]
+    /// Additional clients that only keep a session alive. Default: none; in a search, derived from the seed.
+    #[arg(long, help_heading = "Simulation")]
     idlers: Option<u16>,
-    /// Programs on the Rust client, `ostler-client`; without it 3 for two seeds of three, and none for the third.
-    #[arg(long, help_heading = "What happens in them")]
+    /// Programs that use the Rust client, `ostler-client`. Default: 3 for two of three seeds, otherwise none.
+    #[arg(long, help_heading = "Simulation")]
     programs: Option<usize>,
-    /// Whether the servers have limits that a few clients reach: for requests in flight, unsent answers, expiries in a second and
-    /// records of sessions; and small thresholds for splitting work. Without it for one seed of four.
-    #[arg(long, help_heading = "What happens in them")]
+    /// Whether to use low limits (requests in flight, unsent responses, expiries per second, session records) and small
+    /// thresholds for splitting work. Default: true for one of four seeds.
+    #[arg(long, help_heading = "Simulation")]
     tight: Option<bool>,
-    /// Writes between two snapshots, as the setting snapCount; without it from the seed, at each start of a server.
-    #[arg(long, value_name = "WRITES", value_parser = clap::value_parser!(u64).range(2..), help_heading = "What happens in them")]
+    /// Writes between two snapshots, like the setting snapCount. Default: random at each server start.
+    #[arg(long, value_name = "WRITES", value_parser = clap::value_parser!(u64).range(2..), help_heading = "Simulation")]
     snap_count: Option<u64>,
-    /// Virtual milliseconds in which things go wrong; without it as suits the scenario. In less than 20000, judges may
-    /// have nothing to judge.
-    #[arg(long, help_heading = "What happens in them")]
+    /// Duration of the fault phase in virtual milliseconds. Default: depends on the scenario. Below 20000, some
+    /// checkers may not be exercised.
+    #[arg(long, help_heading = "Simulation")]
     faults_ms: Option<u64>,
-    /// The same in minutes.
-    #[arg(long, value_parser = minutes, conflicts_with = "faults_ms", help_heading = "What happens in them")]
+    /// Like --faults-ms, in minutes.
+    #[arg(long, value_parser = minutes, conflicts_with = "faults_ms", help_heading = "Simulation")]
     minutes: Option<Duration>,
-    /// Faults are brief, follow upon what servers do, and come so many times as often. Without it 0, which leaves the scenario as it
-    /// is; in a search from the seed.
-    #[arg(long, value_name = "TIMES", help_heading = "What happens in them")]
+    /// Make faults brief, tie them to server activity, and multiply their frequency by TIMES. Default: 0, which leaves
+    /// the scenario unchanged; in a search, derived from the seed.
+    #[arg(long, value_name = "TIMES", help_heading = "Simulation")]
     pressure: Option<u8>,
-    /// Only these kinds of the scenario's faults, or `none`.
-    #[arg(long, value_name = "KIND,..", value_delimiter = ',', help_heading = "What happens in them")]
+    /// Inject only these kinds of the scenario's faults, or `none`.
+    #[arg(long, value_name = "KIND,..", value_delimiter = ',', help_heading = "Simulation")]
     only: Option<Vec<String>>,
-    /// Leave out these faults, by the number that the trace shows.
-    #[arg(long, value_name = "NUMBER,..", value_delimiter = ',', help_heading = "What happens in them")]
+    /// Omit these faults, by their numbers in the trace.
+    #[arg(long, value_name = "NUMBER,..", value_delimiter = ',', help_heading = "Simulation")]
     without: Vec<u64>,
-    /// No more faults than this in a run.
-    #[arg(long, value_name = "FAULTS", help_heading = "What happens in them")]
+    /// Maximum number of faults in a run.
+    #[arg(long, value_name = "FAULTS", help_heading = "Simulation")]
     most_faults: Option<u64>,
-    /// Besides, faults that wait for a moment, and then hit the server whose moment it is: crash@vote.2+150 is a crash 150
-    /// us after the third vote. `--scenario list` lists the moments too.
-    #[arg(
-        long,
-        value_name = "FAULT@MOMENT.N+US,..",
-        value_delimiter = ',',
-        help_heading = "What happens in them"
-    )]
+    /// Additional faults that wait for a trigger and hit the server on which it fires: crash@vote.2+150 is a crash 150
+    /// us after the third vote. `--scenario list` lists the triggers.
+    #[arg(long, value_name = "FAULT@TRIGGER.N+US,..", value_delimiter = ',', help_heading = "Simulation")]
     aim: Vec<Aim>,
-    /// At these virtual microseconds chance takes another course; what came before stays as it was.
-    #[arg(long, value_name = "US,..", value_delimiter = ',', help_heading = "What happens in them")]
+    /// Reseed the random generators at these virtual microseconds; earlier events are unaffected.
+    #[arg(long, value_name = "US,..", value_delimiter = ',', help_heading = "Simulation")]
     turns: Vec<u64>,
-    /// Put in these bugs, of those that --rare looks for.
+    /// Enable these planted bugs, from those of --rare. Needs testing/sim/planted/run.
     #[arg(long, value_name = "BUG,..", value_delimiter = ',', value_parser = rare_bug, conflicts_with_all = ["planted", "rare"],
-        help_heading = "What happens in them")]
+        help_heading = "Simulation")]
     with: Vec<Planted>,
-    /// Print everything that happens; with --seed.
-    #[arg(long, requires = "seed", help_heading = "What is printed")]
+    /// Print the whole trace; requires --seed.
+    #[arg(long, requires = "seed", help_heading = "Output")]
     trace: bool,
     /// Lines of the trace shown after a failure.
-    #[arg(long, value_name = "LINES", default_value_t = 40, help_heading = "What is printed")]
+    #[arg(long, value_name = "LINES", default_value_t = 40, help_heading = "Output")]
     tail: usize,
-    /// Runs spent on making a failure smaller; 0 leaves it as it is. Without it 400, and none for a planted bug.
-    #[arg(long, value_name = "RUNS", conflicts_with = "new_seeds", help_heading = "What is printed")]
+    /// Runs spent on shrinking a failure; 0 disables shrinking. Default: 400, and 0 for a planted bug.
+    #[arg(long, value_name = "RUNS", conflicts_with = "new_seeds", help_heading = "Output")]
     shrink: Option<u32>,
     /// Print the summary as JSON.
-    #[arg(long, help_heading = "What is printed")]
+    #[arg(long, help_heading = "Output")]
     json: bool,
-    /// Instead: put bugs in on purpose, one after the other, or this one, and see that their judges notice. Heeds --seeds,
-    /// --jobs, --shrink, and --for as the most processor time for a bug.
+    /// Enable each planted bug in turn, or only this one, and verify that its checker detects it. Honours --seeds,
+    /// --jobs, --shrink, and --for as the processor time per bug. Bugs in the product's code need
+    /// testing/sim/planted/run.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "", conflicts_with_all = [
         "seed", "search", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only", "without",
         "most_faults", "aim", "turns", "pressure", "idlers", "tight", "snap_count", "soak", "keep_going", "tail", "json",
     ])]
     planted: Option<String>,
-    /// With --planted: print a seed for each bug, as testing/sim/src/plant/seeds.txt has them.
+    /// With --planted: print a seed for each bug, in the format of testing/sim/src/plant/seeds.txt.
     #[arg(long, requires = "planted")]
     new_seeds: bool,
-    /// Instead: put in all bugs that need a coincidence, and print when random seeds find each, in so many rounds. Heeds --search,
-    /// --jobs, and --for as the processor time of a round.
+    /// Enable all planted bugs that need a coincidence, and print the time until each is found, for this many rounds.
+    /// Honours --search, --jobs, and --for as the processor time per round. Needs testing/sim/planted/run.
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u64).range(1..=1_000),
         conflicts_with_all = [
         "seed", "seeds", "kept", "planted", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only",
@@ -170,11 +168,11 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
         Some((from, "")) => number(from)?..u64::MAX,
         Some((from, to)) => number(from)?..number(to)?,
     };
-    if seeds.is_empty() { Err("there are no seeds in this".to_owned()) } else { Ok(seeds) }
+    if seeds.is_empty() { Err("the range is empty".to_owned()) } else { Ok(seeds) }
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    const REMEDY: &str = "a number above 0 with s, m or h, as 90s or 2h";
+    const REMEDY: &str = "expected a number above 0 with s, m or h, such as 90s or 2h";
     let (number, unit) = text.split_at_checked(text.len().saturating_sub(1)).ok_or(REMEDY)?;
     let seconds = match unit {
         "s" => 1.0,
@@ -193,27 +191,30 @@ fn minutes(text: &str) -> Result<Duration, String> {
     time(text, 60.0)
 }
 
-/// A time that is not nothing, in units of so many seconds.
+/// Parses a positive duration whose unit is `seconds` seconds.
 fn time(text: &str, seconds: f64) -> Result<Duration, String> {
     let number = text.parse::<f64>().ok().filter(|number| *number > 0.0);
     let time = number.and_then(|number| Duration::try_from_secs_f64(number * seconds).ok());
-    time.filter(|time| !time.is_zero()).ok_or_else(|| "a number above 0".to_owned())
+    time.filter(|time| !time.is_zero()).ok_or_else(|| "expected a number above 0".to_owned())
 }
 
 fn servers(text: &str) -> Result<u8, String> {
     let number = text.parse().ok().filter(|number| [1, 3, 5, 7].contains(number));
     number.ok_or_else(|| {
-        "an ensemble has 1, 3, 5 or 7 servers here; an even number survives no more failures than one less".to_owned()
+        "expected 1, 3, 5 or 7; an even number of servers tolerates no additional failure".to_owned()
     })
 }
 
 fn rare_bug(text: &str) -> Result<Planted, String> {
-    RARE.iter().copied().find(|bug| format!("{bug:?}") == text).ok_or_else(|| format!("there are {RARE:?}"))
+    RARE.iter()
+        .copied()
+        .find(|bug| format!("{bug:?}") == text)
+        .ok_or_else(|| format!("valid values: {RARE:?}"))
 }
 
 fn at_least_one(text: &str, otherwise: &str) -> Result<usize, String> {
     let number = text.parse().ok().filter(|&number| number > 0);
-    number.ok_or_else(|| format!("at least 1; {otherwise}"))
+    number.ok_or_else(|| format!("must be at least 1; {otherwise}"))
 }
 
 fn threads(text: &str) -> Result<usize, String> {
@@ -221,20 +222,17 @@ fn threads(text: &str) -> Result<usize, String> {
 }
 
 fn clients(text: &str) -> Result<usize, String> {
-    at_least_one(
-        text,
-        "without clients there is nothing to judge; leave --clients out for what suits the scenario",
-    )
+    at_least_one(text, "leave --clients out for the scenario's default")
 }
 
 fn frontends(text: &str) -> Result<usize, String> {
     let frontends = at_least_one(text, "leave --frontends out for 1 or 2")?;
-    // A frontend's number has two bytes on its way through a server.
-    u16::try_from(frontends).map(usize::from).map_err(|_| "at most 65535".to_owned())
+    // Servers store a frontend's id in two bytes.
+    u16::try_from(frontends).map(usize::from).map_err(|_| "must be at most 65535".to_owned())
 }
 
 impl Arguments {
-    /// How long to run at most.
+    /// Returns the time limit.
     fn limit(&self) -> Option<Duration> {
         self.run_for.or(self.soak).or(self.search.map(|_| DEFAULT_SEARCH))
     }
@@ -250,7 +248,7 @@ impl Arguments {
         self.pressure.map_or(self.search.is_some(), |pressure| pressure > 0)
     }
 
-    /// The seeds to run, as far as there is time.
+    /// Returns the seeds to run, time permitting.
     fn seeds(&self) -> Range<u64> {
         match (self.seed, &self.seeds, self.limit()) {
             (Some(seed), ..) => seed..seed + 1,
@@ -261,7 +259,7 @@ impl Arguments {
     }
 }
 
-/// The arguments, with all choices made.
+/// The validated arguments.
 struct Plan {
     arguments: Arguments,
     scenario: Option<Scenario>,
@@ -269,11 +267,11 @@ struct Plan {
 }
 
 fn scenario(name: &str) -> Result<Scenario, String> {
-    name.parse().map_err(|others| format!("--scenario: there is no {name}; {others}"))
+    name.parse().map_err(|others| format!("--scenario: unknown scenario {name}; {others}"))
 }
 
 fn kind(name: &str) -> Result<Kind, String> {
-    name.parse().map_err(|others| format!("--only: there is no fault {name}; {others}"))
+    name.parse().map_err(|others| format!("--only: unknown fault {name}; {others}"))
 }
 
 impl Plan {
@@ -285,16 +283,16 @@ impl Plan {
             Some(kinds) => Some(kinds.iter().map(|name| kind(name)).collect::<Result<_, _>>()?),
         };
         if scenario == Some(Scenario::LeaderChanges) && !arguments.aim.is_empty() {
-            return Err("--aim: nothing but leaders may fail in leader-changes".to_owned());
+            return Err("--aim cannot be used with leader-changes, in which only leaders fail".to_owned());
         }
         let is_pressed = arguments.is_pressed();
         if let Some(scenario) = scenario.filter(|scenario| is_pressed && !scenario.bears_pressure()) {
             return Err(format!(
-                "{scenario} bears no pressure, so it cannot be searched either; take another scenario"
+                "{scenario} does not support --pressure or --search; choose another scenario"
             ));
         }
         if arguments.search.is_some() && !is_pressed {
-            return Err("--search needs pressure; leave --pressure out, or give 1 at least".to_owned());
+            return Err("--search needs pressure; leave --pressure out, or set it to at least 1".to_owned());
         }
         Ok(Plan { arguments, scenario, only })
     }
@@ -336,7 +334,7 @@ impl Plan {
         options
     }
 
-    /// One run, and everything about it.
+    /// Executes one run and reports a failure.
     fn run_one(&self, options: Options) -> Result<Outcome, Box<Failure>> {
         let is_printed = self.arguments.trace;
         let result = if is_printed { run_printing(options) } else { run(options, false) };
@@ -365,7 +363,7 @@ impl Plan {
         }
     }
 
-    /// Many runs, on as many threads as wanted.
+    /// Executes many runs on `--jobs` threads.
     fn run_many(&self, seeds: Range<u64>, limit: Option<Duration>) -> Summary {
         let began = Instant::now();
         let next = AtomicU64::new(seeds.start);
@@ -393,7 +391,7 @@ impl Plan {
             let (summary, progress) = &mut *locked(&total);
             if let Some(search) = &search {
                 let mut search = locked(search);
-                // What goes on from a failed run would fail in the same way.
+                // Runs that branch from a failed run would fail in the same way.
                 result.iter().for_each(|outcome| search.learn(&options, outcome));
                 summary.reached = Some(search.reached());
             }
@@ -416,7 +414,7 @@ impl Plan {
         summary
     }
 
-    /// The search that was asked for. It begins with the runs that an earlier one has kept.
+    /// Creates the search, if requested. It starts with the runs that an earlier search has saved.
     fn search(&self) -> Option<Search> {
         let seed = self.arguments.search?;
         let plan =
@@ -424,7 +422,7 @@ impl Plan {
         let mut search = Search::new(seed, move |seed| plan.options(seed));
         let kept = self.arguments.kept.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
         for line in kept.unwrap_or_default().lines() {
-            // Words of another revision may mean nothing now.
+            // Arguments saved by another revision may be invalid now.
             let arguments = Arguments::try_parse_from(["ostler-sim"].into_iter().chain(line.split(' ')));
             let arguments = arguments.ok().filter(|arguments| IS_PATCHED || !arguments.needs_patches());
             let plan = arguments.and_then(|arguments| Plan::new(arguments).ok());
@@ -434,12 +432,12 @@ impl Plan {
     }
 }
 
-/// What a thread that adds to it never leaves half done.
+/// Locks a mutex that is never poisoned.
 fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().expect("no thread panics while it holds this")
 }
 
-/// The seeds that were asked for and had no time.
+/// Describes the requested seeds that were skipped for lack of time.
 fn left_out(asked: Option<&Range<u64>>, summary: &Summary) -> Option<String> {
     let asked = asked.filter(|seeds| seeds.end != u64::MAX)?;
     let asked = asked.end - asked.start;
@@ -460,7 +458,7 @@ fn main() -> ExitCode {
         Scenario::ALL.iter().for_each(|scenario| println!("{:16} {}", scenario.name(), scenario.about()));
         println!("\nKinds of faults:");
         Kind::ALL.iter().for_each(|kind| println!("{:16} {}", kind.name(), kind.about()));
-        println!("\nMoments for which a fault can wait:");
+        println!("\nTriggers for which a fault can wait:");
         Moment::ALL.iter().for_each(|moment| println!("{:16} {}", moment.name(), moment.about()));
         return ExitCode::SUCCESS;
     }
@@ -508,7 +506,7 @@ fn main() -> ExitCode {
     if summary.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-// Adds the figures of one run.
+// Accumulates the statistics of runs.
 impl Summary {
     fn add(&mut self, outcome: &Outcome) {
         self.seeds += 1;
@@ -590,7 +588,7 @@ mod tests {
         }
         for line in ["sim --scenario weather", "sim --only weather", "sim --only crash,weather"] {
             let why = Plan::new(parse(line).unwrap()).err().expect(line);
-            assert!(why.contains("weather") && why.contains("there are"), "{why}");
+            assert!(why.contains("weather") && why.contains("valid values"), "{why}");
         }
         for servers in ["1", "3", "5", "7"] {
             assert!(parse(&format!("sim --servers {servers}")).is_ok());

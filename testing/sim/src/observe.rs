@@ -1,4 +1,4 @@
-//! Shows the judges each turn of a server.
+//! Passes the results of each server iteration to the checkers.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +15,13 @@ use crate::promises::session_ends::{EXPIRED, SessionEnds};
 use crate::promises::{Promises, Verdict, broken};
 use crate::world::{Event, World};
 
-/// An ensemble begins with a state that contains this entry, which is in no log.
+/// Index of the bootstrap entry, which is part of the initial state and of no log.
 const FOUNDED: u64 = 1;
-/// Digests are compared after one entry of so many. States that differ go on to differ.
+/// Digests are compared once per this many entries. Diverged states stay different.
 const DIGESTED: u64 = 4;
 
 impl World {
-    /// After a turn of a core.
+    /// Runs the checkers after an iteration of a core.
     pub(crate) fn observe(&mut self, server: usize) {
         self.track_divergence(server);
         let result = self.judge_turn(server);
@@ -30,12 +30,12 @@ impl World {
 
     fn judge_turn(&mut self, server: usize) -> Verdict {
         let (now, owners) = (self.now, self.servers.len() as u8);
-        // An old or damaged disk may lack entries, although its server had acknowledged them.
+        // An old or corrupt disk may lack entries that its server had acknowledged.
         let is_suspect = self.servers.iter().any(|server| server.is_suspect || server.is_rotten);
-        // An ensemble that never takes a write has another beginning.
+        // An ensemble that never accepts a write has a different initial state.
         let (life, cluster) = (self.servers[server].life, self.servers[server].cluster);
         let takes_writes = self.writing == Some(cluster);
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let judges = &mut self.promises;
         let status = process.core.status();
         self.slowness = self.slowness.max(status.slowness);
@@ -79,7 +79,7 @@ impl World {
             judges.expiry.leads(server, term, now);
         }
         let state = process.state.read();
-        // While a snapshot is being installed the core knows more than the state.
+        // While a snapshot is being installed, the core is ahead of the state.
         if state.applied_index().0 != applied {
             return Ok(());
         }
@@ -98,7 +98,7 @@ impl World {
                 voids.insert(*void);
             }
             if let Found::Ended { session, end, .. } = found {
-                // A connection that could not send everything may be closed already.
+                // A connection with unsent data may be closed already.
                 let is_its = |socket: &Socket| {
                     let is_open = socket.at_client && socket.at_server.is_some() && !socket.was_choked;
                     is_open && socket.session == *session && socket.server + 1 == usize::from(end.owner)
@@ -114,9 +114,9 @@ impl World {
         Ok(())
     }
 
-    /// Looks for sessions that should have ended, now and every second from now on.
+    /// Checks for sessions that should have expired, and repeats the check every second.
     pub(crate) fn look_at_sessions(&mut self) {
-        // A server does not blame a client for what it has not read.
+        // A server does not count a client as silent while it has not read the client's data.
         for socket in &self.sockets {
             let (Some(id), Some(process)) = (socket.at_server, &self.servers[socket.server].process) else {
                 continue;
@@ -127,7 +127,8 @@ impl World {
                 self.promises.expiry.may_live(socket.session, self.now);
             }
         }
-        // A server whose only fsync was a stalled one takes 13 s to miss its leader. Other judges see to that.
+        // A server whose only fsync was stalled needs 13 s to detect the loss of its leader. Other checkers cover that
+        // case.
         let steady_since = if self.leader().is_some() { self.steady_since() } else { self.now };
         let (sessions, commit_us) = (&self.promises.chronicle.sessions, self.options.scenario.commit_us());
         let delay = commit_us + self.servers[0].bounds.expiry_delay(sessions.len());
@@ -136,7 +137,7 @@ impl World {
         self.at(1_000_000, Event::SessionsLook);
     }
 
-    /// At the end, when all servers have applied the same.
+    /// Compares a server's state with the model at the end, when all servers have applied the same entries.
     pub(crate) fn compare_states(&mut self, server: usize) -> Verdict {
         let process = self.servers[server].process.as_ref().expect("a member runs at the end");
         let state = process.state.read();
@@ -162,7 +163,7 @@ impl World {
 }
 
 impl Promises {
-    /// Judges one effect of the log. `exists` tells whether there is a znode, and `owners` is the number of servers.
+    /// Checks one effect of the log. `exists` reports whether a znode exists, and `owners` is the number of servers.
     fn judge(&mut self, found: &Found, exists: impl Fn(&str) -> bool, owners: u8, now: Micros) -> Verdict {
         match found {
             Found::Void(void) => match void {

@@ -1,4 +1,4 @@
-//! A panic inside a server is the failure of one run, not the end of all of them.
+//! Catches panics, so that a panic in a server fails one run instead of the whole process.
 
 use std::cell::RefCell;
 use std::sync::Once;
@@ -14,7 +14,7 @@ thread_local! {
     static TELL: RefCell<Option<Teller>> = const { RefCell::new(None) };
 }
 
-/// Runs `work` on a thread. Returns its result, or the message and place of its panic.
+/// Runs `work` on a thread. Returns its result, or the message and location of its panic.
 pub(crate) fn guarded<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Said<T> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -32,7 +32,7 @@ pub(crate) fn guarded<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
         let _ = said.send(Ok(work()));
         TELL.set(None);
     });
-    heard.recv().unwrap_or_else(|_| Err("the run has ended without a word".to_owned()))
+    heard.recv().unwrap_or_else(|_| Err("the run ended without a result".to_owned()))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Does the work of a server's threads: carries out the decisions of its core and its frontends.
+//! Simulates a server's threads: runs its core and frontends, and executes their effects.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -14,22 +14,23 @@ use crate::server::{Mail, Server, known, lease_us};
 use crate::world::{Event, World};
 use crate::{Micros, Plant, Scenario};
 
-/// The kind of a peer frame that carries clients' commands (`docs/reference/peer-protocol.md`), and of a report to the leader.
+/// Peer frame kinds of forwarded commands and of reports to the leader (`docs/reference/peer-protocol.md`).
 const FORWARD: u8 = 2;
 const REPORT: u8 = 4;
-/// A server that has run for so long has found the others.
+/// Uptime after which a server has connected to the others.
 const SETTLED_US: Micros = 5_000_000;
-/// Clocks differ, and a decision takes effect a moment after it was made.
+/// Tolerance for clock differences, and for the delay between a decision and its effect.
 const SLACK_US: Micros = 20_000;
-/// After a pause, a start, a cut or a change of voters, a server knows the clocks of the others within this time (invariant 14).
+/// Time that a server needs to learn the other clocks after a pause, a start, a partition or a change of voters
+/// (invariant 14).
 const DEAF_US: Micros = 2_000_000;
-/// So many per cent of the core's turns are taken by another thread than its own.
+/// Percentage of the core's iterations that run inline on another thread.
 const VISITORS: u64 = 30;
-/// How often a full disk is looked at again.
+/// Interval for rechecking a full disk.
 const FULL_US: Micros = 500_000;
 
 impl World {
-    /// Puts something into a core's channel.
+    /// Sends a message to a core's channel.
     pub(crate) fn mail(&mut self, server: usize, mail: Mail) {
         let at = self.now + self.random.below(60) + self.faults.lateness();
         let life = self.servers[server].life;
@@ -40,19 +41,19 @@ impl World {
         }
     }
 
-    /// A turn of the core's loop.
+    /// Runs one iteration of the core's loop.
     pub(crate) fn core_turn(&mut self, server: usize) {
         self.planted_panic(server);
         self.planted_difference(server);
         let (at, skewed) = (self.now, &self.servers[server].clock);
         let (now, wall_ms) = (skewed.now(at), skewed.wall_ms(at));
         let is_short = self.servers[server].short_until > at;
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         if !process.next_turn.begins(at) {
             return;
         }
         self.promises.lease.turn(server, now, at);
-        // Whoever brings an event may take the turn himself.
+        // The thread that produces an event may run the core inline.
         let is_visitor = !process.mail.is_empty() && self.random.chance(VISITORS);
         let first = CoreTurns::events(is_visitor).min(process.mail.len());
         for mail in process.mail.drain(..first).collect::<Vec<_>>() {
@@ -63,7 +64,7 @@ impl World {
                 return;
             }
         }
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let is_tick = process.turns.tick(&mut process.core, is_visitor, now);
         if is_tick {
             process.core.judge_memory(is_short, now);
@@ -74,7 +75,7 @@ impl World {
         if let Err(error) = self.advance_core(server, is_visitor, now, wall_ms) {
             return self.core_stopped(server, &error);
         }
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         // A real server logs them.
         drop(process.core.take_over_quota());
         for effect in process.core.take_effects() {
@@ -108,7 +109,7 @@ impl World {
         }
     }
 
-    /// Whether the process ends before its next step, as a fault wants it to.
+    /// Crashes the process before its next step if a fault is armed for it. Returns whether it did.
     fn ends_here(&mut self, server: usize) -> bool {
         let Some(left) = &mut self.servers[server].dies_after else { return false };
         let is_over = *left == 0;
@@ -122,7 +123,7 @@ impl World {
     fn open_mail(&mut self, server: usize, mail: Mail, now: u64) -> Result<(), CoreError> {
         let id_of = |world: &World, peer: usize| world.servers[peer].id;
         let id = if let Mail::LinkUp { peer, .. } = &mail { id_of(self, *peer) } else { 0 };
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let core = &mut process.core;
         match mail {
             Mail::Frontend(requests) => core.receive(requests, now),
@@ -168,7 +169,7 @@ impl World {
     fn perform(&mut self, server: usize, effect: CoreEffect) {
         match effect {
             CoreEffect::Send { node: NodeId(node), frame, must_deliver } => {
-                let process = self.servers[server].process.as_mut().expect("it lives");
+                let process = self.servers[server].process.as_mut().expect("the process is running");
                 if frame.get(1) == Some(&REPORT) && !std::mem::replace(&mut process.has_reported, true) {
                     self.moment(server, Moment::Report);
                 }
@@ -208,7 +209,7 @@ impl World {
                     Some(_) => self.reaches(Some(server), "follows"),
                 }
             }
-            // The judges read this from the log.
+            // The checkers read this from the log.
             News::SessionEnded(_) => {}
             News::Diverged { index, .. } => {
                 let verdict = self.judge_verdict(server, index);
@@ -231,12 +232,12 @@ impl World {
                 self.moment(server, Moment::Members);
             }
             News::Removed if self.changes_members() => {
-                let process = self.servers[server].process.as_ref().expect("it lives");
+                let process = self.servers[server].process.as_ref().expect("the process is running");
                 if let Some(why) = process.rejoin.removed() {
                     self.give_up(server, &why);
                 }
             }
-            News::Removed => self.fail(format!("server {} thinks it is no member", server + 1)),
+            News::Removed => self.fail(format!("server {} wrongly considers itself removed", server + 1)),
             News::Stalled(_) => self.rare("stalls credited"),
             News::ExpiryAlarm(_) => self.rare("alarms of mass expiry"),
             News::ClockAlarm(_) => self.rare("clock alarms"),
@@ -245,10 +246,10 @@ impl World {
         }
     }
 
-    /// A snapshot has replaced the server's state. Watches and pending requests of its connections have no meaning any
-    /// more.
+    /// Marks the sessions of a server that has installed a snapshot. Their watches and pending requests are no longer
+    /// valid.
     fn sessions_before_install(&mut self, server: usize) {
-        let process = self.servers[server].process.as_ref().expect("it lives");
+        let process = self.servers[server].process.as_ref().expect("the process is running");
         let held = process.workers.iter().flat_map(|worker| worker.sockets.values());
         for &socket in held {
             let socket = &mut self.sockets[socket];
@@ -256,9 +257,10 @@ impl World {
         }
     }
 
-    /// Their connections must be closed in one of the next turns of their frontend, unless their clients take nothing.
+    /// Checks that the marked connections are closed within a few frontend iterations, unless their clients do not
+    /// read.
     fn sessions_after_install(&mut self, server: usize, frontend: usize) {
-        let process = self.servers[server].process.as_ref().expect("it lives");
+        let process = self.servers[server].process.as_ref().expect("the process is running");
         let mut result = Ok(());
         for &number in process.workers[frontend].sockets.values() {
             let socket = &mut self.sockets[number];
@@ -272,17 +274,18 @@ impl World {
     }
 
     fn roster_changes(&mut self, server: usize) {
-        self.servers[server].process.as_mut().expect("it lives").is_roster_stale = true;
+        self.servers[server].process.as_mut().expect("the process is running").is_roster_stale = true;
     }
 
-    /// Whether servers may find that they are no members any more.
+    /// Returns whether servers may be removed from the membership in this run.
     pub(crate) fn changes_members(&self) -> bool {
         [Kind::Reconfig, Kind::WipedDisk, Kind::OldDisk, Kind::FlippedBits, Kind::Diverge]
             .iter()
             .any(|&kind| self.faults.mix.has(kind))
     }
 
-    /// Whether a server can know the time: most voters have had the right one for a moment. If some have not, it must hear most.
+    /// Returns whether a server can determine the time: most voters' clocks have been correct for a while, and if some
+    /// were not, the server can reach most voters.
     fn are_most_clocks_right(&mut self, server: usize) -> bool {
         let now = self.now;
         let is_awake = |machine: &Server| machine.paused_until == 0 || machine.paused_until + DEAF_US < now;
@@ -311,7 +314,7 @@ impl World {
         let entries: Vec<_> = round.entries.iter().map(known).collect();
         let install = round.install.map(|(index, _)| index.0);
         self.servers[server].installed = install.or(self.servers[server].installed);
-        self.servers[server].process.as_mut().expect("it lives").mirror(install, &entries);
+        self.servers[server].process.as_mut().expect("the process is running").mirror(install, &entries);
         let written = entries
             .iter()
             .try_for_each(|&(index, entry)| self.promises.history.written(server, index, entry));
@@ -334,14 +337,14 @@ impl World {
             }
         }
         if let Some(vote) = round.hard_state.map(|state| (state.term, state.vote.0)) {
-            let process = self.servers[server].process.as_mut().expect("it lives");
+            let process = self.servers[server].process.as_mut().expect("the process is running");
             if std::mem::replace(&mut process.voted, vote) != vote {
                 self.moment(server, Moment::Vote);
             }
         }
         let number = round.number;
         let early = self.planted_early(&mut round);
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         process.rounds.push(round);
         for (NodeId(node), frame) in early {
             self.send_late_frame(server, node, frame);
@@ -352,10 +355,10 @@ impl World {
         self.run_log(server);
     }
 
-    /// The log thread takes everything that waits.
+    /// Starts the log thread on all pending rounds.
     fn run_log(&mut self, server: usize) {
         let Server { life, slow_disk: slow, stalled_until, .. } = self.servers[server];
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         if process.is_writing || process.rounds.are_written() {
             return;
         }
@@ -376,17 +379,17 @@ impl World {
             return self.at_time(stalled_until, Event::LogDone { server, life });
         }
         let Server { disk, process, .. } = &mut self.servers[server];
-        let process = process.as_mut().expect("it lives");
+        let process = process.as_mut().expect("the process is running");
         let votes: Vec<HardState> =
             process.rounds.gather().iter().filter_map(|batch| batch.hard_state).collect();
-        // The first round after a start, and one that goes on from a snapshot.
+        // The first round after a start, and a round that continues from a snapshot.
         let is_special = !std::mem::replace(&mut process.has_written, true)
             || process.rounds.gather().iter().any(|batch| batch.log_start.is_some());
         let durable = match process.rounds.write(&mut process.log) {
             Ok(durable) => durable.expect("there was something to do"),
             // The log of a dead process returns this error too.
             Err(AppendError::Full(_)) if !disk.crashed() => {
-                // Nothing is acknowledged until there is room.
+                // Nothing is acknowledged until there is disk space.
                 if process.gate.set_space(Space::Full) {
                     self.rare("full logs");
                     self.note(format_args!("s{} has no room for its log", server + 1));
@@ -411,7 +414,7 @@ impl World {
         }
     }
 
-    /// The core and the other servers hear that rounds are durable, unless the process ends in between.
+    /// Notifies the core and the other servers that rounds are durable. The process may crash in between.
     fn tell_durable(&mut self, server: usize, durable: Durable) {
         let life = self.servers[server].life;
         let world = RefCell::new(self);
@@ -432,11 +435,11 @@ impl World {
         );
     }
 
-    /// Tells the judges that the log has all rounds up to this one, if they would survive a power cut at this moment.
+    /// Reports the rounds up to `number` to the checkers as durable, if they would survive a power cut now.
     fn judge_disk(&mut self, server: usize, number: u64) {
         let machine = &mut self.servers[server];
         let node = machine.node;
-        // Data that was set aside has segments, too.
+        // Quarantined data contains segments too.
         let is_of_log = |path: &Path| {
             let is_in_use = path.parent().is_some_and(|directory| directory.ends_with(SUBDIRECTORY));
             is_in_use && path.extension().is_some_and(|kind| kind == "wal")
@@ -444,7 +447,7 @@ impl World {
         if machine.disk.has_unsynced(is_of_log) {
             return;
         }
-        let votes = std::mem::take(&mut machine.process.as_mut().expect("it lives").unsynced);
+        let votes = std::mem::take(&mut machine.process.as_mut().expect("the process is running").unsynced);
         self.promises.durable.on_disk(node, number);
         for HardState { term, vote, .. } in votes {
             let result = self.promises.votes.on_disk(node, term, vote);
@@ -452,10 +455,10 @@ impl World {
         }
     }
 
-    /// The log thread looks whether there is room.
+    /// Lets the log thread check the free disk space.
     pub(crate) fn watch_space(&mut self, server: usize) {
         let life = self.servers[server].life;
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let had_room = process.gate.has_room();
         let has_room = process.watch_space();
         if self.servers[server].disk.crashed() {
@@ -483,11 +486,11 @@ impl World {
         }
     }
 
-    /// A turn of an I/O worker's loop.
+    /// Runs one iteration of an I/O worker's loop.
     pub(crate) fn frontend_turn(&mut self, server: usize, frontend: usize) {
         let at = self.now;
         let now = self.servers[server].clock.now(at);
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let worker = &mut process.workers[frontend];
         if !worker.next_turn.begins(at) {
             return;
@@ -501,7 +504,7 @@ impl World {
                 self.flush(server, frontend, ConnId(id), now);
             }
         }
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let worker = &mut process.workers[frontend];
         worker.frontend.process_inbox(now);
         worker.frontend.tick(now);
@@ -511,16 +514,16 @@ impl World {
             match effect {
                 Effect::Flush(id) => outgoing.push(id),
                 Effect::Resume(_) => is_busy = true,
-                Effect::Text(..) => unreachable!("nobody asks four-letter words here"),
-                Effect::Snapshot(..) => unreachable!("nobody here is the super user"),
-                Effect::Login(_) | Effect::LoginFailed(..) => unreachable!("nobody here logs in"),
+                Effect::Text(..) => unreachable!("no simulated client sends four-letter words"),
+                Effect::Snapshot(..) => unreachable!("no simulated client requests a snapshot"),
+                Effect::Login(_) | Effect::LoginFailed(..) => unreachable!("no simulated client uses SASL"),
             }
         }
         for id in outgoing {
             self.flush(server, frontend, id, now);
         }
         self.sessions_after_install(server, frontend);
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let worker = &mut process.workers[frontend];
         is_busy |= worker.frontend.has_effects();
         let requests = worker.frontend.take_requests(now, now);
@@ -532,7 +535,8 @@ impl World {
             self.mail(server, Mail::Frontend(requests));
         }
         let Server { clock, life, process, .. } = &mut self.servers[server];
-        let (turn, life) = (&mut process.as_mut().expect("it lives").workers[frontend].next_turn, *life);
+        let (turn, life) =
+            (&mut process.as_mut().expect("the process is running").workers[frontend].next_turn, *life);
         let next =
             if is_busy { turn.plan(at + 20) } else { turn.plan_timer(deadline.max(now + 1), clock, at) };
         if let Some(next) = next {
@@ -540,11 +544,11 @@ impl World {
         }
     }
 
-    /// A session that is over may be served for as long as its server need not know.
+    /// Checks that an ended session is served only for as long as its server may be unaware of the end.
     fn judge_service(&mut self, socket: usize) -> Verdict {
         let session = self.sockets[socket].session;
         let judges = &mut self.promises;
-        // What waited for room may be of any age.
+        // Data that waited for the window may be of any age.
         match judges.chronicle.sessions.get(&session) {
             Some(row) if !self.sockets[socket].was_choked => {
                 let lease = lease_us(row.timeout_ms, self.slowness);
@@ -555,10 +559,10 @@ impl World {
     }
 
     fn flush(&mut self, server: usize, frontend: usize, id: ConnId, now: u64) {
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let Some(&socket) = process.workers[frontend].sockets.get(&id.0) else { return };
         let room = self.room(socket);
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let worker = &mut process.workers[frontend];
         let Some(output) = worker.frontend.output(id) else { return };
         let fits = output.unsent().len().min(room);
@@ -576,8 +580,8 @@ impl World {
             self.choke(socket);
         }
         if !bytes.is_empty() {
-            // What was applied before a pause is still told after it, with the end of the connection. The judge of freshness
-            // sees to reads.
+            // Results applied before a pause are still sent after it, along with the close of the connection. The
+            // freshness checker covers reads.
             let has_paused = self.servers[server].paused_until + SLACK_US > self.now;
             if !has_paused || closed.is_none() {
                 let result = self.judge_service(socket);
@@ -592,16 +596,16 @@ impl World {
             self.reaches(Some(server), "closes");
             let steady_since = (!self.changes_members()).then(|| self.steady_since());
             let is_rude = closed.end == ConnectionEnd::NotReading && self.sockets[socket].is_choked;
-            // A full disk has no room for new sessions.
+            // A server with a full disk refuses new sessions.
             let is_full = closed.end == ConnectionEnd::Throttled && self.servers[server].may_fail;
             if !is_rude && !is_full {
                 let result = self.promises.connections.closed(closed.end, self.now, steady_since);
                 self.check(result);
             }
             let session = closed.session.and_then(|session| self.promises.chronicle.sessions.get(&session));
-            let process = self.servers[server].process.as_ref().expect("it lives");
+            let process = self.servers[server].process.as_ref().expect("the process is running");
             let has_installed = process.has_installed;
-            // Its end may stand in an entry that is not applied to the last command, and the judges do not know that one yet.
+            // The session's end may be in a partly applied entry, which the checkers have not seen yet.
             let session = session.filter(|_| !process.core.has_backlog());
             let is_returning = self.has_session_on(client, socket);
             let result = self.promises.connections.is_true(closed.end, session, is_returning, has_installed);

@@ -1,4 +1,4 @@
-//! Bugs that are put in on purpose, to see that they are found.
+//! Planted bugs: deliberate defects that verify that the checkers work.
 
 mod product;
 
@@ -19,7 +19,7 @@ pub const IS_PATCHED: bool = false;
 pub const NOT_PATCHED: &str =
     "bugs in the product's code need the patched build: pass the same arguments to testing/sim/planted/run";
 
-/// A bug that is put into the servers on purpose, or a change that must do no harm.
+/// A planted bug, or a change that must be harmless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plant {
     /// Writes are answered before they are durable.
@@ -33,59 +33,59 @@ pub enum Plant {
     VotesForAll,
     /// Entries are acknowledged to the leader before they are on the disk.
     AppendedBeforeDurable,
-    /// Forwarded commands are lost and nobody is told.
+    /// Forwarded commands are silently lost.
     LostForward,
     /// Every forwarded frame arrives twice: harmless.
     TwiceForwarded,
-    /// Commands that are forwarded again have new numbers.
+    /// Commands that are forwarded again get new sequence numbers.
     RenumberedForward,
     /// The servers' clocks run three times as fast as the clients'.
     FastClocks,
-    /// The leader is not told which clients were heard.
+    /// Client activity is not reported to the leader.
     ForgottenTouches,
-    /// A watch event comes behind the reply it belongs before.
+    /// A watch event is sent after the reply that it must precede.
     ReplyBeforeEvent,
     /// A watch event is not sent.
     LostEvent,
     /// A watch event is sent twice.
     EventTwice,
-    /// Of the watches a client brings back one is dropped.
+    /// One of the watches in a setWatches request is dropped.
     DroppedOnReattach,
-    /// A client that brings its watches back is not told that a znode is gone.
+    /// A client that sets its watches again is not notified of a deleted znode.
     ForgottenDelete,
-    /// Sessions are served as if their server had been in touch with the others just now.
+    /// The serving lease never expires.
     EndlessLease,
-    /// Connections are closed although their server is in touch with the others.
+    /// The serving lease expires although the server is in contact with the leader.
     ShortLease,
-    /// The wish for linearizable reads is lost.
+    /// The request for linearizable reads is lost.
     LinearizableIgnored,
-    /// A client's identity gets lost on its way to the server.
+    /// A client's auth request is lost.
     IdentityLost,
     /// The clocks of programs run at half of their speed.
     SlowClientClocks,
-    /// Multis of programs check a znode that is always there, in place of their own.
+    /// Fenced multis check a znode that always exists, instead of the lock's znode.
     UncheckedFence,
     /// The code of server 1 panics.
     Panic,
-    /// Server 2 names sequential znodes otherwise.
+    /// Server 2 names sequential znodes differently.
     OneServerDiffers,
-    /// A bug inside the servers.
+    /// A bug in the product's code.
     Inside(Planted),
-    /// Any number of those.
+    /// Any number of bugs in the product's code.
     Several(Plants),
 }
 
-/// A bug that must be found, and how.
+/// A planted bug, and the run that must detect it.
 #[derive(Clone, Copy, Debug)]
 pub struct Bug {
     pub plant: Plant,
-    /// The promise it breaks, whose judge must say so.
+    /// The promise whose checker must report the bug.
     pub promise: Promise,
-    /// Where it shows.
+    /// The scenario in which the bug appears.
     pub scenario: Scenario,
-    /// Servers of the ensemble.
+    /// Number of servers.
     pub servers: u8,
-    /// Programs on the Rust client.
+    /// Number of programs that use the Rust client.
     pub programs: usize,
 }
 
@@ -93,12 +93,12 @@ const fn bug(plant: Plant, promise: Promise, scenario: Scenario) -> Bug {
     Bug { plant, promise, scenario, servers: 3, programs: 0 }
 }
 
-/// One of the Rust client's.
+/// A bug of the Rust client.
 const fn bug_of_programs(plant: Plant, promise: Promise) -> Bug {
     Bug { programs: 3, ..bug(plant, promise, Scenario::Churn) }
 }
 
-/// A bug that shows on a single server.
+/// A bug that appears on a single server.
 const fn bug_alone(plant: Plant, promise: Promise, scenario: Scenario) -> Bug {
     Bug { servers: 1, ..bug(plant, promise, scenario) }
 }
@@ -112,7 +112,7 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::VotesForAll, Promise::Votes, Scenario::Chaos),
     bug(Plant::AppendedBeforeDurable, Promise::Durable, Scenario::Chaos),
     bug(Plant::Inside(Planted::LateContact), Promise::Lease, Scenario::Chaos),
-    // In a minority of three servers, a leader has no follower that could answer it. So this takes five.
+    // With three servers, a leader in the minority has no follower to acknowledge, so this bug needs five.
     Bug {
         servers: 5,
         ..bug(Plant::Inside(Planted::UnconfirmedLeader), Promise::Lease, Scenario::FlakyNetwork)
@@ -171,7 +171,7 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::TimeStands), Promise::Cleaner, Scenario::Calm),
 ];
 
-/// Bugs that need a coincidence. They measure the search.
+/// Bugs that need a coincidence. They serve as a benchmark for the search.
 pub const RARE: &[Planted] = &[
     Planted::OldAcknowledgement,
     Planted::RefusedSnapshotKept,
@@ -183,7 +183,9 @@ pub const RARE: &[Planted] = &[
     Planted::LastReportIgnored,
 ];
 
-/// A bug and a seed that shows it, a line each. Whatever changes the course of runs changes the seeds. New ones:
+/// One line per bug, with a seed that exposes it. Any change to the course of runs invalidates the seeds. To
+/// regenerate:
+///
 /// `testing/sim/planted/run --release --planted --new-seeds --seeds 3000 --jobs 2 > testing/sim/src/plant/seeds.txt`
 const SEEDS: &str = include_str!("plant/seeds.txt");
 
@@ -196,7 +198,7 @@ impl Plant {
         matches!(self, Plant::OneServerDiffers | Plant::Inside(_) | Plant::Several(_))
     }
 
-    /// Its part inside the servers.
+    /// Returns the bugs to enable in the product's code.
     pub(crate) fn inside(self) -> Plants {
         match self {
             Plant::Inside(planted) => Plants::of(planted),
@@ -207,24 +209,24 @@ impl Plant {
 }
 
 impl Bug {
-    /// A run without the bug.
+    /// Returns the options of a run without the bug.
     pub fn clean(&self, seed: u64) -> Options {
         let new = Options::new(seed);
         let Bug { scenario, servers, programs, .. } = *self;
         Options { scenario, servers, programs, faults_ms: FAULTS_MS, ..new }
     }
 
-    /// The same run with it.
+    /// Returns the options of the same run with the bug.
     pub fn options(&self, seed: u64) -> Options {
         Options { plant: Some(self.plant), ..self.clean(seed) }
     }
 
-    /// The first seed that is known to show it, or 0.
+    /// Returns the recorded seed that exposes the bug, or 0.
     pub fn seed(&self) -> u64 {
         self.known_seed().unwrap_or(0)
     }
 
-    /// `None` for a bug that is not in the file yet.
+    /// Returns the recorded seed, or `None` if the bug is not in the file yet.
     pub fn known_seed(&self) -> Option<u64> {
         let name = self.name();
         let mut lines = SEEDS.lines().filter_map(|line| line.split_once(' '));
@@ -236,7 +238,7 @@ impl Bug {
         name.is_empty() || self.name() == name
     }
 
-    /// A name for people.
+    /// Returns the name used on the command line.
     pub fn name(&self) -> String {
         match self.plant {
             Plant::Inside(planted) => format!("{planted:?}"),
@@ -246,7 +248,7 @@ impl Bug {
 }
 
 impl World {
-    /// Puts bugs into the servers.
+    /// Applies the planted bug to the servers' configuration.
     pub(crate) fn plant(&mut self) {
         let Some(plant) = self.options.plant else { return };
         for server in &mut self.servers {
@@ -276,7 +278,8 @@ impl World {
         assert!(!is_planted || self.now < PANIC_US, "planted");
     }
 
-    /// What of a round leaves before the disk has done it. It may have to do less.
+    /// Removes and returns the frames of a round that are sent before it is durable. May also disable the round's
+    /// fsync.
     pub(crate) fn planted_early(&mut self, round: &mut Persist) -> Vec<(NodeId, Bytes)> {
         let kind_of = |frame: &(NodeId, Bytes)| PeerMessage::read(&frame.1).map(|message| message.kind);
         let is_early = |frame: &mut (NodeId, Bytes)| match self.options.plant {
@@ -302,7 +305,7 @@ impl World {
         frame.into()
     }
 
-    /// What reaches a client in place of `frames`.
+    /// Returns the frames that a client receives in place of `frames`.
     pub(crate) fn planted_output(&mut self, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         use Plant::{EventTwice, ForgottenDelete, LostEvent, ReplyBeforeEvent};
         let Some(plant @ (ReplyBeforeEvent | LostEvent | EventTwice | ForgottenDelete)) = self.options.plant
@@ -325,25 +328,24 @@ impl World {
     }
 }
 
-/// When server 1 panics.
+/// Time at which server 1 panics.
 const PANIC_US: crate::Micros = 5_000_000;
-/// As long as any run.
+/// A lease that outlasts any run.
 const ENDLESS_MS: u64 = 1_000_000;
-/// Shorter than the time between two reports to the leader.
+/// A lease shorter than the interval between two reports to the leader.
 const SHORT_MS: u64 = 30;
-/// Bytes of consensus messages: the kind of frame, the code of an answer to a candidate, and the place of the flag for
-/// a refusal.
+/// Layout of consensus messages: the frame kind, the code of a vote response, and the offset of its rejection flag.
 const CONSENSUS: u8 = 1;
 const VOTE_ANSWER: u8 = 6;
 const REFUSAL_AT: usize = 4;
 /// Bytes before the commands of a forwarded frame: version, kind, term.
 const FORWARD_HEADER: usize = 10;
-/// A client's write, in the log and on its way there.
+/// Command kind of a client's write, in the log and in forwarded frames.
 const WRITE: u8 = 5;
-/// Length, kind, session and generation come before the number of a write.
+/// Offset of a write's sequence number: after length, kind, session and generation.
 const BEFORE_SEQUENCE: usize = 4 + 1 + 8 + 8;
 
-/// A forwarded frame with its last write once more, under the next number.
+/// Returns a forwarded frame with its last write repeated under the next sequence number.
 pub(crate) fn renumbered(frame: &Bytes) -> Bytes {
     let mut rest = &frame[FORWARD_HEADER..];
     let mut last = None;

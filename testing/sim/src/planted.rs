@@ -1,4 +1,4 @@
-//! `--planted`: bugs that are put in on purpose, and what it took to find each.
+//! `--planted`: enables each planted bug and reports how many seeds its detection took.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -9,27 +9,27 @@ use ostler_sim::{BUGS, Bug, run, shrink};
 use crate::Arguments;
 use crate::work::each;
 
-/// Does what the arguments say with the bug of this name, or with all of them if it has none.
+/// Searches for the bug with this name, or for all bugs if the name is empty.
 pub(crate) fn look(name: &str, arguments: &Arguments) -> ExitCode {
     let bugs: Vec<&Bug> = BUGS.iter().filter(|bug| bug.is_selected_by(name)).collect();
     if bugs.is_empty() {
         let names: Vec<String> = BUGS.iter().map(Bug::name).collect();
-        eprintln!("no such bug: {name}; there are {}", names.join(", "));
+        eprintln!("unknown bug {name}; valid values: {}", names.join(", "));
         return ExitCode::from(2);
     }
     if print_seeds(&bugs, arguments) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// What it took until the judge of a bug noticed.
+/// Result of the search for one bug.
 #[derive(Default)]
 struct Found {
-    /// The first seed that shows it, and what the judge says.
+    /// The first seed that exposes the bug, and the checker's message.
     seed: Option<(u64, String)>,
-    /// Lines of its trace, if it was made smaller.
+    /// Length of the trace after shrinking, in lines.
     lines: Option<u64>,
-    /// Judges that noticed something with earlier seeds.
+    /// Other checkers that failed on earlier seeds, with their counts.
     others: BTreeMap<&'static str, u64>,
-    /// What judges say of clean code.
+    /// Failures of runs without the bug.
     complaints: Vec<String>,
 }
 
@@ -56,11 +56,13 @@ fn find(bug: &Bug, arguments: &Arguments) -> Found {
     found
 }
 
-/// Prints the first seed that shows each bug. Returns whether there is one for all, and clean code passes.
+/// Prints the first seed that exposes each bug. Returns whether all bugs were found and all runs without a bug passed.
 fn print_seeds(bugs: &[&Bug], arguments: &Arguments) -> bool {
     let all = each(arguments.jobs, bugs, |bug| find(bug, arguments));
     if !arguments.new_seeds {
-        println!("| bug | judge | seeds needed | scenario | others that noticed first | lines when shrunk |");
+        println!(
+            "| bug | checker | seeds needed | scenario | others that noticed first | lines when shrunk |"
+        );
         println!("|---|---|---|---|---|---|");
     }
     for (bug, found) in bugs.iter().zip(&all) {

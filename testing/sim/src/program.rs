@@ -1,9 +1,9 @@
-//! Programs on `ostler-client` and on the lock of `ostler-recipes`. Both crates are unchanged; sockets and clock are
-//! the simulator's.
+//! Simulated applications ("programs") that use `ostler-client` and the lock of `ostler-recipes`. Both crates run
+//! unchanged, with the simulator's sockets and clock.
 //!
-//! Each program is a process with a tokio runtime of its own, whose time stands still between its turns and is moved on
-//! in them. The program reports the client's answers and events as [`Note`]s to the judges of `promises`. For faults
-//! and sockets a program is one more client, behind those of [`client`](crate::client).
+//! Each program is a process with its own tokio runtime, whose clock advances only during the program's iterations. The
+//! program reports the client's responses and events as [`Note`]s to the checkers in `promises`. For faults and sockets
+//! a program is another client, numbered after those of [`client`](crate::client).
 
 mod desk;
 mod system;
@@ -28,33 +28,33 @@ use wire::Wire;
 
 /// Session timeouts of programs. The first are short, so that sessions expire in a short run.
 const TIMEOUTS_MS: [u64; 3] = [3_000, 4_000, 8_000];
-/// Pause between two turns of a program that nothing arrives for.
+/// Range of the pause between two iterations of a program without input.
 const PAUSE_US: (Micros, Micros) = (10_000, 60_000);
-/// Timers do not know that a machine has slept, so the client looks at its clock this often.
+/// Interval at which the client polls its clock, because timers do not count the time a machine was suspended.
 const LOOK_US: Micros = 1_000_000;
-/// A process runs so soon after something has arrived for it.
+/// Range of the delay between input and the wakeup of a process.
 const WAKE_US: (Micros, Micros) = (10, 300);
 
 #[derive(Debug)]
 pub(crate) struct Program {
     random: Random,
     clock: Clock,
-    /// Absent while it is dead.
+    /// `None` while the process is down.
     process: Option<Process>,
     processes: u32,
-    /// The one turn that counts, and when it is.
+    /// Number and time of the current timer event. Older events are ignored.
     turn: u64,
     next: Micros,
-    /// Something has been kept from it, and is there at its next turn.
+    /// Set if input was delayed by a stall and is delivered in the next iteration.
     was_stalled: bool,
-    /// Its machine has slept, or is about to.
+    /// Set if the machine has been suspended or is about to be.
     sleeps: bool,
-    /// By then it has had the time to look at its clock.
+    /// Time by which the client must have polled its clock.
     aware: Micros,
 }
 
 impl Program {
-    /// When it begins again, if it has ended.
+    /// Returns the restart time, if the process is down.
     pub(crate) fn returns_at(&self) -> Option<Micros> {
         self.process.is_none().then_some(self.next)
     }
@@ -65,13 +65,13 @@ struct Process {
     runtime: Runtime,
     system: System,
     desk: Desk,
-    /// Its connections.
+    /// The process's connections.
     wires: BTreeMap<u64, Wire>,
-    /// When it began.
+    /// Start time of the process.
     since: Micros,
-    /// Time that its machine has slept. Tokio's timers stood still for as long.
+    /// Total time for which the machine was suspended. Tokio's timers were paused meanwhile.
     slept: Micros,
-    /// What tokio takes for the time since it began, in milliseconds.
+    /// Uptime according to tokio's clock, in milliseconds.
     shown_ms: u64,
 }
 
@@ -101,12 +101,12 @@ impl Program {
 }
 
 impl World {
-    /// Which program a client is, if it is none of the stock ones.
+    /// Returns the program index of a client, if it is a program.
     pub(crate) fn program_of(&self, client: usize) -> Option<usize> {
         client.checked_sub(self.clients.len())
     }
 
-    /// Has a program run at this time, if it would not before.
+    /// Schedules an iteration of a program, unless an earlier one is scheduled.
     pub(crate) fn program_at(&mut self, program: usize, at: Micros) {
         let state = &mut self.programs[program];
         if state.next > self.now && state.next <= at {
@@ -128,7 +128,7 @@ impl World {
         let desk = Desk::new(number, state.processes, state.random.number());
         let asks = match self.options.plant {
             None | Some(Plant::Several(_)) => state.random.chance(50),
-            // Nothing is drawn, so that the seeds stay good which are known to show other bugs.
+            // No random number is drawn, so that the recorded seeds of the other bugs stay valid.
             Some(plant) => plant == Plant::Inside(crate::Planted::AppliedSentAgain),
         };
         let settings = Settings {
@@ -140,7 +140,7 @@ impl World {
             max_request_bytes: self.max_frame,
         };
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
-        let runtime = runtime.expect("it needs nothing of the machine");
+        let runtime = runtime.expect("the runtime needs no system resources");
         runtime.spawn(tasks::run(settings, system.clone(), desk.clone()));
         let wires = BTreeMap::new();
         state.process = Some(Process { runtime, system, desk, wires, since: now, slept: 0, shown_ms: 0 });
@@ -164,7 +164,7 @@ impl World {
         if std::mem::take(&mut self.programs[program].was_stalled) {
             let state = &mut self.programs[program];
             state.aware = self.now + if std::mem::take(&mut state.sleeps) { LOOK_US } else { 0 };
-            let process = state.process.as_ref().expect("it lives");
+            let process = state.process.as_ref().expect("the process is running");
             for socket in process.wires.values().map(|wire| wire.socket).collect::<Vec<_>>() {
                 self.arrives_at_client(socket);
             }
@@ -177,10 +177,10 @@ impl World {
         self.program_at(program, self.now + pause);
     }
 
-    /// In the calm after the faults, programs give work to judges that had none before.
+    /// After the faults have ended, lets a program exercise the checkers that have not checked anything yet.
     fn drill_program(&mut self, program: usize) {
         let wants = [Promise::ClientExpiry, Promise::Continuity].map(|promise| self.wants_drill(promise));
-        // The first has successors.
+        // Only the first program is used; it has successor sessions enabled.
         if program > 0 || !self.is_calm || self.is_quiet || wants == [false; 2] {
             return;
         }
@@ -191,17 +191,17 @@ impl World {
         self.stall(client, length);
     }
 
-    /// Lets its tasks run until all of them wait.
+    /// Runs the program's tasks until all are blocked.
     fn run_process(&mut self, program: usize) {
         let (now, is_quiet) = (self.now, self.is_quiet);
         let state = &mut self.programs[program];
         let shown = Duration::from_millis(state.clock.now(now));
-        // Sometimes the machine takes only a part of the written data.
+        // Sometimes the socket accepts only part of the written data.
         let room = if state.random.chance(10) { state.random.between(1, 200) as usize } else { 1 << 20 };
-        let process = state.process.as_mut().expect("it lives");
+        let process = state.process.as_mut().expect("the process is running");
         process.desk.be_quiet(is_quiet);
         process.system.begin_turn(shown, room);
-        // Tokio moves its clock when nothing is left to do, so it has to move by something.
+        // Tokio advances its paused clock when all tasks are idle, so the step must be positive.
         let passed_ms = (now - process.since).saturating_sub(process.slept) / 1_000;
         let until_ms = passed_ms.max(process.shown_ms + 1);
         let pause = Duration::from_millis(until_ms - process.shown_ms);
@@ -209,7 +209,7 @@ impl World {
         process.shown_ms = until_ms;
     }
 
-    /// A program's process ends, and starts again at `back`. If its machine ends too, the servers are not told.
+    /// Terminates a program's process and restarts it at `back`. If its machine dies too, the servers are not notified.
     pub(crate) fn end_program(&mut self, program: usize, back: Micros, is_process_only: bool) {
         let state = &mut self.programs[program];
         state.was_stalled = false;
@@ -224,8 +224,7 @@ impl World {
         self.program_at(program, back);
     }
 
-    /// A program's machine sleeps for so long, and its timers stand still. Time in which the program was stalled
-    /// already does not count twice.
+    /// Suspends a program's machine and its timers for `length`. Overlap with an existing stall is not counted twice.
     pub(crate) fn program_sleeps(&mut self, program: usize, length: Micros) {
         let stalled = self.stalled_until(self.clients.len() + program).saturating_sub(self.now);
         let length = length.saturating_sub(stalled);
@@ -235,7 +234,7 @@ impl World {
         }
     }
 
-    /// Whether a program has its session and waits for nothing.
+    /// Returns whether a program has a session and no pending requests.
     pub(crate) fn program_is_settled(&self, program: usize) -> bool {
         let client = self.clients.len() + program;
         let process = self.programs[program].process.as_ref();
@@ -244,7 +243,7 @@ impl World {
             && self.promises.client_states.is_connected(client)
     }
 
-    /// A connection that a program has, or asks for.
+    /// Returns a program's established or pending connection.
     pub(crate) fn program_socket(&self, program: usize) -> Option<usize> {
         let process = self.programs[program].process.as_ref()?;
         process.wires.values().next_back().map(|wire| wire.socket)

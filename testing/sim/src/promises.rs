@@ -1,8 +1,8 @@
-//! Ostler's promises, a file and a judge for each. The judges see the data of clients, disks and the log, and share no
-//! code with the servers. [`chronicle`] reads the log with a model of its own.
+//! Ostler's guarantees ("promises"), each with its own checker and file. The checkers see the data of clients, disks
+//! and the log, and share no code with the servers. [`chronicle`] replays the log in an independent model.
 //!
-//! Each judge counts its comparisons. A judge without any fails the run, unless the run could not give it work. Such a
-//! judge would notice no error either.
+//! Each checker counts its checks. A checker with no checks could not have detected an error, so it fails the run,
+//! unless the run could not exercise it.
 
 pub(crate) mod access;
 pub(crate) mod acknowledged;
@@ -54,7 +54,7 @@ use crate::{Kind, Micros, Options, Scenario};
 
 macro_rules! promises {
     ($($(#[$doc:meta])* $variant:ident = $name:literal, $source:literal;)*) => {
-        /// Something that Ostler promises.
+        /// A guarantee that Ostler makes.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Promise {
             $($(#[$doc])* $variant,)*
@@ -64,7 +64,7 @@ macro_rules! promises {
             /// Every promise.
             pub const ALL: &'static [Promise] = &[$(Promise::$variant),*];
 
-            /// A short name.
+            /// Returns the short name.
             pub fn name(self) -> &'static str {
                 match self { $(Promise::$variant => $name),* }
             }
@@ -78,87 +78,87 @@ macro_rules! promises {
 }
 
 promises! {
-    /// Servers start with their data, run, and stop only when they must.
+    /// Servers start with their data, keep running, and stop only when they must.
     Running = "running", "invariants 2, 3";
     /// All servers apply the same entries, and a term has at most one leader.
     History = "history", "invariant 4, raft's state machine safety";
-    /// A node has one vote in a term, and a term has one leader, also after crashes.
+    /// A node casts one vote per term, and a term has one leader, even across crashes.
     Votes = "votes", "invariant 1, raft's election safety";
-    /// Votes and entries that a node has confirmed to others are on its disk, and stay there.
+    /// Votes and entries that a node has acknowledged are on its disk, and stay there.
     Durable = "durable", "invariants 1, 2";
     /// Servers that have applied the same entries have the same state.
     Agreement = "agreement", "invariant 4";
-    /// Each server's whole state is what the log leads to, also after a start from a snapshot.
+    /// Each server's whole state equals the model's, including after a start from a snapshot.
     State = "state", "invariants 4, 16";
     /// Acknowledged entries are in the log of every later leader.
     Acknowledged = "acknowledged", "invariant 1, raft's leader completeness";
-    /// Writes, `sync` and linearizable reads have one order, which agrees with time.
+    /// Writes, `sync` and linearizable reads have a single order that is consistent with real time.
     Order = "order", "invariant 13, ZooKeeper: linearizable writes, sync";
-    /// When a barrier is passed, everything is applied that was committed when it was asked for.
+    /// When a barrier is passed, all entries committed before its request are applied.
     Barrier = "barrier", "invariant 13, ZooKeeper: sync";
-    /// A server in touch with the ensemble has applied everything that was committed by then.
+    /// A server has applied all entries that were committed at the time of its last contact with the ensemble.
     Lease = "lease", "invariant 8b, decision 6";
     /// Plain reads are no staler than the serving lease.
     Freshness = "freshness", "invariant 8b, ZooKeeper: timeliness";
-    /// A write is answered with what its transaction did.
+    /// The response to a write is the result of its transaction.
     Answers = "answers", "invariants 6, 10a";
     /// Each request is applied at most once, and an answered one exactly once.
     ExactlyOnce = "exactly-once", "invariants 6, 6a";
-    /// A session's requests take effect in the order they were sent, and are answered in it.
+    /// A session's requests take effect, and are answered, in the order in which they were sent.
     Fifo = "fifo", "invariant 7, ZooKeeper: FIFO client order";
-    /// A client is shown states of the one history, and never an earlier one after a later one.
+    /// A client sees states of a single history, and never an earlier one after a later one.
     View = "view", "invariants 5c, 7a, ZooKeeper: single system image";
-    /// Events come once each, in order, before anything that shows a later state.
+    /// Each event is delivered once, in order, and before any response that shows a later state.
     Watches = "watches", "invariants 7, 7a, ZooKeeper: watch guarantees";
     /// An ephemeral lives exactly as long as its session.
     Ephemerals = "ephemerals", "invariant 9, ZooKeeper: ephemeral nodes";
-    /// No session expires before its client was silent for its timeout, stalls credited.
+    /// No session expires before its client has been silent for its timeout, not counting stalls of the leader.
     Expiry = "expiry", "invariants 8c, 8d";
-    /// A session that is over is not served, and none is called over that is not.
+    /// An ended session is not served, and a live session is never reported as ended.
     Ended = "ended", "invariants 6, 8b";
-    /// Sessions end by a command that says why.
+    /// Sessions end through a command that records the cause.
     SessionEnds = "session-ends", "invariants 5, 11";
-    /// The old connection of a session that has moved does nothing more.
+    /// The old connection of a moved session has no further effect.
     Moved = "moved", "invariants 5a, 6";
-    /// A session is given only to who knows its secret.
+    /// Only a client with a session's secret can attach to it.
     Secrets = "secrets", "ARCHITECTURE.md, session secrets";
     /// Sequential names are unique and increase.
     Sequential = "sequential", "ZooKeeper: sequence nodes";
-    /// A multi happens altogether or not at all.
+    /// A multi is atomic.
     Multi = "multi", "ZooKeeper: atomicity of multi";
-    /// Connections end only for one of the reasons there are.
+    /// Connections are closed only for documented reasons.
     Connections = "connections", "invariant 6c";
-    /// ACLs are kept: no client does more than they allow, and none is refused less.
+    /// ACLs are enforced exactly: forbidden requests are refused, and permitted ones are not.
     Access = "access", "ZooKeeper: access control";
-    /// Containers and TTL znodes go when their time has come, and not before.
+    /// Containers and TTL znodes are deleted when they are due, and not earlier.
     Cleaner = "cleaner", "invariant 14, ZooKeeper: container and TTL nodes";
-    /// Znodes are dated with the time that most clocks show.
+    /// Znode timestamps follow the majority of the clocks.
     Dates = "dates", "invariant 14";
-    /// Only a server without a majority has read-only sessions.
+    /// Only a server without a quorum has read-only sessions.
     ReadOnly = "read-only", "docs/reference/semantics.md, read-only sessions";
-    /// The Rust client's states follow each other as documented.
+    /// The Rust client's state transitions are as documented.
     ClientStates = "client-states", "docs/manual/client.md, sessions and their states";
-    /// Every request through the Rust client is answered once, in order, and with the truth.
+    /// Every request through the Rust client completes once, in order, and with its true outcome.
     ClientAnswers = "client-answers", "docs/manual/client.md, when the connection ends";
     /// The Rust client sends no write twice.
     SentOnce = "sent-once", "docs/manual/client.md, when the connection ends";
-    /// The Rust client's watches tell everything once, or say that something may be missing.
+    /// The Rust client's watches report each event once, or report that events may be missing.
     ClientWatches = "client-watches", "docs/manual/client.md, watches";
-    /// The Rust client says that its session is over when it is, and before others can see it.
+    /// The Rust client reports the end of its session correctly, and before others can observe it.
     ClientExpiry = "client-expiry", "docs/manual/client.md, expiry by the client's own clock";
     /// A successor session has the watches and ephemerals that it reports.
     Continuity = "continuity", "docs/manual/client.md, a session's successor";
     /// A former holder of a lock writes nothing after the next holder.
     Fencing = "fencing", "docs/manual/recipes.md, fencing";
-    /// Servers that nobody asks for anything hold nothing but their state, and what their clients' sessions need.
+    /// Idle servers hold only their state and the resources of their clients' sessions.
     AtRest = "at-rest", "docs/reference/semantics.md, limits and back-pressure";
-    /// When a server is lost, another one takes writes soon.
+    /// After a server fails, the ensemble soon accepts writes again.
     Available = "available", "docs/manual/operations.md, stops and failures";
-    /// When nothing goes wrong any more, everybody is served again soon.
+    /// After the last fault, all clients are soon served again.
     Recovery = "recovery", "invariant 6a, liveness";
 }
 
-/// A promise was broken, and how.
+/// A violated promise, with a description.
 #[derive(Clone, Debug)]
 pub(crate) struct Broken {
     pub(crate) promise: Promise,
@@ -177,10 +177,10 @@ impl From<String> for Broken {
     }
 }
 
-/// The verdict of a judge.
+/// The result of a check.
 pub(crate) type Verdict = Result<(), Broken>;
 
-/// Says how a promise was broken.
+/// Returns an error that describes the violation of a promise.
 macro_rules! broken {
     ($promise:ident, $($text:tt)*) => {
         Err($crate::promises::Broken::new($crate::Promise::$promise, format!($($text)*)))
@@ -188,7 +188,7 @@ macro_rules! broken {
 }
 pub(crate) use broken;
 
-/// All judges.
+/// All checkers.
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
     pub(crate) history: history::History,
@@ -231,19 +231,19 @@ pub(crate) struct Promises {
     pub(crate) watches: watches::Watches,
 }
 
-/// A run with faults of at least this length gives every judge something to do.
+/// A fault phase of at least this length exercises every checker.
 const LONG_ENOUGH_MS: u64 = 20_000;
-/// With fewer clients, perhaps no client has read the writes of another one.
+/// With fewer clients, it is possible that no client reads another's writes.
 const ENOUGH_CLIENTS: usize = 5;
 
 impl Promises {
-    /// How often each promise was judged.
+    /// Returns the number of checks of each promise.
     pub(crate) fn judged(&self) -> BTreeMap<Promise, u64> {
         let count = |&promise| self.count(promise).map(|count| (promise, count));
         Promise::ALL.iter().filter_map(count).collect()
     }
 
-    /// How often a promise was judged. Some are judged as a whole.
+    /// Returns the number of checks of a promise, or `None` if it is checked once for the whole run.
     pub(crate) fn count(&self, promise: Promise) -> Option<u64> {
         Some(match promise {
             Promise::Running | Promise::AtRest | Promise::Recovery => return None,
@@ -286,13 +286,13 @@ impl Promises {
         })
     }
 
-    /// A message of consensus leaves.
+    /// Checks an outgoing consensus message.
     pub(crate) fn consensus_sent(&mut self, message: peer_message::PeerMessage) -> Verdict {
         self.votes.sent(message)?;
         self.durable.sent(message)
     }
 
-    /// A program on the Rust client, which is client number `client`, has been told something.
+    /// Checks an observation of the program that is client number `client`.
     pub(crate) fn told_program(&mut self, client: usize, note: Note, now: Micros) -> Verdict {
         let chronicle = &self.chronicle;
         match note {
@@ -303,7 +303,7 @@ impl Promises {
                 self.client_states.begins(client);
             }
             Note::Status(status) => {
-                // A closed client may still look for a server, to close its session there.
+                // A closed client may still be connecting, in order to close its session.
                 let has_left = status.is_final || status.state == State::Closed;
                 self.client_losses.told(client, status.state, has_left, now);
                 let is_over = has_left || status.state == State::Expired;
@@ -350,7 +350,10 @@ impl Promises {
             Note::WatchEnded { id, end } => {
                 self.client_watches.unset(client, id);
                 if end.session.is_none() || !self.client_losses.is_over(client) {
-                    return broken!(ClientWatches, "client {client} is told that {end}, and goes on");
+                    return broken!(
+                        ClientWatches,
+                        "client {client} is notified that {end}, but is still running"
+                    );
                 }
             }
             Note::Holds { token } => self.fencing.holds(client, token, now),
@@ -359,7 +362,7 @@ impl Promises {
         Ok(())
     }
 
-    /// A program has had a turn and waits. Its clock has been right since `aware`.
+    /// Checks a program that is idle after an iteration. Its clock has been correct since `aware`.
     pub(crate) fn program_waits(&mut self, client: usize, now: Micros, aware: Micros) -> Verdict {
         self.client_watches.waits(client)?;
         self.fencing.waits(client, now, aware)?;
@@ -371,7 +374,7 @@ impl Promises {
         self.client_expiry.waits(client, now, expired)
     }
 
-    /// A program is gone, or begins anew. The promises to it are void.
+    /// Drops the expectations for a program that has exited or restarted.
     pub(crate) fn forget_program(&mut self, client: usize) {
         self.client_watches.forget(client);
         self.client_expiry.believes(client, None);
@@ -379,16 +382,16 @@ impl Promises {
         self.fencing.lets_go(client);
     }
 
-    /// A judge that had nothing to judge in a run that was long enough would not have noticed anything.
+    /// Fails if a sufficiently long run did not exercise every checker.
     pub(crate) fn none_was_idle(&self, options: &Options) -> Verdict {
         match idle(&self.judged(), options).first() {
-            Some(&promise) => Err(Broken::new(promise, "judged nothing in this run")),
+            Some(&promise) => Err(Broken::new(promise, "checked nothing in this run")),
             None => Ok(()),
         }
     }
 }
 
-/// The judges that had nothing to do and should have had.
+/// Returns the checkers that should have been exercised and were not.
 fn idle(judged: &BTreeMap<Promise, u64>, options: &Options) -> Vec<Promise> {
     if options.faults_ms < LONG_ENOUGH_MS || options.clients < ENOUGH_CLIENTS || options.pressure > 0 {
         return Vec::new();
@@ -397,22 +400,22 @@ fn idle(judged: &BTreeMap<Promise, u64>, options: &Options) -> Vec<Promise> {
     judged.iter().filter(is_idle).map(|(&promise, _)| promise).collect()
 }
 
-/// Whether a judge may have had nothing to do in a long run. Nothing else is excused.
+/// Returns whether a long run may leave this checker unexercised.
 fn may_be_idle(promise: Promise, options: &Options) -> bool {
     match promise {
-        // A server alone has nobody to be compared with, to talk to, or to be in touch with.
+        // A single server has no peers to compare with or send messages to.
         Promise::Agreement | Promise::Votes | Promise::Durable | Promise::Lease => options.servers == 1,
-        // Sessions last longer there than most faults of their clients.
+        // In these scenarios sessions outlast most client faults.
         Promise::Expiry | Promise::Ephemerals | Promise::ClientExpiry | Promise::Continuity
             if options.scenario == Scenario::SlowDisks =>
         {
             true
         }
-        // Judged in some runs only, to save time, and only in ensembles that are well.
+        // Checked only in some runs, to save time, and only in healthy ensembles.
         Promise::Available => true,
         // Most clocks may be wrong from the first entry on.
         Promise::Dates => options.mix().has(Kind::WallJump),
-        // Only this scenario always loses the majority for long.
+        // Only this scenario always loses the quorum for long.
         Promise::ReadOnly => options.scenario != Scenario::NoQuorum || options.only.is_some(),
         Promise::ClientStates
         | Promise::ClientAnswers

@@ -1,6 +1,6 @@
-//! `--rare`: how long random seeds, or the search, take for bugs that hardly ever show.
+//! `--rare`: measures how long random seeds, or the search, take to find rare bugs.
 //!
-//! All of them are planted at once, so that an hour tells about each. A bug that is found is taken out.
+//! All rare bugs are enabled at once, so that one round measures each of them. A bug is disabled once it is found.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use ostler_sim::{Failure, Options, Plant, Planted, RARE, Scenario, Search, run};
 use crate::Arguments;
 use crate::work::each;
 
-/// Processor time for a round if nobody says how long.
+/// Default processor time of a round.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Prints when each bug was found in each round.
@@ -34,7 +34,7 @@ pub(crate) fn look(rounds: u64, arguments: &Arguments) -> ExitCode {
 
 #[derive(Default)]
 struct Found {
-    /// With the processor time until then.
+    /// Each bug with the processor time until it was found.
     bugs: Vec<(Planted, Duration)>,
     has_clean_failure: bool,
 }
@@ -83,7 +83,7 @@ fn find(round: u64, is_search: bool, patience: Duration) -> Found {
     found
 }
 
-/// Those of the bugs without which the run does not fail in this way.
+/// Returns the subset of the bugs that this failure needs.
 fn needed(failure: &Failure, bugs: &[Planted]) -> Vec<Planted> {
     let fails = |bugs: &[Planted]| {
         run(planted(&failure.options, bugs), false).is_err_and(|other| other.promise == failure.promise)

@@ -1,7 +1,7 @@
-//! The situations that a run has reached. The search goes on from the rare ones.
+//! Coverage: the situations that a run has reached. The search branches from the rare ones.
 //!
-//! A situation is cheap to tell and rough. It is a step of a server, such as a vote or a lost link, with the facts of that moment: a vote
-//! while another server fetches a snapshot differs from one while none does.
+//! A situation is coarse and cheap to compute. It is a step of a server, such as a vote or a lost link, together with
+//! facts about that moment: a vote while another server fetches a snapshot differs from one while none does.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,22 @@ use crate::server::Server;
 use crate::trace::hashed;
 use crate::world::World;
 
-/// A process is young for so long, and a step is recent.
+/// Time for which a process counts as newly started, and a step as recent.
 const LATELY: Micros = 1_000_000;
 
-/// A step, and what was the case.
+/// A step and its circumstances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Situation {
     pub(crate) step: &'static str,
-    /// The step of the same server before, if it is recent and was another one.
+    /// The previous step of the same server, if it is recent and different.
     pub(crate) before: &'static str,
-    /// A bit for each fact: of this server, of the leader, of any other.
+    /// One bit for each fact about this server, the leader, and any other server.
     pub(crate) facts: u64,
 }
 
 impl Situation {
-    /// A state is a step with any two of its circumstances, as a number. Whole situations are nearly all rare; a rare pair says more.
+    /// Returns the states of this situation: hashes of the step with any two of its circumstances. Nearly all whole
+    /// situations are rare, so a rare pair is more informative.
     pub(crate) fn states(self) -> Vec<u64> {
         let step = hashed(1, self.step.as_bytes());
         let facts = (0..64).filter(|bit| self.facts >> bit & 1 == 1);
@@ -35,7 +36,7 @@ impl Situation {
     }
 }
 
-/// The situations of a run since its last turn, each with the time when it was first reached.
+/// The situations of a run since its last reseed, each with the time when it was first reached.
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
     /// The last step of each server.
@@ -43,11 +44,11 @@ pub(crate) struct Reach {
     pub(crate) situations: BTreeMap<Situation, Micros>,
 }
 
-/// Bits that the facts of one server take.
+/// Number of bits for the facts about one server.
 const FACTS: usize = 18;
 
 impl World {
-    /// A server takes a step, or something happens that is no server's.
+    /// Records a step of a server, or an event that belongs to no server.
     pub(crate) fn reaches(&mut self, server: Option<usize>, step: &'static str) {
         if self.options.pressure == 0 || self.is_calm || self.is_between_steps() {
             return;

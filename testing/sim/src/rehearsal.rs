@@ -1,7 +1,7 @@
-//! Power cuts on trial: a copy of a running server's disk loses power, and a start reads it.
+//! Trial power cuts: a copy of a running server's disk loses power and is then recovered.
 //!
-//! Few real power cuts come at a moment that matters. And a member that cannot use its data takes the others', so that clients never
-//! learn of a bug in its files.
+//! Few injected power cuts hit a critical moment. Besides, a member that cannot use its data fetches it from the
+//! others, so clients would never notice a bug in its files.
 
 use std::sync::Arc;
 
@@ -14,11 +14,12 @@ use crate::promises::{Verdict, broken};
 use crate::server::{Mirror, known};
 use crate::world::World;
 
-/// The chance of a disk with more bytes falls with their number, since they are all copied.
+/// Above this size, the probability of a trial falls with the size of the disk, because the whole disk is copied.
 const SMALL_BYTES: u64 = 512 << 10;
 
 impl World {
-    /// In so many cases of 1,000, looks at what a power cut would leave to this server. The run goes on as if nobody had looked.
+    /// With a probability of `per_mille` in 1,000, checks that this server would recover from a power cut now. The run
+    /// is not affected.
     pub(crate) fn may_rehearse(&mut self, server: usize, per_mille: u64) {
         let mut random = Random::new(self.options.seed ^ self.now);
         let machine = &self.servers[server];
@@ -41,7 +42,7 @@ impl World {
             && let Some(newest) = dispensable(&home, machine.installed)
         {
             copy.lose(&newest);
-            mishap = "a power cut that takes its newest snapshot";
+            mishap = "a power cut that destroys its newest snapshot";
         }
         let why = match home.start(&mut Starting { home: &home, random, at: self.now }) {
             Ok(Start::Data(data)) => {
@@ -57,7 +58,8 @@ impl World {
     }
 }
 
-/// The newest snapshot, if the one before it and the log can take its place. A server may have written the `installed` one again.
+/// Returns the newest snapshot, if the previous one and the log can replace it. A server may have rewritten the
+/// `installed` one.
 fn dispensable(home: &Home, installed: Option<u64>) -> Option<std::path::PathBuf> {
     let directory = home.data_dir.join(ostler_storage::SUBDIRECTORY);
     let all = SnapshotStore::open(home.disk.clone(), &directory).ok()?.list().ok()?;

@@ -1,4 +1,4 @@
-//! The figures of many runs, for people and for programs.
+//! Summary statistics of many runs, as text or JSON.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,9 +11,9 @@ pub(crate) struct Summary {
     pub(crate) seeds: u64,
     pub(crate) total: Outcome,
     pub(crate) failed: Vec<(Options, String)>,
-    /// The states that a search has reached.
+    /// Number of states that a search has reached.
     pub(crate) reached: Option<usize>,
-    /// By the clock on the wall.
+    /// Elapsed real time.
     pub(crate) elapsed: Duration,
 }
 
@@ -22,7 +22,7 @@ impl Summary {
         self.total.virtual_ms as f64 / 3_600_000.0
     }
 
-    /// How much faster than real time one core is.
+    /// Returns the ratio of virtual time to processor time.
     fn times_real_time(&self) -> f64 {
         self.total.virtual_ms as f64 / 1_000.0 / self.total.took.as_secs_f64().max(1e-9)
     }

@@ -1,45 +1,47 @@
-//! Makes runs under pressure, and goes on from those that have reached the rarest states.
+//! Coverage-guided search: generates runs under pressure, and branches from those that have reached the rarest states.
 //!
-//! Random seeds soon run every line; what they hardly ever do is to have a rare fault at a rare moment. A run is repeated up to such a
-//! moment, and from there chance takes another course.
+//! Random seeds soon cover every line, but hardly ever combine a rare fault with a rare moment. The search replays a
+//! run up to such a moment and reseeds it there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::{Micros, Options, Outcome, Random};
 
-/// So many runs of 100 are new ones. They find most in the first minutes, since the way back to a state takes time too.
+/// Percentage of runs that start from scratch. They find the most in the first minutes, because replaying up to a state
+/// takes time too.
 const NEW_PERCENT: u64 = 75;
-/// The best of so many states is gone on from.
+/// Number of states sampled when choosing one to branch from.
 const DRAWN: u64 = 200;
-/// The way to a later state takes too long.
+/// Latest time to branch from; replaying further takes too long.
 const FURTHEST: Micros = 40_000_000;
 
-/// The cheapest known way to a state.
+/// The cheapest known run that reaches a state.
 #[derive(Debug)]
 struct Way {
     run: Arc<Options>,
     at: Micros,
-    /// Events of that run.
+    /// Number of events in that run.
     cost: u64,
-    /// Runs that have reached the state or gone on from it.
+    /// Number of runs that have reached the state or branched from it.
     visits: u64,
 }
 
 /// The states that runs have reached.
 pub struct Search {
     random: Random,
-    /// The run of a seed.
+    /// Creates the run for a seed.
     run_of: Box<dyn Fn(u64) -> Options + Send>,
     ways: Vec<Way>,
-    /// For each state its place in `ways`.
+    /// For each state, its index in `ways`.
     states: BTreeMap<u64, usize>,
     /// Runs from an earlier search.
     earlier: Vec<Options>,
 }
 
 impl Search {
-    /// `seed` decides the course, as far as the runs are told in the same order. `run_of` makes a run under pressure of a seed.
+    /// Creates a search, which is deterministic for `seed` if outcomes are reported in the same order. `run_of` creates
+    /// a run under pressure from a seed.
     pub fn new(seed: u64, run_of: impl Fn(u64) -> Options + Send + 'static) -> Search {
         Search {
             random: Random::new(seed),
@@ -55,12 +57,13 @@ impl Search {
         self.earlier.extend(runs);
     }
 
-    /// The command lines of the runs that lead to a state, and of those of an earlier search that had no turn yet.
+    /// Returns the command lines of the runs that reach a state, and of the runs of an earlier search that have not
+    /// been repeated yet.
     pub fn kept(&self) -> BTreeSet<String> {
         self.ways.iter().map(|way| &*way.run).chain(&self.earlier).map(Options::to_string).collect()
     }
 
-    /// How many states runs have reached.
+    /// Returns the number of states reached.
     pub fn reached(&self) -> usize {
         self.ways.len()
     }
@@ -79,19 +82,19 @@ impl Search {
         let way = &mut self.ways[best];
         way.visits += 1;
         if self.random.chance(50) {
-            // Its ensemble and its mix of faults may lead to more of the kind.
+            // The same ensemble and mix of faults may reach similar states.
             let turns = [self.random.between(1, 1_000_000)].into();
             return Options { turns, faults_ms: new.faults_ms, ..Options::clone(&way.run) };
         }
-        // Each return needs a time of its own, for that decides the new course.
+        // Each branch needs its own time, because the time determines the new seed.
         let turn = way.at + way.visits;
         let turns = way.run.turns.range(..=way.at).copied().chain([turn]).collect();
-        // A server that is stuck shows only if no later fault frees it.
+        // A stuck server is detected only if no later fault frees it.
         let further = new.faults_ms / self.random.pick(&[1, 4, 16]);
         Options { turns, faults_ms: turn / 1_000 + further, ..Options::clone(&way.run) }
     }
 
-    /// A run is over.
+    /// Records the outcome of a run.
     pub fn learn(&mut self, options: &Options, outcome: &Outcome) {
         let mut reached: Vec<(u64, Micros)> = Vec::new();
         for (situation, &at) in outcome.reach.iter().filter(|&(_, &at)| at < FURTHEST) {

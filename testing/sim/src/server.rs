@@ -1,4 +1,5 @@
-//! A simulated server: what `ostler-server` puts around the core and the frontends, on a simulated disk.
+//! A simulated server: the equivalent of `ostler-server`'s runtime around the core and the frontends, on a simulated
+//! disk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -27,26 +28,26 @@ use crate::trace::hashed;
 use crate::turns::NextTurn;
 use crate::{Clock, Micros, Random};
 
-/// The unit of consensus' clock, as on a real server.
+/// Length of a consensus tick, as in a real server.
 const TICK_MS: Millis = 50;
-/// Longest time before an election begins, as on a real server with 8 ticks of 50 ms.
+/// Longest election timeout, as in a real server with 8 ticks of 50 ms.
 pub(crate) const ELECTION_MS: Millis = 800;
 
-/// H of a session, where elections take so many times as long (design, 8b).
+/// Returns the serving lease H of a session when elections are slowed by the factor `slowness` (design, 8b).
 pub(crate) fn lease_us(timeout_ms: u32, slowness: u64) -> Micros {
     (u64::from(timeout_ms) / 3).clamp(ELECTION_MS, 3 * ELECTION_MS * slowness) * 1_000
 }
 /// Small, so that segments change often.
 const SEGMENT_BYTES: u64 = 64 << 10;
-/// The ensemble that is there from the beginning.
+/// Id of the cluster that exists from the start.
 pub(crate) const CLUSTER: u64 = 0xc1;
-/// The log's clock when an ensemble is founded, Unix milliseconds.
+/// The log's clock at bootstrap, in Unix milliseconds.
 pub(crate) const FOUNDED_MS: i64 = 1_699_999_999_000;
 
-/// Time between two looks for containers and TTL znodes that are due, milliseconds.
+/// Interval of the cleaner's scans for containers and TTL znodes, in milliseconds.
 pub(crate) const CLEANER_MS: u64 = 1_500;
 
-/// Session timeouts a server agrees to, milliseconds.
+/// Range of session timeouts that a server accepts, in milliseconds.
 pub(crate) const SESSION_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 2_000..=40_000;
 
 /// A machine with a disk and a clock; the process may be running or not.
@@ -55,13 +56,13 @@ pub(crate) struct Server {
     pub(crate) id: u8,
     /// The disk's identity; a new disk has a new one.
     pub(crate) node: u64,
-    /// The disk is empty but for `node`: it belongs to no cluster yet.
+    /// Set if the disk is empty except for `node`, and belongs to no cluster yet.
     pub(crate) is_unborn: bool,
-    /// The ensemble begins without it.
+    /// Set if the server is not an initial member.
     pub(crate) is_spare: bool,
-    /// It runs, unborn, and introduces itself to the others.
+    /// Set while the server runs uninitialized, in discovery.
     pub(crate) newborn: Option<Newborn>,
-    /// The ensemble it belongs to, if it does.
+    /// The id of the server's cluster, if it has one.
     pub(crate) cluster: u64,
     /// The machine is on.
     pub(crate) is_powered: bool,
@@ -69,43 +70,43 @@ pub(crate) struct Server {
     /// The log has a directory of its own.
     has_log_dir: bool,
     pub(crate) clock: Clock,
-    /// Number of the process. Events for an earlier process are dropped.
+    /// Incarnation number of the process. Events for an earlier process are dropped.
     pub(crate) life: u64,
     pub(crate) process: Option<Process>,
     /// When the process was started last.
     pub(crate) started: Micros,
-    /// Nothing of it runs until then.
+    /// The process is paused until this time.
     pub(crate) paused_until: Micros,
-    /// Each fsync takes this much longer, until then.
+    /// Extra duration of each fsync, and the end of that fault.
     pub(crate) slow_disk: (Micros, Micros),
-    /// The disk does nothing before.
+    /// The disk is stalled until this time.
     pub(crate) stalled_until: Micros,
-    /// The disk has been told to fail.
+    /// Set if a disk fault is armed.
     pub(crate) may_fail: bool,
-    /// There is no memory for a larger tree before.
+    /// The server is too short of memory to grow the tree until this time.
     pub(crate) short_until: Micros,
-    /// The disk may be damaged, or lack entries that this server has acknowledged.
+    /// Set if the disk may be corrupt, or lack entries that this server has acknowledged.
     pub(crate) is_suspect: bool,
-    /// A snapshot of it was damaged while the server ran, which may find out at its next start.
+    /// Set if a snapshot was corrupted while the server ran. The server may detect that at its next start.
     pub(crate) is_rotten: bool,
-    /// The node whose data was old, damaged or given up, until the server runs as another one.
+    /// The node id whose data was outdated, corrupt or discarded, until the server runs with a new node id.
     pub(crate) damaged: Option<u64>,
-    /// The last entry of the snapshot that its log was last begun from.
+    /// The last entry of the most recently installed snapshot.
     pub(crate) installed: Option<u64>,
     /// An old copy of the disk, and the node it belonged to.
     pub(crate) copy: Option<(SimDisk, u64)>,
-    /// What its lease is made of: the longest time before an election begins.
+    /// The longest election timeout, from which the serving lease is computed.
     pub(crate) lease_ms: Millis,
     pub(crate) bounds: Bounds,
     /// A planted bug: a new process has forgotten the vote of the last one.
     pub(crate) forgets_votes: bool,
-    /// Nobody who lags a little needs a snapshot from it.
+    /// Set if the server keeps enough log that a slightly lagging follower needs no snapshot.
     pub(crate) remembers_log: bool,
-    /// Dies after performing so many more effects.
+    /// Number of further effects after which the process crashes.
     pub(crate) dies_after: Option<u64>,
 }
 
-/// What reaches the core.
+/// A message to the core.
 pub(crate) enum Mail {
     Frontend(FrontendRequests),
     Persisted(u64),
@@ -122,16 +123,16 @@ pub(crate) enum Mail {
     LinkDown {
         peer: usize,
     },
-    /// No process listens there any more.
+    /// No process listens at the peer's address any more.
     Gone {
         node: u64,
     },
-    /// A server without a cluster has introduced itself.
+    /// An uninitialized server has sent its Hello.
     Unborn {
         server: u8,
         node: u64,
     },
-    /// A server of another cluster has called.
+    /// A server of another cluster has connected.
     Elsewhere {
         server: u8,
         cluster: u64,
@@ -149,13 +150,13 @@ pub(crate) enum Mail {
     HandOver,
 }
 
-/// One of the threads that have sockets.
+/// An I/O worker thread.
 pub(crate) struct Worker {
     pub(crate) frontend: Frontend,
-    /// World's socket behind each connection.
+    /// The simulated socket of each connection.
     pub(crate) sockets: BTreeMap<u32, usize>,
     pub(crate) ready: Vec<usize>,
-    /// Sockets that take bytes again.
+    /// Sockets that have become writable.
     pub(crate) writable: Vec<usize>,
     pub(crate) next_turn: NextTurn,
 }
@@ -163,23 +164,23 @@ pub(crate) struct Worker {
 /// A snapshot that is being written.
 pub(crate) struct Writing {
     pub(crate) snapshot: SnapshotInProgress,
-    /// So many more of its slices are small and far apart. `None` if it is a quick one.
+    /// Number of remaining slices that are small and far apart. `None` for a fast snapshot.
     pub(crate) slow_slices: Option<u64>,
-    /// Of the state when it began.
+    /// Digest of the state when the snapshot began.
     pub(crate) digest: u64,
 }
 
-/// A snapshot on its way.
+/// A snapshot download in progress.
 pub(crate) struct Fetch {
     pub(crate) from: u64,
     pub(crate) offer: SnapshotOffer,
     pub(crate) ticket: SnapshotTicket,
     pub(crate) file: IncomingSnapshot,
-    /// Steps that brought nothing.
+    /// Number of steps without progress.
     pub(crate) fruitless: u32,
 }
 
-/// What the judges remember of an entry: its index, its term, and a hash.
+/// Returns the checkers' record of an entry: its index, its term, and a hash.
 pub(crate) fn known(entry: &LogEntry) -> (u64, (u64, u64)) {
     (entry.index.0, (entry.term.0, hash_entry(entry.kind, &entry.data)))
 }
@@ -197,46 +198,46 @@ pub(crate) struct Process {
     pub(crate) turns: CoreTurns,
     pub(crate) log: Log,
     pub(crate) store: SnapshotStore,
-    /// What the core wants durable.
+    /// Rounds that the core has handed over to be made durable.
     pub(crate) rounds: Rounds,
-    /// The disk is at the first of them.
+    /// Set while the disk is writing the first round.
     pub(crate) is_writing: bool,
-    /// The disk has been at a round since the start.
+    /// Set once the disk has written a round since the start.
     pub(crate) has_written: bool,
-    /// What a power cut could still take: terms and votes that were written.
+    /// Terms and votes that were written and that a power cut could still lose.
     pub(crate) unsynced: Vec<HardState>,
     pub(crate) writing: Option<Writing>,
-    /// The one snapshot that is being fetched, and how many there were.
+    /// The current snapshot download, and the number of downloads so far.
     pub(crate) fetch: Option<Fetch>,
     pub(crate) fetches: u64,
-    /// The links that the core knows to be up, by node: to which server, and which one.
+    /// The links that the core knows to be up, by node: the peer's index and the link's number.
     pub(crate) links: BTreeMap<u64, (usize, u64)>,
     /// The membership may have changed.
     pub(crate) is_roster_stale: bool,
-    /// The change of it that was pending a tick ago.
+    /// The membership change that was pending at the previous tick.
     pub(crate) pending: Option<LogIndex>,
-    /// Term and vote that its log was given last.
+    /// The term and vote last handed to the log.
     pub(crate) voted: (u64, u64),
-    /// It has told a leader which clients it hears.
+    /// Set once the server has sent a report to a leader.
     pub(crate) has_reported: bool,
-    /// It has been given a snapshot to install.
+    /// Set once the server has received a snapshot to install.
     pub(crate) has_installed: bool,
-    /// Whether the log has room for ordinary writes.
+    /// Admission control for writes.
     pub(crate) gate: Arc<Gate>,
     /// The log as it was handed to the disk.
     pub(crate) mirror: Mirror,
-    /// Data at its start: term and vote, and the last entry in its snapshot.
+    /// Data recovered at the start: term, vote, and the last entry of the snapshot.
     pub(crate) started_on: (u64, u64, u64),
-    /// The voters when its core had its last turn.
+    /// The voters at the core's last iteration.
     pub(crate) voters: Vec<u64>,
-    /// When it saw them change last.
+    /// Time at which the voters last changed.
     pub(crate) voters_since: Micros,
     /// Entries up to here have been compared with the other servers'.
     pub(crate) compared: u64,
-    /// The last entry after which the state's digest was.
+    /// The last entry after which the state's digest was compared.
     pub(crate) digested: Option<u64>,
     pub(crate) stopping: bool,
-    /// Knows when it must give its data up.
+    /// Decides when the server must discard its data.
     pub(crate) rejoin: Rejoin,
     _data_dir: DataDir,
 }
@@ -284,7 +285,7 @@ impl Server {
         Identity { cluster_id: self.cluster, node_id: self.node }
     }
 
-    /// Writes the data directory of a founding member.
+    /// Writes the data directory of an initial member.
     ///
     /// # Errors
     /// The disk fails.
@@ -299,7 +300,7 @@ impl Server {
             .map_err(|error| error.to_string())
     }
 
-    /// The disk is replaced by an empty one, which belongs to nobody.
+    /// Replaces the disk with an empty one that belongs to no cluster.
     pub(crate) fn wipe(&mut self, random: &mut Random) {
         self.disk = SimDisk::new(random.number());
         self.node = random.number() | 1;
@@ -307,14 +308,14 @@ impl Server {
         self.damaged = None;
     }
 
-    /// Whether no process of it runs.
+    /// Returns whether no process is running.
     pub(crate) fn is_down(&self) -> bool {
         self.process.is_none() && self.newborn.is_none()
     }
 
-    /// Where its data is.
+    /// Returns the server's data paths.
     pub(crate) fn home(&self) -> Home {
-        // As on a real server, half a segment is reserved for entries under way when the disk turns out to be full.
+        // As in a real server, half a segment is reserved for entries that are in flight when the disk fills up.
         let log = LogOptions { segment_bytes: SEGMENT_BYTES, reserve_bytes: SEGMENT_BYTES / 2 };
         let data_log_dir = if self.has_log_dir { "/log" } else { "/data" };
         Home {
@@ -336,7 +337,7 @@ impl Server {
             .collect()
     }
 
-    /// Starts the rest of the process with what was read from its disk.
+    /// Completes the start of the process with the data recovered from its disk.
     ///
     /// # Errors
     /// It refuses to start.
@@ -435,7 +436,7 @@ impl Server {
         Ok(())
     }
 
-    /// Its consensus, with the entries of its log.
+    /// Creates the consensus module from the recovered log.
     fn replicator(
         &self,
         mut log_tail: LogTail,
@@ -447,7 +448,7 @@ impl Server {
             log_tail.hard_state.vote = NodeId::NONE;
         }
         let seed = random.number();
-        // Little enough that a server that was away for long needs a snapshot.
+        // Small enough that a server that was down for long needs a snapshot.
         let kept = random.pick(&[500, 5_000, 1 << 20]);
         let usual = ostler_replication::Settings::new(NodeId(self.node));
         let settings = ostler_replication::Settings {
@@ -483,7 +484,7 @@ impl Server {
             read_only_mode: true,
             recorder,
             audit: None,
-            // Few znodes have more here.
+            // Small, because few simulated znodes have more children.
             children_at_once: 3,
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
             draw_secret: Box::new(move || {
@@ -495,7 +496,7 @@ impl Server {
 }
 
 impl Process {
-    /// Turns writes away while only the reserve is left. Returns whether there is room.
+    /// Blocks writes while only the reserve is left. Returns whether there is disk space.
     pub(crate) fn watch_space(&mut self) -> bool {
         self.gate.set_space(self.log.space());
         // On a real server a thread prepares segments. Here this call does, and it also clears the bytes of a failed
@@ -504,7 +505,8 @@ impl Process {
         self.gate.has_room()
     }
 
-    /// Remembers the entries that the log will hold: those of a round, by index, behind the snapshot that it installs.
+    /// Records the entries that the log will hold after a round: its entries, by index, following the snapshot that it
+    /// installs.
     pub(crate) fn mirror(&mut self, install: Option<u64>, entries: &[(u64, (u64, u64))]) {
         if let Some(index) = install {
             self.mirror.clear();

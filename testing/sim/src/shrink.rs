@@ -1,18 +1,18 @@
-//! Makes a failing run small, so that people can read its trace.
+//! Shrinks a failing run, so that its trace is short enough to read.
 
 use std::collections::BTreeSet;
 
 use crate::{Failure, Options, Outcome, run};
 
-/// So many events can be read at a sitting.
+/// Trace length at which shrinking stops.
 const FEW_LINES: u64 = 100;
-/// Virtual milliseconds for a few faults and what follows from them.
+/// Virtual milliseconds that suffice for a few faults and their consequences.
 const SHORT_MS: u64 = 12_000;
-/// So few writes between snapshots bring one soon.
+/// A snapCount small enough to cause an early snapshot.
 const EARLY_SNAPSHOTS: u64 = 20;
 
-/// Looks for a smaller run with the same kind of failure: fewer faults, clients and servers, less time, and if that is not enough
-/// another seed. Tries at most `runs` runs. Returns the one with the shortest trace.
+/// Searches for a smaller run with the same kind of failure: fewer faults, clients and servers, less time, and if
+/// necessary another seed. Tries at most `runs` runs. Returns the one with the shortest trace.
 pub fn shrink(failure: Failure, runs: u32) -> Failure {
     let mut shrinking =
         Shrinking { kind: kind_of(&failure.why), best: failure, runs, tried: BTreeSet::new() };
@@ -33,7 +33,8 @@ struct Shrinking {
 }
 
 impl Shrinking {
-    /// Whether a run fails in the same way, with a trace that is not longer. Then it is the best one.
+    /// Runs `options`, and keeps the result if it fails in the same way with a trace that is no longer. Returns whether
+    /// it did.
     fn attempt(&mut self, options: Options) -> bool {
         if self.runs == 0 || options == self.best.options || !self.tried.insert(options.to_string()) {
             return false;
@@ -50,7 +51,7 @@ impl Shrinking {
         }
     }
 
-    /// Takes away what the failure does not need.
+    /// Removes everything that the failure does not need.
     fn leave_out(&mut self) {
         let mut is_smaller = true;
         while is_smaller && self.runs > 0 {
@@ -66,7 +67,8 @@ impl Shrinking {
         }
     }
 
-    /// Whether another seed fails sooner. Most get less than the best run has: what one seed needs, another may not.
+    /// Returns whether another seed fails sooner. Most attempts are smaller than the best run, because another seed may
+    /// need less.
     fn try_seed(&mut self, seed: u64) -> bool {
         let mut options = Options { seed, without: BTreeSet::new(), ..self.best.options.clone() };
         if seed & 1 != 0 {
@@ -83,12 +85,12 @@ impl Shrinking {
     }
 }
 
-/// Smaller options, the smallest first.
+/// Returns smaller variants of the options, smallest first.
 type Change = fn(&Options, &Outcome) -> Vec<Options>;
 
 const CHANGES: [Change; 8] = [time, clients, servers, pressure, aims, kinds, number_of_faults, single_faults];
 
-/// Nothing need go wrong after the failure.
+/// Ends the fault phase earlier; no faults are needed after the failure.
 fn time(options: &Options, outcome: &Outcome) -> Vec<Options> {
     let now = options.faults_ms;
     let shorter =
@@ -120,7 +122,7 @@ fn pressure(options: &Options, _: &Outcome) -> Vec<Options> {
     less.map(|pressure| Options { pressure, ..options.clone() }).collect()
 }
 
-/// Faults that wait for a moment, and turns of chance.
+/// Removes triggered faults and reseeds.
 fn aims(options: &Options, _: &Outcome) -> Vec<Options> {
     let aims = options.aims.iter().map(|left_out| {
         let aims = options.aims.iter().copied().filter(|aim| aim != left_out).collect();
@@ -157,7 +159,7 @@ fn single_faults(options: &Options, outcome: &Outcome) -> Vec<Options> {
     without.map(|without| Options { without, ..options.clone() }).collect()
 }
 
-/// The failure without its numbers.
+/// Returns a failure message without its numbers.
 fn kind_of(why: &str) -> String {
     why.split(|c: char| !c.is_ascii_alphabetic())
         .filter(|word| word.len() > 2)
@@ -174,8 +176,8 @@ mod tests {
     #[test]
     fn failures_differ_in_more_than_numbers() {
         assert_eq!(
-            kind_of("client 3 is shown zxid 0x12 after 0x13"),
-            kind_of("client 5 is shown zxid 0x7 after 0x9")
+            kind_of("client 3 receives zxid 0x12 after 0x13"),
+            kind_of("client 5 receives zxid 0x7 after 0x9")
         );
         assert_ne!(kind_of("servers 1 and 2 both lead"), kind_of("server 1 has stopped"));
     }

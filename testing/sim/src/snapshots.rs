@@ -1,5 +1,5 @@
-//! The snapshot thread of a server: it writes snapshots slice by slice while writes go on, and takes over snapshots that
-//! are fetched from other servers piece by piece.
+//! The snapshot thread of a server. It writes snapshots slice by slice while writes continue, and downloads other
+//! servers' snapshots piece by piece.
 
 use ostler_node::{DataError, SnapshotInProgress, SnapshotRequest, Written, ticket_from};
 use ostler_replication::{Nodes, SnapshotOffer};
@@ -11,24 +11,24 @@ use crate::promises::{Verdict, broken};
 use crate::server::{Fetch, Mail, Writing};
 use crate::world::{Event, World};
 
-/// Slots of the tree walked at a time: few, so that writes come in between.
+/// Tree slots per slice: few, so that writes interleave.
 const SLICE_SLOTS: u32 = 64;
-/// So many snapshots of 100 take seconds, as those of a large tree do: znodes, ACLs and sessions come and go meanwhile.
+/// Percentage of snapshots that take seconds, like those of a large tree. Znodes, ACLs and sessions change meanwhile.
 const SLOW_PERCENT: u64 = 30;
-/// The most slow slices of such a snapshot, and the longest pause after one.
+/// Maximum number of slow slices of such a snapshot, and the longest pause after one.
 const SLOW_SLICES: u64 = 24;
 const SLOW_US: Micros = 200_000;
-/// Snapshots kept.
+/// Number of snapshots retained.
 const RETAIN: usize = 2;
-/// Fruitless attempts before a fetch is given up.
+/// Attempts without progress after which a download is aborted.
 const FRUITLESS: u32 = 10;
 
 impl World {
-    /// Begins a snapshot of the state as it is, whose last entry is this one.
+    /// Starts a snapshot of the current state, whose last entry is `last`.
     pub(crate) fn begin_snapshot(&mut self, server: usize, last: (LogIndex, Term), membership: Nodes) {
         let slow_slices = self.random.chance(SLOW_PERCENT).then(|| self.random.between(1, SLOW_SLICES));
         let (identity, life) = (self.servers[server].identity(), self.servers[server].life);
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let digest = process.state.read().agreement_digest();
         let request = SnapshotRequest::begin(&mut process.state.write(), last, membership);
         process.writing =
@@ -38,7 +38,7 @@ impl World {
         self.at(500, Event::SnapshotStep { server, life });
     }
 
-    /// A slice of the snapshot that is being written.
+    /// Writes the next slice of the snapshot.
     pub(crate) fn snapshot_step(&mut self, server: usize) {
         let machine = &self.servers[server];
         let life = machine.life;
@@ -48,7 +48,7 @@ impl World {
         if self.is_snapshot_awaited(server) {
             self.trouble(self.now + SLOW_US);
         }
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let Some(mut writing) = process.writing.take() else { return };
         let (slots, pause) = match &mut writing.slow_slices {
             Some(left @ 1..) if !self.is_quiet => {
@@ -75,14 +75,15 @@ impl World {
         }
     }
 
-    /// Whether another server waits for a snapshot of this one, and so is not in touch.
+    /// Returns whether another server waits for this server's snapshot, and so is not in contact.
     fn is_snapshot_awaited(&self, server: usize) -> bool {
         self.servers[server].process.as_ref().is_some_and(|process| process.core.is_snapshot_awaited())
     }
 
-    /// Few snapshots are ever read, so this one is: it must have the state of its entry, whatever came while it was written.
+    /// Reads a new snapshot back, since few are ever read otherwise. It must hold the state of its entry, whatever was
+    /// applied while it was written.
     fn judge_snapshot(&self, server: usize, index: LogIndex, digest: u64) -> Verdict {
-        let store = &self.servers[server].process.as_ref().expect("it lives").store;
+        let store = &self.servers[server].process.as_ref().expect("the process is running").store;
         // Its disk may be failing.
         let mut all = store.list().into_iter().flatten().flatten();
         let Some(info) = all.find(|info| info.meta.index == index.0) else { return Ok(()) };
@@ -96,14 +97,14 @@ impl World {
                 )
             }
             Err(why @ (DataError::Snapshot { .. } | DataError::Inconsistent(_))) => {
-                broken!(State, "server {} has written a snapshot of no use: {why}", server + 1)
+                broken!(State, "server {} has written an unusable snapshot: {why}", server + 1)
             }
             _ => Ok(()),
         }
     }
 
     fn snapshot_written(&mut self, server: usize, offer: SnapshotOffer) {
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         // A snapshot that cannot be removed now is removed with the next one.
         if let Ok(Some(up_to)) = process.store.log_may_go_up_to(RETAIN) {
             let _ = process.log.purge(up_to);
@@ -130,7 +131,7 @@ impl World {
     pub(crate) fn fetch(&mut self, server: usize, from: u64, offer: SnapshotOffer) {
         let ticket = ticket_from(&offer).expect("a server has made it");
         self.moment(server, Moment::Fetch);
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         // This removes the file of the earlier fetch.
         process.fetch = None;
         match process.store.receive(ticket.index) {
@@ -148,10 +149,10 @@ impl World {
         }
     }
 
-    /// The next piece of a snapshot comes, or the whole is taken over.
+    /// Downloads the next piece of a snapshot, or adopts the complete file.
     pub(crate) fn fetch_step(&mut self, server: usize, number: u64) {
         let life = self.servers[server].life;
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         if process.fetches != number {
             return;
         }
@@ -171,20 +172,20 @@ impl World {
                 self.rare("snapshot fetches given up");
                 return self.mail(server, Mail::FetchFailed(index));
             }
-            self.servers[server].process.as_mut().expect("it lives").fetch = Some(fetch);
+            self.servers[server].process.as_mut().expect("the process is running").fetch = Some(fetch);
             return self.at(200_000, Event::FetchStep { server, life, number });
         };
         // Large snapshots take no longer.
         let most = (fetch.ticket.file_bytes / 20).max(16 << 10);
         let piece = self.random.between(1 << 10, most) as usize;
-        let store = &self.servers[sender].process.as_ref().expect("it lives").store;
+        let store = &self.servers[sender].process.as_ref().expect("the process is running").store;
         let mut bytes = vec![0; piece];
         let read = match store.open_file(&fetch.ticket) {
             Ok(Some(file)) => file.read_at(&mut bytes, fetch.file.bytes_written()).unwrap_or(0),
             Ok(None) | Err(_) => 0,
         };
         if read == 0 {
-            // Purged meanwhile, or damaged.
+            // Purged meanwhile, or corrupt.
             self.rare("snapshots that were gone");
             return self.mail(server, Mail::FetchFailed(index));
         }
@@ -200,16 +201,16 @@ impl World {
         let way = self.links.way(sender, server);
         let extra = if way.slow.0 > self.now { way.slow.1 } else { 0 };
         let delay = self.random.between(500, 60_000) + extra;
-        self.servers[server].process.as_mut().expect("it lives").fetch = Some(fetch);
+        self.servers[server].process.as_mut().expect("the process is running").fetch = Some(fetch);
         self.at(delay, Event::FetchStep { server, life, number });
     }
 
-    /// All of it is there: it is verified, made durable, and read.
+    /// Verifies a downloaded snapshot, makes it durable, and reads it.
     fn adopt(&mut self, server: usize, fetch: Fetch) {
         let Fetch { offer, ticket, file, .. } = fetch;
         let identity = self.servers[server].identity();
         let hash_seed = self.random.number();
-        let process = self.servers[server].process.as_ref().expect("it lives");
+        let process = self.servers[server].process.as_ref().expect("the process is running");
         let adopted = file.adopt(identity, &ticket).map_err(DataError::from);
         let adopted = adopted
             .and_then(|info| ostler_node::restore(process.store.read(&info)?, &info, hash_seed, &mut |_| {}));

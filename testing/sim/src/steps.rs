@@ -1,4 +1,5 @@
-//! Requests between the steps of a long command. On a real server the frontends' threads take the state's lock there.
+//! Interleaves requests with the steps of a long command. In a real server the frontends' threads take the state's lock
+//! between steps.
 
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
@@ -8,10 +9,10 @@ use ostler_node::CoreTurns;
 
 use crate::world::World;
 
-/// Per cent of the pauses of a long command in which the frontends run.
+/// Percentage of the pauses of a long command in which the frontends run.
 const READ_PERCENT: u64 = 40;
 
-/// A server's core. It is taken out of the world during its turn, so that the frontends can run meanwhile.
+/// A server's core. It is moved out during its iteration, so that the frontends can run meanwhile.
 pub(crate) struct CoreSlot(Option<Box<Core>>);
 
 impl From<Core> for CoreSlot {
@@ -60,18 +61,19 @@ impl World {
     }
 
     fn core_slot(&mut self, server: usize) -> &mut Option<Box<Core>> {
-        &mut self.servers[server].process.as_mut().expect("it lives").core.0
+        &mut self.servers[server].process.as_mut().expect("the process is running").core.0
     }
 
-    /// The frontends read their sockets and inboxes. Their next regular turn writes the replies.
+    /// Lets the frontends read their sockets and inboxes. Their next regular iteration writes the replies.
     ///
-    /// Virtual time stands still during a turn of the core, so one client is made to read now, and requests arrive early.
+    /// Virtual time does not advance during an iteration of the core, so one client is made to read now, and requests
+    /// are delivered early.
     fn run_frontends(&mut self, server: usize, now: Millis) {
         if !self.random.chance(READ_PERCENT) {
             return;
         }
         self.rare("turns of frontends within long commands");
-        let workers = &self.servers[server].process.as_ref().expect("it lives").workers;
+        let workers = &self.servers[server].process.as_ref().expect("the process is running").workers;
         let sockets: Vec<usize> =
             workers.iter().flat_map(|worker| worker.sockets.values().copied()).collect();
         if !sockets.is_empty() {
@@ -82,11 +84,13 @@ impl World {
             self.deliver_early(socket);
         }
         for frontend in 0..self.options.frontends {
-            let worker = &mut self.servers[server].process.as_mut().expect("it lives").workers[frontend];
+            let worker =
+                &mut self.servers[server].process.as_mut().expect("the process is running").workers[frontend];
             for socket in std::mem::take(&mut worker.ready) {
                 self.read_socket(socket);
             }
-            let worker = &mut self.servers[server].process.as_mut().expect("it lives").workers[frontend];
+            let worker =
+                &mut self.servers[server].process.as_mut().expect("the process is running").workers[frontend];
             worker.frontend.process_inbox(now);
             self.wake_frontend(server, frontend);
         }

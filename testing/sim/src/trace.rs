@@ -1,4 +1,4 @@
-//! The events of a run, for people, and as a hash that is equal for equal runs.
+//! The trace of a run: readable lines, and a hash that is equal for equal runs.
 
 use std::collections::VecDeque;
 use std::fmt::Arguments;
@@ -8,11 +8,11 @@ use crate::Micros;
 
 /// Lines kept for the report of a failure.
 const TAIL: usize = 4_000;
-/// The status of a program that SIGPIPE has ended.
+/// Exit status of a program killed by SIGPIPE.
 const CLOSED_PIPE: i32 = 141;
 
-/// The hash of `bytes` behind those that gave `hash`, which is not 0 at the beginning. Eight bytes at a time, because every
-/// log entry is hashed on every server.
+/// Extends `hash`, whose initial value must not be 0, with `bytes`. Processes eight bytes at a time, because every log
+/// entry is hashed on every server.
 pub(crate) fn hashed(hash: u64, bytes: &[u8]) -> u64 {
     let mix = |hash: u64, word: u64| {
         let mixed = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -30,7 +30,7 @@ pub(crate) fn hashed(hash: u64, bytes: &[u8]) -> u64 {
 pub struct Trace {
     hash: u64,
     lines: u64,
-    /// Whether lines are kept; the hash is taken of them in any case.
+    /// Whether lines are kept; they are hashed in any case.
     is_kept: bool,
     is_printed: bool,
     tail: VecDeque<String>,
@@ -43,7 +43,7 @@ impl Trace {
         Trace { hash: 1, lines: 0, is_kept, is_printed, tail: VecDeque::new(), line: String::new() }
     }
 
-    /// Something happened.
+    /// Appends an event.
     pub fn note(&mut self, at: Micros, what: Arguments<'_>) {
         use std::fmt::Write as _;
         self.line.clear();
@@ -51,7 +51,7 @@ impl Trace {
         write!(self.line, "{ms:>7}.{us:03} {what}").expect("writing to memory does not fail");
         self.hash = hashed(self.hash, self.line.as_bytes());
         self.lines += 1;
-        // Whoever reads may have seen enough, as `head` does.
+        // The reader may have closed the pipe, as `head` does.
         if self.is_printed && writeln!(std::io::stdout(), "{}", self.line).is_err() {
             std::process::exit(CLOSED_PIPE);
         }
@@ -63,12 +63,12 @@ impl Trace {
         }
     }
 
-    /// A hash of all noted events.
+    /// Returns the hash of all events.
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many events were noted.
+    /// Returns the number of events.
     pub fn lines(&self) -> u64 {
         self.lines
     }

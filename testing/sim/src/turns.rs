@@ -1,10 +1,11 @@
-//! When a thread of a server has its next turn.
+//! Schedules the next iteration of a server's thread.
 
 use ostler_engine::Millis;
 
 use crate::{Clock, Micros};
 
-/// An event in the queue cannot be taken back. So a thread has several, and only the one that it waits for counts.
+/// The next wakeup of a thread. Queued events cannot be cancelled, so a thread may have several, of which only one is
+/// current.
 #[derive(Debug, Default)]
 pub(crate) struct NextTurn {
     at: Option<Micros>,
@@ -13,13 +14,14 @@ pub(crate) struct NextTurn {
 }
 
 impl NextTurn {
-    /// Wants a turn no later than `at`. Returns that time if an event is needed for it.
+    /// Requests an iteration no later than `at`. Returns that time if a new event must be queued.
     pub(crate) fn plan(&mut self, at: Micros) -> Option<Micros> {
         let is_earlier = self.at.is_none_or(|planned| planned > at);
         is_earlier.then(|| *self.at.insert(at))
     }
 
-    /// As [`plan`](Self::plan), when the clock shows `deadline`. Most turns end with the deadline of the one before, which has its event.
+    /// Like [`plan`](Self::plan), for the time when the clock reads `deadline`. Most iterations end with an unchanged
+    /// deadline, whose event is already queued.
     pub(crate) fn plan_timer(&mut self, deadline: Millis, clock: &Clock, now: Micros) -> Option<Micros> {
         if self.timer.0 == deadline && self.timer.1 > now {
             self.plan(self.timer.1);
@@ -30,7 +32,7 @@ impl NextTurn {
         Some(at)
     }
 
-    /// An event has come. Returns whether a turn begins: an earlier one may have done what this event was for.
+    /// Handles an event. Returns whether an iteration starts; an earlier one may have made the event obsolete.
     pub(crate) fn begins(&mut self, now: Micros) -> bool {
         self.at.take_if(|planned| *planned <= now).is_some()
     }

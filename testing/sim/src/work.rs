@@ -1,4 +1,4 @@
-//! Runs on several threads, and how far they are.
+//! Parallel execution of runs, and the progress bar.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::locked;
 use crate::report::Summary;
 
-/// Does some work again and again, on so many threads, until there is none.
+/// Calls `work` repeatedly on `threads` threads until it returns false.
 pub(crate) fn on_threads(threads: usize, work: impl Fn() -> bool + Sync) {
     std::thread::scope(|scope| {
         for _ in 0..threads {
@@ -19,7 +19,7 @@ pub(crate) fn on_threads(threads: usize, work: impl Fn() -> bool + Sync) {
     });
 }
 
-/// The results of some work, in order.
+/// Maps `work` over a slice in parallel, preserving the order.
 pub(crate) fn each<T: Sync, R: Send>(jobs: usize, of: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let next = AtomicUsize::new(0);
     let results = Mutex::new(BTreeMap::new());
@@ -33,7 +33,7 @@ pub(crate) fn each<T: Sync, R: Send>(jobs: usize, of: &[T], work: impl Fn(&T) ->
     results.into_inner().expect("no thread has panicked").into_values().collect()
 }
 
-/// A line on the terminal that tells how far it is.
+/// A progress bar on the terminal.
 pub(crate) struct Progress {
     began: Instant,
     shown: Instant,

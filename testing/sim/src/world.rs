@@ -1,4 +1,4 @@
-//! Virtual time: the queue of events, and the servers and clients that they reach.
+//! The event loop: the queue of events in virtual time, and the servers and clients that handle them.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -19,19 +19,19 @@ use crate::{Failure, Micros, Options, Outcome, Random, Scenario, Trace};
 
 /// An event in the queue.
 pub(crate) enum Event {
-    /// The thread of a server's core has its turn.
+    /// Run an iteration of a server's core.
     CoreTurn { server: usize, life: u64 },
-    /// The thread of one of its frontends has its turn.
+    /// Run an iteration of a frontend.
     FrontendTurn { server: usize, life: u64, frontend: usize },
-    /// Its disk has finished a round.
+    /// A server's disk has finished a round.
     LogDone { server: usize, life: u64 },
-    /// It checks whether its full disk has room again.
+    /// Recheck the free space of a full disk.
     SpaceLook { server: usize, life: u64 },
-    /// Its snapshot thread has its turn.
+    /// Run a step of the snapshot thread.
     SnapshotStep { server: usize, life: u64 },
-    /// More of a snapshot has arrived, or not.
+    /// Run a step of a snapshot download.
     FetchStep { server: usize, life: u64, number: u64 },
-    /// An unborn server introduces itself.
+    /// An uninitialized server sends its discovery messages.
     Introduce { server: usize, life: u64 },
     /// Frames arrive at a server.
     Frames { from: usize, to: usize },
@@ -39,27 +39,27 @@ pub(crate) enum Event {
     LinkDown { from: usize, to: usize, link: u64, life: u64 },
     /// A server dials another one.
     Dial { from: usize, to: usize, number: u64 },
-    /// The connection is there. In a box, for events move about in the queue.
+    /// A link is established. Boxed to keep queued events small.
     LinkUp(Box<NewLink>),
-    /// Nothing has got through on a link for so long that it is given up.
+    /// A blocked link times out.
     LinkDead { from: usize, to: usize, link: u64 },
     /// A server notices that the sender of a link is gone.
     IncomingEnds { from: usize, to: usize, entered: u64 },
-    /// Something arrives at a server's socket.
+    /// Data arrives at a server's socket.
     ToServer { socket: usize },
-    /// Something arrives at a client's socket.
+    /// Data arrives at a client's socket.
     ToClient { socket: usize },
-    /// A client looks at its clock.
+    /// A client's timer fires.
     ClientTurn { client: usize, number: u64 },
-    /// A program has its turn.
+    /// Run an iteration of a program.
     ProgramTurn { program: usize, number: u64 },
-    /// The judge of expiry looks at all sessions.
+    /// The expiry checker polls all sessions.
     SessionsLook,
     /// A fault begins or ends.
     Fault(Fault),
 }
 
-/// An event and its time. Of two at the same time the one that was planned first comes first.
+/// An event and its time. Simultaneous events run in the order in which they were scheduled.
 struct Planned {
     at: Micros,
     number: u64,
@@ -97,32 +97,33 @@ pub(crate) struct World {
     pub(crate) servers: Vec<Server>,
     pub(crate) links: Links,
     pub(crate) faults: Faults,
-    /// Bytes that a server may send before its client takes some.
+    /// Bytes that a server may send before its client must read some.
     pub(crate) window: usize,
     /// Bytes that a client may send in one request (`jute.maxbuffer`).
     pub(crate) max_frame: usize,
-    /// Per cent of the data that is cut into pieces on its way.
+    /// Percentage of sends that are split into several packets.
     pub(crate) split_percent: u64,
     pub(crate) sockets: Vec<Socket>,
     pub(crate) clients: Vec<Client>,
     pub(crate) programs: Vec<Program>,
     pub(crate) promises: Promises,
-    /// When clients made requests on purpose in a calm moment, and for which judge.
+    /// For each checker, the last time that a client tried to exercise it after the fault phase.
     pub(crate) drilled: BTreeMap<crate::Promise, Micros>,
-    /// The ensembles that empty servers have founded: there can be one, unless an operator has said that it is new.
+    /// The clusters that empty servers have bootstrapped: at most one, unless an operator has declared the ensemble
+    /// new.
     pub(crate) clusters: BTreeSet<u64>,
-    /// The ensemble that takes writes.
+    /// The cluster that accepts writes.
     pub(crate) writing: Option<u64>,
-    /// An operator has told a server that the ensemble is new.
+    /// Set if an operator has declared the ensemble new on one server.
     pub(crate) is_new_ensemble: bool,
     pub(crate) failure: Option<Broken>,
     /// The largest factor by which servers slowed their elections down.
     pub(crate) slowness: u64,
-    /// When the data that a client reads now had reached its machine.
+    /// Arrival time, at the client's machine, of the data being read.
     pub(crate) arrived: Micros,
-    /// No more faults begin, and the old ones are mended.
+    /// Set after the fault phase, when all faults are repaired.
     pub(crate) is_calm: bool,
-    /// Clients send nothing new.
+    /// Set when clients send no new requests.
     pub(crate) is_quiet: bool,
     /// The end of the last fault of servers or their network.
     pub(crate) trouble_until: Micros,
@@ -138,13 +139,13 @@ impl World {
         let servers: Vec<Server> = (1..=options.servers + spares)
             .map(|id| Server::new(id, Bounds::of(&options), &mut random))
             .collect();
-        // Mostly plenty, sometimes so little that it is used up.
+        // Usually ample, sometimes small enough to fill up.
         let queue_bytes = random.pick(&[64 << 20, 64 << 20, 64 << 10]);
         let window = random.pick(&[256 << 10, 16 << 10, 4 << 10]);
-        // Mostly little, so that much data means little work.
+        // Usually small, so that requests of maximum size are cheap to simulate.
         let max_frame =
             random.pick(&[8 << 10, 8 << 10, 16 << 10, 16 << 10, 64 << 10, 64 << 10, 64 << 10, 1 << 20]);
-        // A real server's queues have room for several of the largest frames.
+        // A real server's queues hold several frames of maximum size.
         let links = Links::new(servers.len(), queue_bytes.max(4 * max_frame));
         let split_percent = random.pick(&[0, 5, 40]);
         let mut world = World {
@@ -182,7 +183,7 @@ impl World {
         world
     }
 
-    /// Founds a cluster, or leaves that to the servers, and starts them.
+    /// Bootstraps a cluster, or leaves that to the servers, and starts them.
     fn begin_ensemble(&mut self) {
         let founders = usize::from(self.options.servers);
         let is_founded = self.random.chance(70) || self.options.scenario == Scenario::LeaderChanges;
@@ -197,7 +198,8 @@ impl World {
             (spare.is_spare, spare.is_unborn) = (true, true);
         }
         self.plant();
-        // In some runs one of the founders comes late, and an operator says to another one that nobody needs to wait for it.
+        // In some runs an initial member starts late, and an operator declares the ensemble new on another, so that it
+        // need not wait.
         let late = (!is_founded && founders > 2 && self.random.chance(50))
             .then(|| self.random.below(founders as u64) as usize);
         self.is_new_ensemble = late.is_some();
@@ -217,7 +219,7 @@ impl World {
 
     fn begin_clients(&mut self) {
         for number in 0..self.options.clients + self.options.idlers {
-            // In every other run some clients have their writes remembered.
+            // In every other run some clients have the outcomes of their writes recorded.
             let is_remembered = self.options.seed.is_multiple_of(2) && number.is_multiple_of(2);
             let worker = if is_remembered { Client::remembered } else { Client::new };
             let new = if number < self.options.clients { worker } else { Client::idler };
@@ -235,7 +237,7 @@ impl World {
         }
     }
 
-    /// Runs for so long, or until a promise is broken.
+    /// Runs until `end`, or until a promise is violated.
     pub(crate) fn run_until(&mut self, end: Micros) {
         while self.failure.is_none() {
             if self.queue.peek().is_none_or(|Reverse(next)| next.at > end) {
@@ -249,7 +251,7 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    /// Has something happen after a delay.
+    /// Schedules an event after a delay.
     pub(crate) fn at(&mut self, delay: Micros, event: Event) {
         self.at_time(self.now + delay, event);
     }
@@ -263,7 +265,7 @@ impl World {
         self.trace.note(self.now, what);
     }
 
-    /// A promise is broken.
+    /// Records the violation of a promise.
     pub(crate) fn fail(&mut self, broken: impl Into<Broken>) {
         if self.failure.is_none() {
             let broken = broken.into();
@@ -278,7 +280,7 @@ impl World {
         }
     }
 
-    /// Whether the process that an event is for is still the same one.
+    /// Returns whether this incarnation of a server's process is still running.
     pub(crate) fn lives(&self, server: usize, life: u64) -> bool {
         self.servers[server].life == life && self.servers[server].process.is_some()
     }
@@ -289,7 +291,7 @@ impl World {
         self.reaches(None, what);
     }
 
-    /// Adds the counters of a core that ends.
+    /// Adds the counters of a core that stops.
     pub(crate) fn rare_of(&mut self, status: &CoreStatus) {
         for (what, count) in [
             ("pending commands passed on again", status.passed_on_again),
@@ -300,7 +302,7 @@ impl World {
     }
 
     fn happen(&mut self, event: Event) {
-        // Events for a paused process wait. Its sockets go on filling, because they are the system's.
+        // Events for a paused process are deferred. Its sockets keep filling, because the kernel serves them.
         if let Event::CoreTurn { server, life }
         | Event::FrontendTurn { server, life, .. }
         | Event::LogDone { server, life }

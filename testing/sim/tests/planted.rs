@@ -1,12 +1,11 @@
-//! A judge that finds nothing proves nothing: bugs that are put in on purpose must be found, each by its own judge, where
-//! clean code passes.
+//! Tests the checkers: each planted bug must be detected by its own checker, in a run that passes without the bug.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
 use ostler_sim::{BUGS, Bug, Options, Plant, Promise, RARE, Scenario, Search, run};
 
-/// Seeds that a bug may take, from the one on that is known to show it.
+/// Number of seeds to try per bug, starting at the recorded one.
 const SEEDS: u64 = 200;
 
 /// Checks the first or second `half` of the selected bugs.
@@ -33,7 +32,7 @@ fn found(bug: &Bug) -> u64 {
             Ok(_) => {}
         }
     }
-    panic!("{} is not found by the judge of {}; others: {others:?}", bug.name(), bug.promise.name());
+    panic!("{} is not found by the checker of {}; others: {others:?}", bug.name(), bug.promise.name());
 }
 
 // Each group is split in two, so that its halves run in parallel.
@@ -77,7 +76,7 @@ fn every_bug_has_a_seed() {
     assert!(without.is_empty(), "{without:?}");
 }
 
-/// Rare bugs are planted together. One that changed every run would seem needed for the failures of all others.
+/// Rare bugs are enabled together. One that changed every run would seem necessary for the failures of all others.
 #[test]
 #[ignore = "needs the patched build: testing/sim/planted/run"]
 fn rare_bugs_leave_a_calm_run_as_it_is() {
@@ -92,7 +91,7 @@ fn the_search_finds_a_rare_bug() {
     let plant = Some(Plant::Several(RARE.iter().copied().collect()));
     let mut search =
         Search::new(0, move |seed| Options { plant, ..Options::pressed(Scenario::pressed(seed), seed) });
-    // One run of about 25 shows one.
+    // About one run in 25 exposes a rare bug.
     let failure = (0..400).find_map(|_| {
         let options = search.next_run();
         run(options.clone(), false).map(|outcome| search.learn(&options, &outcome)).err()
@@ -107,7 +106,7 @@ fn the_search_finds_a_rare_bug() {
 #[test]
 fn every_judge_has_its_bug() {
     let judged: BTreeSet<Promise> = BUGS.iter().map(|bug| bug.promise).collect();
-    // Logs that differ would take a bug in the consensus library.
+    // Diverging logs would need a bug in the consensus library.
     let without = [Promise::History];
     for promise in Promise::ALL {
         assert_eq!(judged.contains(promise), !without.contains(promise), "{}", promise.name());

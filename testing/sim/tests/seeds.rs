@@ -1,13 +1,13 @@
-//! A few short runs of every scenario. `cargo run -p ostler-sim --release -- --seeds 1000 --jobs 2` does more of them.
+//! A few short runs of every scenario. `cargo run -p ostler-sim --release -- --seeds 1000 --jobs 2` runs more.
 
 use ostler_sim::{Aim, Kind, Options, Scenario, run};
 
-/// Runs it, and fails with the last lines of its trace if a promise is broken. Returns the hash of the trace.
+/// Executes a run and returns its trace hash. Panics with the end of the trace if a promise is violated.
 fn keeps_its_promises(options: Options) -> u64 {
     match run(options.clone(), false) {
         Ok(outcome) => outcome.trace_hash,
         Err(failure) => {
-            // The same again, with its lines.
+            // Repeat the run, keeping the trace.
             let tail = run(options.clone(), true).err().map(|failure| failure.tail).unwrap_or_default();
             let last = tail[tail.len().saturating_sub(60)..].join("\n");
             panic!("{options}: {}\n{last}", failure.why);
@@ -16,7 +16,7 @@ fn keeps_its_promises(options: Options) -> u64 {
 }
 
 fn short(scenario: Scenario, seed: u64) -> Options {
-    // Long enough for every judge to have something to do.
+    // Long enough to exercise every checker.
     Options { faults_ms: 20_000, clients: 5, ..Options::of(scenario, seed) }
 }
 
@@ -75,7 +75,7 @@ fn ensembles_of_one_three_five_and_seven() {
 
 #[test]
 fn a_majority_is_lost_only_when_there_is_an_ensemble() {
-    // The servers of this seed formed their ensemble late. Reads without a majority must be judged all the same.
+    // With this seed the servers bootstrap late. Reads without a quorum must still be checked.
     keeps_its_promises(Options::of(Scenario::NoQuorum, 711249));
 }
 

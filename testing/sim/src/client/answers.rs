@@ -1,4 +1,4 @@
-//! Handles answers and events for a client, and passes them to the judges.
+//! Handles a client's responses and events, and passes them to the checkers.
 
 use ostler_types::{ErrorCode, SessionId, Xid};
 use ostler_wire::keeper::{self, KeeperOp, OUT_OF_MEMORY};
@@ -31,7 +31,7 @@ impl World {
             self.read_only_shown(client);
         }
         let (zxid, xid) = (header.zxid.0, header.xid);
-        // Answers to authentication and events found by setWatches carry no place in the order.
+        // Auth responses, and events triggered by setWatches, carry no zxid.
         if zxid > 0 {
             self.promises.view.shown(client, zxid, self.clients[client].shown)?;
             self.clients[client].shown = zxid;
@@ -43,7 +43,7 @@ impl World {
                 .map_err(|error| format!("client {client} cannot read an event: {error}"))?;
             let change = (event.kind, event.path.into_owned());
             let sets_watches = |sent: &Sent| matches!(sent.op, OpCode::SetWatches | OpCode::SetWatches2);
-            // While a long setWatches arrives, events show no zxid (invariant 7a).
+            // While a server is receiving a long setWatches, events carry no zxid (invariant 7a).
             let is_hidden = zxid <= 0 && !state.is_rearming && state.pending.iter().any(sets_watches);
             let zxid =
                 if is_hidden { state.table.next_event(&judges.chronicle).unwrap_or(zxid) } else { zxid };
@@ -65,10 +65,10 @@ impl World {
             _ => {
                 let expected = state.pending.front().map(|sent| sent.xid);
                 judges.fifo.answered(client, xid.0, expected)?;
-                let sent = state.pending.pop_front().expect("just judged");
+                let sent = state.pending.pop_front().expect("checked above");
                 self.outcome.answers += 1;
                 self.answered(client, &sent, header, body)?;
-                // The next one goes out when there is room.
+                // The pipeline has a free slot for the next request.
                 let soon = self.now + self.random.between(0, 2_000);
                 if self.clients[client].next_request <= soon {
                     self.client_at(client, soon);
@@ -78,7 +78,7 @@ impl World {
         }
     }
 
-    /// An answer must be one that is possible.
+    /// Checks that a response is valid for its request.
     pub(super) fn answered(
         &mut self,
         client: usize,
@@ -103,7 +103,7 @@ impl World {
             What::Records | What::Kill(_) | What::PutBack if error == NO_AUTH => {
                 return broken!(Access, "client {client} is the super user, and may not {:?}", sent.what);
             }
-            // Refused before it had a number: there is no room.
+            // Throttled before it got a sequence number, for lack of disk space or memory.
             What::Write(_) | What::PutBack if error == ErrorCode::ThrottledOp.code() => {}
             What::PutBack if error == ErrorCode::Unimplemented.code() => {}
             What::PutBack => self.write_answered(client, sent, None, zxid, answer)?,
@@ -135,7 +135,7 @@ impl World {
             What::Doubts => self.told_of_doubts(client, &answer)?,
             What::Features => self.told_of_features(client, &answer)?,
             What::Limit if error == 0 => {}
-            What::Limit => Err(format!("client {client} is not told how large a request may be: {error}"))?,
+            What::Limit => Err(format!("client {client} failed to read the request size limit: {error}"))?,
             What::Sync => {
                 let judges = &mut self.promises;
                 judges.order.read(client, zxid, sent.floor, now)?;
@@ -159,8 +159,8 @@ impl World {
         Ok(())
     }
 
-    /// The error of an answer. Keeper's clients have one code for a write over a quota, which is in the log, and for one that found
-    /// no room.
+    /// Returns the error code of a response. Keeper's clients get the same code for a write over a quota, which is in
+    /// the log, and for a write refused for lack of capacity.
     fn error_of(&self, client: usize, sent: &Sent, header: ReplyHeader) -> i32 {
         let state = &self.clients[client];
         if header.err != OUT_OF_MEMORY || !state.has_keepers_codes() {
@@ -187,7 +187,7 @@ impl World {
         let state = &mut self.clients[client];
         judges.order.wrote(client, zxid, sent.floor, self.now)?;
         judges.acknowledged.answered(zxid);
-        // Keeper's writes are none of ZooKeeper's.
+        // Keeper's writes do not decode as ZooKeeper requests.
         if let Ok(request) = Request::decode(sent.op, &sent.body, NO_LIMIT) {
             if let Ok(Response::Path { path }) = &answer
                 && workload::is_sequential(&request)
@@ -205,7 +205,7 @@ impl World {
         judges.answers.judge(&answered, &judges.chronicle, &mut judges.access)
     }
 
-    /// A read must show everything that was there when it was sent, or a serving lease before that.
+    /// Checks that a read reflects all writes visible when it was sent, or one serving lease earlier.
     fn judge_age(&mut self, client: usize, sent: &Sent, zxid: i64) -> Verdict {
         let judges = &mut self.promises;
         if self.clients[client].is_linearizable {
@@ -268,7 +268,7 @@ impl World {
     }
 }
 
-/// The results of a multi, with ZooKeeper's code for a quota.
+/// Replaces Keeper's quota error code with ZooKeeper's in the results of a multi.
 fn translate(answer: &mut Result<Response, i32>) {
     let Ok(Response::Multi { results }) = answer else { return };
     for result in results {
@@ -280,7 +280,7 @@ fn translate(answer: &mut Result<Response, i32>) {
 
 const NO_NODE: i32 = -101;
 
-/// A read that was to set a watch is answered.
+/// Records the watch that a completed read has set.
 fn set_watch(
     table: &mut Table,
     kind: Kind,

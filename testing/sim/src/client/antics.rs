@@ -1,5 +1,5 @@
-//! Clients that misbehave: they vanish, move their session and go on writing on the old connection, guess passwords,
-//! and end their session while requests are under way.
+//! Client misbehaviour: going silent, writing on the old connection of a moved session, guessing passwords, and closing
+//! a session with requests in flight.
 
 use ostler_types::{SessionId, Xid};
 use ostler_wire::{ConnectResponse, Request};
@@ -9,9 +9,9 @@ use crate::world::World;
 use crate::{Micros, Promise, Random};
 
 const SECOND: Micros = 1_000_000;
-/// Pause between two attempts to give a judge without work something to judge.
+/// Interval between two attempts to exercise a checker that has not checked anything yet.
 const AGAIN_US: Micros = 12 * SECOND;
-/// The client uses the old connection of a moved session for so long.
+/// Time for which the client keeps using the old connection of a moved session.
 const HAUNTS_US: Micros = 4 * SECOND;
 
 /// The old connection of a session that its client has moved.
@@ -19,7 +19,7 @@ const HAUNTS_US: Micros = 4 * SECOND;
 pub(super) struct Ghost {
     socket: usize,
     session: SessionId,
-    /// How often the session had been attached.
+    /// Number of times the session had been attached.
     attaches: usize,
     mark: Mark,
     input: Vec<u8>,
@@ -32,10 +32,10 @@ pub(super) struct Ghost {
 pub(super) struct Antics {
     next: Micros,
     count: u64,
-    /// It does nothing until then.
+    /// The client is inactive until this time.
     gone_until: Option<Micros>,
     ghost: Option<Ghost>,
-    /// A connection on which another password was tried.
+    /// A connection on which the client has tried a wrong password.
     probe: Option<(usize, SessionId, Vec<u8>)>,
 }
 
@@ -45,17 +45,17 @@ impl Antics {
         Antics { next, count: 0, gone_until: None, ghost: None, probe: None }
     }
 
-    /// Whether the client is away. It reads nothing then, and gives up its connection when it is back.
+    /// Returns whether the client is inactive. It reads nothing meanwhile, and drops its connection when it resumes.
     pub(super) fn is_gone(&self) -> bool {
         self.gone_until.is_some()
     }
 
-    /// Whether there is an old connection in use.
+    /// Returns whether an old connection is still in use.
     pub(super) fn haunts(&self) -> bool {
         self.ghost.is_some()
     }
 
-    /// The client has its session on another connection.
+    /// Records that the session is established on the new connection.
     pub(super) fn taken_over(&mut self) {
         if let Some(ghost) = &mut self.ghost {
             ghost.is_over = true;
@@ -64,7 +64,7 @@ impl Antics {
 }
 
 impl World {
-    /// Lets the client misbehave. If it vanishes, returns the time when it is back.
+    /// Lets the client misbehave. If it goes silent, returns the time at which it resumes.
     pub(super) fn antics(&mut self, client: usize) -> Option<Micros> {
         let now = self.now;
         if let Some(until) = self.clients[client].antics.gone_until {
@@ -92,11 +92,11 @@ impl World {
         let antics = &mut self.clients[client].antics;
         antics.next = now + pause;
         antics.count += 1;
-        // The first client vanishes often enough for a session to expire in every run.
+        // The first client goes silent often enough for a session to expire in every run.
         let which = if client == 0 && antics.count % 2 == 1 { 0 } else { (client as u64 + antics.count) % 4 };
         match which {
             0 if timeout <= 6 * SECOND => {
-                // Some come back just when their time is over.
+                // Some clients resume right at their session timeout.
                 let percent = if self.random.chance(30) { (88, 102) } else { (120, 190) };
                 let length = timeout * self.random.between(percent.0, percent.1) / 100;
                 return Some(self.vanish_for(client, length));
@@ -114,20 +114,19 @@ impl World {
         None
     }
 
-    /// In the calm after the faults, clients give work to judges that had none before.
+    /// After the faults have ended, exercises the checkers that have not checked anything yet.
     fn drill(&mut self, client: usize, socket: usize) -> Option<Micros> {
         let timeout = self.clients[client].timeout_us();
         let now = self.now;
         if self.is_quiet || self.clients[client].is_closing() {
         } else if self.wants_drill(Promise::Expiry) && timeout <= 4 * SECOND {
             self.drilled.insert(Promise::Expiry, now);
-            // Also if its leader has just begun.
+            // Long enough even if the leader is newly elected.
             return Some(self.vanish_for(client, timeout * 5 / 2));
         } else if self.wants_drill(Promise::Moved) && self.leave_ghost(client, socket) {
-            // This is repeated until a client has lost its session to its new connection. The old connection may end
-            // before that.
+            // Repeated until a session has moved to a new connection. The old connection may close before that.
         } else if self.wants_drill(Promise::Secrets) {
-            // This is repeated until a guess is answered. The server may be just starting.
+            // Repeated until a guess gets a response. The server may still be starting.
             self.probe(client);
         } else if self.wants_drill(Promise::Ended) {
             self.drilled.insert(Promise::Ended, now);
@@ -137,19 +136,19 @@ impl World {
             self.write_short_lived(client);
         } else if self.wants_drill(Promise::Ephemerals) || self.wants_drill(Promise::Sequential) {
             self.drilled.extend([(Promise::Ephemerals, now), (Promise::Sequential, now)]);
-            // Faults may have taken every request that creates their parent.
+            // Faults may have lost every request that creates the parent znode.
             self.clients[client].work.begin_again();
         }
         None
     }
 
-    /// Whether a judge has had no work, and no client has tried to change that within [`AGAIN_US`].
+    /// Returns whether a checker has not checked anything, and no client has tried to exercise it within [`AGAIN_US`].
     pub(crate) fn wants_drill(&self, promise: Promise) -> bool {
         let was_tried = self.drilled.get(&promise).is_some_and(|&at| self.now < at + AGAIN_US);
         !was_tried && self.promises.count(promise) == Some(0)
     }
 
-    /// Returns when it is back.
+    /// Silences the client. Returns the time at which it resumes.
     fn vanish_for(&mut self, client: usize, length: Micros) -> Micros {
         self.note(format_args!("c{client} is silent for {} ms", length / 1_000));
         let until = self.now + length;
@@ -157,7 +156,7 @@ impl World {
         until
     }
 
-    /// The client moves its session to a new connection and goes on writing on the old one. Returns whether it does.
+    /// Moves the session to a new connection and keeps writing on the old one. Returns whether that was possible.
     fn leave_ghost(&mut self, client: usize, socket: usize) -> bool {
         let Some(session) = self.clients[client].session() else { return false };
         if self.clients[client].antics.ghost.is_some() {
@@ -197,12 +196,12 @@ impl World {
         let text = mark.text();
         let set = Request::SetData { path: "/r0".into(), data: Some(text.as_bytes()), version: -1 };
         let mut bytes = Vec::new();
-        // As many as can be told are unanswered: nothing is to be forgotten for this.
+        // Report the maximum number of unanswered writes, so that the servers drop no recorded outcome.
         set.encode(Xid::telling(mark.number as i32, Xid::MOST_UNANSWERED), &mut bytes);
         self.client_sends(socket, bytes);
     }
 
-    /// Asks for its own session with a password that is not its.
+    /// Tries to resume the client's session with a wrong password.
     fn probe(&mut self, client: usize) {
         let Some(session) = self.clients[client].session else { return };
         if self.clients[client].antics.probe.is_some() {
@@ -218,7 +217,7 @@ impl World {
         self.clients[client].antics.probe = Some((socket, session.id, Vec::new()));
     }
 
-    /// Something arrives on a connection that is not the one in use.
+    /// Handles data on a connection other than the current one.
     pub(super) fn other_receives(&mut self, client: usize, socket: usize, bytes: &[u8]) {
         if let Some((_, session, mut input)) =
             self.clients[client].antics.probe.take_if(|(probe, ..)| *probe == socket)
@@ -249,7 +248,7 @@ impl World {
         self.check(result);
     }
 
-    /// A connection that is not the one in use has ended.
+    /// Handles the close of a connection other than the current one.
     pub(super) fn other_disconnected(&mut self, client: usize, socket: usize) {
         let antics = &mut self.clients[client].antics;
         if let Some(ghost) = antics.ghost.take_if(|ghost| ghost.socket == socket) {

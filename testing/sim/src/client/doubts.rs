@@ -1,5 +1,5 @@
-//! Some clients have their writes remembered (docs/reference/protocol.md, "Writes in doubt"). For writes whose answers were lost,
-//! they check the outcome that the servers report.
+//! Writes in doubt (docs/reference/protocol.md, "Writes in doubt"). Some clients ask the servers to record the outcomes
+//! of their writes, and check these outcomes when responses were lost.
 
 use ostler_types::{SessionId, Stat, Xid, Zxid};
 use ostler_wire::{ReplyHeader, Request, Response, WritesInDoubt};
@@ -11,24 +11,24 @@ use crate::world::World;
 
 const PATH: &str = "/zookeeper/ostler/writes";
 
-/// A client's writes without an answer.
+/// A client's writes whose responses were lost.
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
     pub(super) is_asking: bool,
-    /// The generation of its connection, once it has been told.
+    /// The generation of the connection, once the server has reported it.
     generation: Option<u64>,
-    /// Writes without an answer, the session and the generation they were sent in.
+    /// Each write with the session and generation in which it was sent.
     writes: Vec<(SessionId, u64, Sent)>,
 }
 
 impl Client {
-    /// The number of the next request. If writes are to be remembered, it tells how many of them have no answer.
+    /// Returns the next xid. If outcomes are recorded, it encodes the number of unanswered writes.
     pub(super) fn next_xid(&mut self) -> i32 {
         self.xid += 1;
         if self.doubts.is_asking { Xid::telling(self.xid, self.pending.len()).0 } else { self.xid }
     }
 
-    /// A connection is gone, and these requests with it.
+    /// Records the requests of a lost connection as in doubt.
     pub(super) fn leaves_in_doubt(&mut self, sent: impl IntoIterator<Item = Sent>) {
         let (Some(generation), Some(session)) = (self.doubts.generation.take(), self.session()) else {
             return;
@@ -39,7 +39,7 @@ impl Client {
 }
 
 impl World {
-    /// Asks for the outcome of the writes before this connection. Nothing else is sent until the answer is there.
+    /// Queries the outcomes of writes from earlier connections. Nothing else is sent until the response arrives.
     pub(super) fn ask_of_doubts(&mut self, client: usize) {
         if self.clients[client].doubts.is_asking {
             let get = Request::GetData { path: PATH.into(), watch: false };
@@ -47,19 +47,19 @@ impl World {
         }
     }
 
-    /// Judges the outcomes that a server reports. A known outcome is judged like an answer. A write without an outcome
-    /// must never take effect.
+    /// Checks the outcomes that a server reports. A known outcome is checked like a response. A write without an
+    /// outcome must never take effect.
     pub(super) fn told_of_doubts(&mut self, client: usize, answer: &Result<Response, i32>) -> Verdict {
         let Ok(Response::DataAndStat { data: Some(data), stat: Stat { czxid: Zxid(0), .. } }) = answer else {
-            return Err(format!("client {client} is not told what became of its writes: {answer:?}").into());
+            return Err(format!("client {client} failed to query its writes in doubt: {answer:?}").into());
         };
         let record = WritesInDoubt::decode(data)
-            .map_err(|error| format!("client {client} cannot read what became of its writes: {error}"))?;
+            .map_err(|error| format!("client {client} cannot read the outcomes of its writes: {error}"))?;
         let session = self.clients[client].session();
         let doubts = &mut self.clients[client].doubts;
         doubts.generation = Some(record.generation.0);
         for (whose, generation, sent) in std::mem::take(&mut doubts.writes) {
-            // Its own ghost may have written since.
+            // The client may have written on its old connection since.
             if Some(whose) != session || record.written_in.0 > generation {
                 continue;
             }

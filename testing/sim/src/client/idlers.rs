@@ -1,7 +1,7 @@
 //! Clients that only hold a session, as most real ones do most of the time.
 //!
-//! Each is silent between its pings, and has seen no zxid when its session is new. They cost few events, so a fault meets many
-//! sessions, each at another point of its life.
+//! An idle client only sends pings, and has seen no zxid when its session is new. Idle clients cost few events, so a
+//! fault can hit many sessions, each in a different phase.
 
 use ostler_wire::Request;
 
@@ -9,18 +9,18 @@ use super::{Client, Link, What};
 use crate::world::World;
 use crate::{Micros, Random};
 
-/// The timeouts that they ask for: short ones, which a brief fault can outlast.
+/// Session timeouts of idle clients: short enough for a brief fault to outlast them.
 pub(super) const TIMEOUTS_MS: [u32; 3] = [2_000, 3_000, 4_000];
-/// How long a restless one keeps a connection at most.
+/// Upper bounds for the time that a restless client keeps a connection.
 const STAYS_US: [Micros; 3] = [20_000, 500_000, 5_000_000];
 
 #[derive(Debug)]
 pub(super) struct Idler {
-    /// Whether it leaves connections that work.
+    /// Whether the client drops working connections.
     is_restless: bool,
-    /// Whether it may let its session expire before it looks for another server.
+    /// Whether the client may let its session expire before it reconnects.
     pub(super) is_slow: bool,
-    /// When it leaves the one that it has.
+    /// Time at which the client drops its current connection.
     leaves_at: Option<Micros>,
 }
 
@@ -33,7 +33,8 @@ impl Client {
 }
 
 impl World {
-    /// The turn of an idler that has a connection. A restless one moves its session, ends it, or asks for a sync that it may not wait for.
+    /// Runs one iteration of a connected idle client. A restless one moves its session, closes it, or sends a sync and
+    /// may not wait for the response.
     pub(super) fn idle(&mut self, client: usize) {
         let Client { idler: Some(idler), link: Link::Up { socket }, .. } = &mut self.clients[client] else {
             return;

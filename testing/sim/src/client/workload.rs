@@ -21,43 +21,43 @@ mod special;
 use any::ANYTHING;
 pub(super) use keeper::Keeper;
 
-/// Flags of a create.
+/// Create flags.
 const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
-/// Where everything is.
+/// Parent znodes of the workload.
 const PARENTS: [&str; 5] = ["/seq", "/names", EPHEMERALS, GUARDED, FLEETING];
 pub(crate) const EPHEMERALS: &str = "/eph";
-/// Where not everybody may do everything.
+/// Parent of the znodes with restrictive ACLs.
 pub(crate) const GUARDED: &str = "/guarded";
-/// Where containers and TTL znodes are.
+/// Parent of containers and TTL znodes.
 const FLEETING: &str = "/fleeting";
-/// Two with as much data as a request can bring.
+/// Two znodes with as much data as fits into a request.
 const LARGE: [&str; 2] = ["/large", "/larger"];
-/// Znodes everybody writes.
+/// Number of znodes that all clients write.
 const REGISTERS: u64 = 4;
 const REGISTER_PATHS: [&str; REGISTERS as usize] = ["/r0", "/r1", "/r2", "/r3"];
-/// Two that are only written together.
+/// Two znodes that are only written together.
 pub(super) const PAIR: [&str; 2] = ["/one", "/other"];
-/// So many requests of 100 are any that there are.
+/// Percentage of requests that are drawn from the whole protocol.
 const ANY_PERCENT: u64 = 12;
-/// Names that come and go.
+/// Number of znode names that are repeatedly created and deleted.
 const NAMES: u64 = 6;
-/// This client reads.
+/// Index of the client that mostly reads.
 const READER: usize = 3;
-/// A client makes no more ephemerals than this in one session.
+/// Maximum number of ephemerals that a client creates in one session.
 const OWN: usize = 5;
 
-/// What tells a request from every other: it is in the data that it writes.
+/// Unique tag of a request, embedded in the data that it writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Mark {
     pub(crate) client: usize,
     pub(crate) connection: u32,
-    /// Of those on that connection.
+    /// Position of the request on its connection.
     pub(crate) number: u32,
 }
 
 impl Mark {
-    /// The beginning of the data that it marks; the rest, if any, comes behind a space.
+    /// Returns the prefix of the tagged data. Any further data follows after a space.
     pub(crate) fn text(self) -> String {
         format!("{}.{}.{}", self.client, self.connection, self.number)
     }
@@ -72,7 +72,7 @@ impl Mark {
         })
     }
 
-    /// The mark of a write.
+    /// Extracts the tag from an encoded write.
     pub(crate) fn of(op: i32, body: &[u8]) -> Option<Mark> {
         let limits = Limits { max_field_bytes: usize::MAX };
         match Request::decode(OpCode::from_code(op)?, body, limits).ok()? {
@@ -89,38 +89,38 @@ impl Mark {
 /// The purpose of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum What {
-    /// Change something.
+    /// A write.
     Write(Option<Mark>),
     /// A request that every server must refuse, with this error.
     Refused(ErrorCode),
-    /// Read something, and perhaps watch it.
+    /// A read, which may set a watch.
     Read { watch: Option<Kind> },
-    /// Ask for the own watches on a path, or remove them.
+    /// Check or remove the client's watches on a path.
     Watches,
-    /// Wait for what everybody has written.
+    /// Wait for all earlier writes.
     Sync,
-    /// Change who belongs to the ensemble.
+    /// Change the membership.
     Reconfigure,
-    /// End the session.
+    /// Close the session.
     Close,
-    /// Learn the outcome of writes.
+    /// Query the outcomes of writes in doubt.
     Doubts,
     /// Read the servers' records of sessions.
     Records,
-    /// End another client's session.
+    /// Kill another client's session.
     Kill(SessionId),
-    /// Bring back a subtree, if this server knows already that all can do that.
+    /// Restore a subtree, if this server already knows that all servers support it.
     PutBack,
-    /// Learn what Keeper's clients may ask for.
+    /// Query the supported Keeper features.
     Features,
-    /// Learn how large a request may be.
+    /// Query the request size limit.
     Limit,
-    /// Read something as they do.
+    /// A read of Keeper's protocol.
     KeepersReads(KeeperOp),
 }
 
 impl What {
-    /// The purpose of a request that may be any.
+    /// Classifies an arbitrary request.
     fn of(request: &Request<'_>) -> What {
         let read = |is_watching: bool, kind| What::Read { watch: is_watching.then_some(kind) };
         match request {
@@ -130,7 +130,7 @@ impl What {
             | Request::SetAcl { .. }
             | Request::Multi(_) => {
                 let (op, body) = (request.op(), super::body_of(request));
-                // A multi allows less than its operations do alone.
+                // A multi is more restricted than its operations are on their own.
                 match Request::decode(op, &body, Limits { max_field_bytes: usize::MAX }) {
                     Ok(_) => What::Write(Mark::of(op.code(), &body)),
                     Err(_) => What::Refused(ErrorCode::MarshallingError),
@@ -166,26 +166,26 @@ impl What {
 /// The znodes that a client knows.
 #[derive(Debug, Default)]
 pub(crate) struct Work {
-    /// Number of shared znodes that it has asked to be created.
+    /// Number of shared znodes whose creation the client has requested.
     begun: usize,
-    /// Sequential znodes that are there and may be deleted.
+    /// Existing sequential znodes that may be deleted.
     numbered: Vec<String>,
-    /// Its ephemerals.
+    /// The client's ephemerals.
     owned: Vec<String>,
-    /// The last version of a register it has read.
+    /// The register that was read last, and its version.
     version: Option<(String, i32)>,
     ephemerals: u64,
-    /// Steps left of its race with the cleaner.
+    /// Remaining steps of the race with the cleaner.
     race: u32,
 }
 
 impl Work {
-    /// Asks for the shared znodes once more.
+    /// Makes the client create the shared znodes again.
     pub(super) fn begin_again(&mut self) {
         self.begun = 0;
     }
 
-    /// A write of its own is answered.
+    /// Records the response to one of the client's writes.
     pub(super) fn answered(&mut self, answer: &Result<Response, i32>, request: &Request<'_>) {
         if let (Ok(Response::Path { path }), Request::Create(create)) = (answer, request)
             && !path.starts_with(ANYTHING)
@@ -208,7 +208,7 @@ impl Work {
     }
 }
 
-/// Whether it creates a znode with a number, whose parent stays.
+/// Returns whether the request creates a sequential znode under a permanent parent.
 pub(super) fn is_sequential(request: &Request<'_>) -> bool {
     matches!(request, Request::Create(create)
         if [SEQUENTIAL, EPHEMERAL | SEQUENTIAL].contains(&create.flags) && !create.path.starts_with(ANYTHING))
@@ -224,7 +224,7 @@ fn create<'a>(path: &'a str, data: &'a [u8], flags: i32) -> Create<'a> {
 }
 
 impl World {
-    /// A client sends requests, until as many are under way as it may have.
+    /// Sends requests until the client's pipeline is full.
     pub(super) fn work(&mut self, client: usize) {
         while !self.is_quiet
             && self.clients[client].next_request <= self.now
@@ -254,7 +254,7 @@ impl World {
         }
     }
 
-    /// The client of this socket sends a read now, unless it is busy with something else.
+    /// Makes the client of this socket send a read now, unless it is busy.
     pub(crate) fn read_now(&mut self, socket: usize) {
         let client = self.sockets[socket].client;
         let is_free = |state: &Client| {
@@ -279,7 +279,7 @@ impl World {
         self.clients[client].mark
     }
 
-    /// Makes one of the znodes everything else needs. Returns whether there was one to make.
+    /// Creates the next shared znode. Returns false if none is left.
     fn begin(&mut self, client: usize) -> bool {
         let begun = self.clients[client].work.begun;
         let mut single =
@@ -303,9 +303,9 @@ impl World {
     }
 
     fn go_on(&mut self, client: usize) {
-        // One client hardly writes: its reads wait for nothing.
+        // One client rarely writes, so its reads are not delayed by its own writes.
         let writes = if client == READER { 4 } else { 44 };
-        // While the watches of a connection are coming back, none are added or removed.
+        // No watches are added or removed while setWatches is pending.
         if client != READER && self.random.chance(ANY_PERCENT) && !self.clients[client].is_rearming {
             let is_keepers = self.clients[client].keeper.is_some();
             return match self.random.below(10) {
@@ -352,7 +352,7 @@ impl World {
         }
     }
 
-    /// A client ends its session, and sends another write behind that.
+    /// Closes the session, and sends another write after the close request.
     pub(super) fn close_session(&mut self, client: usize) {
         if let Some(session) = self.clients[client].session() {
             self.promises.session_ends.asked(session);
@@ -361,7 +361,7 @@ impl World {
         let mark = self.next_mark(client);
         let text = mark.text();
         let set = Request::SetData { path: "/r0".into(), data: Some(text.as_bytes()), version: -1 };
-        // Nobody will answer this one.
+        // This write gets no response.
         let state = &mut self.clients[client];
         let xid = state.next_xid();
         self.send(client, xid, &set);
@@ -388,7 +388,7 @@ impl World {
                     .iter()
                     .map(|&path| WriteOp::SetData { path: path.into(), data: Some(data), version: -1 })
                     .collect();
-                // Some fail when half is done.
+                // Some multis fail halfway.
                 if self.random.chance(40) {
                     ops.insert(1, WriteOp::Check { path: PAIR[0].into(), version: 1 << 30 });
                 }
@@ -428,7 +428,7 @@ impl World {
     }
 
     fn read_something(&mut self, client: usize) {
-        // While the watches of a connection are coming back, none are added.
+        // No watches are added while setWatches is pending.
         let watch = self.random.chance(40) && !self.clients[client].is_rearming;
         let path = match self.random.below(10) {
             0..5 => format!("/r{}", self.random.below(REGISTERS)),

@@ -1,4 +1,5 @@
-//! Clients that are cut off, stall, do not listen, are gone, come back. Programs are clients too, numbered behind the others.
+//! Client faults: partitions, stalls, unread responses, crashes and reconnects. Programs count as clients, numbered
+//! after the others.
 
 use ostler_types::Xid;
 use ostler_wire::Request;
@@ -9,13 +10,13 @@ use crate::client::Client;
 use crate::program::Program;
 use crate::world::{Event, World};
 
-/// Requests that a client which does not listen sends at a time, and the pause between them.
+/// Requests per batch of a client that does not read responses, and the pause between batches.
 const FLOOD: usize = 60;
 const FLOOD_US: Micros = 20_000;
 
 impl World {
     fn some_client(&mut self) -> Option<usize> {
-        // Idlers are many, and would take nearly all faults.
+        // Idle clients are numerous, and would otherwise receive nearly all faults.
         if self.options.idlers > 0 && self.options.clients > 0 && self.faults.chance(50) {
             return Some(self.faults.random.below(self.options.clients as u64) as usize);
         }
@@ -23,18 +24,18 @@ impl World {
         (clients > 0).then(|| self.faults.random.below(clients) as usize)
     }
 
-    /// When the last absent client comes back.
+    /// Returns the time at which the last absent client reconnects.
     pub(super) fn everybody_is_back(&self) -> Micros {
         let clients = self.clients.iter().filter_map(Client::returns_at);
         clients.chain(self.programs.iter().filter_map(Program::returns_at)).max().unwrap_or(0)
     }
 
-    /// A client that obeys.
+    /// Picks a simulated client, as opposed to a program.
     fn some_stock_client(&mut self) -> Option<usize> {
         self.some_client().filter(|&client| self.program_of(client).is_none())
     }
 
-    /// The connection that a client has, or asks for.
+    /// Returns a client's established or pending connection.
     fn socket_of(&self, client: usize) -> Option<usize> {
         match self.program_of(client) {
             Some(program) => self.program_socket(program),
@@ -42,17 +43,17 @@ impl World {
         }
     }
 
-    /// Until when nothing gets through between a client and a server.
+    /// Returns the end of the partition between a client and a server.
     pub(crate) fn cut_from(&self, client: usize, server: usize) -> Micros {
         self.faults.cuts.get(&(client, server)).copied().unwrap_or(0)
     }
 
-    /// Until when a client takes no answers.
+    /// Returns the time until which a client reads no responses.
     pub(crate) fn deaf_until(&self, client: usize) -> Micros {
         self.faults.manners.get(&client).map_or(0, |manners| manners.deaf_until.max(manners.stalled_until))
     }
 
-    /// Until when a client does nothing.
+    /// Returns the time until which a client is stalled.
     pub(crate) fn stalled_until(&self, client: usize) -> Micros {
         self.faults.manners.get(&client).map_or(0, |manners| manners.stalled_until)
     }
@@ -96,7 +97,7 @@ impl World {
     pub(super) fn inject_client_stall(&mut self) -> bool {
         let Some(client) = self.some_client() else { return false };
         let program = self.program_of(client);
-        // A client that is away has lost its requests. It must not stall as well, which would only delay them.
+        // An absent client has lost its requests. A stall would only delay them, so the two must not be combined.
         if program.is_none() && self.clients[client].is_away() {
             return false;
         }
@@ -111,10 +112,10 @@ impl World {
         true
     }
 
-    /// A client does nothing for so long.
+    /// Stalls a client for `length`.
     pub(crate) fn stall(&mut self, client: usize, length: Micros) {
         let manners = self.faults.manners.entry(client).or_default();
-        // What waits for the end of an earlier, longer one still does.
+        // An earlier, longer stall stays in effect.
         manners.stalled_until = manners.stalled_until.max(self.now + length);
     }
 
@@ -133,7 +134,7 @@ impl World {
         true
     }
 
-    /// Pings. The client does not read the answers.
+    /// Sends a batch of pings whose responses the client does not read.
     pub(super) fn flood(&mut self, client: usize, socket: usize) {
         let is_over = self.deaf_until(client) <= self.now
             || self.is_calm
@@ -150,7 +151,7 @@ impl World {
 
     pub(super) fn inject_client_vanish(&mut self) -> bool {
         let Some(client) = self.some_client() else { return false };
-        // Often for longer than its session lasts.
+        // Often for longer than the session timeout.
         let away = if self.faults.chance(50) {
             self.faults.between(10_000, 3 * SECOND)
         } else {

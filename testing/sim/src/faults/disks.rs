@@ -1,4 +1,4 @@
-//! Disks that are slow, fail, become full, are replaced, or hold something else than they should. And memory that is short.
+//! Disk faults (slow, failing, full, replaced, corrupt) and memory shortage.
 
 use ostler_types::NodeId;
 
@@ -45,7 +45,7 @@ impl World {
 
     pub(super) fn inject_full_disk(&mut self) -> bool {
         let length = 2 * self.faults.length();
-        // One disk fills up, or all of them, as when the same program fills them.
+        // One disk fills up, or all do, as when the same application fills them.
         let all = self.faults.chance(25);
         let one = self.some_server();
         for server in 0..self.servers.len() {
@@ -83,7 +83,7 @@ impl World {
         true
     }
 
-    /// A server gets an empty disk, and starts again.
+    /// Replaces a server's disk with an empty one, and restarts the server.
     pub(super) fn wipe(&mut self, server: usize) {
         self.die(server, false);
         self.note(format_args!("s{} gets an empty disk", server + 1));
@@ -103,7 +103,7 @@ impl World {
         let state = process.state.read();
         let members = state.membership();
         let voters = process.core.status().membership.voters;
-        // A change that is under way, or may be, counts on the present members.
+        // A change that is or may be in progress relies on the current members.
         let is_changing = members.pending.is_some() || self.faults.last_reconfig + 10 * SECOND > self.now;
         if is_changing || self.servers[server].is_unborn || self.may_hold_divergence() {
             return false;
@@ -116,7 +116,8 @@ impl World {
         left > voters.len() / 2
     }
 
-    /// Whether a leader would notice an old disk of this server before it does harm. That needs a leader that stays.
+    /// Returns whether a leader would detect an old disk of this server before it does harm. That requires a stable
+    /// leader.
     fn may_forget(&mut self, server: usize) -> bool {
         let is_armed = self.servers.iter().any(|server| server.dies_after.is_some() || server.may_fail)
             || self.servers.iter().any(|server| server.slow_disk.0 > self.now);
@@ -130,7 +131,7 @@ impl World {
     pub(super) fn inject_old_disk(&mut self) -> bool {
         let server = self.faults.random.below(self.servers.len() as u64) as usize;
         let Some((copy, node)) = self.servers[server].copy.take() else {
-            // A copy is made now, and put back another time.
+            // The copy is taken now and restored by a later fault.
             let machine = &mut self.servers[server];
             if machine.is_unborn || machine.is_suspect {
                 return false;
@@ -154,7 +155,7 @@ impl World {
         let down = self.faults.between(50_000, 2 * SECOND);
         self.at(down, Event::Fault(Fault::Start { server }));
         if is_replaced {
-            // Another disk has taken its place in the ensemble.
+            // Another disk has replaced this node in the ensemble.
             self.rare("disks that came back after they had been replaced");
             let later = self.faults.between(4 * SECOND, 9 * SECOND);
             self.at(later, Event::Fault(Fault::Wipe { server, node }));
@@ -186,7 +187,7 @@ impl World {
         is_damaged
     }
 
-    /// A snapshot is damaged while the server runs: it must not be taken by others, nor started from.
+    /// Corrupts a snapshot of a running server. No server may install it or start from it.
     pub(super) fn inject_rot(&mut self) -> bool {
         let server = self.some_server();
         if self.servers[server].process.is_none() || !self.may_lose_disk(server) {
@@ -212,7 +213,7 @@ impl World {
         if length == 0 {
             return false;
         }
-        // Most of a segment are zeros behind its records: rather flip something at its beginning.
+        // Most of a segment is zeros after the records, so prefer its beginning.
         let most = if self.faults.chance(50) { length.min(4_096) } else { length };
         let (at, bit) = (self.faults.random.below(most) as usize, self.faults.random.below(8));
         disk.damage(file, |bytes| bytes[at] ^= 1 << bit);
@@ -221,7 +222,7 @@ impl World {
         true
     }
 
-    /// Nothing that was prepared goes wrong any more.
+    /// Cancels all armed disk faults.
     fn disarm(&mut self) {
         for server in &mut self.servers {
             server.dies_after = None;

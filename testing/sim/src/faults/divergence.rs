@@ -1,8 +1,8 @@
-//! A server whose state departs from the log, and the judge of what follows: that server gives up its data, and no other one does
+//! State divergence of one server, and its checker: that server must discard its data, and no other server may
 //! (invariant 4).
 //!
-//! The change is a boot registration for a server that does not exist. The agreement digest covers it and snapshots carry it, but no client
-//! can see it, so the other judges keep their rules.
+//! The injected change is a boot registration for a nonexistent server. The agreement digest covers it and snapshots
+//! carry it, but no client can see it, so the other checkers are unaffected.
 
 use std::collections::BTreeSet;
 
@@ -18,12 +18,12 @@ pub(crate) const DIVERGED_SLOT: Slot = Slot(200);
 /// Servers compare their digests after entries whose index is a multiple of this.
 const CHECKPOINT_ENTRIES: u64 = 64;
 
-/// The one divergence of a run.
+/// The divergence of a run; there is at most one.
 #[derive(Debug)]
 pub(crate) struct Divergence {
-    /// The last entry that was applied before it.
+    /// The last entry applied before the divergence.
     after: u64,
-    /// Nodes that have had the wrong state. A snapshot passes it on.
+    /// Nodes that have had the wrong state. Snapshots spread it.
     nodes: BTreeSet<u64>,
 }
 
@@ -65,14 +65,15 @@ impl World {
         }
     }
 
-    /// Whether a disk may still hold the wrong state. Its server may give up its data at any time.
+    /// Returns whether a disk may still hold the wrong state. Its server may discard its data at any time.
     pub(crate) fn may_hold_divergence(&self) -> bool {
         let holds =
             |divergence: &Divergence| self.servers.iter().any(|it| divergence.nodes.contains(&it.node));
         self.faults.divergence.as_ref().is_some_and(holds)
     }
 
-    /// Judges a server's decision to give up its data. A correct server is outvoted only if the wrong state has reached a majority.
+    /// Checks a server's decision to discard its data. A correct server is outvoted only if the wrong state has reached
+    /// a majority.
     pub(crate) fn judge_verdict(&mut self, server: usize, index: LogIndex) -> Verdict {
         self.track_divergence(server);
         let (node, voters) = (self.servers[server].node, usize::from(self.options.servers));
@@ -80,13 +81,14 @@ impl World {
             Some(Divergence { nodes, .. }) if nodes.contains(&node) || nodes.len() > voters / 2 => Ok(()),
             _ => broken!(
                 Agreement,
-                "server {} has the correct state after entry {index}, and gives it up",
+                "server {} has the correct state after entry {index}, but discards it",
                 server + 1
             ),
         }
     }
 
-    /// A server that runs with the wrong state although a majority has computed another digest at the last checkpoint.
+    /// Returns a server that runs with the wrong state although a majority computed another digest at the last
+    /// checkpoint.
     pub(crate) fn undetected_divergence(&self) -> Option<u8> {
         let divergence = self.faults.divergence.as_ref()?;
         let wrong = self.servers.iter().find(|server| runs_diverged(server))?;

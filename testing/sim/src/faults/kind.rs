@@ -5,81 +5,81 @@ use super::named::named;
 named! {
     /// A kind of fault.
     Kind {
-        /// A process ends without warning, or its whole machine does, and starts again later.
+        /// A process or its whole machine crashes, and restarts later.
         Crash = "crash",
         /// All machines lose power at once.
         PowerCut = "power-cut",
-        /// A process ends between two effects of its core.
+        /// A process crashes between two effects of its core.
         CrashAtEffect = "crash-at-effect",
-        /// A process ends before, in the middle of or after an operation of its disk: a write, a rename, an fsync.
+        /// A process crashes before, during or after a disk operation: a write, a rename, an fsync.
         CrashAtDisk = "crash-at-disk",
-        /// Nothing of a process runs for a while; its machine's sockets go on.
+        /// A process is paused for a while; the kernel still serves its sockets.
         Pause = "pause",
-        /// The same for longer than sessions last.
+        /// A process is paused for longer than the session timeout.
         LongPause = "long-pause",
-        /// A process is told to stop: it hands over, answers what it has read, ends, and starts again later.
+        /// A process shuts down gracefully: it hands over, answers pending requests, exits, and restarts later.
         Stop = "stop",
-        /// The leader hands over.
+        /// The leader hands over its leadership.
         HandOver = "hand-over",
-        /// The leader's process ends, having handed over or not; everything else is well.
+        /// The leader's process exits, with or without a handover; nothing else fails.
         LeaderEnd = "leader-end",
-        /// Nothing gets from one server to another, or in both directions, and nobody is told.
+        /// Traffic between two servers is silently dropped, in one or both directions.
         Block = "block",
-        /// A server hears nobody, or is heard by nobody, or both.
+        /// A server cannot receive, cannot send, or both.
         Isolate = "isolate",
-        /// Some pairs of servers cannot talk: two halves, a ring, or all through one server only.
+        /// The network is partitioned: into halves, a ring, or halves bridged by one server.
         Partition = "partition",
-        /// No server hears another one, for longer than any client is served without a majority.
+        /// All servers are isolated, for longer than clients are served without a quorum.
         NoQuorum = "no-quorum",
-        /// The link from one server to another breaks. Data under way may still arrive, or a part of it.
+        /// The link from one server to another breaks. Data in flight may still arrive, fully or in part.
         BreakLink = "break-link",
-        /// A link that breaks again and again.
+        /// A link breaks repeatedly.
         FlakyLink = "flaky-link",
-        /// Everything from one server to another takes longer.
+        /// The latency from one server to another increases.
         SlowLink = "slow-link",
-        /// Everything from and to a server takes longer.
+        /// The latency of all links of a server increases.
         SlowServer = "slow-server",
-        /// Frames of clients' commands and of consensus arrive twice.
+        /// Consensus frames and forwarded commands are delivered twice.
         TwiceSent = "twice-sent",
         /// Each fsync takes longer.
         SlowDisk = "slow-disk",
-        /// A disk does nothing for seconds.
+        /// A disk stalls for seconds.
         StalledDisk = "stalled-disk",
-        /// An operation of a disk fails.
+        /// A disk operation fails.
         DiskError = "disk-error",
         /// A disk is full for a while.
         FullDisk = "full-disk",
-        /// A server has no memory for a larger tree for a while.
+        /// A server is too short of memory to grow the tree for a while.
         ShortMemory = "short-memory",
         /// A server's disk is replaced by an empty one.
         WipedDisk = "wiped-disk",
-        /// An old copy of a server's disk is put back.
+        /// A server's disk is restored from an old copy.
         OldDisk = "old-disk",
         /// Bits of a file flip while its server is down.
         FlippedBits = "flipped-bits",
-        /// Bits of a file flip under a running server.
+        /// Bits of a file flip while its server is running.
         Rot = "rot",
         /// The state of a running server changes without a log entry.
         Diverge = "diverge",
-        /// The wall clock of a server jumps, and is put right, or not.
+        /// A server's wall clock jumps, and may be corrected later.
         WallJump = "wall-jump",
-        /// A server's clocks change their speed.
+        /// The drift of a server's clocks changes.
         ClockRate = "clock-rate",
-        /// A client asks for a server to be added, changed or removed.
+        /// A client requests that a server be added, changed or removed.
         Reconfig = "reconfig",
-        /// Nothing gets through between a client and a server.
+        /// Traffic between a client and a server is dropped.
         ClientBlock = "client-block",
-        /// A client's connection is reset, in the middle of a frame if one is under way.
+        /// A client's connection is reset, in the middle of a frame if one is in flight.
         ClientReset = "client-reset",
-        /// A client does nothing for a while, as in a long garbage collection.
+        /// A client stalls for a while, as in a long garbage collection.
         ClientStall = "client-stall",
-        /// A client sends and takes no answers.
+        /// A client sends requests and reads no responses.
         ClientDeaf = "client-deaf",
-        /// A client's machine is gone without a word; it comes back later, perhaps after its session has expired.
+        /// A client's machine disappears silently and returns later, possibly after its session has expired.
         ClientVanish = "client-vanish",
-        /// A client goes to another server while its old connection is still there.
+        /// A client connects to another server while its old connection is still open.
         ClientMove = "client-move",
-        /// Many clients are dropped at once, and return.
+        /// Many clients are disconnected at once, and reconnect.
         Storm = "storm",
     }
 }

@@ -1,6 +1,6 @@
-//! Draws faults, carries them out, and mends them.
+//! Draws faults, injects them, and ends them.
 //!
-//! Faults have a random generator of their own, so that leaving one out changes little about the others.
+//! Faults use their own random generator, so that omitting one hardly changes the others.
 
 mod clients;
 mod disks;
@@ -26,74 +26,74 @@ use crate::world::{Event, World};
 use crate::{Micros, Options, Random};
 
 const SECOND: Micros = 1_000_000;
-/// So many faults of 100 wait for a moment, if they can.
+/// Percentage of faults that wait for a trigger, among those that can.
 const WAITING_PERCENT: u64 = 25;
 
-/// Something that goes wrong, or right again.
+/// An event that starts or ends a fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
-    /// The next one is drawn.
+    /// Draw the next fault.
     Next,
-    /// One that has waited for a moment of this server.
+    /// Inject a fault whose trigger has fired on this server.
     Aimed { aim: Aim, server: usize },
-    /// Under pressure, one that a step has drawn. It hits this server, or any.
+    /// Under pressure: inject the fault that follows a step, on this server or on any.
     Follows { server: Option<usize> },
-    /// Under pressure, a young connection is reset.
+    /// Under pressure: reset a new connection.
     Reset { socket: usize },
-    /// Chance takes another course from now on.
+    /// Reseed the random generators.
     Turn,
-    /// A process is started again.
+    /// Restart a process.
     Start { server: usize },
-    /// The leader, having handed over, ends.
+    /// Stop the leader after its handover.
     StopGracefully { server: usize },
-    /// A look at a process that was told to stop.
+    /// Poll a process that is shutting down.
     Stopping { server: usize, life: u64, until: Micros },
-    /// A server's disk is replaced by an empty one.
+    /// Replace a server's disk with an empty one.
     Wipe { server: usize, node: u64 },
-    /// A disk has space again.
+    /// Free space on a full disk.
     MakeRoom { server: usize },
-    /// A wall clock shows the right time again.
+    /// Correct a wall clock.
     PutClockRight { server: usize },
-    /// Bytes of a client that takes no answers.
+    /// Send more requests from a client that reads no responses.
     Flood { client: usize, socket: usize },
-    /// A client's old connection is closed at last.
+    /// Close a client's old connection.
     CloseOld { socket: usize },
 }
 
-/// The state of the faults.
+/// State of the fault injector.
 #[derive(Debug)]
 pub(crate) struct Faults {
     pub(crate) mix: Mix,
     random: Random,
     pressure: Option<Pressure>,
-    /// How many were drawn, those left out included.
+    /// Number of faults drawn, including omitted ones.
     drawn: u64,
     limit: u64,
     skipped: BTreeSet<u64>,
-    /// Those that wait, each with the number of moments that pass before.
+    /// Faults that wait for a trigger, each with the number of occurrences still to skip.
     waiting: Vec<(Aim, u32)>,
-    /// The server that the next one must hit, and the one that the last one has hit.
+    /// The server that the next fault must hit, and the one that the last fault hit.
     target: Option<usize>,
     hit: Option<usize>,
-    /// How many there were of each kind.
+    /// Number of injected faults by kind.
     pub(crate) counts: BTreeMap<Kind, u64>,
-    /// Until the state of this server's disk is known, nothing else may go wrong: an old disk that votes before anybody
-    /// notices could lose acknowledged entries.
+    /// A server whose disk may be outdated. No other fault is injected until that is resolved, because an old disk that
+    /// votes undetected could lose acknowledged entries.
     pub(crate) delicate: Option<usize>,
     pub(crate) divergence: Option<divergence::Divergence>,
     manners: BTreeMap<usize, Manners>,
-    /// Nothing gets through between a client and a server before, either way.
+    /// End of the partition, in both directions, between each client and server.
     cuts: BTreeMap<(usize, usize), Micros>,
-    /// When a client asked for another membership last.
+    /// Time of the last reconfig request.
     last_reconfig: Micros,
 }
 
-/// A client's faults.
+/// Active faults of a client.
 #[derive(Clone, Copy, Debug, Default)]
 struct Manners {
-    /// It does nothing before.
+    /// The client is stalled until this time.
     stalled_until: Micros,
-    /// It takes no answers before.
+    /// The client reads no responses until this time.
     deaf_until: Micros,
 }
 
@@ -104,12 +104,13 @@ impl Faults {
         if let Some(only) = &options.only {
             mix.weights.retain(|kind, _| only.contains(kind));
         }
-        // Members must not change while a disk is damaged unnoticed, because that changes which servers are a majority.
+        // The membership must not change while disk corruption is undetected, because that changes which servers form a
+        // majority.
         if mix.has(Kind::Reconfig) {
             mix.weights.remove(&Kind::Rot);
             mix.weights.remove(&Kind::Diverge);
         }
-        // A server alone has no others, and nobody to get its data from.
+        // A single server has no peers, and so cannot recover its data from them.
         if options.servers == 1 {
             mix.weights.retain(|kind, _| kind.suits_one());
         }
@@ -141,12 +142,12 @@ impl Faults {
         self.random.chance(percent)
     }
 
-    /// How long something lasts.
+    /// Draws the duration of a fault.
     fn length(&mut self) -> Micros {
         if self.chance(60) { self.span(10_000, 2 * SECOND) } else { self.span(SECOND, 9 * SECOND) }
     }
 
-    /// The same between two bounds, which hold without pressure.
+    /// Draws a duration between two bounds. Under pressure it may be shorter.
     fn span(&mut self, from: Micros, to: Micros) -> Micros {
         let usual = self.between(from, to);
         self.lasting(usual)
@@ -154,7 +155,7 @@ impl Faults {
 }
 
 impl Kind {
-    /// Whether it can happen to a server alone.
+    /// Returns whether the fault applies to a single-server ensemble.
     fn suits_one(self) -> bool {
         use Kind::*;
         !matches!(
@@ -179,7 +180,7 @@ impl Kind {
 }
 
 impl World {
-    /// Begins the faults.
+    /// Starts injecting faults.
     pub(crate) fn begin_faults(&mut self) {
         if !self.faults.mix.weights.is_empty() {
             let first = self.faults.pressure.as_ref().map_or(3 * SECOND, |pressure| pressure.from);
@@ -190,8 +191,8 @@ impl World {
         }
     }
 
-    /// Ends the faults, and mends links and disks. Data that a link holds up stays so for its time, or later data would
-    /// overtake it. Returns the time when all of that is over.
+    /// Stops injecting faults, and repairs links and disks. Data delayed on a link keeps its delay, because later data
+    /// would otherwise overtake it. Returns the time at which all faults are over.
     pub(crate) fn end_faults(&mut self) -> Micros {
         self.note(format_args!("calm"));
         self.is_calm = true;
@@ -215,23 +216,23 @@ impl World {
             over = over.max(manners.stalled_until).max(manners.deaf_until);
         }
         self.trouble(over);
-        // A client that is away for longer comes back to healthy servers.
+        // A client that is absent for longer reconnects to healthy servers.
         self.everybody_is_back().max(over)
     }
 
-    /// Since when nothing has been wrong with servers and their network but what always is in this scenario.
+    /// Returns the time since which servers and network have had no faults, except the scenario's permanent ones.
     pub(crate) fn steady_since(&self) -> Micros {
         let since = self.trouble_until + self.options.scenario.slack_us();
         if self.is_steady() { since.min(self.now) } else { self.now }
     }
 
-    /// Whether nothing is wrong with servers and their network at this moment.
+    /// Returns whether servers and network are free of faults now.
     pub(crate) fn is_steady(&self) -> bool {
         let all: Vec<usize> =
             (0..self.servers.len()).filter(|&server| !self.servers[server].is_spare).collect();
         let is_well = |&server: &usize| {
             let server = &self.servers[server];
-            // A server that has to fetch a snapshot first is not in touch.
+            // A server that is fetching a snapshot is not in contact with the leader yet.
             let is_there = server.process.as_ref().is_some_and(|process| process.fetch.is_none());
             is_there && server.paused_until <= self.now && server.stalled_until <= self.now
         };
@@ -281,7 +282,7 @@ impl World {
                 }
             }
             Fault::Stopping { server, life, until } => self.go_on_stopping(server, life, until),
-            // It may have got another one meanwhile.
+            // The server may have got another disk meanwhile.
             Fault::Wipe { server, node } if self.servers[server].node != node => {}
             Fault::Wipe { server, .. } => self.wipe(server),
             Fault::MakeRoom { server } => {
@@ -302,14 +303,14 @@ impl World {
         }
     }
 
-    /// Draws a fault and has it happen, to this server or any.
+    /// Draws a fault and injects it, on `target` or on any server.
     fn go_on_with_faults(&mut self, target: Option<usize>) {
         if !self.is_delicate_over() || self.faults.drawn >= self.faults.limit || !self.bears_more() {
             return;
         }
         let mix = self.faults.mix.clone();
         let victim = self.faults.pressure.as_ref().and_then(|pressure| pressure.victim);
-        // Not everything is possible at any time.
+        // Some faults are impossible in the current state, so retry.
         for _ in 0..4 {
             let Some(kind) = mix.draw(&mut self.faults.random) else { return };
             if victim.is_some() && kind.hits_all() {
@@ -333,14 +334,14 @@ impl World {
         }
     }
 
-    /// Whether the state of the delicate server's disk is known, so that other faults may come.
+    /// Returns whether the possibly outdated disk is resolved, so that other faults may follow.
     fn is_delicate_over(&mut self) -> bool {
         let Some(server) = self.faults.delicate else { return true };
         let machine = &self.servers[server];
         let has_leader =
             machine.process.as_ref().is_some_and(|process| process.core.status().leader.is_some());
         if has_leader && machine.started + 3 * SECOND < self.now {
-            // No leader has complained, so the disk lacks no acknowledged entry.
+            // No leader has rejected the disk, so it lacks no acknowledged entry.
             self.faults.delicate = None;
             self.servers[server].is_suspect = false;
             self.rare("old or damaged disks that did no harm");
@@ -349,7 +350,7 @@ impl World {
         false
     }
 
-    /// A server: leaders are the interesting ones.
+    /// Picks a server, preferring the leader.
     fn some_server(&mut self) -> usize {
         let servers = self.servers.len() as u64;
         let server = match (self.faults.target, self.leader()) {
@@ -361,7 +362,7 @@ impl World {
         server
     }
 
-    /// Two servers, of which the first may be the leader; nothing if there is one only.
+    /// Picks two servers, of which the first may be the leader. Returns `None` for a single server.
     fn two_servers(&mut self) -> Option<(usize, usize)> {
         let servers = self.servers.len();
         let server = self.some_server();
@@ -375,7 +376,7 @@ impl World {
             .position(|server| server.process.as_ref().is_some_and(|process| process.core.is_leader()))
     }
 
-    /// Has it happen, to this server if it is one's; returns whether that was possible.
+    /// Injects a fault, on `target` if it affects a single server. Returns whether that was possible.
     fn strike(&mut self, kind: Kind, target: Option<usize>) -> bool {
         (self.faults.target, self.faults.hit) = (target, None);
         let has_happened = self.inject(kind);

@@ -1,4 +1,4 @@
-//! Moments in the life of a server at which a fault does most harm, and faults that wait for them.
+//! Triggers: server events at which a fault does most harm, and faults that wait for them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,49 +10,49 @@ use crate::world::{Event, World};
 use crate::{Micros, Random};
 
 named! {
-    /// A moment at which a server should not be disturbed.
+    /// A server event that can trigger a fault.
     Moment {
-        /// Its process has started, on the data of the one before.
+        /// The process has restarted with existing data.
         Start = "start",
-        /// It has a link to another server.
+        /// A link to another server is established.
         Link = "link",
-        /// It reports to a leader for the first time since it has started.
+        /// The server sends its first report to a leader since it started.
         Report = "report",
-        /// A new term, or its vote, is on the way to its disk. Nobody has heard of it yet.
+        /// A new term or vote is being written to disk, and has not been sent yet.
         Vote = "vote",
-        /// It leads.
+        /// The server becomes leader.
         Lead = "lead",
-        /// It knows of no leader any more.
+        /// The server loses its leader.
         Orphan = "orphan",
-        /// It is asked to hand over.
+        /// The server is asked to hand over its leadership.
         HandOver = "hand-over",
-        /// The expiry of a session is on the way to its disk.
+        /// A session expiry is being written to disk.
         Expiry = "expiry",
-        /// A client returns to it with a session.
+        /// A client reconnects with an existing session.
         Return = "return",
-        /// It begins to write a snapshot.
+        /// The server starts writing a snapshot.
         Snapshot = "snapshot",
-        /// It begins to fetch another server's snapshot.
+        /// The server starts fetching another server's snapshot.
         Fetch = "fetch",
-        /// It has that snapshot, and is about to take it for its state.
+        /// The server is about to install a fetched snapshot.
         Install = "install",
-        /// It has applied a change of the members.
+        /// The server has applied a membership change.
         Members = "members",
-        /// It gets a place in an ensemble.
+        /// The server joins an ensemble.
         Join = "join",
-        /// Its disk has no room for more entries.
+        /// The disk has no space for more entries.
         Full = "full",
     }
 }
 
-/// A fault that waits for a moment. Displayed, it is as on the command line.
+/// A fault that waits for a trigger. `Display` gives its command-line form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Aim {
     pub kind: Kind,
     pub moment: Moment,
-    /// So many such moments pass before, on any server.
+    /// Occurrences of the trigger to skip, on any server.
     pub passed: u32,
-    /// Between the moment and the fault.
+    /// Delay between the trigger and the fault.
     pub delay: Micros,
 }
 
@@ -68,19 +68,18 @@ impl FromStr for Aim {
 
     fn from_str(text: &str) -> Result<Aim, String> {
         let form = || {
-            "a fault that waits for a moment looks like crash@vote.0+150: at the first vote, after 150 us"
-                .to_owned()
+            "expected FAULT@TRIGGER.N+US; crash@vote.0+150 is a crash 150 us after the first vote".to_owned()
         };
         let (kind, rest) = text.split_once('@').ok_or_else(form)?;
         let (moment, rest) = rest.split_once('.').ok_or_else(form)?;
         let (passed, delay) = rest.split_once('+').ok_or_else(form)?;
-        let kind: Kind = kind.parse().map_err(|others| format!("there is no fault {kind}; {others}"))?;
+        let kind: Kind = kind.parse().map_err(|others| format!("unknown fault {kind}; {others}"))?;
         if !kind.may_wait() {
-            return Err(format!("{kind} hits no server at a moment of its own"));
+            return Err(format!("{kind} cannot wait for a trigger"));
         }
         Ok(Aim {
             kind,
-            moment: moment.parse().map_err(|others| format!("there is no moment {moment}; {others}"))?,
+            moment: moment.parse().map_err(|others| format!("unknown trigger {moment}; {others}"))?,
             passed: passed.parse().map_err(|_| form())?,
             delay: delay.parse().map_err(|_| form())?,
         })
@@ -88,7 +87,7 @@ impl FromStr for Aim {
 }
 
 impl Kind {
-    /// Whether it can wait for a moment, and then hit the server whose moment it is.
+    /// Returns whether the fault can wait for a trigger and then hit the server on which it fired.
     pub(crate) fn may_wait(self) -> bool {
         use Kind::*;
         matches!(
@@ -116,11 +115,11 @@ impl Kind {
     }
 }
 
-/// Between a moment and its fault at most. A disk needs 0.2 to 3 ms for an fsync, and a message half of that.
+/// Upper bounds for the delay after a trigger. An fsync takes 0.2 to 3 ms, and a message half of that.
 pub(super) const DELAYS: [Micros; 4] = [200, 3_000, 50_000, 1_000_000];
 
 impl Aim {
-    /// A fault of this kind, at any moment.
+    /// Draws a trigger and a delay for a fault of this kind.
     pub(crate) fn draw(kind: Kind, random: &mut Random) -> Aim {
         let moment = random.pick(Moment::ALL);
         let longest = random.pick(&DELAYS);
@@ -129,7 +128,7 @@ impl Aim {
 }
 
 impl World {
-    /// A moment of a server has come. The faults that waited for it follow.
+    /// Fires a trigger on a server, and schedules the faults that waited for it.
     pub(crate) fn moment(&mut self, server: usize, moment: Moment) {
         self.reaches(Some(server), moment.name());
         let mut due = Vec::new();
@@ -147,7 +146,7 @@ impl World {
         }
     }
 
-    /// A fault that has waited happens, if it still can.
+    /// Injects a triggered fault, if it is still possible.
     pub(super) fn aimed(&mut self, aim: Aim, server: usize) {
         if self.is_calm || !self.is_delicate_over() {
             return;
@@ -168,12 +167,12 @@ mod tests {
         assert_eq!(aim.to_string(), "crash@vote.2+150");
         assert_eq!("crash@vote.2+150".parse(), Ok(aim));
         for (text, why) in [
-            ("crash", "looks like"),
-            ("crash@vote", "looks like"),
-            ("crash@vote.x+1", "looks like"),
-            ("weather@vote.0+1", "there are crash"),
-            ("crash@noon.0+1", "there are start"),
-            ("storm@vote.0+1", "hits no server"),
+            ("crash", "expected FAULT@"),
+            ("crash@vote", "expected FAULT@"),
+            ("crash@vote.x+1", "expected FAULT@"),
+            ("weather@vote.0+1", "valid values: crash"),
+            ("crash@noon.0+1", "valid values: start"),
+            ("storm@vote.0+1", "cannot wait"),
         ] {
             let refusal = text.parse::<Aim>().unwrap_err();
             assert!(refusal.contains(why), "{text}: {refusal}");

@@ -1,6 +1,7 @@
-//! Things that have a name on the command line.
+//! A macro for enums whose variants have command-line names.
 
-/// An enum whose members have a name, for the command line and for summaries, and a description: their documentation.
+/// Defines an enum whose variants have a name, for the command line and summaries, and a description taken from their
+/// doc comment.
 macro_rules! named {
     ($(#[doc = $about:literal])+ $enum:ident { $($(#[doc = $doc:literal])+ $member:ident = $name:literal,)+ }) => {
         $(#[doc = $about])+
@@ -12,14 +13,14 @@ macro_rules! named {
         impl $enum {
             pub const ALL: &[$enum] = &[$($enum::$member,)+];
 
-            /// As on the command line and in summaries.
+            /// Returns the name used on the command line and in summaries.
             pub fn name(self) -> &'static str {
                 match self {
                     $($enum::$member => $name,)+
                 }
             }
 
-            /// A description, in a sentence.
+            /// Returns a one-sentence description.
             pub fn about(self) -> &'static str {
                 match self {
                     $($enum::$member => concat!($($doc),+).trim_ascii(),)+
@@ -39,7 +40,7 @@ macro_rules! named {
             fn from_str(name: &str) -> Result<$enum, String> {
                 $enum::ALL.iter().copied().find(|member| member.name() == name).ok_or_else(|| {
                     let names: Vec<&str> = $enum::ALL.iter().map(|member| member.name()).collect();
-                    format!("there are {}", names.join(", "))
+                    format!("valid values: {}", names.join(", "))
                 })
             }
         }

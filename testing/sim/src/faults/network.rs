@@ -1,4 +1,4 @@
-//! Links that are slow, break or go silent.
+//! Network faults: slow, broken and silently blocked links.
 
 use super::SECOND;
 use crate::Micros;
@@ -60,7 +60,7 @@ impl World {
     }
 
     pub(super) fn inject_no_quorum(&mut self) -> bool {
-        // Servers that never hear each other cannot found an ensemble, so there would be nothing to read.
+        // Servers that never reach each other cannot bootstrap an ensemble, so there would be nothing to read.
         if self.servers.iter().all(|server| server.is_unborn) {
             return false;
         }

@@ -1,7 +1,7 @@
-//! Runs under pressure: faults are brief, come often, and follow upon what the ones before have caused.
+//! Runs under pressure: faults are brief and frequent, and follow the steps that earlier faults have caused.
 //!
-//! A bug that needs two things at once shows with the square of their frequency. The limit is an ensemble that never works, so faults
-//! wait for a committed entry after a few of them.
+//! A bug that needs two simultaneous events appears with the square of their frequency. Too many faults would stop the
+//! ensemble altogether, so after a few of them the next waits for a committed entry.
 
 use std::collections::BTreeMap;
 
@@ -10,46 +10,46 @@ use super::{Fault, Kind, SECOND, Scenario};
 use crate::world::{Event, World};
 use crate::{Micros, Options, Random};
 
-/// How long a brief fault lasts at most: less than a heartbeat, than an election, than a lease, than a short session.
+/// Upper bounds for a brief fault: below a heartbeat, an election, a lease, and a short session timeout.
 const BRIEF: [Micros; 5] = [30_000, 300_000, 1_500_000, 1_500_000, 5 * SECOND];
-/// No process starts sooner.
+/// Shortest fault. No process restarts faster.
 const BRIEFEST: Micros = 5_000;
-/// Longer than an fsync and a message, and well within what the judges allow for a turn.
+/// Longest scheduling delay of a thread: longer than an fsync and a message, and well within the checkers' tolerance.
 const LATEST: Micros = 5_000;
-/// At a pressure of 1, steps of one name draw a fault no more often.
+/// Minimum interval, at pressure 1, between faults that follow steps of the same name.
 const REST: Micros = 16 * SECOND;
 
-/// See the module's documentation.
+/// Parameters and state of a run under pressure.
 #[derive(Debug)]
 pub(super) struct Pressure {
-    /// Faults come so many times as often as in their scenario.
+    /// Factor by which faults are more frequent than in the scenario.
     pub(super) level: u64,
-    /// When they begin.
+    /// Time at which faults start.
     pub(super) from: Micros,
-    /// So many steps of 100 draw a fault, and so many faults of 100 are brief.
+    /// Percentage of steps that are followed by a fault, and of faults that are brief.
     follow_percent: u64,
     brief_percent: u64,
-    /// So many threads of 100 that are woken come late.
+    /// Percentage of thread wakeups that are delayed.
     late_percent: u64,
-    /// So many connections of 100 are reset soon after they have asked for a session.
+    /// Percentage of connections that are reset soon after their ConnectRequest.
     reset_percent: u64,
-    /// The one server that faults hit, so that the others go on and leave it behind.
+    /// The only server that faults hit, so that it falls behind the others.
     pub(super) victim: Option<usize>,
-    /// Faults between two committed entries at most. A victim must have applied the entry.
+    /// Maximum number of faults between two committed entries. A victim must have applied the entry.
     burst: u64,
-    /// Entries at the last fault, and faults since the last of those.
+    /// Number of entries at the last fault, and faults since the last of these entries.
     spent: (u64, u64),
-    /// When a step of each name has last drawn a fault.
+    /// For each step name, the time at which it last caused a fault.
     followed: BTreeMap<&'static str, Micros>,
     /// The server of the last step.
     last: Option<usize>,
 }
 
 impl Pressure {
-    /// That of a run, if it has any.
+    /// Returns `None` for a run without pressure.
     pub(super) fn of(options: &Options) -> Option<Pressure> {
         let mut random = Random::new(options.seed ^ 0x9e55);
-        // Faults of a whole ensemble are left out for a victim, so the run must be about others.
+        // Ensemble-wide faults are omitted when there is a victim, so the scenario must have other faults.
         let may_single_out = options.servers > 1
             && options.scenario != Scenario::NoQuorum
             && options.only.as_ref().is_none_or(|only| only.iter().any(|kind| !kind.hits_all()));
@@ -70,14 +70,14 @@ impl Pressure {
 }
 
 impl Kind {
-    /// Whether it disturbs the whole ensemble, whichever server it is meant for.
+    /// Returns whether the fault affects the whole ensemble, regardless of its target.
     pub(super) fn hits_all(self) -> bool {
         matches!(self, Kind::PowerCut | Kind::NoQuorum | Kind::Partition | Kind::HandOver)
     }
 }
 
 impl super::Faults {
-    /// How long a fault lasts that would last so long without pressure.
+    /// Returns the duration of a fault that would last `usual` without pressure.
     pub(crate) fn lasting(&mut self, usual: Micros) -> Micros {
         let Some(pressure) = &self.pressure else { return usual };
         if !self.random.chance(pressure.brief_percent) {
@@ -87,13 +87,13 @@ impl super::Faults {
         self.random.between(BRIEFEST, longest)
     }
 
-    /// Between a step and its fault.
+    /// Draws the delay between a step and its fault.
     fn delay(&mut self) -> Micros {
         let longest = self.random.pick(&DELAYS);
         self.random.below(longest)
     }
 
-    /// How long a thread that is woken waits for a processor.
+    /// Draws the scheduling delay of a woken thread.
     pub(crate) fn lateness(&mut self) -> Micros {
         let is_late = self.pressure.as_ref().is_some_and(|it| self.random.chance(it.late_percent));
         if is_late { self.random.below(LATEST) } else { 0 }
@@ -101,7 +101,7 @@ impl super::Faults {
 }
 
 impl World {
-    /// A server has taken a step, which may draw a fault.
+    /// Records a server's step, which may cause a fault.
     pub(crate) fn may_follow(&mut self, server: Option<usize>, step: &'static str) {
         let Some(pressure) = &mut self.faults.pressure else { return };
         pressure.last = server;
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    /// Chance has taken another course. The search does that just after a rare step, so a fault follows.
+    /// Injects a fault after a reseed, which the search places just after a rare step.
     pub(super) fn follow_turn(&mut self) {
         let Some(pressure) = &mut self.faults.pressure else { return };
         pressure.spent.1 = 0;
@@ -126,7 +126,7 @@ impl World {
         self.at(delay, Event::Fault(Fault::Follows { server }));
     }
 
-    /// A client has asked for a session on this connection.
+    /// May schedule the reset of a connection on which a ConnectRequest was just sent.
     pub(crate) fn may_reset(&mut self, socket: usize) {
         let Some(pressure) = &self.faults.pressure else { return };
         let is_over =
@@ -137,7 +137,7 @@ impl World {
         }
     }
 
-    /// Whether the ensemble bears another fault, which is then counted.
+    /// Returns whether the budget allows another fault, and counts it if so.
     pub(super) fn bears_more(&mut self) -> bool {
         let Some(pressure) = &mut self.faults.pressure else { return true };
         let entries = match pressure.victim.map(|victim| &self.servers[victim].process) {

@@ -1,11 +1,11 @@
-//! Processes that end or pause, leaders that hand over, clocks.
+//! Process faults (crashes, pauses, handovers) and clock faults.
 
 use super::{Fault, Moment, SECOND};
 use crate::server::Mail;
 use crate::world::{Event, World};
 
-/// Clocks differ in speed by at most this much, parts in a billion: a leader's patience with sessions is counted on one
-/// clock and the client's on another.
+/// Maximum injected clock drift, in parts per billion. Leader and client measure the session timeout on different
+/// clocks.
 const FASTEST_PPB: u64 = 2_000_000;
 
 impl World {
@@ -45,7 +45,7 @@ impl World {
         if self.servers[server].process.is_none() {
             return false;
         }
-        // Few operations, or so many that a snapshot comes in between.
+        // After a few operations, or after enough for a snapshot to be written in between.
         let most = self.faults.random.pick(&[5, 40, 300]);
         let operation = self.faults.random.below(most);
         self.servers[server].disk.fail_at(operation, ostler_storage::Fault::Crash);
@@ -81,7 +81,7 @@ impl World {
         true
     }
 
-    /// The leader's process ends, or hands over and ends; everything else is well.
+    /// Terminates the leader's process, with or without a handover. Nothing else fails.
     pub(super) fn inject_leader_end(&mut self) -> bool {
         let Some(server) = self.leader() else { return false };
         if self.servers.iter().any(|server| server.process.is_none() && !server.is_spare) {
@@ -110,7 +110,7 @@ impl World {
         let jump = self.faults.between(0, 2 * most) as i64 - most as i64;
         self.note(format_args!("wall clock of s{} jumps by {jump} ms", server + 1));
         self.servers[server].clock.jump(jump);
-        // In most cases an operator notices, soon or late.
+        // In most cases an operator corrects the clock eventually.
         if self.faults.chance(80) {
             let length = self.faults.length();
             self.at(length, Event::Fault(Fault::PutClockRight { server }));

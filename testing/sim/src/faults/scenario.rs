@@ -1,4 +1,4 @@
-//! Scenarios: each a mix of faults under a name.
+//! Scenarios: named mixes of faults.
 
 use std::collections::BTreeMap;
 
@@ -9,58 +9,57 @@ use crate::{Micros, Random};
 const MS: Micros = 1_000;
 const SECOND: Micros = 1_000_000;
 
-/// How often each kind of fault comes.
+/// Frequencies of the kinds of faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mix {
-    /// How likely each kind is beside the others.
+    /// Relative probability of each kind.
     pub weights: BTreeMap<Kind, u32>,
-    /// Time between two faults, from and to.
+    /// Range of the time between two faults.
     pub pause: (Micros, Micros),
-    /// So many faults of 100 follow at once upon the one before.
+    /// Percentage of faults that immediately follow the previous one.
     pub burst_percent: u64,
 }
 
 named! {
     /// A mix of faults, by name.
     Scenario {
-        /// Processes, links, disks and clients fail in the ways that are common.
+        /// Common failures of processes, links, disks and clients.
         Chaos = "chaos",
-        /// Nothing goes wrong.
+        /// No faults.
         Calm = "calm",
-        /// Links are slow, break, go silent, in part or in one direction.
+        /// Links are slow, break or drop traffic, partly or in one direction.
         FlakyNetwork = "flaky-network",
-        /// Processes and machines end in the middle of everything; disks are slow, stall and fail.
+        /// Processes and machines crash at any point; disks are slow, stall and fail.
         CrashyDisks = "crashy-disks",
         /// Leaders have slow disks and slow links, pause, hand over.
         SlowLeader = "slow-leader",
-        /// Clients come and go, stall, move between servers and come back too late.
+        /// Clients disconnect, stall, move between servers and reconnect too late.
         Churn = "churn",
-        /// Many clients are dropped at once and return.
+        /// Many clients are disconnected at once, and reconnect.
         Storm = "storm",
-        /// Servers are out of touch with each other for longer than sessions are served, so that clients may only read.
+        /// The quorum is lost for longer than sessions are served, so that clients can only read.
         NoQuorum = "no-quorum",
-        /// Clients add, remove and change servers while other things go wrong. There is one more server than the
-        /// ensemble begins with.
+        /// Clients add, remove and change servers during other faults. There is one spare server.
         Reconfiguration = "reconfiguration",
-        /// Only the leader's process ends, or hands over first: clients of the others must not notice.
+        /// Only the leader's process exits, with or without a handover; clients of other servers must not notice.
         LeaderChanges = "leader-changes",
-        /// Disks are replaced by empty ones and by old copies, and rot; states diverge.
+        /// Disks are wiped, restored from old copies and corrupted; states diverge.
         ReplacedDisks = "replaced-disks",
-        /// Disks become full and get space again; at times there is no memory for a larger tree.
+        /// Disks fill up and are freed again; servers sometimes run short of memory.
         FullDisks = "full-disks",
-        /// Servers pause, also for longer than sessions last; clocks jump and change their speed.
+        /// Servers pause, even beyond the session timeout; clocks jump and drift.
         PausesAndSkew = "pauses-and-skew",
-        /// Each server is on a continent of its own. A message and its answer take 300 ms. Now and then one ends, hands
-        /// over or loses a link.
+        /// Each server is on its own continent, with round trips of 300 ms. Occasionally one exits, hands over or loses
+        /// a link.
         Continents = "continents",
-        /// Every fsync of every server takes a second. Now and then a server ends or hands over.
+        /// Every fsync takes a second. Occasionally a server exits or hands over.
         SlowDisks = "slow-disks",
         /// The mix itself is drawn from the seed.
         Swarm = "swarm",
     }
 }
 
-// The faults of each scenario, and how likely each is beside the others.
+// The faults of each scenario, with their relative probabilities.
 
 const CHAOS: &[(Kind, u32)] = &[
     (Crash, 18),
@@ -196,7 +195,7 @@ const SLOW_DISKS: &[(Kind, u32)] =
 /// A random mix.
 fn swarm(random: &mut Random) -> Mix {
     let mut weights = BTreeMap::new();
-    // Few kinds at a time meet more often than many.
+    // Faults of a few kinds coincide more often than faults of many kinds.
     let share = random.pick(&[15, 30, 60]);
     for &kind in Kind::ALL {
         if kind != LeaderEnd && random.chance(share) {
@@ -209,12 +208,13 @@ fn swarm(random: &mut Random) -> Mix {
 }
 
 impl Scenario {
-    /// The one whose turn it is.
+    /// Returns the scenario for a seed; the scenarios rotate.
     pub fn of(seed: u64) -> Scenario {
         Scenario::ALL[(seed % Scenario::ALL.len() as u64) as usize]
     }
 
-    /// The same for a run under pressure. Long ways come more often there: much can happen between a message and its answer.
+    /// Returns the scenario for a seed under pressure. High latency is more frequent here, because much can happen
+    /// during a round trip.
     pub fn pressed(seed: u64) -> Scenario {
         match Scenario::of(seed) {
             Scenario::Calm => Scenario::Continents,
@@ -223,12 +223,12 @@ impl Scenario {
         }
     }
 
-    /// Whether there can be more of its faults. The judges of leader-changes count on one at a time.
+    /// Returns whether the scenario can run under pressure. The checkers of leader-changes rely on one fault at a time.
     pub fn bears_pressure(self) -> bool {
         !matches!(self, Scenario::Calm | Scenario::LeaderChanges)
     }
 
-    /// Its faults. Those of a swarm are random, the others are fixed.
+    /// Returns the scenario's faults: random for a swarm, otherwise fixed.
     pub(crate) fn mix(self, random: &mut Random) -> Mix {
         let mix = |weights: &[(Kind, u32)], pause: (Micros, Micros), burst_percent| Mix {
             weights: weights.iter().copied().collect(),
@@ -256,33 +256,34 @@ impl Scenario {
         }
     }
 
-    /// Additional time of each message between servers, because of the distance.
+    /// Returns the extra latency of each message between servers.
     pub(crate) fn distance_us(self) -> Micros {
         if self == Scenario::Continents { 150 * MS } else { 0 }
     }
 
-    /// Additional time of each fsync, because of a slow disk.
+    /// Returns the extra duration of each fsync.
     pub(crate) fn sync_us(self) -> Micros {
         if self == Scenario::SlowDisks { SECOND } else { 0 }
     }
 
-    /// Shortest session timeout of clients. A server with slow disks waits for a third of it.
+    /// Returns the shortest session timeout of clients. A server with slow disks waits for a third of it.
     pub(crate) fn shortest_timeout_ms(self) -> u32 {
         if self == Scenario::SlowDisks { 12_000 } else { 0 }
     }
 
-    /// How much longer than elsewhere it takes until everybody is in touch with a new leader: an election and the first
-    /// entries come to no more than ten fsyncs and ways.
+    /// Returns the extra time until all servers are in contact with a new leader. An election and the first entries
+    /// take at most ten fsyncs and network hops.
     pub(crate) fn slack_us(self) -> Micros {
         10 * (self.sync_us() + self.distance_us())
     }
 
-    /// How much longer than elsewhere a leader takes to be confirmed and commit an entry. The entry may wait for the fsync of another.
+    /// Returns the extra time that a leader needs to be confirmed and commit an entry. The entry may wait for another
+    /// entry's fsync.
     pub(crate) fn commit_us(self) -> Micros {
         2 * self.sync_us() + 4 * self.distance_us()
     }
 
-    /// Clients that suit it.
+    /// Returns the default number of clients.
     pub(crate) fn clients(self) -> usize {
         match self {
             Scenario::Storm => 30,
@@ -291,7 +292,7 @@ impl Scenario {
         }
     }
 
-    /// Virtual milliseconds in which things go wrong.
+    /// Returns the default duration of the fault phase, in virtual milliseconds.
     pub(crate) fn faults_ms(self) -> u64 {
         match self {
             // A replacement takes a dozen seconds, and a long pause more.
@@ -307,7 +308,7 @@ impl Scenario {
 }
 
 impl Mix {
-    /// Adds some faults of the chaos, and a few of any kind. Together they are about as likely as its own.
+    /// Adds some faults of the chaos scenario and a few random ones, together about as likely as the existing faults.
     pub(crate) fn blend(&mut self, random: &mut Random) {
         let weight = (self.weights.values().sum::<u32>() / 8).max(1);
         for &kind in Kind::ALL.iter().filter(|&&kind| kind != LeaderEnd) {
@@ -318,12 +319,12 @@ impl Mix {
         }
     }
 
-    /// Whether `kind` is among its faults.
+    /// Returns whether the mix contains `kind`.
     pub(crate) fn has(&self, kind: Kind) -> bool {
         self.weights.get(&kind).is_some_and(|&weight| weight > 0)
     }
 
-    /// One of its kinds; nothing if there are none.
+    /// Draws a kind, or `None` if the mix is empty.
     pub(crate) fn draw(&self, random: &mut Random) -> Option<Kind> {
         let all: u64 = self.weights.values().map(|&weight| u64::from(weight)).sum();
         if all == 0 {

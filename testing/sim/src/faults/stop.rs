@@ -1,13 +1,13 @@
-//! A server that is stopped by a signal, in the steps of `ostler-server`: it hands over, answers what it has read, and ends.
+//! Graceful shutdown on a signal, in the steps of `ostler-server`: hand over, answer pending requests, exit.
 
 use super::Fault;
 use crate::Micros;
 use crate::server::Mail;
 use crate::world::{Event, World};
 
-/// Between two looks at a server that stops.
+/// Polling interval for a server that is shutting down.
 const LOOK_US: Micros = 10_000;
-/// As on a real server: how long it waits for another leader, and for clients to get their answers.
+/// Timeouts, as in a real server, for the election of another leader and for flushing responses to clients.
 const HAND_OVER_US: Micros = 1_500_000;
 const LINGER_US: Micros = 2_000_000;
 
@@ -22,7 +22,7 @@ impl World {
         true
     }
 
-    /// A look at a process that stops. Its present step ends at `until` at the latest.
+    /// Polls a process that is shutting down. Its current step times out at `until`.
     pub(super) fn go_on_stopping(&mut self, server: usize, life: u64, mut until: Micros) {
         if !self.lives(server, life) {
             return;
@@ -33,7 +33,7 @@ impl World {
             return self.at_time(paused_until, Event::Fault(Fault::Stopping { server, life, until }));
         }
         let is_over = self.now >= until || self.is_calm;
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         if process.stopping {
             if is_over || process.workers.iter().all(|worker| worker.sockets.is_empty()) {
                 return self.end_process(server);

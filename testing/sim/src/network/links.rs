@@ -1,6 +1,6 @@
-//! Links between servers. As in `ostler-server`'s `peers`, each server dials the others to send, so a link has one
-//! direction. The sender learns that a link is lost; frames under way may still arrive. The receiver learns nothing,
-//! and reads the old link until the next one comes in.
+//! Links between servers. As in a real server, each server dials the others in order to send, so a link has one
+//! direction. The sender is notified when a link is lost; frames in flight may still arrive. The receiver is not
+//! notified, and reads the old link until it accepts the next one.
 
 use std::collections::VecDeque;
 
@@ -16,73 +16,73 @@ use crate::promises::peer_message::PeerMessage;
 use crate::server::Mail;
 use crate::world::{Event, World};
 
-/// A link on which nothing gets through, or whose other machine is gone, is given up after this.
+/// Timeout after which a blocked link, or a link to a dead machine, is closed.
 const DEAD_AFTER_US: Micros = 5_000_000;
-/// An attempt to reach a server that does not answer.
+/// Timeout for connecting to an unresponsive server.
 const CONNECT_TIMEOUT_US: Micros = 1_000_000;
 /// Longest pause between attempts.
 const LONGEST_PAUSE_US: Micros = 500_000;
-/// Commands are forwarded in groups of this size. A real queue has room for one, a small simulated one would not.
+/// Size of a batch of forwarded commands. A real queue can hold one batch; a small simulated queue could not.
 const OVERSHOOT_BYTES: usize = 256 << 10;
-/// Of frames that may come twice: consensus and forwarded commands (`docs/reference/peer-protocol.md`).
+/// Kinds of frames that may be duplicated: consensus and forwarded commands (`docs/reference/peer-protocol.md`).
 const TWICE: [u8; 2] = [1, 2];
 
-/// A frame under way.
+/// A frame in flight.
 #[derive(Debug)]
 struct Frame {
     at: Micros,
     link: u64,
-    /// The sender's disk, and the process it is for.
+    /// The sender's node id, and the process that the frame is addressed to.
     node: u64,
     life: u64,
     bytes: Bytes,
 }
 
-/// A link that a server has just got.
+/// A newly established link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewLink {
     from: usize,
     to: usize,
     link: u64,
-    /// The process that has it, and the one at its other end, which lives on this disk.
+    /// The process that owns the link, and the process and node id at the other end.
     life: u64,
     there: u64,
     node: u64,
-    /// The other end does not know its sender as a member, as of this entry.
+    /// Set if the other end does not know the sender as a member, as of this entry.
     not_member: Option<LogIndex>,
 }
 
-/// One direction between two servers.
+/// The network path from one server to another.
 #[derive(Debug, Default)]
 pub(crate) struct Way {
-    /// Nothing arrives before: a silent partition.
+    /// Nothing arrives before this time: a silent partition.
     pub(crate) blocked_until: Micros,
-    /// Each frame takes this much longer, until then.
+    /// Extra latency of each frame, and the end of that fault.
     pub(crate) slow: (Micros, Micros),
-    /// One frame in so many breaks the link, until then.
+    /// End of the fault, and N: one in N frames breaks the link.
     pub(crate) flaky: (Micros, u64),
-    /// Frames come twice, until then.
+    /// Frames are duplicated until this time.
     pub(crate) twice_until: Micros,
-    /// Counts the sender's links, odd while it has one.
+    /// Counter of the sender's links; odd while a link is up.
     link: u64,
-    /// The newest link that the receiver has let in.
+    /// The newest link that the receiver has accepted.
     entered: u64,
-    /// The disk on the other end of it, until the receiver has noticed that it is over.
+    /// Node id of that link's sender, until the receiver notices that the link is closed.
     incoming: Option<u64>,
-    /// The receiver's process that let it in.
+    /// The receiver's process that accepted the link.
     there: u64,
     under_way: VecDeque<Frame>,
     bytes_under_way: usize,
-    /// Whether a look at `under_way` is planned.
+    /// Whether a delivery event for `under_way` is scheduled.
     is_watched: bool,
-    /// The one attempt to dial that counts, and how many there were since the last good link.
+    /// Number of the current dial attempt, and attempts since the last good link.
     dial: u64,
     attempts: u32,
-    /// The link is lost, and whether its process is gone is not known.
+    /// Set if the link is lost and it is not yet known whether the peer's process has died.
     missed: Option<u64>,
-    /// The receiver has called. So the sender dials it, although it does not know it as a member.
+    /// Set if the receiver has connected first. The sender then dials it even though it is not a known member.
     is_called_back: bool,
-    /// When the sender hears, or has heard, that its last link is lost. It hears nothing of the next one before.
+    /// Time at which the sender is notified of the loss of its last link. The next link is not reported before that.
     told_lost: Micros,
 }
 
@@ -90,17 +90,17 @@ pub(crate) struct Way {
 pub(crate) struct Links {
     servers: usize,
     ways: Vec<Way>,
-    /// Bytes that may wait for one server.
+    /// Capacity of the send queue for one server, in bytes.
     pub(crate) queue_bytes: usize,
 }
 
 impl Way {
-    /// Whether nothing got through at some time since then.
+    /// Returns whether the path was blocked at any time after `since`.
     pub(crate) fn is_held_up(&self, since: Micros) -> bool {
         self.blocked_until > since
     }
 
-    /// Whether the receiver has let another disk in, and has not noticed that it is gone.
+    /// Returns whether the receiver has accepted a link from another node id and has not noticed its close.
     pub(crate) fn is_another(&self, node: u64) -> bool {
         self.incoming.is_some_and(|other| other != node)
     }
@@ -115,7 +115,7 @@ impl Links {
         &mut self.ways[from * self.servers + to]
     }
 
-    /// Whether nothing is wrong with any way between `servers` at `now`.
+    /// Returns whether all paths between `servers` are free of faults at `now`.
     pub(crate) fn is_whole(&self, now: Micros, servers: &[usize]) -> bool {
         let ways = servers.iter().flat_map(|from| servers.iter().map(move |to| (from, to)));
         ways.filter(|(from, to)| from != to).map(|(from, to)| &self.ways[from * self.servers + to]).all(
@@ -123,28 +123,28 @@ impl Links {
         )
     }
 
-    /// Whether frames from one server to another are held up or slow.
+    /// Returns whether the path from one server to another is blocked or slow.
     pub(crate) fn is_late(&self, from: usize, to: usize, now: Micros) -> bool {
         let way = &self.ways[from * self.servers + to];
         way.blocked_until.max(way.slow.0) > now
     }
 
-    /// Mends all links. Frames that are held up stay so for their time.
+    /// Repairs all links. Delayed frames keep their delay.
     pub(crate) fn heal(&mut self) {
         for way in &mut self.ways {
             (way.slow, way.flaky, way.twice_until) = ((0, 0), (0, 0), 0);
         }
     }
 
-    /// When everything gets through again.
+    /// Returns the time at which the last blocked path opens.
     pub(crate) fn blocked_until(&self) -> Micros {
         self.ways.iter().map(|way| way.blocked_until).max().unwrap_or(0)
     }
 }
 
 impl World {
-    /// A frame of the core leaves, on the link that the core knows. If there is none any more it is lost, and the core
-    /// will hear of that.
+    /// Sends a frame on the link that the core knows. If that link is gone, the frame is lost and the core is notified
+    /// later.
     pub(crate) fn send_frame(&mut self, from: usize, node: u64, bytes: Bytes, must_deliver: bool) {
         let links = self.servers[from].process.as_ref().map(|process| &process.links);
         let Some(&(to, link)) = links.and_then(|links| links.get(&node)) else { return };
@@ -162,7 +162,7 @@ impl World {
         }
     }
 
-    /// A frame that waited for the log leaves, on any link there is.
+    /// Sends a frame that waited for the log, on whichever link exists now.
     pub(crate) fn send_late_frame(&mut self, from: usize, node: u64, bytes: Bytes) {
         let Some(to) = self.servers.iter().position(|server| server.node == node) else { return };
         if self.links.way(from, to).link % 2 == 1 {
@@ -170,14 +170,15 @@ impl World {
         }
     }
 
-    /// Whether there was room.
+    /// Queues a frame. Returns false if the queue is full.
     fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes, room: usize) -> bool {
         let bytes = self.planted_frame(bytes);
         let (now, node, life) = (self.now, self.servers[from].node, self.links.way(from, to).there);
         let distance = self.options.scenario.distance_us();
         let delay = self.random.between(DELAY_US.0, DELAY_US.1) + distance;
         let way = self.links.way(from, to);
-        // An empty queue takes anything. Frames that are crossing the distance have left it, and on a long way there always are some.
+        // An empty queue accepts any frame. Frames in transit have left the queue, and a high-latency path always has
+        // some.
         let waits = |last: &Frame| last.at >= now + distance || way.blocked_until >= now;
         if way.under_way.back().is_some_and(waits) && way.bytes_under_way + bytes.len() > room {
             return false;
@@ -221,21 +222,21 @@ impl World {
             if at > now {
                 return self.at_time(at, Event::Frames { from, to });
             }
-            let frame = way.under_way.pop_front().expect("there is a first one");
+            let frame = way.under_way.pop_front().expect("the queue is not empty");
             way.bytes_under_way -= frame.bytes.len();
-            // An older link than the one that came in is closed.
+            // Links older than the accepted one are closed.
             let is_let_in = frame.link == way.entered && way.incoming == Some(frame.node);
             let is_current = frame.link == way.link;
             if lives && frame.life == life && is_let_in {
                 self.mail(to, Mail::Frame { node: frame.node, bytes: frame.bytes });
             } else if is_current && frame.life != life && self.servers[to].is_powered {
-                // Its machine knows nothing of this connection.
+                // The receiving machine does not know this connection.
                 self.lose_link(from, to);
             }
         }
     }
 
-    /// The network breaks a link. The frames under way arrive, or the first of them.
+    /// Breaks a link. All frames in flight arrive, or only a prefix.
     pub(crate) fn break_link(&mut self, from: usize, to: usize) {
         let way = self.links.way(from, to);
         if way.link.is_multiple_of(2) {
@@ -248,7 +249,7 @@ impl World {
         self.lose_link(from, to);
     }
 
-    /// The sender's end is gone, and it will be told.
+    /// Closes the sender's end and schedules its notification.
     fn lose_link(&mut self, from: usize, to: usize) {
         let way = self.links.way(from, to);
         if way.link.is_multiple_of(2) {
@@ -276,7 +277,7 @@ impl World {
         }
     }
 
-    /// Has a server dial another one after a while; an earlier plan is void.
+    /// Schedules a dial attempt, and cancels the previous schedule.
     fn dial_at(&mut self, from: usize, to: usize, delay: Micros) {
         let way = self.links.way(from, to);
         way.dial += 1;
@@ -284,7 +285,7 @@ impl World {
         self.at(delay, Event::Dial { from, to, number });
     }
 
-    /// A server that starts dials everybody.
+    /// Makes a starting server dial all others.
     pub(crate) fn dial_all(&mut self, from: usize) {
         for to in (0..self.servers.len()).filter(|&to| to != from) {
             self.links.way(from, to).attempts = 0;
@@ -310,10 +311,10 @@ impl World {
             return self.dial_at(from, to, CONNECT_TIMEOUT_US);
         }
         if self.servers[to].process.is_none() {
-            // Refused; or it is unborn, and there is nothing to say to it.
+            // The connection is refused, or the peer is uninitialized and takes no frames.
             let is_gone = self.servers[to].newborn.is_none();
             if is_gone && let Some(node) = self.links.way(from, to).missed.take() {
-                // If it comes back, it calls again.
+                // The peer will connect again if it restarts.
                 self.links.way(from, to).is_called_back = false;
                 self.mail(from, Mail::Gone { node });
             }
@@ -327,7 +328,7 @@ impl World {
         let (node, there) = (self.servers[from].node, self.servers[to].life);
         let way = self.links.way(from, to);
         if way.is_another(node) {
-            // Another disk with this id is connected.
+            // Another node with this server id is connected.
             return self.dial_at(from, to, pause);
         }
         way.link += 1;
@@ -339,20 +340,20 @@ impl World {
             Standing::NotMember { index } => Some(LogIndex(index)),
             _ => None,
         };
-        // Both say who they are.
+        // Time for the handshake.
         let delay = self.random.between(500, 5_000) + 4 * self.options.scenario.distance_us();
         let new = NewLink { from, to, link, life, there, node, not_member: standing };
         let told_lost = self.links.way(from, to).told_lost;
         self.at_time((self.now + delay).max(told_lost), Event::LinkUp(Box::new(new)));
         if !self.wants(to, from) {
-            // A server that lags behind may not know who leads by now, and what that one sends must be answered.
+            // A lagging server may not know the current leader, and must still be able to reply to it.
             self.rare("servers called back that were not known");
             self.links.way(to, from).is_called_back = true;
             self.dial_at(to, from, 0);
         }
     }
 
-    /// A link is there: frames can be sent.
+    /// Establishes a link, so that frames can be sent.
     pub(crate) fn link_up(&mut self, new: NewLink) {
         let NewLink { from, to, link, life, there, node, not_member } = new;
         if !self.lives(from, life) || self.links.way(from, to).link != link {
@@ -365,19 +366,19 @@ impl World {
         }
         self.mail(from, Mail::LinkUp { peer: to, node, link, not_member });
         if self.servers[to].life != there {
-            // It ended meanwhile.
+            // The peer exited meanwhile.
             self.lose_link(from, to);
         }
     }
 
-    /// Nothing gets from one server to another for a while, and nobody is told, unless it takes long.
+    /// Blocks the path from one server to another. The servers notice only if the block lasts long.
     pub(crate) fn block(&mut self, from: usize, to: usize, until: Micros) {
         let way = self.links.way(from, to);
         way.blocked_until = way.blocked_until.max(until);
         let link = way.link;
         if until > self.now + DEAD_AFTER_US {
             self.at(DEAD_AFTER_US, Event::LinkDead { from, to, link });
-            // Acknowledgements do not come back either.
+            // TCP acknowledgements for the opposite link are blocked too.
             let link = self.links.way(to, from).link;
             self.at(DEAD_AFTER_US, Event::LinkDead { from: to, to: from, link });
         }
@@ -388,7 +389,7 @@ impl World {
         self.links.way(a, b).blocked_until > now || self.links.way(b, a).blocked_until > now
     }
 
-    /// A link on which nothing has got through for long is given up.
+    /// Closes a link that has been blocked for too long.
     pub(crate) fn link_dead(&mut self, from: usize, to: usize, link: u64) {
         if self.links.way(from, to).link != link || link.is_multiple_of(2) {
             return;
@@ -399,10 +400,10 @@ impl World {
         }
     }
 
-    /// Ends the links of a process or machine that is gone.
+    /// Closes the links of a dead process or machine.
     pub(crate) fn links_of_dead(&mut self, server: usize, loses_power: bool) {
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
-            // Its frames under way arrive, or the first of them.
+            // All its frames in flight arrive, or only a prefix.
             let way = self.links.way(server, peer);
             let kept = self.random.below(2 * way.under_way.len() as u64 + 1) as usize;
             for frame in way.under_way.drain(kept.min(way.under_way.len())..) {
@@ -426,7 +427,7 @@ impl World {
         }
     }
 
-    /// A receiver notices that the sender of its present link is gone.
+    /// Notifies a receiver that the sender of its current link is gone.
     pub(crate) fn incoming_ends(&mut self, from: usize, to: usize, entered: u64) {
         let way = self.links.way(from, to);
         if way.entered == entered && way.link != entered {
@@ -434,7 +435,7 @@ impl World {
         }
     }
 
-    /// A machine that is back refuses data of links from before.
+    /// Resets the links that a rebooted machine had before.
     pub(crate) fn links_of_past(&mut self, server: usize) {
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
             if self.links.way(peer, server).link % 2 == 1 && !self.is_blocked(peer, server) {
@@ -443,7 +444,8 @@ impl World {
         }
     }
 
-    /// Whether a server knows another one: it is a member, or one that shall be. Without members, everybody.
+    /// Returns whether `to` is a current or joining member according to `from`. A server without a membership knows all
+    /// servers.
     fn knows(&self, from: usize, to: usize) -> bool {
         let slot = Slot(self.servers[to].id);
         let Some(process) = &self.servers[from].process else { return false };
@@ -456,17 +458,16 @@ impl World {
         membership.members.is_empty() || membership.members.contains_key(&slot) || is_target
     }
 
-    /// Whether a server dials another one: it knows it, or was called by it.
+    /// Returns whether `from` dials `to`: it knows that server, or that server has connected to it.
     fn wants(&mut self, from: usize, to: usize) -> bool {
         self.links.way(from, to).is_called_back || self.knows(from, to)
     }
 
-    /// A server has applied a change of the membership. It dials the servers that it needs, and closes its links to the
-    /// others.
+    /// Updates a server's links after a membership change: dials new peers and closes the links to all others.
     pub(crate) fn retarget(&mut self, server: usize) {
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
             if self.knows(server, peer) {
-                // From now on the link depends on its membership alone.
+                // From now on the link depends only on the membership.
                 self.links.way(server, peer).is_called_back = false;
             }
             if self.wants(server, peer) {
@@ -475,7 +476,7 @@ impl World {
                 }
             } else {
                 self.lose_link(server, peer);
-                // It dials again, and is then told that it is no member.
+                // The peer redials, and then learns that it is not a member.
                 self.links.way(peer, server).incoming = None;
                 self.lose_link(peer, server);
             }

@@ -1,5 +1,5 @@
-//! Everything that travels: links between servers (`links`) and clients' connections (`sockets`). Both are as TCP
-//! makes them: ordered, with delays; slow, broken, or silently cut.
+//! The simulated network: links between servers (`links`) and client connections (`sockets`). Both behave like TCP:
+//! ordered and delayed, and possibly slow, reset or silently blocked.
 
 mod links;
 mod sockets;
@@ -9,5 +9,5 @@ pub(crate) use sockets::Socket;
 
 use crate::Micros;
 
-/// Shortest and longest time that a frame takes.
+/// Range of the latency of a frame.
 const DELAY_US: (Micros, Micros) = (50, 600);

@@ -1,5 +1,5 @@
-//! Clients' connections. Bytes arrive in order and are cut anywhere. A window limits the data sent to a client that
-//! does not read. A reset destroys the data under way, or a part of it.
+//! Client connections. Bytes arrive in order and are split at any point. A window limits the data sent to a client that
+//! does not read. A reset destroys all or part of the data in flight.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use super::DELAY_US;
 use crate::Micros;
 use crate::world::{Event, World};
 
-/// What travels on a connection.
+/// A unit of transmission on a connection.
 #[derive(Debug)]
 enum Packet {
     Open,
@@ -27,7 +27,7 @@ pub(crate) struct Pipe {
     under_way: VecDeque<(Micros, Packet)>,
     bytes: usize,
     is_watched: bool,
-    /// Nothing is taken in any more.
+    /// Set once no more packets are accepted.
     is_closed: bool,
 }
 
@@ -36,32 +36,32 @@ pub(crate) struct Pipe {
 pub(crate) struct Socket {
     pub(crate) client: usize,
     pub(crate) server: usize,
-    /// Of the process that accepted it.
+    /// Incarnation of the process that accepted the connection.
     pub(crate) life: u64,
     pub(crate) frontend: usize,
-    /// The frontend's number for it, while the server has it.
+    /// The frontend's connection id, while the server holds the connection.
     pub(crate) at_server: Option<u32>,
     pub(crate) at_client: bool,
     pub(crate) received: Vec<u8>,
     pub(crate) is_ready: bool,
-    /// The process that lives on its server has it, accepted or about to be.
+    /// Set if the server's current process has accepted the connection or is about to.
     is_open: bool,
-    /// The other end has closed it, or it is reset.
+    /// Set once the client has closed the connection; true for a reset.
     ended: Option<bool>,
     /// The client's machine is gone.
     is_vanished: bool,
-    /// The server has more to send and no room.
+    /// Set if the server has more to send than the window allows.
     pub(crate) is_choked: bool,
     pub(crate) was_choked: bool,
-    /// The session it serves, once the client knows.
+    /// The connection's session, once the client knows it.
     pub(crate) session: SessionId,
-    /// Its server has installed a snapshot since the session was opened here, and has had so many turns since then.
+    /// Frontend iterations since the server installed a snapshot, if it did so after this session was established.
     pub(crate) turns_since_install: Option<u32>,
-    /// Nothing gets through before, either way.
+    /// Both directions are blocked until this time.
     pub(crate) blocked_until: Micros,
-    /// The connection is reset within the next data that is sent.
+    /// Set if the connection is to be reset within the next data sent.
     resets_soon: bool,
-    /// The connection is reset instead of the server's next data, so requests are carried out and their answers lost.
+    /// Set if a reset is to replace the server's next data, so that requests are executed and their responses lost.
     pub(crate) loses_next_answer: bool,
     to_server: Pipe,
     to_client: Pipe,
@@ -89,7 +89,7 @@ impl Pipe {
         Some(packet)
     }
 
-    /// Only the first `kept` bytes arrive, then the end.
+    /// Delivers only the first `kept` bytes, then the end of the stream.
     fn cut(&mut self, mut kept: usize, at: Micros) -> Option<Micros> {
         let mut left = VecDeque::new();
         for (at, packet) in std::mem::take(&mut self.under_way) {
@@ -113,14 +113,14 @@ impl Pipe {
 }
 
 impl Socket {
-    /// Whether its client has gone, and its server still holds it.
+    /// Returns whether the client has abandoned the connection while the server still holds it.
     pub(crate) fn is_left(&self) -> bool {
         self.at_server.is_some() && !self.at_client
     }
 }
 
 impl World {
-    /// A client opens a connection. Returns its number.
+    /// Opens a client connection and returns its index.
     pub(crate) fn connect(&mut self, client: usize, server: usize) -> usize {
         let frontend = self.random.below(self.options.frontends as u64) as usize;
         let socket = self.sockets.len();
@@ -164,7 +164,7 @@ impl World {
         }
     }
 
-    /// Cuts data into pieces at random, because TCP knows no frames.
+    /// Splits data at random points, because TCP has no frame boundaries.
     fn pieces(&mut self, bytes: Vec<u8>) -> Vec<Vec<u8>> {
         if bytes.len() < 2 || !self.random.chance(self.split_percent) {
             return vec![bytes];
@@ -180,7 +180,7 @@ impl World {
         pieces
     }
 
-    /// Bytes leave a client.
+    /// Sends bytes from a client.
     pub(crate) fn client_sends(&mut self, socket: usize, bytes: Vec<u8>) {
         for piece in self.pieces(bytes) {
             self.push_to_server(socket, Packet::Bytes(piece));
@@ -190,12 +190,12 @@ impl World {
         }
     }
 
-    /// How many bytes a server may send on a connection now.
+    /// Returns the number of bytes that a server may send on a connection now.
     pub(crate) fn room(&self, socket: usize) -> usize {
         self.window.saturating_sub(self.sockets[socket].to_client.bytes)
     }
 
-    /// A server has more to send than there is room for.
+    /// Records that a server has more to send than the window allows.
     pub(crate) fn choke(&mut self, socket: usize) {
         let state = &mut self.sockets[socket];
         state.was_choked = true;
@@ -204,7 +204,7 @@ impl World {
         }
     }
 
-    /// Bytes leave a server.
+    /// Sends bytes from a server.
     pub(crate) fn server_sends(&mut self, socket: usize, bytes: Vec<u8>) {
         if std::mem::take(&mut self.sockets[socket].loses_next_answer) {
             return self.reset(socket);
@@ -217,26 +217,26 @@ impl World {
         }
     }
 
-    /// The server closes a connection after its data has been sent.
+    /// Closes the server's end after its data has been sent.
     pub(crate) fn server_closes(&mut self, socket: usize) {
         (self.sockets[socket].at_server, self.sockets[socket].is_open) = (None, false);
         self.push_to_client(socket, Packet::End { is_reset: false });
     }
 
-    /// The client gives a connection up.
+    /// Closes the client's end.
     pub(crate) fn client_closes(&mut self, socket: usize) {
         self.sockets[socket].at_client = false;
         self.push_to_server(socket, Packet::End { is_reset: false });
     }
 
-    /// The client's machine is gone: nobody closes anything.
+    /// Simulates the loss of the client's machine: the connection is not closed.
     pub(crate) fn client_vanishes(&mut self, socket: usize) {
         self.sockets[socket].at_client = false;
         self.sockets[socket].is_vanished = true;
         self.sockets[socket].to_server.is_closed = true;
     }
 
-    /// The connection is reset within the data under way, or within the next data.
+    /// Resets the connection within the data in flight, or within the next data.
     pub(crate) fn reset_soon(&mut self, socket: usize) {
         if self.sockets[socket].to_server.bytes + self.sockets[socket].to_client.bytes > 0 {
             self.reset(socket);
@@ -268,25 +268,25 @@ impl World {
             if at.max(blocked) > now {
                 return self.at_time(at.max(blocked), Event::ToServer { socket });
             }
-            let packet = pipe.pop().expect("there is a first one");
+            let packet = pipe.pop().expect("the queue is not empty");
             let server = self.sockets[socket].server;
             if matches!(packet, Packet::Open) && self.servers[server].process.is_some() {
                 self.sockets[socket].life = self.servers[server].life;
                 self.sockets[socket].is_open = true;
             }
             if !self.servers[server].is_powered {
-                // Nobody says anything.
+                // The machine is down and does not respond.
                 continue;
             }
             let life = self.sockets[socket].life;
             if !self.sockets[socket].is_open || !self.lives(server, life) {
-                // Nobody listens there, or the process that did is gone.
+                // No process is listening, or the one that accepted the connection has died.
                 self.sockets[socket].to_client.is_closed = false;
                 self.push_to_client(socket, Packet::End { is_reset: true });
                 continue;
             }
             match packet {
-                // Stock clients write at once, as if they had been told.
+                // Simulated clients write immediately, without waiting for the connection to be accepted.
                 Packet::Open => {
                     if self.program_of(self.sockets[socket].client).is_some() {
                         self.push_to_client(socket, Packet::Open);
@@ -300,7 +300,7 @@ impl World {
         }
     }
 
-    /// Delivers the bytes that are on their way to the server now, ahead of their time.
+    /// Delivers the bytes in flight to the server immediately.
     pub(crate) fn deliver_early(&mut self, socket: usize) {
         let state = &mut self.sockets[socket];
         while state.blocked_until <= self.now
@@ -322,13 +322,13 @@ impl World {
         }
     }
 
-    /// A worker reads a socket on which data has arrived.
+    /// Lets a worker read a socket on which data has arrived.
     pub(crate) fn read_socket(&mut self, number: usize) {
         let (at, deaf_until) = (self.now, self.deaf_until(self.sockets[number].client));
         let Socket { server, frontend, at_server, is_open, .. } = self.sockets[number];
         self.sockets[number].is_ready = false;
         let now = self.servers[server].clock.now(at);
-        let process = self.servers[server].process.as_mut().expect("it lives");
+        let process = self.servers[server].process.as_mut().expect("the process is running");
         let worker = &mut process.workers[frontend];
         let socket = &mut self.sockets[number];
         let id = match at_server {
@@ -347,7 +347,7 @@ impl World {
         }
         if !socket.received.is_empty() {
             if !worker.frontend.wants_read(id) && socket.ended.is_none() {
-                // It stays noted until the frontend asks for it.
+                // The socket stays ready until the frontend resumes reading.
                 socket.is_ready = true;
                 worker.ready.push(number);
                 return;
@@ -376,7 +376,7 @@ impl World {
             let Socket { client, blocked_until, at_client, is_vanished, was_choked, .. } =
                 self.sockets[socket];
             if is_vanished {
-                // Its machine is gone: the way to it fills up.
+                // The client's machine is gone, so the window fills up.
                 return;
             }
             let held = if at_client { blocked_until.max(self.deaf_until(client)) } else { blocked_until };
@@ -388,9 +388,9 @@ impl World {
             if at.max(held) > now {
                 return self.at_time(at.max(held), Event::ToClient { socket });
             }
-            match pipe.pop().expect("there is a first one") {
+            match pipe.pop().expect("the queue is not empty") {
                 Packet::Bytes(bytes) => {
-                    // What waited at the server for room may be of any age.
+                    // Data that waited at the server for the window may be of any age.
                     self.arrived = if was_choked { 0 } else { at.max(blocked_until) };
                     if at_client {
                         self.client_receives(socket, &bytes);
@@ -407,7 +407,7 @@ impl World {
         }
     }
 
-    /// The client has taken something: a server that waits for room goes on.
+    /// Lets the server resume sending after the client has read some data.
     fn unchoke(&mut self, socket: usize) {
         if std::mem::take(&mut self.sockets[socket].is_choked) {
             let Socket { server, frontend, life, .. } = self.sockets[socket];
@@ -420,7 +420,7 @@ impl World {
         }
     }
 
-    /// A process is gone, and its machine too or not.
+    /// Closes the connections of a dead process or machine.
     pub(crate) fn sockets_of_dead(&mut self, server: usize, loses_power: bool) {
         for socket in 0..self.sockets.len() {
             let state = &mut self.sockets[socket];

@@ -9,33 +9,33 @@ thread_local! {
     static ENABLED: Cell<Plants> = const { Cell::new(Plants { set: 0 }) };
 }
 
-/// One bug.
+/// A bug in the product's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Planted {
-    /// A write whose number was applied before is applied again.
+    /// A write whose sequence number was already applied is applied again.
     DuplicateApplied,
     /// A write from an older connection of its session is applied.
     MovedApplied,
-    /// A write of a session that is over is applied.
+    /// A write of an ended session is applied.
     EndedApplied,
-    /// A multi that fails keeps what it had done.
+    /// A failed multi is not rolled back.
     MultiPartly,
-    /// One ephemeral of a session stays behind.
+    /// One ephemeral of an ended session is not deleted.
     EphemeralLeft,
-    /// Sequential names are counted from the children there are.
+    /// Sequential names are derived from the number of children.
     SequenceFromChildren,
-    /// A session's end says that its client wanted it.
+    /// An expired or killed session is recorded as closed by its client.
     WrongCause,
-    /// A program that starts ends the session of another one with the same name, which has a connection.
+    /// A starting program ends the session of a connected program with the same name.
     ConnectedReplaced,
-    /// The time in which the leader stood still counts as the clients' silence.
+    /// A stall of the leader counts as silence of the clients.
     NoStallCredit,
-    /// Clients of a server that was out of touch with the leader are not given the extra third of their timeout.
+    /// Clients of a server that lost contact with the leader do not get the extra third of their timeout.
     NoInterruptedGrace,
-    /// The connection of a session that was ended stays.
+    /// The connection of an ended session stays open.
     EndedConnectionKept,
-    /// The old connection of a session that has moved stays.
+    /// The old connection of a moved session stays open.
     MovedConnectionKept,
     /// A session's password is not checked.
     PasswordUnchecked,
@@ -43,21 +43,21 @@ pub enum Planted {
     ReadBeforeOwnWrite,
     /// A server that installs a snapshot keeps its clients' connections.
     InstallKeepsClients,
-    /// `sync` and linearizable reads do not wait for what is committed.
+    /// `sync` and linearizable reads do not wait for committed entries.
     NoBarrier,
-    /// A server dates its contact by the arrival of the leader's answer, not by the question.
+    /// The lease is renewed from the arrival of the leader's acknowledgement, not from the sending of the report.
     LateContact,
     /// A barrier is passed before the entries that it waits for are applied.
     EarlyBarrier,
-    /// setData does not count versions.
+    /// setData does not increment the version.
     VersionNotCounted,
     /// A list of children lacks one child.
     ChildMissing,
     /// Watch events are sent to clients without READ.
     UnreadableTold,
-    /// TTL znodes go after a quarter of their time.
+    /// TTL znodes are deleted after a quarter of their TTL.
     CleanedEarly,
-    /// A leader dates entries by its own clock, even if most other clocks differ.
+    /// A leader timestamps entries with its own clock, even if most other clocks differ.
     OwnClock,
     /// A client that allows a read-only session always gets one.
     ReadOnlyAnytime,
@@ -65,31 +65,31 @@ pub enum Planted {
     SessionsForgotten,
     /// A leader acknowledges reports before a majority has confirmed that it still leads.
     UnconfirmedLeader,
-    /// A client that has lost its connection says that it has no session yet.
+    /// A client that has lost its connection reports `Connecting` instead of `Disconnected`.
     LossUntold,
-    /// A client reports requests that were under way as never sent.
+    /// A client reports requests in flight as never sent.
     SentCalledUnsent,
-    /// A client repeats writes that have no answer.
+    /// A client resends writes that got no response.
     WriteSentAgain,
-    /// A client repeats writes that the server says were applied.
+    /// A client resends writes that the server reports as applied.
     AppliedSentAgain,
     /// A client that reconnects does not set one of its watches again.
     WatchNotSetAgain,
     /// A new session after an expired one does not create the ephemerals again.
     EphemeralNotRenewed,
-    /// A state from a snapshot does not know which subtrees have quotas.
+    /// A state restored from a snapshot loses its index of quotas.
     QuotasForgotten,
-    /// A state from a snapshot does not know which znodes are containers or have a TTL.
+    /// A state restored from a snapshot loses its index of containers and TTL znodes.
     CleanableForgotten,
-    /// A server remembers for ever which frontend had a session.
+    /// A server never removes an ended session from its map of sessions to frontends.
     PlaceKept,
-    /// Servers that are told that the leader's process has died wait as for a silent one.
+    /// Servers that learn of the death of the leader's process still wait for the election timeout.
     DeadLeaderAwaited,
-    /// A leader does not count the time in which it leads.
+    /// A leader does not advance the witnessed time.
     TimeStands,
-    /// A server that has started again takes the leader's answer to the process before for its own.
+    /// A restarted server accepts an acknowledgement that was meant for its previous process.
     OldAcknowledgement,
-    /// A fetched snapshot that consensus has not accepted waits to be installed.
+    /// A fetched snapshot that consensus has rejected stays queued for installation.
     RefusedSnapshotKept,
     /// A snapshot is not offered again after the link to its receiver was interrupted.
     OfferNotRepeated,
@@ -97,15 +97,15 @@ pub enum Planted {
     SnapshotAnswerAwaited,
     /// A server whose boot number was taken does not register another.
     TakenBootAwaited,
-    /// A client whose handshake has waited too long is told that its session has expired.
+    /// A client whose handshake has timed out is notified that its session has expired.
     StaleHandshakeExpired,
-    /// The barrier of a closed connection counts for the next one in its place.
+    /// The barrier of a closed connection is credited to the next connection with the same id.
     BarrierOfFormerConnection,
-    /// Sessions of a server that is out of touch are not given time from its last report.
+    /// Sessions of a server that lost contact get no grace period from its last report.
     LastReportIgnored,
 }
 
-/// The bugs of one server or client.
+/// A set of bugs in the product's code.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Plants {
     set: u64,
@@ -130,12 +130,12 @@ impl Plants {
         ENABLED.set(self);
     }
 
-    /// A single one.
+    /// Returns the set that contains only this bug.
     pub fn of(planted: Planted) -> Plants {
         Plants { set: 1 << planted as u32 }
     }
 
-    /// Whether this bug is among them.
+    /// Returns whether the set contains this bug.
     pub const fn has(self, planted: Planted) -> bool {
         self.set & (1 << planted as u32) != 0
     }

@@ -1,4 +1,5 @@
-//! The exchange between a program and the simulator: the program's notes for the judges, and the simulator's orders.
+//! State shared between a program and the simulator: the program's notes for the checkers, and the simulator's
+//! commands.
 
 use std::sync::Arc;
 
@@ -8,26 +9,26 @@ use parking_lot::Mutex;
 use crate::Random;
 use crate::client::Mark;
 
-/// Marks of one process have connections below that of the next.
+/// Range of connection numbers that each process of a program uses in its request tags.
 const CLIENTS_OF_A_PROCESS: u32 = 10_000;
 
 /// A request of a program.
 #[derive(Debug)]
 pub(crate) enum Asked {
-    /// A write of this mark.
+    /// A write with this tag.
     Write(Mark),
-    /// The same through the fence of the lock.
+    /// A write with this tag, fenced by the lock.
     FencedWrite(Mark),
-    /// The end of a znode; of this one if nobody else deletes it, or creates another in its place.
+    /// A delete. `own` is the path if no other client deletes or recreates the znode.
     Delete { own: Option<String> },
-    /// Something that changes nothing. The mark gives its place among the writes.
+    /// A read. The tag gives its position among the writes.
     Read(Mark),
-    /// The end of its session, which is or was this one if there is any.
+    /// A close of the current or last session, if there is one.
     Close { session: Option<SessionId> },
 }
 
 impl Asked {
-    /// The mark that it writes.
+    /// Returns the tag that the request writes.
     pub(crate) fn mark(&self) -> Option<Mark> {
         match self {
             Asked::Write(mark) | Asked::FencedWrite(mark) => Some(*mark),
@@ -36,45 +37,45 @@ impl Asked {
     }
 }
 
-/// The answer to a request of a program.
+/// The response to a program's request.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// Its write is this transaction.
+    /// The zxid of a write.
     Wrote(i64),
-    /// A znode, with its data if they were asked for.
+    /// A znode, with its data if requested.
     Znode { path: String, data: Option<Vec<u8>>, stat: Stat },
-    /// Something that has no content.
+    /// An empty response.
     Done,
 }
 
 /// The kind of event that a watch waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// Data that change, or the end of the znode.
+    /// A data change or the deletion of the znode.
     Data,
-    /// The znode, which is not there.
+    /// The creation of the znode.
     Creation,
-    /// Children that come or go, or the end of the znode.
+    /// A change of the children or the deletion of the znode.
     Children,
-    /// Everything below, from now on.
+    /// All future changes in the subtree.
     Below,
 }
 
-/// Something that a program has been told. Paths are the servers'.
+/// An observation of a program. Paths include the chroot.
 #[derive(Debug)]
 pub(crate) enum Note {
-    /// The program begins with a new client. With `asks`, the client asks for the outcome of lost writes.
+    /// The program starts a new client. With `asks`, the client queries the outcomes of writes in doubt.
     Begins { asks: bool },
     /// The state of its client, each time it is published.
     Status(Box<Status>),
-    /// Another session has taken the place of one that ended.
+    /// A new session has replaced one that ended.
     Succeeded(Box<Succession>),
     /// An ephemeral is registered, to be created again by each successor.
     Registered(String),
-    /// The program ends its session.
+    /// The program closes its session.
     Closes,
-    /// The answer to a request. `overtakes` says that one submitted before it still waits, and `losses` how many connections
-    /// were lost since it was submitted.
+    /// The response to a request. `overtakes` is set if an earlier request is still pending, and `losses` counts the
+    /// connections lost since the request was submitted.
     Answered { asked: Asked, answer: Result<Answer, Error>, overtakes: bool, losses: u64 },
     /// A watch is set. Transactions up to `since` do not fire it.
     Watches { id: u64, wait: Wait, path: String, since: i64 },
@@ -82,7 +83,7 @@ pub(crate) enum Note {
     Event { id: u64, event: WatchedEvent },
     /// A watch reports that events may be missing.
     Missed { id: u64 },
-    /// After that the program has read everything again, as of `zxid`.
+    /// After missed events, the program has reread everything as of `zxid`.
     CaughtUp { id: u64, zxid: i64 },
     /// The program has dropped the watch.
     Unwatched { id: u64 },
@@ -90,7 +91,7 @@ pub(crate) enum Note {
     WatchEnded { id: u64, end: WatchEnded },
     /// The program holds the lock.
     Holds { token: i64 },
-    /// It does not, or will not believe so from here on.
+    /// The program no longer considers itself the lock holder.
     LetsGo,
 }
 
@@ -100,9 +101,9 @@ struct Papers {
     seed: u64,
     mark: Mark,
     watches: u64,
-    /// The newest transaction that an answer has shown.
+    /// The highest zxid in any response.
     shown: i64,
-    /// How often the client has said that it is out of touch, and whether it is.
+    /// Number of disconnects that the client has reported, and whether it is disconnected now.
     losses: u64,
     is_lost: bool,
     busy: usize,
@@ -112,7 +113,7 @@ struct Papers {
 #[derive(Clone, Debug)]
 pub(crate) struct Desk(Arc<Mutex<Papers>>);
 
-/// Something that is to be done before the program is idle.
+/// Guard that keeps the program from counting as idle.
 #[derive(Debug)]
 pub(super) struct Busy(Desk);
 
@@ -123,7 +124,7 @@ impl Drop for Busy {
 }
 
 impl Desk {
-    /// An empty desk for this process of `client`.
+    /// Creates the shared state for this process of `client`.
     pub(super) fn new(client: usize, process: u32, seed: u64) -> Desk {
         let mark = Mark { client, connection: process * CLIENTS_OF_A_PROCESS, number: 0 };
         let papers = Papers {
@@ -148,12 +149,12 @@ impl Desk {
         papers.notes.push(note);
     }
 
-    /// Later reads show everything up to this transaction.
+    /// Returns the zxid that all later reads must reflect.
     pub(super) fn shown(&self) -> i64 {
         self.0.lock().shown
     }
 
-    /// How many connections were lost so far.
+    /// Returns the number of connections lost so far.
     pub(super) fn losses(&self) -> u64 {
         self.0.lock().losses
     }
@@ -162,14 +163,14 @@ impl Desk {
         std::mem::take(&mut self.0.lock().notes)
     }
 
-    /// The program begins anew with another client.
+    /// Records that the program starts a new client.
     pub(super) fn next_client(&self, asks: bool) {
         let mut papers = self.0.lock();
         papers.mark = Mark { connection: papers.mark.connection + 1, number: 0, ..papers.mark };
         papers.notes.push(Note::Begins { asks });
     }
 
-    /// The mark of the request that is submitted next.
+    /// Returns the tag for the next request.
     pub(super) fn next_mark(&self) -> Mark {
         let mut papers = self.0.lock();
         papers.mark.number += 1;
@@ -187,12 +188,12 @@ impl Desk {
         Busy(self.clone())
     }
 
-    /// Whether nothing waits for an answer.
+    /// Returns whether no request is pending.
     pub(super) fn is_idle(&self) -> bool {
         self.0.lock().busy == 0
     }
 
-    /// From now on the program begins nothing, or begins again.
+    /// Pauses or resumes the program's new requests.
     pub(super) fn be_quiet(&self, is_quiet: bool) {
         self.0.lock().is_quiet = is_quiet;
     }
@@ -201,7 +202,7 @@ impl Desk {
         self.0.lock().is_quiet
     }
 
-    /// Another source of chance each time.
+    /// Returns a new random generator.
     pub(super) fn random(&self) -> Random {
         let mut papers = self.0.lock();
         papers.seed = papers.seed.wrapping_add(1);
@@ -211,7 +212,7 @@ impl Desk {
 
 impl Metrics for Desk {
     fn status(&self, status: &Status) {
-        // It is published anew when an attempt fails.
+        // The status is published again after each failed attempt.
         let is_lost = status.state == State::Disconnected;
         let mut papers = self.0.lock();
         let was_lost = std::mem::replace(&mut papers.is_lost, is_lost);

@@ -1,4 +1,4 @@
-//! The machine of a program: a clock, and connections that the simulator carries.
+//! The simulated machine of a program: its clock and its connections.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -12,24 +12,24 @@ use ostler_client::{AttemptError, Clock, Connecting, ServerAddress, Stream, Tran
 use ostler_wire::frame;
 use parking_lot::Mutex;
 
-/// A connection, as the program's machine knows it.
+/// A connection as seen by the program's machine.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     /// The server's number.
     pub(super) server: usize,
-    /// The server has taken it.
+    /// Set once the server has accepted the connection.
     pub(super) is_open: bool,
     /// The other end has closed, or the connection is broken.
     pub(super) has_ended: bool,
-    /// The program has dropped it.
+    /// Set once the program has dropped the connection.
     pub(super) is_dropped: bool,
-    /// Arrived, and not read.
+    /// Bytes received and not yet read.
     pub(super) input: Vec<u8>,
-    /// Written, and not on its way.
+    /// Bytes written and not yet sent.
     pub(super) output: Vec<u8>,
-    /// Frames of which a byte has been written, since they were taken last.
+    /// Frames of which at least one byte was written since the last collection.
     pub(super) frames: Vec<Vec<u8>>,
-    /// Bytes that may be written before the machine has sent some.
+    /// Free space in the send buffer.
     room: usize,
     /// Bytes of the last frame that have not been written.
     rest: usize,
@@ -48,7 +48,7 @@ struct State {
 pub(super) struct System(Arc<Mutex<State>>);
 
 impl System {
-    /// It is `now` by this machine's clock, and each connection takes `room` bytes.
+    /// Sets the machine's clock, and the free send buffer of each connection to `room` bytes.
     pub(super) fn begin_turn(&self, now: Duration, room: usize) {
         let mut state = self.0.lock();
         (state.now, state.room) = (now, room);
@@ -58,7 +58,7 @@ impl System {
         }
     }
 
-    /// Does something with a connection, if it still exists, and wakes the tasks that wait for it.
+    /// Modifies a connection, if it still exists, and wakes the tasks that wait for it.
     pub(super) fn change(&self, line: u64, change: impl FnOnce(&mut Line)) {
         if let Some(line) = self.0.lock().lines.get_mut(&line) {
             change(line);
@@ -66,7 +66,7 @@ impl System {
         }
     }
 
-    /// Does something with every connection, oldest first, and then forgets the dropped ones.
+    /// Visits every connection, oldest first, and then removes the dropped ones.
     pub(super) fn end_turn(&self, mut look: impl FnMut(u64, &mut Line)) {
         let mut state = self.0.lock();
         state.lines.iter_mut().for_each(|(&number, line)| look(number, line));
@@ -86,7 +86,7 @@ impl Clock for System {
     }
 }
 
-/// The name of a server, by its number.
+/// Returns the address of a server.
 pub(super) fn address(server: usize) -> ServerAddress {
     ServerAddress { host: format!("s{}", server + 1), port: ostler_client::DEFAULT_PORT }
 }
@@ -121,9 +121,9 @@ impl Drop for End {
     }
 }
 
-/// A connection that the server has not taken yet.
+/// A connection that the server has not accepted yet.
 struct Attempt {
-    /// Absent once it is done.
+    /// `None` once the future has completed.
     end: Option<End>,
     server: ServerAddress,
 }
@@ -186,7 +186,8 @@ impl Stream for End {
 }
 
 impl Line {
-    /// The client offers whole frames, and of the first one perhaps only the rest. `count` bytes of them are taken.
+    /// Records the frames that start within the first `count` bytes of `offered`, which may begin with the rest of an
+    /// earlier frame.
     fn note_frames(&mut self, offered: &[u8], count: usize) {
         let mut at = self.rest;
         while at < count {

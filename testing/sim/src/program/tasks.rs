@@ -15,7 +15,7 @@ use super::system::System;
 pub(crate) const ROOT: &str = "/app";
 /// Registers, which all programs write.
 const REGISTERS: [&str; 3] = ["/r0", "/r1", "/r2"];
-/// Parents of znodes that come and go.
+/// Parents of znodes that are repeatedly created and deleted.
 const SEQUENCE: &str = "/seq";
 const NAMES: &str = "/names";
 const MEMBERS: &str = "/members";
@@ -23,28 +23,28 @@ const MEMBERS: &str = "/members";
 const FENCED: &str = "/fenced";
 /// The same path without the chroot.
 pub(crate) const FENCED_AT_SERVERS: &str = "/app/fenced";
-/// Length of a pause that waits for nothing in particular.
+/// Length of a generic pause.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How a program uses its client.
+/// Client settings of a program.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
-    /// Tells programs apart.
+    /// Unique number of the program.
     pub(super) number: usize,
     pub(super) servers: Vec<ServerAddress>,
     pub(super) session_timeout: Duration,
     pub(super) has_successors: bool,
-    /// Whether it asks the servers for the outcome of lost writes.
+    /// Whether the client queries the outcomes of writes in doubt.
     pub(super) asks: bool,
     pub(super) max_request_bytes: usize,
 }
 
-/// A path as the servers know it.
+/// Returns a path with the chroot prepended.
 fn full(path: &str) -> String {
     format!("{ROOT}{path}")
 }
 
-/// The whole program: one client after another.
+/// Runs the program, starting a new client whenever the previous one ends.
 pub(super) async fn run(settings: Settings, system: System, desk: Desk) {
     let chroot = Chroot::new(ROOT).expect("it is a path");
     loop {
@@ -79,7 +79,7 @@ pub(super) async fn run(settings: Settings, system: System, desk: Desk) {
     }
 }
 
-/// Waits until the program is to begin something new. Returns false if its client is over.
+/// Waits until the program may start new work. Returns false if its client has ended.
 async fn is_wanted(client: &Client, desk: &Desk) -> bool {
     while !is_over(client) {
         if !desk.is_quiet() {
@@ -90,12 +90,12 @@ async fn is_wanted(client: &Client, desk: &Desk) -> bool {
     false
 }
 
-/// Whether this client will do nothing any more.
+/// Returns whether this client has ended for good.
 fn is_over(client: &Client) -> bool {
     client.status().borrow().is_final
 }
 
-/// Creates what everything else needs. The error says that the client is over.
+/// Creates the shared znodes. Fails if the client has ended.
 async fn prepare(client: &Client, desk: &Desk) -> Result<(), ()> {
     let _busy = desk.busy();
     for path in ["/", SEQUENCE, NAMES, MEMBERS, FENCED].into_iter().chain(REGISTERS) {
@@ -109,7 +109,7 @@ async fn prepare(client: &Client, desk: &Desk) -> Result<(), ()> {
     Ok(())
 }
 
-/// Is there for others to see, in every session.
+/// Registers an ephemeral membership znode in every session.
 async fn register(client: Client, desk: Desk, number: usize) {
     let path = format!("{MEMBERS}/{number}");
     while !is_over(&client) {
@@ -125,7 +125,7 @@ async fn register(client: Client, desk: Desk, number: usize) {
                 }
                 drop(registration);
             }
-            // The path may be taken by an ephemeral that this program has left behind. That goes with its session.
+            // An ephemeral of this program's previous session may still exist. It is deleted when that session ends.
             Err(_) => tokio::time::sleep(PAUSE * 5).await,
         }
     }

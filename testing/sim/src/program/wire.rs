@@ -1,4 +1,4 @@
-//! What travels between programs and servers, read once more for the judges.
+//! Transfers data between programs and servers, and decodes it for the checkers.
 
 use std::collections::VecDeque;
 
@@ -17,9 +17,9 @@ use crate::{Micros, Plant};
 #[derive(Debug)]
 pub(super) struct Wire {
     pub(super) socket: usize,
-    /// Arrived, and no whole frame yet.
+    /// Received bytes of an incomplete frame.
     input: Vec<u8>,
-    /// The session asked for, and when; absent once that is answered.
+    /// The requested session and the time of the request, until the response arrives.
     asked: Option<(SessionId, Micros)>,
     session: SessionId,
     /// Requests without a reply, and when they were sent.
@@ -29,10 +29,10 @@ pub(super) struct Wire {
 const LIMITS: Limits = Limits { max_field_bytes: usize::MAX };
 
 impl World {
-    /// Carries the data that a program has written, and opens and closes its connections.
+    /// Sends the data that a program has written, and opens and closes its connections.
     pub(super) fn carry(&mut self, program: usize) {
         let client = self.clients.len() + program;
-        let process = self.programs[program].process.as_mut().expect("it lives");
+        let process = self.programs[program].process.as_mut().expect("the process is running");
         let mut lines = Vec::new();
         process.system.end_turn(|number, line| {
             let (output, frames) = (std::mem::take(&mut line.output), std::mem::take(&mut line.frames));
@@ -64,10 +64,10 @@ impl World {
                 }
             }
         }
-        self.programs[program].process.as_mut().expect("it lives").wires = wires;
+        self.programs[program].process.as_mut().expect("the process is running").wires = wires;
     }
 
-    /// A program has begun to write a frame.
+    /// Checks a frame that a program has started to write.
     fn sent_by_program(&mut self, client: usize, wire: &mut Wire, payload: &[u8]) -> Verdict {
         if wire.asked.is_some() {
             let request = ConnectRequest::decode(payload)
@@ -91,30 +91,35 @@ impl World {
         }
     }
 
-    /// A server has taken a program's connection.
+    /// Handles the acceptance of a program's connection.
     pub(crate) fn program_connected(&mut self, socket: usize) {
         self.change_line(socket, |line| line.is_open = true);
     }
 
-    /// A connection of a program's has ended.
+    /// Handles the close of a program's connection.
     pub(crate) fn program_disconnected(&mut self, socket: usize) {
         self.change_line(socket, |line| line.has_ended = true);
     }
 
     pub(crate) fn program_receives(&mut self, socket: usize, bytes: &[u8]) {
         let Some((program, line)) = self.line_of(socket) else { return };
-        let process = self.programs[program].process.as_mut().expect("it has a line");
-        let mut wire = process.wires.remove(&line).expect("it has a line");
+        let process = self.programs[program].process.as_mut().expect("the program has this connection");
+        let mut wire = process.wires.remove(&line).expect("the program has this connection");
         wire.input.extend_from_slice(bytes);
         while let Some(payload) = next_frame(&mut wire.input) {
             let result = self.sent_to_program(&mut wire, &payload);
             self.check(result);
         }
-        self.programs[program].process.as_mut().expect("it has a line").wires.insert(line, wire);
+        self.programs[program]
+            .process
+            .as_mut()
+            .expect("the program has this connection")
+            .wires
+            .insert(line, wire);
         self.change_line(socket, |line| line.input.extend_from_slice(bytes));
     }
 
-    /// A frame reaches a program.
+    /// Checks a frame that a program receives.
     fn sent_to_program(&mut self, wire: &mut Wire, payload: &[u8]) -> Verdict {
         let judges = &mut self.promises;
         if let Some((asked, at)) = wire.asked.take() {
@@ -133,7 +138,7 @@ impl World {
         }
         let (header, _) =
             ReplyHeader::decode(payload).map_err(|error| format!("a reply cannot be read: {error}"))?;
-        // Events answer nothing.
+        // Events match no request.
         if let Some(at) = wire.sent.iter().position(|(xid, _)| *xid == header.xid)
             && let Some((_, at)) = wire.sent.remove(at)
         {
@@ -155,19 +160,19 @@ impl World {
         wires.iter().find(|(_, wire)| wire.socket == socket).map(|(&line, _)| (program, line))
     }
 
-    /// Something happens to a connection, and its program wakes up.
+    /// Modifies a connection and wakes its program.
     fn change_line(&mut self, socket: usize, change: impl FnOnce(&mut super::system::Line)) {
         let Some((program, line)) = self.line_of(socket) else { return };
         let state = &mut self.programs[program];
-        let process = state.process.as_ref().expect("it has a line");
+        let process = state.process.as_ref().expect("the program has this connection");
         process.system.change(line, change);
         let soon = self.now + state.random.between(super::WAKE_US.0, super::WAKE_US.1);
         self.program_at(program, soon);
     }
 
-    /// Shows the judges the notes of a program's turn.
+    /// Passes the notes of a program's iteration to the checkers.
     pub(super) fn judge_notes(&mut self, program: usize) {
-        let process = self.programs[program].process.as_ref().expect("it lives");
+        let process = self.programs[program].process.as_ref().expect("the process is running");
         let notes = process.desk.take_notes();
         let (now, client) = (self.now, self.clients.len() + program);
         for note in notes {
@@ -182,7 +187,7 @@ impl World {
     }
 }
 
-/// The same frames, with multis that check a znode which is always there.
+/// Rewrites the multis in `frames` to check a znode that always exists.
 fn unchecked(frames: &[Vec<u8>]) -> Vec<u8> {
     let mut out = Vec::new();
     for frame in frames {

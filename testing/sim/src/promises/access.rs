@@ -1,5 +1,5 @@
-//! No client reads, changes or hears of a znode without the permission, and no client is refused with it, on every
-//! server and connection (ZooKeeper: access control; `docs/reference/semantics.md`, "ACLs").
+//! No client reads, changes or receives events for a znode without permission, and no client with permission is
+//! refused, on any server or connection (ZooKeeper: access control; `docs/reference/semantics.md`, "ACLs").
 
 use ostler_types::AuthId;
 
@@ -9,12 +9,12 @@ use super::{Verdict, broken};
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     pub(crate) judged: u64,
-    /// Requests that were refused for want of a permission.
+    /// Requests that were refused for lack of permission.
     pub(crate) refused: u64,
 }
 
 impl Access {
-    /// A request on something that not everybody may do everything with is answered, where `expected` was due.
+    /// Compares the response to a request on a znode with a restrictive ACL with `expected`.
     pub(crate) fn answered(
         &mut self,
         answer: &Answer,
@@ -29,7 +29,7 @@ impl Access {
         Ok(())
     }
 
-    /// A write is in the log with these identities; its client has `own`.
+    /// Checks that the identities logged with a write are its client's `own`.
     pub(crate) fn asked_by(
         &mut self,
         client: usize,

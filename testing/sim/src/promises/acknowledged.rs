@@ -10,19 +10,19 @@ use super::{Verdict, broken};
 pub(crate) struct Acknowledged {
     /// The last term with a leader.
     term: u64,
-    /// Largest zxid of an answer to a write.
+    /// Largest zxid in a response to a write.
     zxid: i64,
     pub(crate) judged: u64,
 }
 
 impl Acknowledged {
-    /// A write is answered.
+    /// Records the response to a write.
     pub(crate) fn answered(&mut self, zxid: i64) {
         self.zxid = self.zxid.max(zxid);
     }
 
-    /// `server` leads in `term`. It has applied what `applied` says and has, behind that, `log`: term and hash of each
-    /// entry.
+    /// Checks the log of `server`, the leader in `term`. Its applied entries are followed by `log`, which holds the
+    /// term and hash of each entry.
     pub(crate) fn leads(
         &mut self,
         server: usize,
@@ -47,12 +47,12 @@ impl Acknowledged {
         }
     }
 
-    /// At the end everybody is at `zxid`.
+    /// Checks that the final `zxid` of all servers covers every acknowledged write.
     pub(crate) fn finish(&self, zxid: i64) -> Verdict {
         if self.zxid > zxid {
             return broken!(
                 Acknowledged,
-                "a write was answered with zxid {:#x}, and the end is {zxid:#x}",
+                "a write was answered with zxid {:#x}, but the final zxid is {zxid:#x}",
                 self.zxid
             );
         }

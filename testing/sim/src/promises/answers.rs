@@ -1,5 +1,5 @@
-//! The answer to a write is that of its own transaction: the zxid of the transaction that is this very request, and the
-//! result that the log leads to (invariants 6 and 10a).
+//! The response to a write matches its own transaction: it has that transaction's zxid, and the result that the model
+//! computes (invariants 6 and 10a).
 
 use ostler_types::AuthId;
 use ostler_wire::{OpCode, Response};
@@ -9,15 +9,15 @@ use super::chronicle::{Answer, Chronicle, NO_AUTH};
 use super::{Verdict, broken};
 use crate::server::SESSION_TIMEOUT_MS;
 
-/// A request and its answer.
+/// A request and its response.
 #[derive(Debug)]
 pub(crate) struct Answered<'a> {
     pub(crate) client: usize,
     pub(crate) session: ostler_types::SessionId,
     pub(crate) who: &'a [AuthId],
-    /// The operation whose answer has the same form.
+    /// The operation whose response has the same layout.
     pub(crate) op: OpCode,
-    /// The code that was sent.
+    /// The opcode on the wire.
     pub(crate) code: i32,
     pub(crate) body: &'a [u8],
     pub(crate) zxid: i64,
@@ -30,7 +30,7 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    /// A handshake that asked for a timeout has given its client this one.
+    /// Checks the session timeout that a handshake has negotiated.
     pub(crate) fn negotiated(&mut self, client: usize, asked_ms: u32, granted_ms: i32) -> Verdict {
         self.judged += 1;
         let due = asked_ms.clamp(*SESSION_TIMEOUT_MS.start(), *SESSION_TIMEOUT_MS.end());
@@ -54,7 +54,7 @@ impl Answers {
         let Some(transaction) = chronicle.transactions.get(zxid) else {
             return broken!(
                 Answers,
-                "client {client}'s {op:?} is answered with zxid {zxid:#x}, which is no write's"
+                "client {client}'s {op:?} is answered with zxid {zxid:#x}, which belongs to no write"
             );
         };
         if (transaction.session, transaction.op, &transaction.body[..]) != (*session, *code, *body) {
@@ -66,7 +66,7 @@ impl Answers {
         access.asked_by(*client, *zxid, &transaction.who, who)?;
         let text = || {
             format!(
-                "client {client}'s {op:?} of zxid {zxid:#x} is answered {answer:?}, where the log leads to {:?}",
+                "client {client}'s {op:?} of zxid {zxid:#x} is answered {answer:?}, but the model has {:?}",
                 transaction.answer
             )
         };

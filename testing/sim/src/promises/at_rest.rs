@@ -1,34 +1,30 @@
-//! When nobody works, servers hold nothing: queues are empty, and what is kept for a request, a connection or a session goes with it.
-//! Otherwise a server would need more memory with every day, or wait for room that nobody gives back.
+//! Idle servers hold no resources: queues are empty, and the state of a request, connection or session is freed with
+//! it. Otherwise a server would leak memory, or wait for capacity that is never released.
 
 use std::collections::BTreeMap;
 
 use super::{Verdict, broken};
 
-/// So many looks in a row may show something: a heartbeat, a snapshot, the end of a session.
+/// Number of consecutive polls in which a resource may be held, as by a heartbeat, a snapshot or the end of a session.
 const PATIENCE: u32 = 10;
 
-/// Something that a server holds: its number, what it is, and how many there are.
+/// A resource that a server holds: the server's index, the resource's name, and the count.
 pub(crate) type Held = (usize, &'static str, usize);
 
 #[derive(Debug, Default)]
 pub(crate) struct AtRest {
-    /// In how many looks each was there, up to the last one.
+    /// For each resource, the number of consecutive polls in which it was held, up to the latest.
     looks: BTreeMap<(usize, &'static str), u32>,
 }
 
 impl AtRest {
-    /// Nobody works, and servers hold this.
+    /// Checks the resources that idle servers hold.
     pub(crate) fn look(&mut self, held: &[Held]) -> Verdict {
         let before = std::mem::take(&mut self.looks);
         for &(server, what, count) in held {
             let looks = before.get(&(server, what)).map_or(1, |looks| looks + 1);
             if looks > PATIENCE {
-                return broken!(
-                    AtRest,
-                    "nobody works, and server {} still holds {what}: {count}",
-                    server + 1
-                );
+                return broken!(AtRest, "idle server {} still holds {what}: {count}", server + 1);
             }
             self.looks.insert((server, what), looks);
         }

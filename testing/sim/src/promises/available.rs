@@ -1,27 +1,27 @@
-//! After each kind of failure somebody takes writes again as soon as is promised (`docs/manual/operations.md`, "Stops and failures, as clients see
-//! them").
+//! After each kind of failure the ensemble accepts writes again within the documented time
+//! (`docs/manual/operations.md`, "Stops and failures, as clients see them").
 
 use super::{Verdict, broken};
 use crate::Micros;
 
-/// What happens to one server of an ensemble in which all is well.
+/// A failure of one server in a healthy ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loss {
     /// The leader's process dies.
     Process,
     /// The leader's machine loses power.
     Host,
-    /// The leader stands still.
+    /// The leader is paused.
     Pause,
-    /// Nothing gets to the leader, or from it.
+    /// The leader is isolated.
     Links,
-    /// The leader's disk does nothing.
+    /// The leader's disk stalls.
     Disk,
-    /// The leader hands over, to be stopped.
+    /// The leader hands over and shuts down.
     Stop,
     /// The process of a follower dies.
     Follower,
-    /// All processes die, and start again together.
+    /// All processes die, and restart together.
     All,
 }
 
@@ -37,14 +37,14 @@ impl Loss {
         Loss::All,
     ];
 
-    /// How long nobody may take writes, milliseconds.
+    /// Returns the longest permitted write outage, in milliseconds.
     fn most_ms(self, servers: u8) -> u64 {
         match self {
-            // Each server stands 30 ms after the one before it.
+            // Each server starts its campaign 30 ms after the previous one.
             Loss::Process => 60 + 30 * u64::from(servers),
-            // The longest time before an election, and the election.
+            // The longest election timeout, plus the election.
             Loss::Host | Loss::Pause | Loss::Links | Loss::All => 900,
-            // A leader hands over when its disk has not moved for the longest time before an election.
+            // A leader hands over when its disk has made no progress for the longest election timeout.
             Loss::Disk => 1_000,
             Loss::Stop => 50,
             Loss::Follower => 0,
@@ -58,14 +58,14 @@ pub(crate) struct Available {
 }
 
 impl Available {
-    /// Nobody took writes for so long.
+    /// Checks the length of a write outage.
     pub(crate) fn judge(&mut self, loss: Loss, servers: u8, gap: Micros) -> Verdict {
         self.judged += 1;
         let (gap_ms, most_ms) = (gap / 1_000, loss.most_ms(servers));
         if gap_ms > most_ms {
             return broken!(
                 Available,
-                "{loss:?} is lost, and none of {servers} servers takes writes for {gap_ms} ms, where {most_ms} are promised"
+                "after failure {loss:?}, {servers} servers accept no writes for {gap_ms} ms; the limit is {most_ms} ms"
             );
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! When a `sync` or a linearizable read is answered, its server has applied every entry that was committed when the
 //! client sent the request (invariant 13; ZooKeeper's sync). [`order`](super::order) compares with the states that
-//! clients were shown; this judge also counts entries that no client was shown yet.
+//! clients have seen; this checker also covers entries that no client has seen yet.
 
 use super::{Verdict, broken};
 
@@ -10,7 +10,8 @@ pub(crate) struct Barrier {
 }
 
 impl Barrier {
-    /// An answer behind a barrier shows `zxid`. `due` was the last committed zxid when the client asked.
+    /// Checks the `zxid` of a response that waited for a barrier. `due` was the last committed zxid when the request
+    /// was sent.
     pub(crate) fn passed(&mut self, client: usize, zxid: i64, due: i64) -> Verdict {
         self.judged += 1;
         if zxid < due {

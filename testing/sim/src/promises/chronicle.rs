@@ -1,8 +1,8 @@
-//! The log, read once more: the effect of every command, by a model that shares nothing with the servers but the
-//! documents (`docs/reference/log-and-snapshot.md`, `docs/reference/semantics.md`) and the codec of requests.
+//! Reference model: replays every command of the log. It shares nothing with the servers but the documents
+//! (`docs/reference/log-and-snapshot.md`, `docs/reference/semantics.md`) and the request codec.
 //!
-//! An entry counts when the first server has applied it. Whether all servers apply the same entries is judged in
-//! [`history`](super::history); so this is the true history, and the answers to clients can be compared with it.
+//! An entry is replayed when the first server has applied it. [`history`](super::history) checks that all servers apply
+//! the same entries, so this is the true history, and responses to clients can be compared with it.
 
 mod access;
 mod digest;
@@ -36,7 +36,7 @@ use znodes::Moment;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Transaction {
-    /// The session that asked for it. None for the end of a session, and for other transactions of the servers.
+    /// The requesting session. `NONE` for the end of a session and other internal transactions.
     pub(crate) session: SessionId,
     /// The identities of the request.
     pub(crate) who: Vec<AuthId>,
@@ -65,7 +65,7 @@ pub(crate) struct Rules {
     pub(crate) may_reconfigure: bool,
     /// Whether a reconfig may leave a single voter.
     pub(crate) may_be_alone: bool,
-    /// When containers go that never had a child; 0 is never.
+    /// Age at which containers that never had a child are deleted; 0 means never.
     pub(crate) never_used_ms: i64,
     pub(crate) level: u32,
 }
@@ -85,34 +85,34 @@ impl Default for Rules {
     }
 }
 
-/// Why a numbered command did nothing.
+/// The reason why a numbered command had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Void {
     Duplicate,
     Gap,
     Moved,
     NoSession,
-    /// The end of a session that was attached meanwhile.
+    /// The end of a session that was attached again meanwhile.
     Attached,
     /// The cleaner's removal of a znode that was written meanwhile, has children, or is not old enough.
     NotDue,
 }
 
-/// A finding in the log, for the judges.
+/// An effect of the log, for the checkers.
 #[derive(Clone, Debug)]
 pub(crate) enum Found {
     /// A transaction of a client.
     Write { zxid: i64, at: Position },
-    /// A command that did nothing.
+    /// A command without effect.
     Void(Void),
-    /// The cleaner has removed a znode that lasts so many milliseconds, if there is a limit; it was written, and its
-    /// removal proposed, at these times.
+    /// The cleaner has removed a znode. `lasts_ms` is its lifetime, if limited; `written` and `removed` are the times
+    /// of its last write and of the proposal to remove it.
     Cleaned { lasts_ms: Option<i64>, written: Micros, removed: Micros },
     /// The end of a session, and its ephemerals.
     Ended { session: SessionId, end: End, owned: Vec<String> },
 }
 
-/// What an entry holds; nothing if it opens a term.
+/// The decoded content of an entry; empty if it opens a term.
 #[derive(Debug)]
 enum Content {
     Nothing,
@@ -134,44 +134,45 @@ impl Content {
     }
 }
 
-/// The beginning of an ensemble, which is in no log.
+/// The initial state of an ensemble, which is in no log.
 #[derive(Clone, Debug)]
 pub(crate) struct Founding {
     pub(crate) members: Members,
     pub(crate) time_ms: i64,
 }
 
-/// Entries with the same index, by term and hash, and when each was proposed. The content goes to who reads it.
+/// Entries with the same index, by term and hash, each with the time of its proposal. The content is taken when it is
+/// replayed.
 type Written = BTreeMap<(u64, u64), (Option<Content>, Micros)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Chronicle {
-    /// The ensembles that were founded, until one of them writes.
+    /// The bootstrapped ensembles, until one of them writes.
     foundings: BTreeMap<u64, Founding>,
     /// The entries that servers have handed to their disks, by index, and then by term and hash.
     written: BTreeMap<u64, Written>,
-    /// Entries that a server has applied, and that are not read yet.
+    /// Entries that a server has applied and that are not replayed yet.
     waiting: VecDeque<(u64, u64, Content, Micros)>,
-    /// The last entry that was read.
+    /// The last entry replayed.
     pub(crate) index: u64,
     term: u64,
     pub(crate) time_ms: i64,
-    /// What ages are measured with: how much time leaders have seen pass, wall time before any entry tells that.
+    /// The clock for ages: the time witnessed by leaders, or wall time until an entry carries that.
     pub(crate) age_clock_ms: i64,
     pub(crate) is_witnessed: bool,
-    /// When the first entry was proposed that tells it. Everything there was then counts as new.
+    /// Time at which the first entry with witnessed time was proposed. All znodes that existed then count as new.
     pub(crate) witnessed_since: Micros,
     pub(crate) zxid: i64,
     /// When each entry was proposed, by the last zxid after it.
     proposed: BTreeMap<i64, Micros>,
     /// The last zxid after each entry.
     reached: BTreeMap<u64, i64>,
-    /// The newest run of each server, and how many sessions it has created.
+    /// The newest boot of each server, and the number of sessions that it has created.
     pub(crate) boots: BTreeMap<u8, (u32, u64)>,
     pub(crate) sessions: BTreeMap<SessionId, Session>,
     pub(crate) znodes: Znodes,
     pub(crate) transactions: BTreeMap<i64, Transaction>,
-    /// By zxid, in the order in which watches are told.
+    /// Changes by zxid, in the order of their watch events.
     pub(crate) changes: BTreeMap<i64, Vec<Told>>,
     pub(crate) rules: Rules,
     pub(crate) members: Members,
@@ -179,22 +180,23 @@ pub(crate) struct Chronicle {
     pub(crate) digested: VecDeque<i64>,
 }
 
-/// Servers keep the digest after each transaction whose zxid is a multiple of this ...
+/// Servers keep the digest after each transaction whose zxid is a multiple of this.
 const DIGEST_EACH: i64 = 128;
-/// ... and of these the newest.
+/// Number of such digests that servers keep.
 const DIGESTS: usize = 1_024;
 
 impl Chronicle {
-    /// An ensemble is founded. The first entry of its log has the index 2.
+    /// Records the bootstrap of an ensemble. The first entry of its log has index 2.
     pub(crate) fn founded(&mut self, cluster: u64, founding: impl FnOnce() -> Founding) {
         if self.index == 0 {
             self.foundings.entry(cluster).or_insert_with(founding);
         }
     }
 
-    /// A server is about to write an entry.
+    /// Records an entry that a server is about to write.
     ///
-    /// Returns its stamp and the sessions whose expiry is in it, if it is a batch of commands and the server the first to.
+    /// If it is a batch of commands that no server has written before, returns its timestamp and the sessions that it
+    /// expires.
     pub(crate) fn written(
         &mut self,
         index: u64,
@@ -223,7 +225,7 @@ impl Chronicle {
         told
     }
 
-    /// A server has applied an entry.
+    /// Records that a server has applied an entry.
     pub(crate) fn applied(&mut self, index: u64, entry: (u64, u64)) {
         let next = self.waiting.back().map_or(self.index.max(1), |&(last, ..)| last) + 1;
         if index == next {
@@ -235,7 +237,7 @@ impl Chronicle {
         }
     }
 
-    /// Reads the entries that servers of an ensemble have applied since the last call.
+    /// Replays the entries that servers of an ensemble have applied since the last call.
     pub(crate) fn read(&mut self, cluster: u64) -> Result<Vec<Found>, super::Broken> {
         let mut found = Vec::new();
         if self.waiting.is_empty() {
@@ -243,7 +245,7 @@ impl Chronicle {
         }
         if self.index == 0 {
             let Some(founding) = self.foundings.remove(&cluster) else {
-                return broken!(History, "there are entries of an ensemble that nobody has founded");
+                return broken!(History, "there are entries of an ensemble that was never bootstrapped");
             };
             (self.members, self.time_ms) = (founding.members, founding.time_ms);
             self.show_members(0);
@@ -301,7 +303,7 @@ impl Chronicle {
         Moment { zxid: self.zxid, time_ms: self.time_ms, age_clock_ms: self.age_clock_ms }
     }
 
-    /// A transaction has its zxid.
+    /// Assigns the next zxid.
     fn begin_transaction(&mut self) {
         self.zxid += 1;
         if self.zxid % DIGEST_EACH == 0 && self.rules.keeps_digests {
@@ -312,19 +314,19 @@ impl Chronicle {
         }
     }
 
-    /// There are other members, as of transaction `version`.
+    /// Publishes the new membership as of transaction `version`.
     fn show_members(&mut self, version: i64) {
         self.members.version = version;
         let at = Moment { zxid: version, ..self.now() };
         self.znodes.set_config(self.members.text(), at);
     }
 
-    /// The last zxid up to `index`, as far as the log is known.
+    /// Returns the last zxid up to `index`, as far as the log is known.
     pub(crate) fn zxid_after(&self, index: u64) -> i64 {
         self.reached.range(..=index).next_back().map_or(0, |(_, &zxid)| zxid)
     }
 
-    /// When the entry with this transaction was proposed.
+    /// Returns the time at which the entry with this transaction was proposed.
     pub(crate) fn proposed(&self, zxid: i64) -> Micros {
         self.proposed.range(zxid..).next().map_or(0, |(_, &at)| at)
     }
@@ -422,7 +424,7 @@ impl Chronicle {
         }
     }
 
-    /// A transaction has changed the members.
+    /// Completes a transaction that changes the membership.
     fn members_changed(&mut self) {
         self.begin_transaction();
         self.show_members(self.zxid);
@@ -433,8 +435,8 @@ impl Chronicle {
         let (at, form, op) = (write.at, write.form, write.op);
         if op == OpCode::Reconfig.code() {
             match self.reconfigure(&write) {
-                // It is answered when the members are there.
-                Ok(()) => self.sessions.get_mut(&at.session).expect("judged").sequence = at.sequence,
+                // The response follows when the change is complete.
+                Ok(()) => self.sessions.get_mut(&at.session).expect("validated above").sequence = at.sequence,
                 Err(error) => {
                     self.begin_transaction();
                     self.done(write, Err(error), found);
@@ -460,7 +462,7 @@ impl Chronicle {
         self.done(write, answer, found);
     }
 
-    /// A client wants other members.
+    /// Validates a reconfig request and starts the change.
     fn reconfigure(&mut self, Write { at, who, form, body, .. }: &Write) -> Result<(), i32> {
         const DISABLED: i32 = -123;
         if !self.rules.may_reconfigure {
@@ -470,7 +472,7 @@ impl Chronicle {
         let request = Request::decode(OpCode::Reconfig, body, limits).expect("it is in the log");
         let least = if self.rules.may_be_alone { 1 } else { 2 };
         let servers = self.members.ask(&request, *form == Form::AnyId, least)?;
-        let config = self.znodes.now(znodes::CONFIG).expect("nobody can delete it");
+        let config = self.znodes.now(znodes::CONFIG).expect("it cannot be deleted");
         if !self.rules.skips_acl && !allows(&config.acl, access::WRITE, who) {
             return Err(NO_AUTH);
         }
@@ -478,7 +480,7 @@ impl Chronicle {
         Ok(())
     }
 
-    /// Remembers what watches are told of this transaction.
+    /// Records the watch events of this transaction.
     fn note_changes(&mut self) {
         let changes = self.znodes.take_changes();
         if !changes.is_empty() {
@@ -502,7 +504,7 @@ impl Chronicle {
         self.sessions.get_mut(&session).filter(|row| row.end.is_none())
     }
 
-    /// Only the next number of the newest owner counts.
+    /// Accepts only the next sequence number of the session's newest generation.
     fn judge(&mut self, at: Position) -> Result<(), Void> {
         let row = self.alive(at.session).ok_or(Void::NoSession)?;
         match (at.generation.cmp(&row.generation), at.sequence.cmp(&(row.sequence + 1))) {
@@ -526,8 +528,8 @@ impl Chronicle {
         }
     }
 
-    /// The right answer to a read at `zxid` in this session, for a client with these identities. None if it depends on more than the
-    /// state.
+    /// Returns the correct response to a read at `zxid` in this session, for a client with these identities, or `None`
+    /// if it depends on more than the state.
     pub(crate) fn answer_at(
         &self,
         request: &Request<'_>,
@@ -578,7 +580,7 @@ impl Chronicle {
                 let identities = who.iter().map(|identity| (identity.scheme.to_string(), name(identity)));
                 Ok(Response::WhoAmI { identities: identities.collect() })
             }
-            // Each part of a multiRead is judged as if it was alone.
+            // Each part of a multiRead is checked separately.
             Request::MultiRead(_)
             | Request::Create(_)
             | Request::Delete { .. }
@@ -603,14 +605,14 @@ impl Chronicle {
     }
 
     /// Compares a server's zxid with the model's. If they differ, the server has applied a void command, and `voids`
-    /// tells which promise that breaks.
+    /// determines which promise that violates.
     pub(crate) fn compare_zxid(&self, server: usize, zxid: i64, voids: &BTreeSet<Void>) -> Verdict {
         let expected = self.zxid;
         if zxid == expected {
             return Ok(());
         }
         let text = format!(
-            "after entry {} server {} is at zxid {zxid:#x}, where the log leads to {expected:#x}",
+            "after entry {} server {} is at zxid {zxid:#x}, but the model has {expected:#x}",
             self.index,
             server + 1
         );

@@ -1,14 +1,14 @@
-//! Containers and TTL znodes go when their time has come and not before, also if clocks are wrong (invariant 14;
-//! ZooKeeper: container and TTL znodes). The servers' own count of time, which is in the log, means nothing here.
+//! Containers and TTL znodes are deleted when they are due and not earlier, even with wrong clocks (invariant 14;
+//! ZooKeeper: container and TTL znodes). This checker uses virtual time and ignores the servers' own time in the log.
 
 use super::chronicle::Chronicle;
 use super::{Verdict, broken};
 use crate::Micros;
 
-/// A leader has so long: it looks every [`CLEANER_MS`](crate::server::CLEANER_MS), its disk may be slow, and a znode may
-/// count as a second younger than it is.
+/// Time that a leader has to delete a due znode: it polls every [`CLEANER_MS`](crate::server::CLEANER_MS), its disk may
+/// be slow, and a znode may count as a second younger than it is.
 const PATIENCE_US: Micros = 7_000_000;
-/// Clocks that nobody sets run faster than they should by at most this part of the time, in percent.
+/// Maximum drift of a clock that is not stepped, in percent.
 const FASTER_PERCENT: i64 = 1;
 
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(crate) struct Cleaner {
 }
 
 impl Cleaner {
-    /// The cleaner has removed a znode.
+    /// Checks that the cleaner has not removed a znode too early.
     pub(crate) fn removed(&mut self, lasts_ms: Option<i64>, written: Micros, removed: Micros) -> Verdict {
         self.judged += 1;
         let lasted_ms = (removed.saturating_sub(written) / 1_000) as i64;
@@ -29,8 +29,8 @@ impl Cleaner {
         }
     }
 
-    /// At the end. The time before this leader may not have been counted. While a server is missing that may have an older release,
-    /// ages are differences of wall time, and znodes last longer.
+    /// Checks at the end that no due znode remains. The time before this leader may not have been counted. While a
+    /// server that may run an older release is missing, ages are differences of wall time, and znodes last longer.
     pub(crate) fn finish(&mut self, led_since: Micros, now: Micros, chronicle: &Chronicle) -> Verdict {
         if !chronicle.is_witnessed {
             return Ok(());
@@ -44,7 +44,7 @@ impl Cleaner {
                 let late_ms = (now - due) / 1_000;
                 return broken!(
                     Cleaner,
-                    "{path}, which lasts {lasts_ms} ms, should have been removed {late_ms} ms ago and is there: {:?}",
+                    "{path}, which lasts {lasts_ms} ms, should have been removed {late_ms} ms ago but exists: {:?}",
                     znode.stat
                 );
             }

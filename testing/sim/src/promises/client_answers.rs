@@ -1,5 +1,6 @@
-//! Every request through the Rust client is answered once, in order, and with the truth: a write reported as done is done,
-//! and a write reported as not done never happens (`docs/manual/client.md`, "When the connection ends", "Errors").
+//! Every request through the Rust client completes once, in order, and with its true outcome: a write reported as
+//! applied is applied, and a write reported as not applied never is (`docs/manual/client.md`, "When the connection
+//! ends", "Errors").
 
 use std::collections::BTreeSet;
 
@@ -17,13 +18,14 @@ pub(crate) struct ClientAnswers {
     answered: BTreeSet<Mark>,
     /// Writes reported as not carried out.
     void: BTreeSet<Mark>,
-    /// Znodes that a program could not delete, by the answer it got, and that nobody else deletes.
+    /// Znodes whose deletion was reported as not applied, and that no other client deletes.
     kept: BTreeSet<String>,
     pub(crate) judged: u64,
 }
 
 impl ClientAnswers {
-    /// A request is answered. `overtakes` says that one submitted before it still waits, and `applied` which transaction it is.
+    /// Checks the result of a request. `overtakes` is set if an earlier request is still pending, and `applied` is the
+    /// request's zxid in the log.
     pub(crate) fn answered(
         &mut self,
         client: usize,
@@ -57,7 +59,7 @@ impl ClientAnswers {
                 let end = known.end;
                 return broken!(
                     ClientAnswers,
-                    "client {client} closes {session} and is told {answer:?}: {end:?}"
+                    "client {client} closes {session} and receives {answer:?}: {end:?}"
                 );
             }
         }
@@ -76,7 +78,7 @@ impl ClientAnswers {
                 if !is_true {
                     return broken!(
                         ClientAnswers,
-                        "client {client} is told that {path} is {data:?} {stat:?}, where it is {there:?}"
+                        "client {client} receives the result that {path} is {data:?} {stat:?}, where it is {there:?}"
                     );
                 }
                 mark.map_or(Ok(()), |mark| is_there(client, mark, stat.czxid.0, applied))
@@ -86,7 +88,7 @@ impl ClientAnswers {
         }
     }
 
-    /// A read shows no state from after one of the `later` writes of its client.
+    /// Checks that a read does not reflect any of the `later` writes of its client.
     pub(crate) fn is_in_order(
         read: Mark,
         stat: &Stat,
@@ -102,7 +104,7 @@ impl ClientAnswers {
         }
     }
 
-    /// A program learned the outcome of its request to delete an existing znode that nobody else deletes.
+    /// Checks the reported outcome of deleting an existing znode that no other client deletes.
     fn deleted(
         &mut self,
         client: usize,
@@ -127,13 +129,15 @@ impl ClientAnswers {
             return Ok(());
         }
         let state = if is_there { "there" } else { "gone" };
-        broken!(ClientAnswers, "client {client} deletes {path} and is told {answer:?}: it is {state}")
+        broken!(ClientAnswers, "client {client} deletes {path} and receives {answer:?}: it is {state}")
     }
 
-    /// At the end the znodes that were not deleted exist.
+    /// Checks at the end that the znodes reported as not deleted exist.
     pub(crate) fn finish(&self, chronicle: &Chronicle) -> Verdict {
         match self.kept.iter().find(|path| chronicle.znodes.at(path, chronicle.zxid).is_none()) {
-            Some(path) => broken!(ClientAnswers, "{path} is gone, and was said never to be deleted"),
+            Some(path) => {
+                broken!(ClientAnswers, "{path} is missing although its delete was reported as not applied")
+            }
             None => Ok(()),
         }
     }
@@ -147,13 +151,13 @@ impl ClientAnswers {
         chronicle: &Chronicle,
     ) -> Verdict {
         match error.outcome() {
-            // In the log there may be a transaction that failed.
+            // The log may contain a failed transaction.
             Outcome::NotCarriedOut if error.code().is_some() => {
                 let done = applied.and_then(|zxid| chronicle.transactions.get(&zxid));
                 match done.filter(|done| !has_failed(&done.answer)) {
                     Some(done) => broken!(
                         ClientAnswers,
-                        "client {client} is told that {mark:?} failed, {error}, where it gave {:?}",
+                        "client {client} receives the result that {mark:?} failed, {error}, where it gave {:?}",
                         done.answer
                     ),
                     None => Ok(()),
@@ -166,18 +170,18 @@ impl ClientAnswers {
                     None => Ok(()),
                 }
             }
-            // The answer tells nothing about this operation, so any result fits.
+            // The outcome of this operation is unknown, so any result is valid.
             Outcome::Unknown => Ok(()),
             Outcome::CarriedOut => broken!(ClientAnswers, "client {client} cannot read an answer: {error}"),
         }
     }
 
-    /// A request is in the history.
+    /// Checks a request that appears in the history.
     pub(crate) fn applied(&self, mark: Mark, zxid: i64) -> Verdict {
         if self.void.contains(&mark) {
             return broken!(
                 ClientAnswers,
-                "{mark:?} was said never to be carried out, and is applied with {zxid:#x}"
+                "{mark:?} was reported as not applied, but is applied with {zxid:#x}"
             );
         }
         Ok(())
@@ -188,7 +192,10 @@ fn is_there(client: usize, mark: Mark, zxid: i64, applied: Option<i64>) -> Verdi
     if applied == Some(zxid) {
         return Ok(());
     }
-    broken!(ClientAnswers, "client {client} is told that {mark:?} is {zxid:#x}, where it is {applied:x?}")
+    broken!(
+        ClientAnswers,
+        "client {client} receives the result that {mark:?} is {zxid:#x}, where it is {applied:x?}"
+    )
 }
 
 fn has_failed(answer: &chronicle::Answer) -> bool {

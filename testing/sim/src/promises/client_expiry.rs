@@ -1,6 +1,6 @@
-//! The Rust client says that its session has expired when a server has said so, or when no server can be asked and the
-//! session's time is over; and it says so before anybody can see the session gone, unless it stands still
-//! (`docs/manual/client.md`, "Expiry by the client's own clock").
+//! The Rust client reports its session as expired when a server has reported that, or when no server is reachable and
+//! the session timeout has passed. Unless the client is stalled, it does so before any other client can observe the
+//! expiry (`docs/manual/client.md`, "Expiry by the client's own clock").
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,35 +10,35 @@ use ostler_types::SessionId;
 use super::{Verdict, broken};
 use crate::Micros;
 
-/// Clocks differ by this much, and some of them change their speed.
+/// Tolerance for clock drift, including injected changes of rate.
 const SLACK_PERCENT: u64 = 2;
-/// A program looks at its clock at least this often.
+/// Longest interval at which a program polls its clock.
 const LOOK_US: Micros = 100_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct ClientExpiry {
-    /// When the last request of a session was sent that has been answered.
+    /// For each session, the send time of the last request that got a response.
     heard: BTreeMap<SessionId, Micros>,
-    /// Sessions that a server has called expired.
+    /// Sessions that a server has reported as expired.
     refused: BTreeSet<SessionId>,
-    /// In which session each client believes to be, and its timeout.
+    /// The session that each client considers alive, and its timeout.
     believes: BTreeMap<usize, (SessionId, Micros)>,
     pub(crate) judged: u64,
 }
 
 impl ClientExpiry {
-    /// The answer has arrived to a request that was sent at `at`.
+    /// Records the response to a request that was sent at `at`.
     pub(crate) fn heard(&mut self, session: SessionId, at: Micros) {
         let last = self.heard.entry(session).or_insert(at);
         *last = at.max(*last);
     }
 
-    /// A server says that there is no such session.
+    /// Records that a server has reported the session as expired.
     pub(crate) fn refused(&mut self, session: SessionId) {
         self.refused.insert(session);
     }
 
-    /// A client has this session, of this timeout, or none.
+    /// Records a client's current session and timeout, if it has one.
     pub(crate) fn believes(&mut self, client: usize, session: Option<(SessionId, Micros)>) {
         match session {
             Some(session) => drop(self.believes.insert(client, session)),
@@ -46,19 +46,19 @@ impl ClientExpiry {
         }
     }
 
-    /// In which session a client believes to be.
+    /// Returns the session that a client considers alive.
     pub(crate) fn session_of(&self, client: usize) -> Option<SessionId> {
         self.believes.get(&client).map(|&(session, _)| session)
     }
 
-    /// A client that had a session says how it ended.
+    /// Checks the cause that a client reports for the end of its session.
     pub(crate) fn told(&mut self, client: usize, end: &SessionEnd, now: Micros) -> Verdict {
         let Some(session) = end.session else { return Ok(()) };
         match end.cause {
             EndCause::ExpiredAtServer if !self.refused.contains(&session.id) => {
                 broken!(
                     ClientExpiry,
-                    "client {client} says that a server called {} expired: none did",
+                    "client {client} claims that a server reported {} as expired, but none did",
                     session.id
                 )
             }
@@ -71,7 +71,7 @@ impl ClientExpiry {
                 }
                 broken!(
                     ClientExpiry,
-                    "client {client} gives session {} of {} ms up {} ms after it was heard",
+                    "client {client} abandons session {} (timeout {} ms) only {} ms after its last contact",
                     session.id,
                     timeout / 1_000,
                     silent / 1_000
@@ -81,7 +81,8 @@ impl ClientExpiry {
         }
     }
 
-    /// A client that has had a turn waits. `ended` says since when it could know that a session expired at the servers.
+    /// Checks a client that is idle after an iteration. `ended` gives the time from which it could know that a session
+    /// had expired.
     pub(crate) fn waits(
         &self,
         client: usize,
@@ -92,7 +93,7 @@ impl ClientExpiry {
         match ended(session) {
             Some(at) if now > at + LOOK_US + timeout * SLACK_PERCENT / 100 => broken!(
                 ClientExpiry,
-                "client {client} believes in session {session}, which expired {} ms ago",
+                "client {client} still uses session {session}, which expired {} ms ago",
                 (now - at) / 1_000
             ),
             _ => Ok(()),

@@ -1,5 +1,5 @@
-//! A request of the Rust client fails without a server's answer only for a good reason: its connection, or its
-//! session, was lost just now, or its program has ended it (`docs/manual/client.md`, "When the connection ends", "Exactly once").
+//! A request of the Rust client fails without a server's response only if its connection or session was just lost, or
+//! its program has closed the session (`docs/manual/client.md`, "When the connection ends", "Exactly once").
 
 use std::collections::BTreeMap;
 
@@ -9,28 +9,28 @@ use super::{Verdict, broken};
 use crate::Micros;
 use crate::program::Asked;
 
-/// A request is sent on so many connections at most.
+/// Maximum number of connections on which a request is sent.
 const MOST_SENDS: u64 = 8;
 
-/// The state of a client's connection, as the client reports it. Callers are answered in the turn in which the
+/// The state of a client's connection, as the client reports it. Requests fail in the same iteration in which the
 /// connection ends.
 #[derive(Debug)]
 struct Connection {
-    /// The client asks for the outcome of writes whose answers were lost.
+    /// Whether the client queries the outcomes of writes in doubt.
     asks: bool,
-    /// How often it was made.
+    /// Number of connections established.
     connections: u64,
-    /// Whether it is there.
+    /// Whether the client is connected.
     is_there: bool,
-    /// How often it was lost.
+    /// Number of connections lost.
     losses: u64,
-    /// Whether it is.
+    /// Whether the client is disconnected after a loss.
     is_lost: bool,
-    /// When it was lost last.
+    /// Time of the last loss.
     lost: Option<Micros>,
-    /// When the last session ended.
+    /// Time at which the last session ended.
     ended: Option<Micros>,
-    /// The program ends the session.
+    /// Set once the program closes the session.
     closes: bool,
     /// No session will follow.
     is_over: bool,
@@ -42,7 +42,7 @@ pub(crate) struct ClientLosses {
 }
 
 impl ClientLosses {
-    /// A program begins, perhaps anew, with a client that asks for the outcome of its writes, or does not.
+    /// Records the start of a new client, and whether it queries the outcomes of its writes.
     pub(crate) fn begins(&mut self, client: usize, asks: bool) {
         let connection = Connection {
             asks,
@@ -58,12 +58,12 @@ impl ClientLosses {
         self.connections.insert(client, connection);
     }
 
-    /// A program ends its session.
+    /// Records that a program closes its session.
     pub(crate) fn closes(&mut self, client: usize) {
         self.connections.entry(client).and_modify(|connection| connection.closes = true);
     }
 
-    /// A client publishes its state, perhaps for good.
+    /// Records a state that a client publishes, possibly its final one.
     pub(crate) fn told(&mut self, client: usize, state: State, has_left: bool, now: Micros) {
         let Some(connection) = self.connections.get_mut(&client) else { return };
         connection.is_over |= has_left;
@@ -86,17 +86,17 @@ impl ClientLosses {
         }
     }
 
-    /// How many connections a client has had.
+    /// Returns the number of connections that a client has had.
     pub(crate) fn connections(&self, client: usize) -> u64 {
         self.connections.get(&client).map_or(0, |connection| connection.connections)
     }
 
-    /// Whether a client has said that nothing more will come of it.
+    /// Returns whether a client has reported its final state.
     pub(crate) fn is_over(&self, client: usize) -> bool {
         self.connections.get(&client).is_some_and(|connection| connection.is_over)
     }
 
-    /// A request has failed, and since it was submitted so many connections were lost.
+    /// Checks the error of a request. `losses` connections were lost since it was submitted.
     pub(crate) fn failed(
         &self,
         client: usize,
@@ -111,7 +111,7 @@ impl ClientLosses {
         let has_reason = match error {
             // Its reply was lost, and a later write may have overtaken it.
             Error::OutcomeUnknown { .. } if is_read => losses > 0,
-            // A client that asks knows the outcome of every write, as long as a server can be asked.
+            // A client that queries outcomes knows that of every write, as long as a server is reachable.
             Error::OutcomeUnknown { .. } => {
                 if connection.asks {
                     has_ended
@@ -124,12 +124,12 @@ impl ClientLosses {
                 matches!(asked, Asked::Close { .. }) && has_ended
             }
             Error::NotSent { .. } if is_read => losses >= MOST_SENDS,
-            // So are writes behind one that has lost so many connections.
+            // Writes also fail if they follow one that has lost this many connections.
             Error::NotSent { .. } if connection.asks => connection.losses >= MOST_SENDS,
             Error::NotSent { .. } => was_lost,
             Error::SessionEnded(_) if connection.is_over => true,
-            // Reads go to the next session, and so do requests that are made between two sessions. A fenced write
-            // belongs to its own session.
+            // Reads carry over to the next session, as do requests made between two sessions. A fenced write belongs to
+            // its own session.
             Error::SessionEnded(_) => match asked {
                 Asked::Read(_) => false,
                 Asked::FencedWrite(_) => connection.ended.is_some(),
@@ -143,7 +143,7 @@ impl ClientLosses {
         }
         broken!(
             ClientAnswers,
-            "client {client} is told of {asked:?} at {now}: {error}, and is {connection:?}"
+            "client {client} is notified of {asked:?} at {now}: {error}, and is {connection:?}"
         )
     }
 }

@@ -1,5 +1,5 @@
-//! The states of the Rust client follow each other as documented, and so do its sessions (`docs/manual/client.md`, "Sessions and
-//! their states").
+//! The transitions between the Rust client's states, and between its sessions, are as documented
+//! (`docs/manual/client.md`, "Sessions and their states").
 
 use std::collections::BTreeMap;
 
@@ -23,27 +23,27 @@ pub(crate) struct ClientStates {
 }
 
 impl ClientStates {
-    /// A program begins, perhaps anew, with a client that has said nothing.
+    /// Records the start of a new client, which has not reported a state yet.
     pub(crate) fn begins(&mut self, client: usize) {
         self.said.insert(client, Said { state: State::Connecting, session: None, is_final: false });
     }
 
-    /// Whether a client was in another state before.
+    /// Returns whether `state` differs from the client's previous state.
     pub(crate) fn is_news(&self, client: usize, state: State) -> bool {
         self.said.get(&client).is_none_or(|said| said.state != state)
     }
 
-    /// Whether a client is in touch with a server, by its own account.
+    /// Returns whether a client reports being connected.
     pub(crate) fn is_connected(&self, client: usize) -> bool {
         self.said.get(&client).is_some_and(|said| said.state == State::Connected)
     }
 
-    /// A client publishes its status.
+    /// Checks a status that a client publishes.
     pub(crate) fn told(&mut self, client: usize, status: &Status) -> Verdict {
         use State::{AuthFailed, Closed, Connected, ConnectedReadOnly, Connecting, Disconnected, Expired};
         self.judged += 1;
         let Some(before) = self.said.get_mut(&client) else {
-            return broken!(ClientStates, "client {client} speaks before it begins");
+            return broken!(ClientStates, "client {client} reports a status before its start");
         };
         let now = status.state;
         let is_next = match (before.state, now) {

@@ -1,6 +1,6 @@
-//! A one-shot watch of the Rust client fires for the first change after the state that its user has seen, through all losses
-//! of connections and sessions, and before a later state is shown. A persistent watch tells every change once and in order, or
-//! says that something may be missing (`docs/manual/client.md`, "Watches").
+//! A one-shot watch of the Rust client fires for the first change after the state that its user has seen, across losses
+//! of connections and sessions, and before a later state is visible. A persistent watch reports every change once and
+//! in order, or reports that events may be missing (`docs/manual/client.md`, "Watches").
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,12 +11,12 @@ use super::chronicle::{Change, Chronicle, Told};
 use super::{Verdict, broken};
 use crate::program::{ROOT, Wait};
 
-/// The events that a persistent watch has told, and must tell.
+/// The events that a persistent watch has reported and must still report.
 #[derive(Debug, Default)]
 struct Stream {
-    /// Every later change is told. Absent until the user has read the state again.
+    /// Every later change must be reported. `None` until the user has reread the state.
     complete_since: Option<i64>,
-    /// Changes up to here are in `due`, or have been told.
+    /// Changes up to this zxid are in `due` or have been reported.
     looked_to: i64,
     due: VecDeque<(i64, Change)>,
     told: BTreeSet<(i64, i32, String)>,
@@ -29,16 +29,16 @@ struct Watch {
     path: String,
     /// Last change in the state that its user has seen.
     since: i64,
-    /// The client's connections when it was set, and one more for each time that it said that something may be missing.
+    /// The client's connection count when the watch was set, plus one for each report of missed events.
     connections: u64,
     stream: Stream,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct ClientWatches {
-    /// By client, and the client's number for it.
+    /// By client and the client's id for the watch.
     watches: BTreeMap<(usize, u64), Watch>,
-    /// Reads of clients since their watches were judged last.
+    /// Reads of clients since their watches were last checked.
     read: Vec<(usize, String, i64)>,
     pub(crate) judged: u64,
 }
@@ -59,7 +59,7 @@ impl Watch {
         }
     }
 
-    /// The changes that it is about, after one transaction and up to another.
+    /// Returns the changes that match the watch, after one transaction and up to another.
     fn changes<'a>(
         &'a self,
         chronicle: &'a Chronicle,
@@ -72,10 +72,10 @@ impl Watch {
         changes.filter(move |(zxid, change)| *zxid <= to && self.is_about(change))
     }
 
-    /// Something that should have been told by `zxid` and was not.
+    /// Returns a change that should have been reported by `zxid` and was not.
     fn missing(&self, zxid: i64, chronicle: &Chronicle) -> Option<(i64, Change)> {
         let first = match self.wait {
-            // A znode that was created and deleted while the client was away leaves no trace.
+            // A znode that was created and deleted while the client was disconnected leaves no trace.
             Wait::Creation => {
                 let there = chronicle.znodes.at(&self.path, zxid)?;
                 return (there.stat.czxid.0 > self.since)
@@ -93,7 +93,7 @@ impl Watch {
         first.map(|(zxid, change)| (zxid, change.clone()))
     }
 
-    /// A persistent watch tells an event.
+    /// Checks an event of a persistent watch.
     fn streamed(&mut self, zxid: i64, change: Change, chronicle: &Chronicle) -> Result<(), String> {
         if !self.changes(chronicle, zxid - 1, zxid).any(|(_, other)| *other == change) {
             return Err("which has not happened".to_owned());
@@ -121,7 +121,7 @@ impl Watch {
 }
 
 impl ClientWatches {
-    /// A client has set a watch, and has had so many connections.
+    /// Records a watch, and the number of connections that its client has had.
     pub(crate) fn set(
         &mut self,
         watch: (usize, u64),
@@ -134,24 +134,24 @@ impl ClientWatches {
         self.watches.insert(watch, Watch { wait, path, since, connections, stream });
     }
 
-    /// A watch is over, or nobody listens to it any more.
+    /// Removes a watch that has ended or was dropped.
     pub(crate) fn unset(&mut self, client: usize, id: u64) {
         self.watches.remove(&(client, id));
     }
 
-    /// A client begins anew.
+    /// Removes the watches of a client that restarts.
     pub(crate) fn forget(&mut self, client: usize) {
         self.watches.retain(|&(of, _), _| of != client);
     }
 
-    /// A watch says that something may be missing, once for each connection on which it was set again. Its program may hear
-    /// that after later ones.
+    /// Checks a report of missed events, which is allowed once for each connection on which the watch was set again.
+    /// The program may receive it after later reconnects.
     pub(crate) fn missed(&mut self, client: usize, id: u64, connections: u64) -> Verdict {
         let Some(watch) = self.watches.get_mut(&(client, id)) else { return Ok(()) };
         if watch.connections >= connections {
             return broken!(
                 ClientWatches,
-                "client {client} may have missed something below {}, and was not out of touch",
+                "client {client} reports missed events below {} without having been disconnected",
                 watch.path
             );
         }
@@ -161,14 +161,14 @@ impl ClientWatches {
         Ok(())
     }
 
-    /// Its user has then read the whole state of `zxid`.
+    /// Records that the user has reread the whole state as of `zxid` after missed events.
     pub(crate) fn caught_up(&mut self, client: usize, id: u64, zxid: i64) {
         if let Some(watch) = self.watches.get_mut(&(client, id)) {
             watch.stream.complete_since = Some(zxid);
         }
     }
 
-    /// A watch tells something.
+    /// Checks an event of a watch.
     pub(crate) fn event(
         &mut self,
         client: usize,
@@ -178,9 +178,9 @@ impl ClientWatches {
     ) -> Verdict {
         self.judged += 1;
         let Some(watch) = self.watches.get_mut(&(client, id)) else {
-            return broken!(ClientWatches, "client {client} gets {event:?} for a watch that it has not");
+            return broken!(ClientWatches, "client {client} gets {event:?} for an unknown watch");
         };
-        // The path as the servers know it.
+        // The path including the chroot.
         let change = (event.kind, format!("{ROOT}{}", event.path));
         if watch.wait == Wait::Below {
             // When a server sets one-shot watches again and finds a change, the client reports it to all watches of
@@ -196,7 +196,7 @@ impl ClientWatches {
                 ),
             };
         }
-        let watch = self.watches.remove(&(client, id)).expect("just seen");
+        let watch = self.watches.remove(&(client, id)).expect("checked above");
         let is_due = match (event.zxid, watch.wait) {
             (Some(zxid), Wait::Creation) => {
                 zxid.0 > watch.since && watch.changes(chronicle, zxid.0 - 1, zxid.0).next().is_some()
@@ -212,12 +212,12 @@ impl ClientWatches {
         Ok(())
     }
 
-    /// A client has read a znode that was written last by `zxid`.
+    /// Records that a client has read a znode whose last write was `zxid`.
     pub(crate) fn read(&mut self, client: usize, path: &str, zxid: i64) {
         self.read.push((client, path.to_owned(), zxid));
     }
 
-    /// A client has read all its input.
+    /// Checks a client's reads against its watches once it has processed all input.
     pub(crate) fn waits(&mut self, client: usize) -> Verdict {
         for (_, path, zxid) in std::mem::take(&mut self.read).into_iter().filter(|(of, ..)| *of == client) {
             let of_client = self.watches.range((client, 0)..=(client, u64::MAX));
@@ -226,7 +226,7 @@ impl ClientWatches {
             if let Some(watch) = of_client.map(|(_, watch)| watch).find(is_late) {
                 return broken!(
                     ClientWatches,
-                    "client {client} reads {path} as of {zxid:#x}, and is not told of a change since {:#x}",
+                    "client {client} reads {path} as of {zxid:#x}, and is not notified of a change since {:#x}",
                     watch.since
                 );
             }
@@ -234,13 +234,13 @@ impl ClientWatches {
         Ok(())
     }
 
-    /// At the end every watch has told all changes up to `due`.
+    /// Checks at the end that every watch has reported all changes up to `due`.
     pub(crate) fn finish(&self, due: i64, chronicle: &Chronicle) -> Verdict {
         for ((client, _), watch) in &self.watches {
             if let Some((zxid, change)) = watch.missing(due, chronicle) {
                 return broken!(
                     ClientWatches,
-                    "client {client} was never told of {change:?} of {zxid:#x}, for which it waited since {:#x}",
+                    "client {client} was never notified of {change:?} of {zxid:#x}, for which it waited since {:#x}",
                     watch.since
                 );
             }

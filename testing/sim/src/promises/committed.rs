@@ -1,10 +1,10 @@
-//! The committed zxid at each time, as far as any server knew. The judges of leases and barriers compare with it.
+//! History of the commit index, as known to any server. The checkers of leases and barriers compare with it.
 
 use std::collections::VecDeque;
 
 use crate::Micros;
 
-/// Judges may ask for times up to so long ago.
+/// Retention time of the history.
 const KEPT_US: Micros = 30_000_000;
 
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub(crate) struct Committed {
 }
 
 impl Committed {
-    /// A server knows that everything up to `index` is committed. Returns whether it is the first to.
+    /// Records that a server knows `index` to be committed. Returns whether it is the first.
     pub(crate) fn is_known(&mut self, index: u64, now: Micros) -> bool {
         let is_first = self.known.back().is_none_or(|&(_, last)| last < index);
         if is_first {

@@ -1,5 +1,5 @@
-//! Connections end only for one of the documented reasons (design, 6c). A server that stays in touch with the others
-//! keeps its clients through every change of leader.
+//! Connections are closed only for the documented reasons (design, 6c). A server that stays in contact with the others
+//! keeps its clients through every leader change.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use super::chronicle::Session;
 use super::{Verdict, broken};
 use crate::Micros;
 
-/// Longest serving lease, and as long as an election may take on top.
+/// The longest serving lease plus the longest election.
 const PATIENCE_US: Micros = 4_000_000;
 
-/// Turns of a frontend in which it hears of a snapshot and has closed its connections.
+/// Iterations within which a frontend must close its connections after a snapshot is installed.
 const TURNS: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// A server that was healthy all the time, while others ended, has closed a session's connection.
+    /// Checks the close of a session's connection by a server that stayed healthy while others exited.
     pub(crate) fn left_alone(&mut self, end: ConnectionEnd) -> Verdict {
         match end {
             ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled | ConnectionEnd::Shutdown => {
@@ -35,7 +35,7 @@ impl Connections {
         }
     }
 
-    /// A connection of a session is there that was there when its server installed a snapshot, so many turns ago.
+    /// Checks a connection that is still open `turns` iterations after its server installed a snapshot.
     pub(crate) fn outlived_install(&mut self, client: usize, turns: u32) -> Verdict {
         self.judged += 1;
         if turns > TURNS {
@@ -47,10 +47,10 @@ impl Connections {
         Ok(())
     }
 
-    /// The reason that a server gives for closing a connection must be true.
+    /// Checks that the reason a server gives for closing a connection is true.
     ///
-    /// `is_returning` says that its client had asked for a session that it had, and `has_installed` that the server's
-    /// process has installed a snapshot.
+    /// `is_returning` is set if the client had asked to resume a session, and `has_installed` if the server's process
+    /// has installed a snapshot.
     pub(crate) fn is_true(
         &mut self,
         end: ConnectionEnd,
@@ -59,7 +59,7 @@ impl Connections {
         has_installed: bool,
     ) -> Verdict {
         let is_true = match end {
-            // Its attach has applied, so all is there that it has seen.
+            // The attach has been applied, so the server has everything that the client has seen.
             ConnectionEnd::ClientAhead => !is_returning,
             ConnectionEnd::Moved => session.is_none_or(|session| session.attached.len() > 1),
             ConnectionEnd::SessionEnded(_) => session.is_none_or(|session| session.end.is_some()),
@@ -71,12 +71,12 @@ impl Connections {
         }
         broken!(
             Connections,
-            "a connection was closed for {end:?}, which is not so: its session is {session:?}"
+            "a connection was closed for {end:?}, which is false: its session is {session:?}"
         )
     }
 
-    /// A server has closed a connection. There were no faults of servers or their network since `steady_since`. That is
-    /// none if servers may be removed, because a removed server has no contact.
+    /// Checks the close of a connection by a server. Servers and network have had no faults since `steady_since`. That
+    /// is `None` if servers may be removed, because a removed server has no contact.
     pub(crate) fn closed(
         &mut self,
         end: ConnectionEnd,
@@ -89,7 +89,7 @@ impl Connections {
             (ConnectionEnd::LeaseOver, Some(steady_since)) if now > steady_since + PATIENCE_US => {
                 return broken!(
                     Connections,
-                    "a server that is in touch with the others has closed a connection: its lease is over"
+                    "a server in contact with the others has closed a connection for an expired lease"
                 );
             }
             (

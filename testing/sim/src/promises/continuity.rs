@@ -17,17 +17,17 @@ pub(crate) struct Continuity {
 }
 
 impl Continuity {
-    /// A registered ephemeral exists, and must exist in all later sessions.
+    /// Records an ephemeral that exists, and must exist in all later sessions.
     pub(crate) fn registered(&mut self, client: usize, path: String) {
         self.registered.insert(client, Some(path));
     }
 
-    /// A client begins anew.
+    /// Removes the expectations for a client that restarts.
     pub(crate) fn forget(&mut self, client: usize) {
         self.registered.remove(&client);
     }
 
-    /// A client reports what its successor session has taken over.
+    /// Checks a client's report of the ephemerals that its successor session has taken over.
     pub(crate) fn succeeded(
         &mut self,
         client: usize,
@@ -40,13 +40,13 @@ impl Continuity {
         let Some(path) = registered.take() else { return Ok(()) };
         let told = succession.ephemerals.iter().find(|(told, _)| *told == path);
         match told {
-            None => broken!(Continuity, "client {client} is not told what became of {path}: {succession:?}"),
+            None => broken!(Continuity, "client {client} gets no outcome for {path}: {succession:?}"),
             Some((_, Recreated::Yes(stat))) => {
                 let there = chronicle.znodes.at(&path, stat.czxid.0);
                 if there.is_none_or(|there| there.stat.ephemeral_owner != session) {
                     return broken!(
                         Continuity,
-                        "client {client} is told that {path} is there for {session}: it is {there:?}"
+                        "client {client} receives the result that {path} is there for {session}: it is {there:?}"
                     );
                 }
                 *registered = Some(path);
@@ -61,7 +61,7 @@ impl Continuity {
         }
     }
 
-    /// At the end a client has this session.
+    /// Checks at the end that the client's session owns its registered ephemeral.
     pub(crate) fn finish(&self, client: usize, session: SessionId, chronicle: &Chronicle) -> Verdict {
         let Some(Some(path)) = self.registered.get(&client) else { return Ok(()) };
         let there = chronicle.znodes.at(path, chronicle.zxid);

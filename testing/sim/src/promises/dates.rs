@@ -1,11 +1,11 @@
-//! Entries, and so znodes, are dated with the time it is, as long as most clocks show it (invariant 14).
+//! Entries, and hence znodes, get the correct timestamp as long as most clocks are correct (invariant 14).
 
 use super::chronicle::Stamp;
 use super::{Verdict, broken};
 use crate::Micros;
 use crate::clock::EPOCH_MS;
 
-/// Clocks that are right differ by less than this, links and the log's patience with small differences included.
+/// Tolerance for correct clocks, including link latency and the small differences that the log's clock accepts.
 const TOLERANCE_MS: i64 = 12_000;
 
 #[derive(Debug, Default)]
@@ -14,9 +14,9 @@ pub(crate) struct Dates {
 }
 
 impl Dates {
-    /// A leader proposes an entry while at least this part of the voters has, and has had for a moment, the right time.
+    /// Checks the timestamp of a proposed entry if most voters' clocks have been correct for a while.
     pub(crate) fn proposed(&mut self, stamp: Stamp, are_most_right: bool, now: Micros) -> Verdict {
-        // Entries that do not tell how much time has passed cannot take a date back.
+        // Entries without witnessed time cannot move the timestamp backwards.
         if stamp.witnessed_ms.is_none() || !are_most_right {
             return Ok(());
         }

@@ -1,7 +1,7 @@
-//! A log entry that a node has confirmed to another one is on its disk by then, and stays there through any crash, until a
-//! later leader replaces it (invariants 1 and 2; raft counts on it when it commits).
+//! A log entry that a node has acknowledged is on its disk by then, and survives any crash until a later leader
+//! replaces it (invariants 1 and 2; Raft relies on this when it commits).
 //!
-//! This judge looks at the messages that leave, at the writes to disks, and at their contents at the next start.
+//! This checker inspects outgoing messages, writes to disks, and their contents at the next start.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ struct Node {
     rounds: Vec<(u64, u64)>,
     /// The newest term that was handed to the disk.
     term: u64,
-    /// Others were told that it has everything up to here.
+    /// The last entry that the node has acknowledged.
     told: u64,
 }
 
@@ -39,7 +39,7 @@ fn last_of(snapshot: u64, log: &BTreeMap<u64, Known>) -> u64 {
 }
 
 impl Durable {
-    /// A round is handed to the disk: a snapshot that the log goes on from, and entries.
+    /// Records a round that is handed to the disk: a snapshot from which the log continues, and entries.
     pub(crate) fn handed(
         &mut self,
         node: u64,
@@ -69,7 +69,7 @@ impl Durable {
         node.rounds.push((round, last));
     }
 
-    /// The disk has done all rounds up to this one.
+    /// Records that all rounds up to this one are durable.
     pub(crate) fn on_disk(&mut self, node: u64, round: u64) {
         let node = self.nodes.entry(node).or_default();
         let done = node.rounds.partition_point(|&(number, _)| number <= round);
@@ -78,13 +78,13 @@ impl Durable {
         }
     }
 
-    /// A message leaves.
+    /// Checks an outgoing message.
     pub(crate) fn sent(&mut self, message: PeerMessage) -> Verdict {
         let PeerMessage { kind: Kind::Appended, from, term, index, .. } = message else { return Ok(()) };
         let node = self.nodes.entry(from).or_default();
-        // An answer to an earlier leader may leave after a later leader has replaced the entry. It can commit nothing.
-        // An entry that had enough answers before the election is in the log of the later leader, because one of its
-        // voters had answered.
+        // An acknowledgement to an earlier leader may be sent after a later leader has replaced the entry. It cannot
+        // commit anything. An entry with enough acknowledgements before the election is in the later leader's log,
+        // because one of its voters had acknowledged it.
         if term < node.term {
             return Ok(());
         }
@@ -92,7 +92,7 @@ impl Durable {
         if index > node.on_disk {
             return broken!(
                 Durable,
-                "node {from:x} says that it has everything up to entry {index}, and its disk has it up to {}",
+                "node {from:x} acknowledges entry {index}, but its disk only has entries up to {}",
                 node.on_disk
             );
         }
@@ -100,8 +100,8 @@ impl Durable {
         Ok(())
     }
 
-    /// `leader` is the first server to know that everything up to `index` is committed. So a majority of the voters, as
-    /// they were before or after this turn, must have it on disk. (`acknowledged` judges the commits of a single
+    /// Checks a commit. `leader` is the first server to know that `index` is committed, so a majority of the voters,
+    /// from before or after this iteration, must have it on disk. (`acknowledged` checks the commits of a single
     /// server.)
     pub(crate) fn committed(&mut self, leader: u64, index: u64, voters: [&[u64]; 2]) -> Verdict {
         let Some(entry) = self.nodes.get(&leader).and_then(|node| node.log.get(&index)) else {
@@ -120,11 +120,11 @@ impl Durable {
         }
         broken!(
             Durable,
-            "node {leader:x} takes entry {index} for committed, which no majority of {voters:x?} has on its disk"
+            "node {leader:x} commits entry {index}, which no majority of {voters:x?} has on its disk"
         )
     }
 
-    /// A node's process starts with this from its disk: the last entry in its snapshot, and the log.
+    /// Checks and records the data recovered at a start: the last entry of the snapshot, and the log.
     pub(crate) fn restarted(&mut self, node: u64, snapshot: u64, log: &BTreeMap<u64, Known>) -> Verdict {
         self.judged += 1;
         let verdict = self.are_kept(node, snapshot, log);
@@ -140,7 +140,7 @@ impl Durable {
         verdict
     }
 
-    /// A node that starts with this snapshot and this log has all entries that it has confirmed.
+    /// Checks that this snapshot and log contain all entries that the node has acknowledged.
     pub(crate) fn are_kept(&self, node: u64, snapshot: u64, log: &BTreeMap<u64, Known>) -> Verdict {
         let Some(known) = self.nodes.get(&node) else { return Ok(()) };
         let told = known.log.range(snapshot + 1..).take_while(|&(&index, _)| index <= known.told);
@@ -149,12 +149,12 @@ impl Durable {
         match missing {
             Some((index, _)) => broken!(
                 Durable,
-                "node {node:x} starts without entry {index}, and has told others that it has everything up to {}",
+                "node {node:x} starts without entry {index}, but has acknowledged entries up to {}",
                 known.told
             ),
             None if last < known.told => broken!(
                 Durable,
-                "node {node:x} starts with a log up to {last}, and has told others that it has it up to {}",
+                "node {node:x} starts with a log up to {last}, but has acknowledged entries up to {}",
                 known.told
             ),
             None => Ok(()),

@@ -1,5 +1,5 @@
-//! An ephemeral lives exactly as long as its session: it is there until it is deleted or the session ends, and gone in
-//! the same transaction (invariant 9; ZooKeeper: ephemeral nodes).
+//! An ephemeral lives exactly as long as its session: it exists until it is deleted or the session ends, and is removed
+//! in the same transaction (invariant 9; ZooKeeper: ephemeral nodes).
 
 use super::chronicle::{Chronicle, End};
 use super::{Verdict, broken};
@@ -10,7 +10,7 @@ pub(crate) struct Ephemerals {
 }
 
 impl Ephemerals {
-    /// A server has applied the end of a session that owned `owned`; `exists` looks at its state.
+    /// Checks a server that has applied the end of a session that owned `owned`. `exists` queries its state.
     pub(crate) fn ended(
         &mut self,
         end: End,
@@ -22,11 +22,7 @@ impl Ephemerals {
         for path in owned {
             let is_there_again = chronicle.znodes.at(path, i64::MAX).is_some();
             if exists(path) && !is_there_again {
-                return broken!(
-                    Ephemerals,
-                    "{path} is still there after its session ended at {:#x}",
-                    end.zxid
-                );
+                return broken!(Ephemerals, "{path} still exists after its session ended at {:#x}", end.zxid);
             }
         }
         Ok(())

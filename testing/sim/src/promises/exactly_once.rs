@@ -1,5 +1,5 @@
-//! Each request is applied at most once, through all changes of leaders and links, and an answered one exactly
-//! once (invariants 6 and 6a). Requests carry marks, so that two applications are told apart from two requests.
+//! Each request is applied at most once, across all changes of leaders and links, and an answered one exactly once
+//! (invariants 6 and 6a). Requests carry tags, which distinguish a request applied twice from two requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::client::Mark;
 #[derive(Debug, Default)]
 pub(crate) struct ExactlyOnce {
     applied: BTreeMap<Mark, i64>,
-    /// Requests that no server may let in.
+    /// Requests that no server may accept.
     refused: BTreeSet<Mark>,
     pub(crate) judged: u64,
     /// Writes that were in the log twice.
@@ -17,7 +17,7 @@ pub(crate) struct ExactlyOnce {
 }
 
 impl ExactlyOnce {
-    /// A request is in the history.
+    /// Checks a request that appears in the history.
     pub(crate) fn applied(&mut self, mark: Mark, zxid: i64) -> Verdict {
         self.judged += 1;
         if self.refused.contains(&mark) {
@@ -32,7 +32,7 @@ impl ExactlyOnce {
         }
     }
 
-    /// Which transaction a request is, if it is in the history.
+    /// Returns the zxid of a request, if it is in the history.
     pub(crate) fn transaction(&self, mark: Mark) -> Option<i64> {
         self.applied.get(&mark).copied()
     }
@@ -42,24 +42,27 @@ impl ExactlyOnce {
         self.applied.range(mark..Mark { number: u32::MAX, ..mark }).map(|(&mark, &zxid)| (mark, zxid))
     }
 
-    /// A request is sent that has to be refused.
+    /// Records a request that servers must refuse.
     pub(crate) fn must_be_refused(&mut self, mark: Mark) {
         self.refused.insert(mark);
     }
 
-    /// A client that has lost the answer to a request is told that it never happens.
+    /// Checks a request in doubt that a server reports as never applied.
     pub(crate) fn told_void(&mut self, mark: Mark) -> Verdict {
         self.judged += 1;
         self.refused.insert(mark);
         match self.applied.get(&mark) {
             Some(zxid) => {
-                broken!(ExactlyOnce, "request {mark:?} is told to be void and was applied with {zxid:#x}")
+                broken!(
+                    ExactlyOnce,
+                    "request {mark:?} is reported as not applied but was applied with {zxid:#x}"
+                )
             }
             None => Ok(()),
         }
     }
 
-    /// A request is answered with success.
+    /// Checks a successful response.
     pub(crate) fn answered(&self, mark: Mark, zxid: i64) -> Verdict {
         if self.applied.get(&mark) == Some(&zxid) {
             Ok(())

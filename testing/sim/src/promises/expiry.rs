@@ -1,6 +1,6 @@
-//! No session expires before its client was silent for its timeout, and time in which the leader stood still is no
-//! silence (invariants 8c and 8d). A session that is over is not served for longer than the lease, and no client is told
-//! that its session has expired when it has not (8b). And a session whose client has gone does end.
+//! No session expires before its client has been silent for its timeout, not counting stalls of the leader (invariants
+//! 8c and 8d). An ended session is served no longer than the lease, and no live session is reported as expired (8b). A
+//! session whose client has disappeared does expire.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use super::{Verdict, broken};
 use crate::Micros;
 use crate::server::ELECTION_MS;
 
-/// Two clocks differ by this much in a second, at most, and a judge is a bit slower than a leader.
+/// Tolerance for clock drift, and for the checker lagging slightly behind the leader.
 const SLACK_PERCENT: u64 = 1;
-/// A pause shorter than this may not look like one to the leader.
+/// The leader may not detect a pause shorter than this.
 const PAUSE_US: Micros = 200_000;
 
 /// Shorter than any session's timeout.
@@ -24,14 +24,14 @@ const UNDER_WAY_US: Micros = 3_000_000;
 /// Without faults, an expired session ends within this time after its deadline.
 const END_US: Micros = 1_000_000;
 
-/// Time since a client was heard, and how much of it the leader stood still.
+/// Time since a client's last activity, and the part of it in which the leader was stalled.
 #[derive(Clone, Copy, Debug)]
 struct Silence {
     since_heard: Micros,
     stalled: Micros,
 }
 
-/// The last moment from which a server could count the timeout of a session, and how often the session had been attached then.
+/// The latest time from which a server could count a session's timeout, and the session's number of attaches then.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sign {
     at: Micros,
@@ -41,27 +41,27 @@ struct Sign {
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
     signs: BTreeMap<SessionId, Sign>,
-    /// The latest time since which all was steady, of any look.
+    /// The latest start of a fault-free period that any poll has seen.
     steady_since: Micros,
-    /// When a client was last heard by a server that was allowed to serve it.
+    /// Time of each client's last activity at a server that was allowed to serve it.
     heard: BTreeMap<SessionId, Micros>,
-    /// Of each server, when it began to stand still and until when, oldest first.
+    /// Start and end of each server's pauses, oldest first.
     pauses: BTreeMap<usize, Vec<(Micros, Micros)>>,
-    /// The leader, and since when it leads.
+    /// The leader, its term, and the start of its leadership.
     leader: Option<(usize, u64, Micros)>,
     /// When the first server applied the end of a session.
     ended: BTreeMap<SessionId, Micros>,
-    /// Silences of sessions when a leader handed their expiry to its disk. From then on the expiry is decided, also if
-    /// the client returns before a majority has it.
+    /// Silences of sessions at the time a leader handed their expiry to its disk. From then on the expiry is decided,
+    /// even if the client reconnects before a majority has the entry.
     proposed: BTreeMap<SessionId, Vec<Silence>>,
-    /// The last long silence of a client that was heard again, and when.
+    /// The last long silence of a client that became active again, and the time it ended.
     broken: BTreeMap<SessionId, (Silence, Micros)>,
     pub(crate) judged: u64,
     pub(crate) judged_ended: u64,
 }
 
 impl Expiry {
-    /// A server has taken bytes from a client while its lease held.
+    /// Records that a server has read from a client while its lease was valid.
     pub(crate) fn heard(&mut self, session: SessionId, at: Micros) {
         let last = *self.heard.entry(session).or_insert(at);
         if at > last + LONG_US {
@@ -71,13 +71,13 @@ impl Expiry {
         self.heard.insert(session, at.max(last));
     }
 
-    /// The server pauses until then. This replaces an earlier announcement.
+    /// Records a pause of a server, replacing an earlier record of it.
     pub(crate) fn pauses(&mut self, server: usize, from: Micros, until: Micros) {
         self.goes_on(server, from);
         self.pauses.entry(server).or_default().push((from, until));
     }
 
-    /// A server that stood still does not any more.
+    /// Records that a paused server has resumed.
     pub(crate) fn goes_on(&mut self, server: usize, now: Micros) {
         for (_, until) in self.pauses.entry(server).or_default() {
             *until = now.min(*until);
@@ -90,12 +90,12 @@ impl Expiry {
         }
     }
 
-    /// When the leader of the newest term began to lead.
+    /// Returns the time at which the leader of the newest term was elected.
     pub(crate) fn led_since(&self) -> Micros {
         self.leader.map_or(0, |(_, _, since)| since)
     }
 
-    /// How long the leader has stood still since.
+    /// Returns the total time for which the leader was stalled after `since`.
     fn stalled(&self, since: Micros, now: Micros) -> Micros {
         let Some((leader, _, led_since)) = self.leader else { return 0 };
         let since = since.max(led_since);
@@ -104,17 +104,17 @@ impl Expiry {
         within.filter(|&length| length > PAUSE_US).sum()
     }
 
-    /// A server is the first to hand the expiry of a session to its disk.
+    /// Records that the first server has handed a session's expiry to its disk.
     pub(crate) fn proposed(&mut self, session: SessionId, now: Micros) {
         let Some(&heard) = self.heard.get(&session) else { return };
         let silence = Silence { since_heard: now - heard, stalled: self.stalled(heard, now) };
-        // The leader may have decided before it could know.
+        // The leader may have decided before the report of the activity reached it.
         let just_broken = self.broken.get(&session).filter(|(_, until)| now < until + UNDER_WAY_US);
         let silences = [silence].into_iter().chain(just_broken.map(|&(silence, _)| silence));
         self.proposed.entry(session).or_default().extend(silences);
     }
 
-    /// A session is over, by the log.
+    /// Checks the end of a session in the log.
     pub(crate) fn ended(
         &mut self,
         session: SessionId,
@@ -123,7 +123,7 @@ impl Expiry {
         now: Micros,
     ) -> Verdict {
         self.ended.insert(session, now);
-        // Nothing is known of a session that was never heard.
+        // There is no data for a session that was never active.
         let Some(silences) = self.proposed.get(&session).filter(|_| is_expiry) else { return Ok(()) };
         self.judged += 1;
         let timeout = Micros::from(timeout_ms) * 1_000;
@@ -134,7 +134,7 @@ impl Expiry {
             Some(Silence { since_heard, stalled }) if !silences.iter().any(is_long) => broken!(
                 Expiry,
                 "session {session} of {timeout_ms} ms was to expire {} ms after its client was heard, of which the \
-                 leader stood still for {}",
+                 leader was stalled for {}",
                 since_heard / 1_000,
                 stalled / 1_000
             ),
@@ -147,21 +147,20 @@ impl Expiry {
         self.ended.get(&session).copied()
     }
 
-    /// A client was told that its session has expired.
+    /// Checks a response that reports a session as expired.
     ///
-    /// `is_over` says whether the log has the end of the session. The server that applied it may have stopped before it
-    /// could report it.
+    /// `is_over` is set if the log contains the end of the session. The server that applied it may have stopped before
+    /// it could report it.
     pub(crate) fn told_expired(&mut self, session: SessionId, is_over: bool) -> Verdict {
         self.judged_ended += 1;
         if is_over || self.ended.contains_key(&session) {
             Ok(())
         } else {
-            broken!(Ended, "a client was told that session {session} has expired, which it has not")
+            broken!(Ended, "live session {session} was reported to its client as expired")
         }
     }
 
-    /// A server sends something to the client of a session, which may be served `lease` longer than it exists, however it
-    /// ended.
+    /// Checks data sent to a session's client. A session may be served for `lease` after its end, whatever the cause.
     pub(crate) fn served(&mut self, session: SessionId, now: Micros, lease: Micros) -> Verdict {
         let Some(&at) = self.ended.get(&session) else { return Ok(()) };
         self.judged_ended += 1;
@@ -171,18 +170,19 @@ impl Expiry {
         Ok(())
     }
 
-    /// A server has a reason to believe that the client of a session lives.
+    /// Records that a server has evidence that a session's client is alive.
     pub(crate) fn may_live(&mut self, session: SessionId, now: Micros) {
         self.signs.entry(session).or_default().at = now;
     }
 
-    /// A server may have been removed, or the leader has a new link to it. Its sessions are then given time from its last report (8c).
+    /// Records that a server may have been removed, or that the leader has a new link to it. Its sessions then get a
+    /// grace period from its last report (8c).
     pub(crate) fn reports_may_end(&mut self, now: Micros) {
         self.steady_since = self.steady_since.max(now);
     }
 
-    /// A look at all sessions. There were no faults of servers and their network since `steady_since`. So no session may be left
-    /// whose client gave its last sign so long ago that every extension is over. Slow disks, long ways and settings add `delay` to its end.
+    /// Checks that no session remains whose client has been silent beyond every grace period. Servers and network have
+    /// had no faults since `steady_since`. Slow disks, latency and settings delay the expiry by `delay`.
     pub(crate) fn look(
         &mut self,
         sessions: &BTreeMap<SessionId, Session>,
@@ -202,7 +202,7 @@ impl Expiry {
             {
                 return broken!(
                     Expiry,
-                    "session {session} of {} ms is there {} ms after its client was heard",
+                    "session {session} (timeout {} ms) still exists {} ms after its client's last activity",
                     row.timeout_ms,
                     (now - sign.at) / 1_000
                 );
@@ -211,7 +211,7 @@ impl Expiry {
         Ok(())
     }
 
-    /// A write of a session that is over was in the log, and did nothing.
+    /// Counts a logged write of an ended session that had no effect.
     pub(crate) fn write_was_void(&mut self) {
         self.judged_ended += 1;
     }

@@ -1,5 +1,5 @@
-//! A session's requests take effect in the order in which they were sent, and are answered in it (invariant 7;
-//! ZooKeeper: FIFO client order).
+//! A session's requests take effect, and are answered, in the order in which they were sent (invariant 7; ZooKeeper:
+//! FIFO client order).
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(crate) struct Fifo {
 }
 
 impl Fifo {
-    /// A request is in the history.
+    /// Checks a request that appears in the history.
     pub(crate) fn applied(&mut self, session: SessionId, mark: Mark) -> Verdict {
         self.judged += 1;
         match self.last.insert(session, mark) {
@@ -30,13 +30,13 @@ impl Fifo {
         }
     }
 
-    /// An answer has come, to the request that has waited longest if `expected` is its number.
+    /// Checks that a response belongs to the oldest pending request, whose xid is `expected`.
     pub(crate) fn answered(&mut self, client: usize, xid: i32, expected: Option<i32>) -> Verdict {
         self.judged += 1;
         match expected {
             Some(expected) if expected == xid => Ok(()),
-            Some(expected) => broken!(Fifo, "client {client} gets answer {xid} before {expected}"),
-            None => broken!(Fifo, "client {client} gets answer {xid} to nothing"),
+            Some(expected) => broken!(Fifo, "client {client} gets response {xid} before {expected}"),
+            None => broken!(Fifo, "client {client} gets response {xid} without a request"),
         }
     }
 }

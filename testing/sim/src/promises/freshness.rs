@@ -8,7 +8,7 @@ pub(crate) struct Freshness {
 }
 
 impl Freshness {
-    /// A read shows `zxid`; a serving lease before it was sent, `floor` was committed.
+    /// Checks a read that shows `zxid`. `floor` was committed one serving lease before the read was sent.
     pub(crate) fn read(&mut self, client: usize, zxid: i64, floor: i64) -> Verdict {
         self.judged += 1;
         if zxid < floor {

@@ -9,7 +9,7 @@ use super::{Verdict, broken};
 pub(crate) struct History {
     /// Term and hash of each entry, by index, as the first server to apply it had it.
     entries: BTreeMap<u64, (u64, u64)>,
-    /// Agreement digest after an entry, and who had it first.
+    /// Agreement digest after each entry, and the first server to report it.
     digests: BTreeMap<u64, (u64, usize)>,
     /// The hash of each entry that was handed to a disk, by index and term.
     written: BTreeMap<(u64, u64), u64>,
@@ -19,8 +19,8 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// `server` hands an entry to its disk. A leader makes one entry of its term at an index, and all others get it from
-    /// there (raft: log matching).
+    /// Checks an entry that `server` hands to its disk. A leader creates one entry per index in its term, and all other
+    /// servers copy it (Raft: log matching).
     pub(crate) fn written(&mut self, server: usize, index: u64, (term, hash): (u64, u64)) -> Verdict {
         if *self.written.entry((index, term)).or_insert(hash) == hash {
             return Ok(());
@@ -43,7 +43,7 @@ impl History {
         Ok(())
     }
 
-    /// `server` has this digest after an entry.
+    /// Compares the digest of `server` after an entry with that of the other servers.
     pub(crate) fn digest(&mut self, server: usize, index: u64, digest: u64) -> Verdict {
         let &mut (first, who) = self.digests.entry(index).or_insert((digest, server));
         self.comparisons += u64::from(who != server);
@@ -70,7 +70,7 @@ impl History {
         self.entries.range(index + 1..).map(|(&index, &entry)| (index, entry))
     }
 
-    /// How many entries have been applied anywhere.
+    /// Returns the number of entries applied on any server.
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }

@@ -1,4 +1,5 @@
-//! All reads of a request of ClickHouse Keeper's clients show one state (`docs/reference/protocol.md`, "ClickHouse Keeper's requests").
+//! All reads in one request of ClickHouse Keeper's protocol show the same state (`docs/reference/protocol.md`,
+//! "ClickHouse Keeper's requests").
 
 use std::collections::BTreeSet;
 
@@ -15,19 +16,19 @@ use super::{Verdict, broken};
 const BAD_ARGUMENTS: i32 = -8;
 const NO_NODE: i32 = -101;
 
-/// What a read shows.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Shown {
     Error(i32),
     Stat(Stat),
     Data(Option<Vec<u8>>, Stat),
-    /// Sorted, with the parent's Stat if the answer has that.
+    /// Sorted, with the parent's Stat if the response contains it.
     Children(Vec<Child>, Option<Stat>),
-    /// The nearest first.
+    /// Shallowest first.
     Paths(Vec<String>),
 }
 
-/// A name, and what else was asked for.
+/// A child's name, with its Stat and data if requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Child {
     name: String,
@@ -95,7 +96,7 @@ fn results(reads: &[Read<'_>], body: &[u8]) -> Result<Vec<Shown>, DecodeError> {
     Ok(shown)
 }
 
-/// What a read must show at `zxid`. All paths below a znode, whatever the limit.
+/// Returns the expected result of a read at `zxid`. A recursive list has all paths, regardless of the limit.
 fn due(read: &Read<'_>, zxid: i64, by: view::Reader<'_>, chronicle: &Chronicle) -> Result<Shown, i32> {
     let may_read = |znode: &Znode| chronicle.rules.skips_acl || allows(&znode.acl, READ, by.who);
     let znode = match chronicle.znodes.at(read.path(), zxid) {
@@ -129,7 +130,7 @@ fn due(read: &Read<'_>, zxid: i64, by: view::Reader<'_>, chronicle: &Chronicle) 
             Shown::Children(shown.collect(), (list.form != ListForm::Names).then_some(znode.stat))
         }
         Read::ListRecursive { path: top, .. } => {
-            // What is below a znode that may not be read is not shown either.
+            // Descendants of an unreadable znode are hidden too.
             let mut shown = BTreeSet::new();
             for (path, _) in below.filter(|(_, znode)| may_read(znode)) {
                 let parent = path.rfind('/').map_or("", |slash| &path[..slash]);
@@ -148,7 +149,7 @@ fn depth(path: &str) -> usize {
     path.matches('/').count()
 }
 
-/// Whether a list is the beginning of another one, but for the order of znodes that are equally near.
+/// Returns whether `shown` is a prefix of `all`, ignoring the order of znodes at equal depth.
 fn is_beginning(shown: &[String], all: &[String], limit: u32) -> bool {
     let due = all.len().min(limit as usize);
     let different: BTreeSet<&String> = shown.iter().collect();
@@ -170,7 +171,7 @@ fn watch(read: &Read<'_>, shown: &Shown) -> Option<Kind> {
 }
 
 impl View {
-    /// The reads of a request are answered. Returns the watches that they have set.
+    /// Checks the response to a request's reads. Returns the watches that they have set.
     pub(crate) fn read_as_keeper(
         &mut self,
         by: view::Reader<'_>,
@@ -182,7 +183,7 @@ impl View {
         let client = by.client;
         let shown = match answer {
             Err(error) if is_multi => {
-                return broken!(View, "client {client} asks {reads:?} and is told {error}");
+                return broken!(View, "client {client} requests {reads:?} and receives {error}");
             }
             Err(error) => Ok(vec![Shown::Error(error)]),
             Ok(body) if is_multi => results(reads, body),
@@ -222,7 +223,7 @@ impl View {
         }
         broken!(
             View,
-            "client {} asks {read:?} and is shown, at {zxid:#x}, {shown:?} where the log leads to {due:?}",
+            "client {} requests {read:?} and receives, at {zxid:#x}, {shown:?} but the model has {due:?}",
             by.client
         )
     }

@@ -1,6 +1,6 @@
-//! A server's *contact* is a moment. The server has applied every entry that was committed by then, under any leader
-//! (invariant 8b). So a read under a lease is never older than the lease is long, and a deposed leader serves clients
-//! no longer than that.
+//! A server's *contact* is a point in time. The server has applied every entry that was committed by then, under any
+//! leader (invariant 8b). So a read under a lease is never staler than the length of the lease, and a deposed leader
+//! serves clients no longer than that.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,20 +8,20 @@ use super::committed::Committed;
 use super::{Verdict, broken};
 use crate::Micros;
 
-/// Of a server's clock so much is remembered.
+/// Retention time of a server's clock readings.
 const KEPT_US: Micros = 20_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Lease {
-    /// The time on each server's clock at the turns of its core.
+    /// Each server's clock reading at the iterations of its core.
     turns: BTreeMap<usize, VecDeque<(u64, Micros)>>,
-    /// The contact of each as it was judged last.
+    /// The last checked contact of each server.
     contacts: BTreeMap<usize, u64>,
     pub(crate) judged: u64,
 }
 
 impl Lease {
-    /// The core of `server` begins a turn, by its own clock at `shown`.
+    /// Records that the core of `server` starts an iteration when its own clock reads `shown`.
     pub(crate) fn turn(&mut self, server: usize, shown: u64, now: Micros) {
         let turns = self.turns.entry(server).or_default();
         if turns.back().is_none_or(|&(last, _)| last < shown) {
@@ -32,13 +32,13 @@ impl Lease {
         }
     }
 
-    /// The process of `server` is a new one.
+    /// Records that `server` has a new process.
     pub(crate) fn restarted(&mut self, server: usize) {
         self.turns.remove(&server);
         self.contacts.remove(&server);
     }
 
-    /// `server` takes itself to have been in touch when its clock showed `contact`, and has applied this much.
+    /// Checks that `server` has applied everything that was committed when its clock read `contact`.
     pub(crate) fn is_in_touch(
         &mut self,
         server: usize,
@@ -50,7 +50,7 @@ impl Lease {
         if self.contacts.insert(server, contact) == Some(contact) {
             return Ok(());
         }
-        // Messages have the time of the turn in which they are made.
+        // Messages carry the time of the iteration that creates them.
         let first = turns.partition_point(|&(shown, _)| shown < contact);
         let Some(&(shown, at)) = turns.get(first) else { return Ok(()) };
         if shown != contact {

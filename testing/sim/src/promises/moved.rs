@@ -1,5 +1,5 @@
-//! When a session has moved to another connection, the old one does nothing more: requests sent on it are not applied, and
-//! it shows no later state (invariants 5a and 6; ZooKeeper: SESSIONMOVED).
+//! After a session has moved to another connection, requests on the old one are not applied, and the old one shows no
+//! later state (invariants 5a and 6; ZooKeeper: SESSIONMOVED).
 
 use std::collections::BTreeSet;
 
@@ -9,21 +9,21 @@ use crate::client::Mark;
 
 #[derive(Debug, Default)]
 pub(crate) struct Moved {
-    /// Sent on an old connection after the new one had its session.
+    /// Requests sent on an old connection after the session had moved.
     forbidden: BTreeSet<Mark>,
     pub(crate) judged: u64,
-    /// Writes in the log that came on an old connection.
+    /// Number of logged writes from an old connection.
     pub(crate) voids: u64,
 }
 
 impl Moved {
-    /// A client whose session has moved sends this on its old connection.
+    /// Records a request that a client sends on the old connection of its moved session.
     pub(crate) fn sent_too_late(&mut self, mark: Mark) {
         self.forbidden.insert(mark);
         self.judged += 1;
     }
 
-    /// A request is in the history.
+    /// Checks a request that appears in the history.
     pub(crate) fn applied(&mut self, mark: Mark, zxid: i64) -> Verdict {
         if self.forbidden.contains(&mark) {
             return broken!(
@@ -34,14 +34,14 @@ impl Moved {
         Ok(())
     }
 
-    /// Its server has closed a connection that had the session when it had been attached `attaches` times.
+    /// Records that a server has closed the connection of a session's attach number `attaches`.
     pub(crate) fn closed(&mut self, attaches: usize, session: Option<&Session>) {
         if session.is_some_and(|session| session.attached.len() > attaches) {
             self.judged += 1;
         }
     }
 
-    /// Something arrives on a connection that had the session when it had been attached `attaches` times.
+    /// Checks data received on the connection of a session's attach number `attaches`.
     pub(crate) fn received(
         &mut self,
         client: usize,
@@ -54,7 +54,7 @@ impl Moved {
         if zxid > moved {
             return broken!(
                 Moved,
-                "client {client} is shown {zxid:#x} on a connection that had lost its session by {moved:#x}"
+                "client {client} receives {zxid:#x} on a connection that had lost its session by {moved:#x}"
             );
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! A multi happens as a whole or not at all (ZooKeeper: atomicity of multi). Clients only ever create and write a pair
-//! of znodes by multis that do the same to both; so a client that reads the pair at one zxid must find them alike.
+//! A multi is atomic (ZooKeeper: atomicity of multi). Clients create and write a pair of znodes only through multis
+//! that do the same to both, so a client that reads the pair at one zxid must find them equal.
 
 use ostler_wire::multi::OpResult;
 
@@ -11,7 +11,7 @@ pub(crate) struct Multi {
 }
 
 impl Multi {
-    /// Both were read by one multiRead.
+    /// Checks a pair that one multiRead has returned.
     pub(crate) fn read(&mut self, client: usize, zxid: i64, pair: &[OpResult]) -> Verdict {
         self.judged += 1;
         match pair {

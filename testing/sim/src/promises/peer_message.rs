@@ -1,18 +1,17 @@
-//! Reads consensus messages between servers as `docs/reference/peer-protocol.md`, "Consensus messages", describes them, without
-//! the servers' code.
+//! Independent decoder of consensus messages, following `docs/reference/peer-protocol.md`, "Consensus messages".
 
-/// The promise in a message. All messages without a promise are one kind.
+/// The claim that a message makes about its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Entries, a snapshot, a heartbeat, or the wish that the receiver stand for election: only leaders send them.
+    /// Entries, a snapshot, a heartbeat, or a request to campaign: only leaders send these.
     Leads,
     /// The sender has every entry up to the index of the message.
     Appended,
-    /// The sender stands for election, so it has voted for itself.
+    /// The sender is a candidate, so it has voted for itself.
     Stands,
     /// The sender votes for the receiver.
     Votes,
-    /// Any other message in a term of the sender's.
+    /// Any other message that carries the sender's term.
     Other,
 }
 
@@ -31,7 +30,8 @@ const CONSENSUS: u8 = 1;
 const REJECT: u8 = 1;
 
 impl PeerMessage {
-    /// Reads the beginning of a frame; none if it is no consensus message, or one that belongs to no term yet.
+    /// Decodes the header of a frame. Returns `None` if it is not a consensus message or does not carry the sender's
+    /// term.
     pub(crate) fn read(frame: &[u8]) -> Option<PeerMessage> {
         let (&[_, CONSENSUS, _, code, flags], rest) = frame.split_first_chunk::<5>()? else { return None };
         let is_refusal = flags & REJECT != 0;
@@ -45,7 +45,7 @@ impl PeerMessage {
             5 => Kind::Stands,
             6 if !is_refusal => Kind::Votes,
             4 | 6 | 9 => Kind::Other,
-            // A server that asks before it stands for election names the next term, and so does the answer; reads name none.
+            // Pre-votes and their responses carry the next term; reads carry none.
             _ => return None,
         };
         Some(PeerMessage { kind, to: number(0)?, from: number(1)?, term: number(2)?, index: number(4)? })
@@ -56,7 +56,7 @@ impl PeerMessage {
 mod tests {
     use super::*;
 
-    /// A frame as `docs/reference/peer-protocol.md` has it.
+    /// Encodes a frame as in `docs/reference/peer-protocol.md`.
     fn frame(code: u8, flags: u8) -> Vec<u8> {
         let mut frame = vec![1, 1, 1, code, flags];
         // to, from, term, log term, index, commit, commit term, reject hint, requested snapshot.

@@ -1,9 +1,9 @@
-//! A server's whole state is what the log leads to: znodes with data, Stats, ACLs and owners, quotas with what is counted, sessions,
-//! numbers of sequential znodes, members and settings (invariants 4 and 16). That holds also for a server that has started from a
-//! snapshot, or has installed one.
+//! A server's whole state equals the model's: znodes with data, Stats, ACLs and owners, quotas with their usage,
+//! sessions, sequence counters, members and settings (invariants 4 and 16). This includes a server that has started
+//! from a snapshot or installed one.
 //!
-//! Every turn of every server would be too much to compare. So this judge looks now and then, when a state has come from a snapshot, and
-//! at the end.
+//! Comparing after every iteration would be too slow, so this checker compares periodically, after a state was loaded
+//! from a snapshot, and at the end.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -22,17 +22,17 @@ use super::{Broken, Verdict, broken};
 use crate::Promise;
 use crate::faults::divergence::DIVERGED_SLOT;
 
-/// Entries between two comparisons of a server: a later write may mend what an earlier one has broken.
+/// Entries between two comparisons of a server. A later write may hide the corruption caused by an earlier one.
 const BETWEEN: u64 = 200;
 
-/// What is known of a server.
+/// Comparison progress of a server.
 #[derive(Clone, Copy, Debug, Default)]
 struct Seen {
-    /// Its process.
+    /// Incarnation of the server's process.
     life: u64,
-    /// Its entries up to here are compared with others', or come from a snapshot.
+    /// Entries up to this index are compared with other servers', or come from a snapshot.
     compared: u64,
-    /// Its state is compared next when it has caught up, at this entry or a later one.
+    /// The next comparison is due when the server has caught up at this entry or a later one.
     due: u64,
 }
 
@@ -42,15 +42,15 @@ pub(crate) struct Replicas {
     pub(crate) judged: u64,
 }
 
-/// A difference, in words.
+/// The result of a comparison; the error describes the difference.
 type Same = Result<(), String>;
 
 fn same<T: PartialEq + Debug>(what: &str, there: T, due: T) -> Same {
-    if there == due { Ok(()) } else { Err(format!("{what} {there:?}, where the log leads to {due:?}")) }
+    if there == due { Ok(()) } else { Err(format!("{what} {there:?}, but the model has {due:?}")) }
 }
 
 impl Replicas {
-    /// A server has a turn. Entries that nobody has compared are in a snapshot.
+    /// Records the start of a server's iteration. Entries that were skipped come from a snapshot.
     pub(crate) fn begins(&mut self, server: usize, life: u64, compared: u64) {
         let seen = self.seen.entry(server).or_default();
         if (seen.life, seen.compared) != (life, compared) {
@@ -58,12 +58,12 @@ impl Replicas {
         }
     }
 
-    /// Its entries are compared up to here.
+    /// Records the index up to which the server's entries are compared.
     pub(crate) fn ends(&mut self, server: usize, compared: u64) {
         self.seen.entry(server).or_default().compared = compared;
     }
 
-    /// A server has applied what the log has. Its state is compared if that is due.
+    /// Compares the state of a server that has caught up with the model, if a comparison is due.
     pub(crate) fn caught_up(&mut self, server: usize, state: &State, chronicle: &Chronicle) -> Verdict {
         let Some(seen) = self.seen.get_mut(&server).filter(|seen| seen.due <= chronicle.index) else {
             return Ok(());
@@ -72,7 +72,7 @@ impl Replicas {
         self.judge(server, state, chronicle)
     }
 
-    /// Compares the state of a server that has applied what the log has.
+    /// Compares the state of a server that has caught up with the model.
     pub(crate) fn judge(&mut self, server: usize, state: &State, chronicle: &Chronicle) -> Verdict {
         self.judged += 1;
         let differs = position(state, chronicle)
@@ -85,7 +85,7 @@ impl Replicas {
         }
     }
 
-    /// As [`judge`](Self::judge), with everything that takes long.
+    /// Like [`judge`](Self::judge), including the expensive checks.
     pub(crate) fn judge_all(&mut self, server: usize, state: &State, chronicle: &Chronicle) -> Verdict {
         self.judge(server, state, chronicle)?;
         let newest = state.tree_digest_history().last().map(|digest| (digest.zxid.0, digest.digest));
@@ -127,10 +127,10 @@ fn tables(state: &State, chronicle: &Chronicle) -> Same {
     if chronicle.digested.iter().eq(&digested) {
         return Ok(());
     }
-    Err(format!("digests of {digested:x?}, where the log leads to {:x?}", chronicle.digested))
+    Err(format!("digests of {digested:x?}, but the model has {:x?}", chronicle.digested))
 }
 
-/// The members as a server has them.
+/// Converts a server's membership to the model's form.
 pub(crate) fn members_of(membership: &Membership) -> Members {
     let servers = |members: &BTreeMap<Slot, ostler_tree::Member>| {
         let member = |(&slot, member): (&Slot, &ostler_tree::Member)| {
@@ -176,7 +176,9 @@ fn session(there: &ostler_tree::Session, due: &Session, chronicle: &Chronicle) -
     let offered = match there.next_secret {
         NextSecret::None => None,
         NextSecret::Offered { newest, before } => Some((newest, before)),
-        NextSecret::Due => return Err("another secret to come, as if it was ZooKeeper's".to_owned()),
+        NextSecret::Due => {
+            return Err("a pending new secret, like a session imported from ZooKeeper".to_owned());
+        }
     };
     same("secrets", (there.secret_hash, offered), (due.secret, due.offered))?;
     same("program", there.program.as_deref(), due.program.as_deref())?;
@@ -194,7 +196,7 @@ fn session(there: &ostler_tree::Session, due: &Session, chronicle: &Chronicle) -
     Ok(())
 }
 
-/// The outcome of a write is kept as its client is to be told it.
+/// Checks that the recorded outcome of a write equals its response.
 fn outcome(kept: &WriteOutcome, Transaction { op, answer, .. }: &Transaction) -> Same {
     let error = match answer {
         Ok(Response::Multi { results }) => results.iter().find_map(|result| match *result {
@@ -207,7 +209,7 @@ fn outcome(kept: &WriteOutcome, Transaction { op, answer, .. }: &Transaction) ->
     same("outcome", kept.error, error.unwrap_or(0))?;
     let (Some(reply), Some(op), Ok(_)) = (&kept.reply, OpCode::from_code(*op), answer) else { return Ok(()) };
     let told: Answer =
-        Ok(Response::decode(op, reply).map_err(|error| format!("a reply that is none: {error:?}"))?);
+        Ok(Response::decode(op, reply).map_err(|error| format!("an invalid reply: {error:?}"))?);
     same("reply", &told, answer)
 }
 
@@ -216,7 +218,7 @@ fn znodes(state: &State, chronicle: &Chronicle) -> Same {
     let mut ephemerals: BTreeMap<SessionId, Vec<String>> = BTreeMap::new();
     let mut cleanable: Vec<&str> = Vec::new();
     for (path, due) in chronicle.znodes.all() {
-        let there = state.lookup(path).ok_or_else(|| format!("no {path}, where the log leads to {due:?}"))?;
+        let there = state.lookup(path).ok_or_else(|| format!("no {path}, but the model has {due:?}"))?;
         znode(path, &there, due, chronicle).map_err(|why| format!("of {path} {why}"))?;
         if let Owner::Ephemeral(session) = there.owner() {
             ephemerals.entry(session).or_default().push(path.to_owned());
@@ -242,7 +244,7 @@ fn znodes(state: &State, chronicle: &Chronicle) -> Same {
     state.cleaner_candidates(end_of_time, CleanerCursor::default(), usize::MAX, &mut found);
     let mut found: Vec<&str> = found.iter().map(|candidate| &*candidate.path).collect();
     found.sort_unstable();
-    same("containers and TTL znodes that will go", found, cleanable)?;
+    same("cleanable containers and TTL znodes", found, cleanable)?;
     quotas(state, chronicle)
 }
 
@@ -261,7 +263,7 @@ fn znode(path: &str, there: &ZnodeRef<'_>, due: &Znode, chronicle: &Chronicle) -
     same("number of children", there.children().len(), due.stat.num_children as usize)?;
     let parent = if path == "/" { "" } else { path };
     match there.children().find(|name| chronicle.znodes.now(&format!("{parent}/{name}")).is_none()) {
-        Some(name) => Err(format!("a child {name:?}, which the log does not lead to")),
+        Some(name) => Err(format!("a child {name:?}, which the model lacks")),
         None => Ok(()),
     }
 }

@@ -10,11 +10,11 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    /// The answer to a client that asked for a session with a wrong secret.
+    /// Checks the response to an attach with a wrong secret.
     pub(crate) fn answered(&mut self, session: SessionId, is_given: bool) -> Verdict {
         self.judged += 1;
         if is_given {
-            return broken!(Secrets, "session {session} is given to somebody with another secret");
+            return broken!(Secrets, "session {session} is given to a client with a wrong secret");
         }
         Ok(())
     }

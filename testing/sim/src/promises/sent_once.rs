@@ -1,4 +1,4 @@
-//! The Rust client sends no write twice, unless the servers have told it that the write was not carried out
+//! The Rust client sends no write twice, unless the servers have reported that it was not applied
 //! (`docs/manual/client.md`, "When the connection ends", "Exactly once").
 
 use std::collections::BTreeSet;
@@ -8,16 +8,16 @@ use crate::client::Mark;
 
 #[derive(Debug, Default)]
 pub(crate) struct SentOnce {
-    /// Clients that ask.
+    /// Clients that query the outcomes of writes in doubt.
     asking: BTreeSet<usize>,
     sent: BTreeSet<Mark>,
     pub(crate) judged: u64,
-    /// Writes that were sent again, and rightly.
+    /// Number of writes that were correctly resent.
     pub(crate) repeated: u64,
 }
 
 impl SentOnce {
-    /// A program begins, perhaps anew, with a client that asks for the outcome of its writes, or does not.
+    /// Records the start of a new client, and whether it queries the outcomes of its writes.
     pub(crate) fn begins(&mut self, client: usize, asks: bool) {
         if asks {
             self.asking.insert(client);
@@ -26,7 +26,7 @@ impl SentOnce {
         }
     }
 
-    /// The first byte of a write leaves a client. `applied` says which transaction it is already.
+    /// Checks a write whose first byte a client sends. `applied` is its zxid if it is already in the log.
     pub(crate) fn sent(&mut self, client: usize, mark: Mark, applied: Option<i64>) -> Verdict {
         self.judged += 1;
         if self.sent.insert(mark) {

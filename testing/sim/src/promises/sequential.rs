@@ -1,5 +1,5 @@
-//! Sequential names are unique and in the order of their zxids, also with several creators, and while znodes are deleted
-//! (ZooKeeper: sequence nodes have unique naming).
+//! Sequential names are unique and ordered by zxid, even with several creators and concurrent deletes (ZooKeeper:
+//! sequence nodes have unique naming).
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ pub(crate) struct Sequential {
 }
 
 impl Sequential {
-    /// A sequential create is answered.
+    /// Checks the response to a sequential create.
     pub(crate) fn created(&mut self, path: &str, zxid: i64) -> Verdict {
         self.judged += 1;
         let digits = path.get(path.len().saturating_sub(10)..).unwrap_or_default();
         let (Ok(number), Some((parent, _))) = (digits.parse::<u64>(), path.rsplit_once('/')) else {
-            return broken!(Sequential, "{path} is no sequential name");
+            return broken!(Sequential, "{path} is not a sequential name");
         };
         let known = self.known.entry(parent.to_owned()).or_default();
         if known.insert(zxid, number).is_some() {

@@ -15,9 +15,9 @@ const REPLACED: u8 = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionEnds {
-    /// Sessions that their clients have asked to close, or the super user to end.
+    /// Sessions that their clients have asked to close, or the super user to kill.
     asked: BTreeSet<SessionId>,
-    /// Sessions of clients that had seen nothing, until they have told their name.
+    /// Sessions of newly started clients, until they have registered their name.
     newcomers: BTreeSet<SessionId>,
     /// Sessions with the name of a program that has started since.
     former: BTreeSet<SessionId>,
@@ -25,17 +25,17 @@ pub(crate) struct SessionEnds {
 }
 
 impl SessionEnds {
-    /// A client asks for the end of its session.
+    /// Records a request to end a session.
     pub(crate) fn asked(&mut self, session: SessionId) {
         self.asked.insert(session);
     }
 
-    /// A client that had seen no transaction has got this session.
+    /// Records the session of a client that has not seen any transaction.
     pub(crate) fn has_just_started(&mut self, session: SessionId) {
         self.newcomers.insert(session);
     }
 
-    /// A write of a session is in the log. It may have told the name of its program.
+    /// Handles a logged write of a session, which may register its program's name.
     pub(crate) fn wrote(&mut self, session: SessionId, chronicle: &Chronicle) {
         let name = &chronicle.sessions[&session].program;
         if name.is_some() && self.newcomers.remove(&session) {
@@ -44,7 +44,8 @@ impl SessionEnds {
         }
     }
 
-    /// A session that ends because its program has started again must have no connection: another program has the same name.
+    /// Checks that a session replaced by its restarted program has no connection. If it has one, a different program
+    /// uses the same name.
     pub(crate) fn may_be_replaced(session: SessionId, end: End, is_connected: impl Fn() -> bool) -> Verdict {
         if end.cause == REPLACED && is_connected() {
             return broken!(SessionEnds, "session {session} was replaced, and its client has a connection");
@@ -52,13 +53,13 @@ impl SessionEnds {
         Ok(())
     }
 
-    /// The end of a session is in the log. `owners` are all servers there are.
+    /// Checks the end of a session in the log. `owners` is the number of servers.
     pub(crate) fn ended(&mut self, session: SessionId, end: End, row: &Session, owners: u8) -> Verdict {
         self.judged += 1;
         let timeout_ms = row.timeout_ms;
         let End { cause, owner, silent_ms, by_client, .. } = end;
         if !(1..=owners).contains(&owner) {
-            return broken!(SessionEnds, "session {session} ended on server {owner}, which is none");
+            return broken!(SessionEnds, "session {session} ended on server {owner}, which does not exist");
         }
         match (cause, by_client) {
             (CLOSED, true) | (KILLED, false) if self.asked.contains(&session) => Ok(()),
@@ -66,7 +67,7 @@ impl SessionEnds {
             (EXPIRED, false) if silent_ms * 100 >= i64::from(timeout_ms) * 99 => Ok(()),
             (EXPIRED, false) => broken!(
                 SessionEnds,
-                "session {session} of {timeout_ms} ms expired, its end says, after {silent_ms} ms of silence"
+                "session {session} of {timeout_ms} ms expired, according to the log, after only {silent_ms} ms of silence"
             ),
             (REPLACED, false) if self.former.contains(&session) => Ok(()),
             _ => broken!(
@@ -76,20 +77,20 @@ impl SessionEnds {
         }
     }
 
-    /// A server that has applied everything has these sessions.
+    /// Compares the sessions of a server that has applied everything with the model's.
     pub(crate) fn compare(&self, there: &BTreeSet<SessionId>, chronicle: &Chronicle) -> Verdict {
         for (session, row) in &chronicle.sessions {
             if row.end.is_none() != there.contains(session) {
                 let what = if row.end.is_none() {
                     "is gone without an end in the log"
                 } else {
-                    "has ended and is there"
+                    "has ended but still exists"
                 };
                 return broken!(SessionEnds, "session {session} {what}");
             }
         }
         match there.iter().find(|session| !chronicle.sessions.contains_key(session)) {
-            Some(session) => broken!(SessionEnds, "nobody has created session {session}, which is there"),
+            Some(session) => broken!(SessionEnds, "session {session} exists but was never created"),
             None => Ok(()),
         }
     }

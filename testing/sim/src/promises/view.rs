@@ -1,5 +1,5 @@
-//! Clients are shown whole states of the one history, and never an earlier state after a later one, also when their
-//! session moves to other servers (invariants 5c and 7a; ZooKeeper: single system image).
+//! Clients see whole states of a single history, and never an earlier state after a later one, even when their session
+//! moves to another server (invariants 5c and 7a; ZooKeeper: single system image).
 
 use ostler_types::{AuthId, SessionId};
 use ostler_wire::multi::{OpResult, ReadOp};
@@ -23,16 +23,16 @@ pub(crate) struct View {
 }
 
 impl View {
-    /// A frame of this zxid has arrived after one of `last`.
+    /// Checks a frame with this zxid that follows a frame with zxid `last`.
     pub(crate) fn shown(&mut self, client: usize, zxid: i64, last: i64) -> Verdict {
         self.judged += 1;
         if zxid < last {
-            return broken!(View, "client {client} is shown zxid {zxid:#x} after {last:#x}");
+            return broken!(View, "client {client} receives zxid {zxid:#x} after {last:#x}");
         }
         Ok(())
     }
 
-    /// A read is answered.
+    /// Checks the response to a read.
     pub(crate) fn read(
         &mut self,
         by: Reader<'_>,
@@ -50,7 +50,7 @@ impl View {
         let why = || {
             let client = by.client;
             format!(
-                "client {client} asks {request:?} and is shown, at {zxid:#x}, {answer:?} where the log leads to {expected:?}"
+                "client {client} requests {request:?} and receives, at {zxid:#x}, {answer:?} but the model has {expected:?}"
             )
         };
         let path = match request {
@@ -89,7 +89,7 @@ impl View {
         }
     }
 
-    /// A multiRead is answered: each part as if it had been asked alone.
+    /// Checks each part of the response to a multiRead separately.
     fn read_many(
         &mut self,
         by: Reader<'_>,
@@ -103,7 +103,7 @@ impl View {
         if ops.len() != results.len() {
             return broken!(
                 View,
-                "client {client} asks {ops:?} and is shown {} answers: {results:?}",
+                "client {client} requests {ops:?} and receives {} answers: {results:?}",
                 results.len()
             );
         }
@@ -116,7 +116,7 @@ impl View {
                     Ok(Response::Strings { strings: children.clone() })
                 }
                 (_, OpResult::Error(error)) => Err(*error),
-                (_, other) => return broken!(View, "client {client} asks {op:?} and is shown {other:?}"),
+                (_, other) => return broken!(View, "client {client} requests {op:?} and receives {other:?}"),
             };
             let alone = match op {
                 ReadOp::GetData { path } => Request::GetData { path: path.clone(), watch: false },

@@ -1,7 +1,7 @@
-//! A node votes for one candidate in a term, also if it crashes in between, and a term has at most one leader (raft:
-//! election safety; invariant 1). So term and vote must be on the disk before any other node hears of them.
+//! A node votes for one candidate per term, even across crashes, and a term has at most one leader (Raft: election
+//! safety; invariant 1). So term and vote must be on disk before they are sent to any other node.
 //!
-//! This judge looks at the messages that leave, and at all writes to disks and reads from them.
+//! This checker inspects outgoing messages, and all writes to and reads from disks.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use super::{Verdict, broken};
 /// A node's messages, and the contents of its disk.
 #[derive(Debug, Default)]
 struct Node {
-    /// The newest term it has spoken in.
+    /// The newest term in which the node has sent a message.
     term: u64,
-    /// The last vote that others have heard of: term and candidate.
+    /// The last vote that the node has sent: term and candidate.
     voted: (u64, u64),
     /// Term and vote on its disk; 0 is no vote.
     on_disk: (u64, u64),
@@ -27,21 +27,17 @@ pub(crate) struct Votes {
 }
 
 impl Votes {
-    /// A message leaves.
+    /// Checks an outgoing message.
     pub(crate) fn sent(&mut self, message: PeerMessage) -> Verdict {
         let PeerMessage { kind, to, from, term, .. } = message;
         let node = self.nodes.entry(from).or_default();
         if term < node.term {
-            return broken!(
-                Votes,
-                "node {from:x} speaks in term {term} after it has spoken in {}",
-                node.term
-            );
+            return broken!(Votes, "node {from:x} sends in term {term} after sending in term {}", node.term);
         }
         if term > node.on_disk.0 {
             return broken!(
                 Votes,
-                "node {from:x} speaks in term {term}, and its disk knows of {} only",
+                "node {from:x} sends in term {term}, but its disk has term {}",
                 node.on_disk.0
             );
         }
@@ -70,14 +66,14 @@ impl Votes {
         if node.on_disk.0 == term && node.on_disk.1 != vote {
             return broken!(
                 Votes,
-                "node {from:x} votes for {vote:x} in term {term}, which its disk does not know"
+                "node {from:x} votes for {vote:x} in term {term}, but the vote is not on its disk"
             );
         }
         node.voted = (term, vote);
         Ok(())
     }
 
-    /// A node has this term and vote on its disk now.
+    /// Checks and records the term and vote on a node's disk.
     pub(crate) fn on_disk(&mut self, node: u64, term: u64, vote: u64) -> Verdict {
         let known = self.nodes.entry(node).or_default();
         let had = std::mem::replace(&mut known.on_disk, (term, vote));
@@ -87,27 +83,27 @@ impl Votes {
         if term == had.0 && had.1 != 0 && vote != had.1 {
             return broken!(
                 Votes,
-                "in term {term} the disk of node {node:x} knew of a vote for {:x}, and now of one for {vote:x}",
+                "in term {term} the disk of node {node:x} had a vote for {:x}, and now has one for {vote:x}",
                 had.1
             );
         }
         Ok(())
     }
 
-    /// A node's process starts with this term and vote from its disk.
+    /// Checks and records the term and vote recovered at a start.
     pub(crate) fn restarted(&mut self, node: u64, term: u64, vote: u64) -> Verdict {
         self.nodes.entry(node).or_default().on_disk = (term, vote);
         self.judged += 1;
         self.are_kept(node, term, vote)
     }
 
-    /// A node that starts with this term and vote has forgotten nothing that it has said.
+    /// Checks that this term and vote cover all messages that the node has sent.
     pub(crate) fn are_kept(&self, node: u64, term: u64, vote: u64) -> Verdict {
         let Some(known) = self.nodes.get(&node) else { return Ok(()) };
         if term < known.term {
             return broken!(
                 Votes,
-                "node {node:x} starts in term {term} after it has spoken in {}",
+                "node {node:x} starts in term {term} after sending in term {}",
                 known.term
             );
         }

@@ -1,6 +1,6 @@
-//! An event comes exactly once for each watch, in the order of zxids, before anything that shows a later state, and is
-//! not lost when a client brings its watches to another connection (invariants 7 and 7a; ZooKeeper: watch guarantees;
-//! `docs/reference/protocol.md`, "Watches").
+//! Each watch event is delivered exactly once, in zxid order, and before any response that shows a later state. It is
+//! not lost when a client sets its watches again on another connection (invariants 7 and 7a; ZooKeeper: watch
+//! guarantees; `docs/reference/protocol.md`, "Watches").
 
 mod held;
 mod removed;
@@ -27,12 +27,12 @@ pub(crate) enum Kind {
     Recursive,
 }
 
-/// An event that must come.
+/// An event that the client must receive.
 #[derive(Clone, Debug)]
 struct Expected {
     zxid: i64,
     event: Change,
-    /// The one-shot watches it uses up.
+    /// The one-shot watches that the event consumes.
     data: Option<Kind>,
     child: bool,
 }
@@ -47,14 +47,14 @@ pub(crate) struct Table {
     recursive: BTreeSet<String>,
     /// The watcher's identities.
     who: Vec<AuthId>,
-    /// One-shot watches used up by events that this client may not see.
+    /// One-shot watches consumed by events that this client may not see.
     used_up: Vec<(Kind, String)>,
-    /// The last events that it may not see.
+    /// The most recent events that the client may not see.
     withheld: VecDeque<(i64, Change)>,
-    /// Changes up to here have been looked at.
+    /// Changes up to this zxid have been processed.
     seen: i64,
     expected: VecDeque<Expected>,
-    /// On a new connection the watches have been asked for again, not sooner than this was known.
+    /// Set while setWatches is pending on a new connection: the zxid that the client had seen.
     returning: Option<i64>,
     caught_up: Vec<Change>,
 }
@@ -65,7 +65,7 @@ pub(crate) struct Watches {
     pub(crate) events: u64,
 }
 
-/// How many hidden events are remembered.
+/// Number of withheld events that are remembered.
 const WITHHELD: usize = 100;
 
 impl Table {
@@ -99,7 +99,7 @@ impl Table {
         }
     }
 
-    /// The answer that set a watch has come; it showed `zxid`.
+    /// Records a watch that was set by a response with this `zxid`.
     pub(crate) fn set(&mut self, kind: Kind, path: &str, zxid: i64) {
         self.seen = self.seen.max(zxid);
         match kind {
@@ -118,7 +118,7 @@ impl Table {
         }
     }
 
-    /// The connection is lost. Its missing events did not come, so their watches are still set.
+    /// Handles the loss of the connection. The watches of undelivered events remain set.
     pub(crate) fn disconnected(&mut self) {
         for Expected { event: (_, path), data, child, .. } in std::mem::take(&mut self.expected) {
             if let Some(kind) = data {
@@ -128,7 +128,7 @@ impl Table {
                 self.child.insert(path);
             }
         }
-        // A client that saw no event believes that its watch is set.
+        // A client that received no event considers its watch set.
         for (kind, path) in std::mem::take(&mut self.used_up) {
             if kind == Kind::Child {
                 self.child.insert(path);
@@ -139,7 +139,7 @@ impl Table {
         self.returning = None;
     }
 
-    /// On a new connection the watches are asked for again by a client that knows the state of `zxid`.
+    /// Records a setWatches on a new connection by a client that has seen `zxid`.
     pub(crate) fn returns(&mut self, zxid: i64) {
         self.returning = Some(zxid);
         self.caught_up.clear();
@@ -156,7 +156,7 @@ impl Table {
         self.expected.front().map(|expected| expected.zxid)
     }
 
-    /// Looks at the changes up to `zxid`.
+    /// Processes the changes up to `zxid`.
     fn look(&mut self, zxid: i64, chronicle: &Chronicle) {
         if self.returning.is_some() || zxid <= self.seen {
             return;
@@ -169,7 +169,7 @@ impl Table {
         self.seen = zxid;
     }
 
-    /// `may_read` says that everybody may be told.
+    /// Triggers the watches of a change. `may_read` is set if ACLs are not enforced.
     fn trigger(&mut self, zxid: i64, Told { change, acl }: &Told, may_read: bool) {
         let (event, path) = change;
         let touches_data = *event != EventType::NodeChildrenChanged;
@@ -191,7 +191,7 @@ impl Table {
             self.withheld.truncate(WITHHELD);
             self.withheld.push_front((zxid, change.clone()));
         } else if is_watched {
-            // An event now means that the watch was used up.
+            // An event now means that the watch was consumed.
             self.used_up.retain(|(kind, of)| {
                 of != path || if *kind == Kind::Child { !touches_children } else { !touches_data }
             });
@@ -227,7 +227,7 @@ impl Table {
 }
 
 impl Watches {
-    /// An event has come.
+    /// Checks a received event.
     pub(crate) fn event(
         &mut self,
         client: usize,
@@ -241,7 +241,7 @@ impl Watches {
             if table.returning.is_none() {
                 return broken!(
                     Watches,
-                    "client {client} is told what it missed, {event:?}, when it missed nothing"
+                    "client {client} gets catch-up event {event:?} although it missed nothing"
                 );
             }
             table.caught_up.push(event);
@@ -269,7 +269,7 @@ impl Watches {
         }
     }
 
-    /// An answer has come that shows `zxid`, or should have.
+    /// Checks that no event is outstanding when a response shows, or implies, `zxid`.
     pub(crate) fn shown(
         &mut self,
         client: usize,
@@ -277,13 +277,13 @@ impl Watches {
         zxid: i64,
         chronicle: &Chronicle,
     ) -> Verdict {
-        // The client may name a zxid it was shown as its last-seen one at the next connection.
+        // The client may use any zxid it has seen as lastZxidSeen on its next connection.
         if let Some(since) = table.returning.filter(|&since| zxid > since) {
             let missed = table.clone().catch_up(since, zxid, chronicle);
             if let Some(event) = missed.iter().find(|event| !table.caught_up.contains(event)) {
                 return broken!(
                     Watches,
-                    "client {client}, which knew {since:#x}, is shown {zxid:#x} before it is told {event:?}, which it missed"
+                    "client {client}, which knew {since:#x}, receives {zxid:#x} before it receives {event:?}, which it missed"
                 );
             }
         }
@@ -291,7 +291,7 @@ impl Watches {
         match table.expected.front() {
             Some(expected) => broken!(
                 Watches,
-                "client {client} is shown {zxid:#x} before the event {:?} of {:#x}",
+                "client {client} receives {zxid:#x} before the event {:?} of {:#x}",
                 expected.event,
                 expected.zxid
             ),
@@ -299,7 +299,7 @@ impl Watches {
         }
     }
 
-    /// The watches are back, at `zxid`.
+    /// Checks the catch-up events of a setWatches that completed at `zxid`.
     pub(crate) fn returned(
         &mut self,
         client: usize,
@@ -318,7 +318,7 @@ impl Watches {
         if told != due {
             return broken!(
                 Watches,
-                "client {client}, which knew {since:#x} and is back at {zxid:#x}, is told {told:?} where it missed {due:?}"
+                "client {client}, which knew {since:#x} and is back at {zxid:#x}, receives {told:?} where it missed {due:?}"
             );
         }
         Ok(())

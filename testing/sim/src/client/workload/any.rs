@@ -1,7 +1,8 @@
-//! Any request of ZooKeeper's protocol with any of its options, on znodes where nothing else happens. The mix follows from
+//! Random requests of ZooKeeper's protocol with random options, on znodes reserved for them. The mix is derived from
+//! [`OpCode::ALL`], so a new operation does not compile until these clients send it.
 //! [`OpCode::ALL`]: a new operation does not compile until clients here send it.
 //!
-//! Left out are setWatches with watches that may fire, which clients send when they return, and logins by SASL.
+//! Not covered here: SASL logins, and setWatches with watches that may fire, which clients send when they reconnect.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +16,9 @@ use crate::client::CREDENTIALS;
 use crate::faults;
 use crate::world::World;
 
-/// Where anything may happen: znodes go, come again, and may be of another kind then.
+/// Parent for random requests. Its descendants are deleted and recreated, possibly with another create mode.
 pub(crate) const ANYTHING: &str = "/any";
-/// Every client creates these once.
+/// Znodes that every client creates once.
 pub(super) const GROUND: [&str; 4] =
     [ANYTHING, "/any/few", "/zookeeper/quota/any", "/zookeeper/quota/any/few"];
 const PATHS: [&str; 12] = [
@@ -29,7 +30,7 @@ const PATHS: [&str; 12] = [
     "/any/a/s-0000000001",
     "/any/b",
     "/any/b/x",
-    // With a quota, at times.
+    // Sometimes has a quota.
     "/any/few",
     "/any/few/a",
     "/any/few/b",
@@ -51,7 +52,7 @@ const QUOTA_TEXTS: [&str; 7] = [
     "",
     "nonsense",
 ];
-/// Those of the server, and what is no path.
+/// System paths and invalid paths.
 const ODD_PATHS: [&str; 14] = [
     "/",
     "/zookeeper",
@@ -68,7 +69,7 @@ const ODD_PATHS: [&str; 14] = [
     "/any/\u{1f}",
     "/any/\u{e000}",
 ];
-/// Identities in lists. The last ones are refused.
+/// Identities for ACLs. The last ones are invalid.
 const IDS: [(&str, &str); 13] = [
     ("world", "anyone"),
     ("world", "anyone"),
@@ -85,7 +86,7 @@ const IDS: [(&str, &str); 13] = [
     ("none", "a"),
 ];
 
-/// Draws options.
+/// Generator of random request options.
 pub(super) struct Lots<'r, 'd> {
     pub(super) random: &'r mut Random,
     /// The data of the request.
@@ -115,7 +116,7 @@ impl<'d> Lots<'_, 'd> {
     }
 
     fn acl(&mut self, path: &str) -> Option<Vec<AclEntry<'static>>> {
-        // What others depend on stays open.
+        // Znodes that other requests depend on keep an open ACL.
         let is_open = !path.starts_with("/any/") || self.random.chance(70);
         let entries = if is_open { 1 } else { self.random.below(5) };
         let mut entry = |_| {
@@ -163,7 +164,7 @@ impl<'d> Lots<'_, 'd> {
         }
     }
 
-    /// Writes that are likely to succeed one after the other, so that a failure behind them has much to undo.
+    /// Returns writes that are likely to succeed in sequence, so that a later failure has much to roll back.
     fn fitting_writes(&mut self, exists: impl Fn(&str) -> bool) -> Vec<WriteOp<'d>> {
         let mut changed: BTreeMap<&str, bool> = BTreeMap::new();
         let mut ops = Vec::new();
@@ -202,7 +203,7 @@ impl<'d> Lots<'_, 'd> {
         WatcherKind::from_code(self.random.between(1, 5) as i32).expect("there are five")
     }
 
-    /// Watches of znodes that never exist.
+    /// Returns watches on znodes that never exist.
     fn vain_watches(&mut self) -> SetWatches<'static> {
         let exist = (0..self.random.below(4)).map(|number| format!("/none/{number}").into()).collect();
         SetWatches {
@@ -214,7 +215,7 @@ impl<'d> Lots<'_, 'd> {
 }
 
 impl World {
-    /// One of all operations, each as likely as the others.
+    /// Sends a random operation; all are equally likely.
     pub(super) fn ask_anything(&mut self, client: usize) {
         let op = self.random.pick(OpCode::ALL);
         let mark = self.next_mark(client).text();
@@ -280,7 +281,7 @@ impl World {
                 persistent: vec!["/none".into()],
                 persistent_recursive: Vec::new(),
             },
-            // Elsewhere faults decide when members may change.
+            // In such runs only the faults change the membership.
             OpCode::Reconfig if self.faults.mix.has(faults::Kind::Reconfig) => return,
             OpCode::Reconfig => Request::Reconfig {
                 joining: Some(

@@ -1,4 +1,4 @@
-//! Much at once. That is rare, because it takes time.
+//! Bursts of load. They are rare, because they take long to simulate.
 
 use ostler_types::{Perms, Zxid};
 use ostler_wire::multi::WriteOp;
@@ -8,22 +8,22 @@ use super::{ANYTHING, EPHEMERAL, FLEETING, LARGE, SEQUENTIAL, What, create};
 use crate::Micros;
 use crate::world::World;
 
-/// One request of so many is the beginning of a burst.
+/// One in this many requests starts a burst.
 const RARE: u64 = 2_500;
-/// Bytes of an operation that creates a znode with a list of its own, at most.
+/// Maximum size of an operation that creates a znode with its own ACL.
 const OP_BYTES: usize = 104;
-/// Most znodes that one request creates.
+/// Maximum number of znodes that one request creates.
 const MOST_ZNODES: usize = 2_000;
-/// Most watches that are set again by one request. Servers take them as they arrive.
+/// Maximum number of watches in one setWatches request. Servers process them as they arrive.
 const MOST_WATCHES: u64 = 6_000;
-/// More than a server passes on to the leader before it hears that some are applied.
+/// More bytes than a server forwards to the leader before it waits for some to be applied.
 const MUCH: usize = 8 << 20;
-/// Steps of a race with the cleaner, and the pause between them: it looks once in that time.
+/// Steps of a race with the cleaner, and the pause between them. The cleaner runs once during the race.
 const STEPS: u32 = 120;
 pub(super) const STEP_US: Micros = 13_000;
 
 impl World {
-    /// Begins a burst, if the lot falls on this client.
+    /// Starts a burst with a small probability. Returns whether it did.
     pub(super) fn may_burst(&mut self, client: usize) -> bool {
         if self.random.below(RARE) > 0 {
             return false;
@@ -37,8 +37,8 @@ impl World {
         true
     }
 
-    /// Creates as many ephemerals as fit, each with another ACL, and perhaps fails at the end. Servers carry that out in steps, and the end
-    /// of the session too.
+    /// Sends a multi that creates as many ephemerals as fit, each with its own ACL, and may fail at the end. Servers
+    /// apply the multi, and later the session's close, incrementally.
     fn create_many(&mut self, client: usize) {
         let mark = self.next_mark(client);
         let text = mark.text();
@@ -64,7 +64,7 @@ impl World {
         self.request(client, What::Write(Some(mark)), &Request::Multi(ops));
     }
 
-    /// Sends as much as a server may hold before it is answered, if one request can bring a good part of that.
+    /// Sends as many bytes as a server may buffer, if the request size limit allows it in a few requests.
     fn send_much(&mut self, client: usize) {
         if self.max_frame < MUCH / 16 {
             return self.create_many(client);
@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    /// Sets watches of znodes that never exist.
+    /// Sets many watches on znodes that never exist.
     fn watch_many(&mut self, client: usize) {
         let count = self.random.between(10, MOST_WATCHES);
         let exist = (0..count).map(|number| format!("/none/{client}/{number}").into()).collect();
@@ -91,7 +91,7 @@ impl World {
         self.request(client, What::Read { watch: None }, &Request::SetWatches(watches));
     }
 
-    /// The only child of a container comes and goes, while the cleaner may find the container empty.
+    /// Repeatedly creates and deletes the only child of a container, so that the cleaner may find the container empty.
     pub(super) fn race_the_cleaner(&mut self, client: usize) {
         let left = &mut self.clients[client].work.race;
         *left -= 1;

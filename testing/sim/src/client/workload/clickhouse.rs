@@ -1,4 +1,5 @@
-//! ClickHouse servers: they tell their name on each connection, and are killed and started again (decision 13).
+//! Simulated ClickHouse servers. They register their name on each connection, and are killed and restarted (decision
+//! 13).
 
 use ostler_wire::Request;
 use ostler_wire::keeper::MAX_REQUEST_SIZE;
@@ -6,11 +7,11 @@ use ostler_wire::keeper::MAX_REQUEST_SIZE;
 use super::{What, create};
 use crate::world::World;
 
-/// The znodes above their names.
+/// Ancestors of the name znodes.
 pub(super) const GROUND: [&str; 2] = ["/sessions", "/sessions/zookeeper"];
 
 impl World {
-    /// Writes the znode of its name. There are two names, so at times two servers that run have the same.
+    /// Writes the client's name znode. There are only two names, so two running clients sometimes share one.
     pub(super) fn tell_name(&mut self, client: usize) {
         let path = format!("{}/0d4e8ab2-19a3-4c0d-8f6b-{:012}", GROUND[1], client / 2 % 2);
         self.request(client, What::Limit, &Request::GetData { path: MAX_REQUEST_SIZE.into(), watch: false });
@@ -19,7 +20,7 @@ impl World {
         self.request(client, What::Write(None), &Request::Create(create(&path, &[], 0)));
     }
 
-    /// Its process is killed, and the next one knows nothing of the session.
+    /// Kills and restarts the client's process, which forgets its session.
     pub(in crate::client) fn start_again(&mut self, client: usize, socket: usize) {
         self.note(format_args!("c{client} is killed, and starts again"));
         self.hang_up(client, socket);

@@ -1,5 +1,6 @@
-//! Requests that ZooKeeper does not have. Some clients send them as ClickHouse's do: on each connection they first ask what the server
-//! can do (`docs/reference/protocol.md`, "ClickHouse Keeper's requests"). The mix follows from [`KeeperOp::ALL`].
+//! Keeper's extensions to ZooKeeper's protocol. Some clients use them as ClickHouse does, and query the server's
+//! features first on each connection (`docs/reference/protocol.md`, "ClickHouse Keeper's requests"). The mix is derived
+//! from [`KeeperOp::ALL`].
 
 use ostler_types::{SessionId, Stat, Zxid};
 use ostler_wire::keeper::{
@@ -13,10 +14,10 @@ use crate::client::Client;
 use crate::promises::Verdict;
 use crate::world::World;
 
-/// What a client knows that is one of Keeper's.
+/// State of a client that uses Keeper's extensions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::client) struct Keeper {
-    /// The server has said that the log may have Keeper's writes.
+    /// Set once the server has reported that Keeper's writes are enabled.
     may_write: bool,
 }
 
@@ -37,7 +38,7 @@ impl Lots<'_, '_> {
         Read::List(List { form, path, watch, kinds, with_stats, with_data })
     }
 
-    /// A read of any kind, as a multiRead may have it.
+    /// Returns a random read that is allowed in a multiRead.
     fn keepers_read(&mut self) -> Read<'static> {
         let watch = self.random.chance(30);
         match self.random.below(7) {
@@ -51,7 +52,7 @@ impl Lots<'_, '_> {
         }
     }
 
-    /// A Stat in which some fields are expected, most of them as they may be.
+    /// Returns an expected Stat with some fields set, mostly to plausible values.
     fn expected(&mut self) -> Stat {
         let mut field = |values: &[i32]| if self.random.chance(80) { -1 } else { self.random.pick(values) };
         Stat {
@@ -71,7 +72,7 @@ impl Lots<'_, '_> {
 }
 
 impl<'d> Lots<'_, 'd> {
-    /// The write that this operation is, if it is a single one.
+    /// Returns a random write for this operation, if it is a single write.
     fn keepers_write(&mut self, op: KeeperOp) -> Option<Write<'d>> {
         let (path, version) = (self.path().into(), self.version());
         Some(match op {
@@ -101,19 +102,19 @@ impl<'d> Lots<'_, 'd> {
 }
 
 impl Client {
-    /// Whether it is a ClickHouse server. None of them reads without a majority.
+    /// Returns whether the client simulates a ClickHouse server. Those never use read-only mode.
     pub(in crate::client) fn is_clickhouse(&self) -> bool {
         self.keeper.is_some() && !self.may_read_only
     }
 
-    /// Whether it is told errors by Keeper's codes.
+    /// Returns whether the client receives Keeper's error codes.
     pub(in crate::client) fn has_keepers_codes(&self) -> bool {
         self.keeper.is_some() && !self.doubts.is_asking
     }
 }
 
 impl World {
-    /// Asks what the server can do. Nothing else is sent until the answer is there.
+    /// Queries the server's features. Nothing else is sent until the response arrives.
     pub(in crate::client) fn ask_of_features(&mut self, client: usize) {
         if let Some(keeper) = &mut self.clients[client].keeper {
             keeper.may_write = false;
@@ -128,9 +129,7 @@ impl World {
         answer: &Result<Response, i32>,
     ) -> Verdict {
         let Ok(Response::DataAndStat { data: Some(flags), .. }) = answer else {
-            return Err(
-                format!("client {client} is not told what Keeper's clients may do: {answer:?}").into()
-            );
+            return Err(format!("client {client} failed to read the Keeper features: {answer:?}").into());
         };
         self.clients[client].keeper =
             Some(Keeper { may_write: keeper::has_feature(flags, Feature::TryRemove) });
@@ -140,7 +139,7 @@ impl World {
         Ok(())
     }
 
-    /// One of the operations, each as likely as the others.
+    /// Sends a random Keeper operation; all are equally likely.
     pub(super) fn ask_keeper(&mut self, client: usize) {
         let op = self.random.pick(KeeperOp::ALL);
         let may_write = self.clients[client].keeper.is_some_and(|keeper| keeper.may_write);
@@ -181,7 +180,7 @@ impl World {
     }
 }
 
-/// As `What::of`.
+/// Classifies a Keeper request, like `What::of`.
 fn purpose(op: KeeperOp, frame: &[u8]) -> What {
     let body = &frame[crate::client::BODY_AT..];
     match Writes::decode(op, body, Limits { max_field_bytes: usize::MAX }) {

@@ -1,4 +1,4 @@
-//! Requests for other members.
+//! Reconfig requests.
 
 use ostler_wire::Request;
 
@@ -6,7 +6,8 @@ use super::What;
 use crate::world::World;
 
 impl World {
-    /// A client asks for servers to be added, changed or removed: mostly one, at times several, or it names all that are to be.
+    /// Sends a reconfig that adds, changes or removes servers: usually one, sometimes several, or the complete new
+    /// membership.
     pub(crate) fn reconfigure(&mut self, client: usize) {
         let mut ids: Vec<usize> = (1..=self.servers.len()).collect();
         let names_all = self.random.chance(15);
@@ -21,7 +22,7 @@ impl World {
             }
         }
         let list = |items: Vec<String>| (!items.is_empty()).then(|| items.join(",").into());
-        // Another change may come first.
+        // Another change may be applied first.
         let config_id = if self.random.chance(30) { self.promises.chronicle.members.version } else { -1 };
         let request = if names_all {
             Request::Reconfig { joining: None, leaving: None, new_members: list(joining), config_id }

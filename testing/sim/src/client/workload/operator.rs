@@ -1,4 +1,4 @@
-//! Requests of the super user: what the servers know of sessions, the end of another client's session, and a subtree that is brought back
+//! Requests of the super user: reading session records, killing a session, and restoring a subtree
 //! (`docs/reference/protocol.md`, from "Records of sessions" on).
 
 use ostler_types::{ErrorCode, NodeKind, Perms, SessionId};
@@ -10,11 +10,11 @@ use crate::promises::{Verdict, broken};
 use crate::world::World;
 
 const SESSIONS: &str = "/zookeeper/ostler/sessions";
-/// Since this level the log can have steps that bring back a subtree.
+/// First feature level that supports restoring a subtree.
 const LEVEL: u32 = 2;
 
 impl World {
-    /// Something that only the super user may do. Other clients try, too.
+    /// Sends a request that only the super user may send. Other clients try as well.
     pub(super) fn operate(&mut self, client: usize) {
         let is_super = self.clients[client].is_super();
         let may_put_back = is_super && self.promises.chronicle.rules.level >= LEVEL;
@@ -43,14 +43,15 @@ impl World {
         }
     }
 
-    /// The session of another client that is not a program, or no session.
+    /// Returns the session of another client that is not a program, or no session.
     fn some_session(&mut self, client: usize) -> SessionId {
         let other = self.random.below(self.clients.len() as u64) as usize;
         let session = if other == client { None } else { self.clients[other].session() };
         session.unwrap_or(SessionId(7))
     }
 
-    /// Lays down steps for a few znodes, and has them carried out. Most fit what there is, as far as the history is known.
+    /// Uploads restore steps for a few znodes and executes them. Most steps match the current tree, as far as the
+    /// history is known.
     fn put_back(&mut self, client: usize) {
         let anyone = AclEntry { perms: Perms::ALL, scheme: Some("world".into()), id: Some("anyone".into()) };
         let mut steps = Vec::new();
@@ -88,18 +89,18 @@ impl World {
         self.request(client, What::PutBack, &set);
     }
 
-    /// The records are there, in JSON.
+    /// Checks that the session records are returned as JSON.
     pub(in crate::client) fn told_records(&self, client: usize, answer: &Result<Response, i32>) -> Verdict {
         let is_json = |data: &[u8]| serde_json::from_slice::<serde_json::Value>(data).is_ok();
         match answer {
             Ok(Response::DataAndStat { data: Some(data), .. }) if is_json(data) => Ok(()),
-            // This server has not heard of the session.
+            // This server does not know the session yet.
             Err(error) if *error == ErrorCode::NoNode.code() => Ok(()),
-            _ => broken!(View, "client {client} reads the records of sessions, and is shown {answer:?}"),
+            _ => broken!(View, "client {client} reads the records of sessions, and receives {answer:?}"),
         }
     }
 
-    /// The session that the super user wanted to end is over.
+    /// Checks that the session which the super user killed has ended.
     pub(in crate::client) fn told_killed(
         &self,
         client: usize,
@@ -108,7 +109,7 @@ impl World {
     ) -> Verdict {
         let found = self.promises.chronicle.sessions.get(&victim);
         match answer {
-            // Or there never was one.
+            // Or the session never existed.
             Ok(_) if found.is_none_or(|session| session.end.is_some()) => Ok(()),
             Err(error)
                 if [ErrorCode::NoNode, ErrorCode::ThrottledOp].map(ErrorCode::code).contains(error) =>
@@ -117,7 +118,7 @@ impl World {
             }
             _ => broken!(
                 SessionEnds,
-                "client {client} ends session {victim} and is told {answer:?}: {found:?}"
+                "client {client} kills session {victim} and receives {answer:?}: {found:?}"
             ),
         }
     }

@@ -1,4 +1,4 @@
-//! Rare requests: for znodes with ACLs, containers and TTL znodes, for the largest possible data, and in read-only
+//! Rare requests: for znodes with ACLs, containers and TTL znodes, with data of maximum size, and in read-only
 //! sessions.
 
 use ostler_types::{AddWatchMode, ErrorCode, Perms};
@@ -9,12 +9,12 @@ use super::{EPHEMERALS, FLEETING, GUARDED, LARGE, REGISTERS, What, create};
 use crate::promises::watches::Kind;
 use crate::world::World;
 
-/// Znodes with an ACL.
+/// Number of znodes with an ACL.
 const SECRETS: u64 = 4;
-/// Containers, and TTL znodes.
+/// Number of containers, and of TTL znodes.
 const CONTAINERS: u64 = 3;
 const PASSING: u64 = 5;
-/// Flags of a create.
+/// Create flags.
 const CONTAINER: i32 = 4;
 const TTL: i32 = 5;
 const SEQUENTIAL_TTL: i32 = 6;
@@ -23,7 +23,7 @@ fn entry(perms: i32, scheme: &'static str, id: &'static str) -> AclEntry<'static
     AclEntry { perms: Perms(perms), scheme: Some(scheme.into()), id: Some(id.into()) }
 }
 
-/// Some list. At least one client may change it.
+/// Returns one of several ACLs. At least one client may change it.
 fn some_acl(number: u64) -> Vec<AclEntry<'static>> {
     let user = |perms| entry(perms, "digest", super::super::CREDENTIALS[0].1);
     let other = |perms| entry(perms, "digest", super::super::CREDENTIALS[1].1);
@@ -32,11 +32,11 @@ fn some_acl(number: u64) -> Vec<AclEntry<'static>> {
         2 => vec![user(31)],
         3 => vec![entry(1, "world", "anyone"), user(31)],
         4 => vec![user(1 | 2), other(31)],
-        // Everything but reading.
+        // All permissions except READ.
         5 => vec![entry(30, "world", "anyone")],
         // Refused to a client without an identity.
         6 => vec![entry(31, "auth", ""), entry(16, "world", "anyone"), entry(16, "world", "anyone")],
-        // Refused to everybody.
+        // Invalid for every client.
         _ => vec![entry(31, "world", "somebody")],
     }
 }
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// A znode that is soon due.
+    /// Creates a znode that the cleaner must delete soon.
     pub(in crate::client) fn write_short_lived(&mut self, client: usize) {
         let mark = self.next_mark(client);
         let (path, text) = (format!("{FLEETING}/due-"), mark.text());
@@ -142,7 +142,7 @@ impl World {
         self.request(client, What::Write(Some(mark)), &Request::Create(create));
     }
 
-    /// As much data as a request can bring, or a byte more.
+    /// Writes data of the maximum request size, or one byte more.
     fn write_large(&mut self, client: usize) {
         let mark = self.next_mark(client);
         let path = self.random.pick(&LARGE);
@@ -157,7 +157,7 @@ impl World {
         };
         let mut data = mark.text().into_bytes();
         data.push(b' ');
-        // Nothing that could be compressed.
+        // Incompressible data.
         let mut filling = crate::Random::new(self.random.number());
         while data.len() < bytes {
             data.extend(filling.number().to_be_bytes());
@@ -172,7 +172,7 @@ impl World {
     }
 
     pub(super) fn read_something_special(&mut self, client: usize) {
-        // While the watches of a connection are coming back, none are added.
+        // No watches are added while setWatches is pending.
         let may_watch = !self.clients[client].is_rearming;
         let watch = self.random.chance(50) && may_watch;
         let what = |kind| What::Read { watch: watch.then_some(kind) };
@@ -212,7 +212,7 @@ impl World {
         }
     }
 
-    /// In a read-only session.
+    /// Sends a request in a read-only session.
     pub(super) fn only_read(&mut self, client: usize) {
         let refused = What::Refused(ErrorCode::NotReadOnly);
         match self.random.below(100) {
@@ -232,7 +232,7 @@ impl World {
                 self.request(client, refused, &Request::Create(create(&path, text.as_bytes(), 1)));
             }
             92..98 => self.request(client, refused, &Request::Sync { path: Some("/".into()) }),
-            // One of the ensemble's cannot end without a majority.
+            // A replicated session cannot be closed without a quorum.
             _ if self.clients[client].session().is_some() => {
                 self.request(client, refused, &Request::CloseSession);
             }

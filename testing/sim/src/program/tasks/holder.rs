@@ -1,4 +1,4 @@
-//! A program that wants the lock, and writes only while it has it.
+//! A task that acquires the lock and writes only while it holds it.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const LOCK: &str = "/lock";
 /// Longest pause between two writes, in milliseconds.
 const PAUSE_MS: u64 = 800;
 
-/// Takes the lock again and again.
+/// Acquires and releases the lock in a loop.
 pub(super) async fn hold(client: Client, desk: Desk) {
     let mut random = desk.random();
     while is_wanted(&client, &desk).await {
@@ -31,12 +31,12 @@ pub(super) async fn hold(client: Client, desk: Desk) {
                 write(&fence, &desk).await;
             }
         };
-        // How it was lost is told by the state of the client.
+        // The client's status reports how the lock was lost.
         let _ = held.while_held(work).await;
         desk.note(Note::LetsGo);
-        // It stays until the session ends if that fails.
+        // If the release fails, the lock's znode stays until the session ends.
         let _ = held.release().await;
-        // A part of the program that does not know yet, and must not be let.
+        // Simulates a late write by code that is unaware of the loss. The fence must reject it.
         tokio::time::sleep(Duration::from_millis(random.below(PAUSE_MS))).await;
         write(&fence, &desk).await;
         drop(busy);
@@ -44,12 +44,12 @@ pub(super) async fn hold(client: Client, desk: Desk) {
     }
 }
 
-/// By which token the znode that only the holder writes was written, if it was.
+/// Extracts the fencing token from the data of the fenced znode, if it was written.
 pub(crate) fn token(data: &[u8]) -> Option<i64> {
     std::str::from_utf8(data).ok()?.split_once(' ')?.1.parse().ok()
 }
 
-/// Writes if the lock is still held. The data has the fencing token.
+/// Writes through the fence. The data contains the fencing token.
 async fn write(fence: &Fence, desk: &Desk) {
     let (mark, losses) = (desk.next_mark(), desk.losses());
     let data = format!("{} {}", mark.text(), fence.token());

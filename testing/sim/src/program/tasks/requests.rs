@@ -1,4 +1,4 @@
-//! Many requests at a time, which are answered in their order.
+//! A task that pipelines requests, which must complete in order.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -12,11 +12,11 @@ use super::{NAMES, REGISTERS, SEQUENCE, full, is_over};
 use crate::Random;
 use crate::program::desk::{Answer, Asked, Busy, Desk, Note};
 
-/// Requests under way at a time.
+/// Maximum number of requests in flight.
 const PIPELINE: usize = 8;
-/// Longest pause between two, in milliseconds.
+/// Longest pause between two requests, in milliseconds.
 const PAUSE_MS: u64 = 2_000;
-/// While there is no connection, one in so many requests is to close the session.
+/// While disconnected, one in this many requests closes the session.
 const CLOSES_AWAY: u32 = 16;
 
 /// Choices of [`send`] for a setData and a getData.
@@ -25,12 +25,12 @@ const GET: u64 = 62;
 
 type Answered = Result<Answer, Error>;
 
-/// A request under way.
+/// A request in flight.
 struct Waiting {
-    /// Absent once it is answered.
+    /// `None` once the response has arrived.
     asked: Option<Asked>,
     answer: Pin<Box<dyn Future<Output = Answered> + Send>>,
-    /// How many connections had been lost before.
+    /// Number of connections lost before the request was submitted.
     losses: u64,
     _busy: Busy,
 }
@@ -44,7 +44,7 @@ struct Known {
     version: Option<(String, i32)>,
 }
 
-/// Asks until the client is over.
+/// Sends requests until the client has ended.
 pub(super) async fn ask(client: Client, desk: Desk) {
     let mut random = desk.random();
     let mut waiting: VecDeque<Waiting> = VecDeque::new();
@@ -66,7 +66,7 @@ pub(super) async fn ask(client: Client, desk: Desk) {
         let draw = |random: &mut Random| (random.below(100), random.pick(&REGISTERS));
         let mut choices: Vec<_> = (0..burst).map(|_| draw(&mut random)).collect();
         if random.chance(30) {
-            // If both answers are lost, the read must not show the write.
+            // If both responses are lost, the read must not reflect the write.
             let register = random.pick(&REGISTERS);
             choices.splice(..1, [(GET, register), (SET, register)]);
         }
@@ -78,7 +78,7 @@ pub(super) async fn ask(client: Client, desk: Desk) {
     }
 }
 
-/// Waits for answers, and notes all there are.
+/// Waits for a response, and records all that have arrived.
 async fn next_answers(waiting: &mut VecDeque<Waiting>, desk: &Desk, known: &mut Known) {
     std::future::poll_fn(|context| {
         let before = waiting.len();
@@ -137,14 +137,14 @@ fn send(
     };
     let is_away = client.status().borrow().state == State::Disconnected;
     match choice {
-        // Closing without a connection has rules of its own, and needs a test.
+        // Closing while disconnected has its own rules, which need coverage.
         _ if is_away && mark.number.is_multiple_of(CLOSES_AWAY) => close(),
         SET..22 => {
             let set = client.set_data(register, data, Version::Any);
             request(Asked::Write(mark), Box::pin(async move { set.await.map(wrote) }))
         }
         22..30 if known.version.is_some() => {
-            let (path, version) = known.version.as_ref().expect("just seen");
+            let (path, version) = known.version.as_ref().expect("checked above");
             let set = client.set_data(path, data, Version::Exactly(*version));
             request(Asked::Write(mark), Box::pin(async move { set.await.map(wrote) }))
         }
@@ -174,7 +174,7 @@ fn send(
         }
         56..62 => {
             let multi = client.multi().set_data(REGISTERS[0], data, Version::Any);
-            // Some fail when half is done.
+            // Some multis fail halfway.
             let version = if random.chance(30) { Version::Exactly(1 << 30) } else { Version::Any };
             let commit = multi.set_data(REGISTERS[1], data, version).commit();
             let written = async move {

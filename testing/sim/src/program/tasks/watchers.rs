@@ -1,4 +1,4 @@
-//! Watches that fire once, and one that stays.
+//! Tasks that use one-shot watches and a persistent watch.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use super::{NAMES, PAUSE, REGISTERS, full, is_over, is_wanted};
 use crate::Random;
 use crate::program::desk::{Desk, Note, Wait};
 
-/// Longest wait for an event, in milliseconds, unless there is nothing else to do.
+/// Timeout for an event, in milliseconds. It does not apply while the program is paused.
 const PATIENCE_MS: u64 = 15_000;
 
-/// Waits for one thing after another.
+/// Sets one-shot watches in a loop, and waits for each.
 pub(super) async fn watch_once(client: Client, desk: Desk) {
     let mut random = desk.random();
     while is_wanted(&client, &desk).await {
@@ -31,7 +31,7 @@ pub(super) async fn watch_once(client: Client, desk: Desk) {
         let fired = tokio::select! {
             biased;
             fired = &mut watch => Some(fired),
-            // At the end the remaining ones are judged.
+            // Watches that remain at the end are checked then.
             () = until_loud(&desk, patience) => None,
         };
         desk.note(match fired {
@@ -42,7 +42,7 @@ pub(super) async fn watch_once(client: Client, desk: Desk) {
     }
 }
 
-/// Waits for so long, and on as long as nothing new is to be begun.
+/// Waits for `at_least`, and further while new requests are paused.
 async fn until_loud(desk: &Desk, at_least: Duration) {
     tokio::time::sleep(at_least).await;
     while desk.is_quiet() {
@@ -50,7 +50,7 @@ async fn until_loud(desk: &Desk, at_least: Duration) {
     }
 }
 
-/// Sets a watch and reports it. `seen` is the newest transaction that the client has been shown.
+/// Sets a watch and reports it. `seen` is the highest zxid that the client has seen.
 async fn set_one(
     client: &Client,
     random: &mut Random,
@@ -75,7 +75,7 @@ async fn set_one(
     }
 }
 
-/// Listens to everything that happens to some znodes.
+/// Watches a subtree with a persistent watch.
 pub(super) async fn watch_all(client: Client, desk: Desk) {
     let mut random = desk.random();
     while is_wanted(&client, &desk).await {
@@ -114,7 +114,7 @@ pub(super) async fn watch_all(client: Client, desk: Desk) {
     }
 }
 
-/// Reads everything again, or as much of it as tells when that was.
+/// Rereads enough of the subtree to determine the zxid of the read.
 async fn catch_up(client: &Client, desk: &Desk, id: u64) {
     let _busy = desk.busy();
     while !is_over(client) {

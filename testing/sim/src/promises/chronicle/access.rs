@@ -14,20 +14,20 @@ pub(super) const DELETE: i32 = 8;
 pub(super) const ADMIN: i32 = 16;
 pub(super) const INVALID_ACL: i32 = -114;
 
-/// The list that allows everybody everything.
+/// Returns the ACL that grants all permissions to all clients.
 pub(super) fn open() -> Vec<Acl> {
     vec![Acl::new(Perms(31), "world", "anyone")]
 }
 
-/// The schemes that can stand in a list, and the feature level since which they can.
+/// The valid ACL schemes, each with the feature level that introduced it.
 const SCHEMES: [(&str, u32); 4] = [("digest", 1), ("ip", 1), ("x509", 2), ("sasl", 2)];
 
-/// Whether the log knows identities of this scheme.
+/// Returns whether the log supports identities of this scheme.
 fn is_known(scheme: &str, level: u32) -> bool {
     SCHEMES.iter().all(|&(known, since)| known != scheme || since <= level)
 }
 
-/// The identities that count at a feature level.
+/// Returns the identities that are effective at a feature level.
 pub(super) fn known(who: &[AuthId], level: u32) -> Cow<'_, [AuthId]> {
     let counts = |identity: &&AuthId| is_known(&identity.scheme, level);
     if who.iter().all(|identity| counts(&identity)) {
@@ -36,7 +36,7 @@ pub(super) fn known(who: &[AuthId], level: u32) -> Cow<'_, [AuthId]> {
     who.iter().filter(counts).cloned().collect()
 }
 
-/// An address, and how many of its bits count: an entry may name a whole network.
+/// Parses an address and its prefix length: an ACL entry may name a whole network.
 fn network(id: &str) -> Option<(u128, u32, bool)> {
     let (address, bits) = id.split_once('/').map_or((id, None), |(address, bits)| (address, Some(bits)));
     let address: IpAddr = address.parse().ok()?;
@@ -48,7 +48,7 @@ fn network(id: &str) -> Option<(u128, u32, bool)> {
     Some((number.checked_shr(width - bits).unwrap_or(0), width - bits, is_v4))
 }
 
-/// Whether an entry names a client with this identity.
+/// Returns whether an ACL entry matches this identity.
 fn is_named(entry: &AuthId, identity: &AuthId) -> bool {
     if entry.scheme != identity.scheme {
         return false;
@@ -76,11 +76,11 @@ pub(crate) fn allows(acl: &[Acl], wanted: i32, who: &[AuthId]) -> bool {
         || acl.iter().any(|entry| entry.perms.0 & wanted != 0 && names(entry))
 }
 
-/// The list that servers store for the list `sent`, or an error.
+/// Returns the ACL that servers store for the ACL `sent`, or an error.
 pub(super) fn stored(sent: Option<&[AclEntry<'_>]>, who: &[AuthId], level: u32) -> Result<Vec<Acl>, i32> {
     let sent = sent.filter(|sent| !sent.is_empty()).ok_or(INVALID_ACL)?;
     let mut stored = Vec::new();
-    // Lists may be long.
+    // ACLs may be long.
     let mut seen = BTreeSet::new();
     for entry in sent {
         if !seen.insert((entry.perms.0, entry.scheme.as_deref(), entry.id.as_deref())) {
@@ -120,14 +120,14 @@ pub(super) fn stored(sent: Option<&[AclEntry<'_>]>, who: &[AuthId], level: u32) 
     Ok(stored)
 }
 
-/// The list that brings back a subtree, which was stored before.
+/// Returns the ACL of a restore step, which is already in stored form.
 pub(super) fn stored_before(sent: &[AclEntry<'_>]) -> Result<Vec<Acl>, i32> {
     let acl =
         |entry: &AclEntry<'_>| Some(Acl::new(entry.perms, entry.scheme.as_deref()?, entry.id.as_deref()?));
     sent.iter().map(acl).collect::<Option<_>>().ok_or(INVALID_ACL)
 }
 
-/// The list as a client sees it: hashes are shown only to clients that may change it.
+/// Returns the ACL as a client sees it: hashes are shown only to clients that may change it.
 pub(super) fn shown(acl: &[Acl], who: &[AuthId], skips_acl: bool) -> Vec<Acl> {
     let is_admin = skips_acl || allows(acl, ADMIN, who);
     let mask = |entry: &Acl| match entry.id.id.split_once(':') {

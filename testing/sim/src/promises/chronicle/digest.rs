@@ -2,7 +2,7 @@
 
 use super::znodes::{Lasts, Znode, Znodes};
 
-/// CRC-32 of all values of a byte, as zlib has it.
+/// CRC-32 lookup table, as in zlib.
 const TABLE: [u32; 256] = {
     let mut table = [0; 256];
     let mut byte = 0;

@@ -1,10 +1,10 @@
-//! Log entries as `docs/reference/log-and-snapshot.md` describes them, read without the code that writes them.
+//! Independent decoder of log entries, following `docs/reference/log-and-snapshot.md`.
 
 use ostler_types::{AuthId, SessionId};
 
 use super::Rules;
 
-/// A command, with the parts that change the state or that the judges need.
+/// A command, with the fields that change the state or that the checkers need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     RegisterBoot {
@@ -34,7 +34,7 @@ pub(crate) enum Command {
     },
     Write {
         at: Position,
-        /// The client's number for the request, if the outcome is to be kept.
+        /// The request's xid, if its outcome is to be recorded.
         xid: Option<i32>,
         /// The identities of the request.
         who: Vec<AuthId>,
@@ -46,18 +46,18 @@ pub(crate) enum Command {
         at: Position,
         error: i32,
     },
-    /// The cleaner wants a znode away that was made and written then.
+    /// The cleaner removes a znode, provided that it was created and last written at these zxids.
     Clean {
         czxid: i64,
         mzxid: i64,
         path: String,
     },
     Configure(Rules),
-    /// The next transaction follows this one.
+    /// Sets the zxid that the next transaction follows.
     Bootstrap {
         zxid: i64,
     },
-    /// A server alone becomes the first member; for each its id, its node and its line.
+    /// A standalone server becomes the first member. Each member has an id, a node id and a configuration line.
     Adopt(Vec<(i64, u64, String)>),
     ForgetMembers,
     Finish {
@@ -75,24 +75,24 @@ pub(crate) enum Command {
 /// SHA-256 of a secret.
 pub(crate) type Hash = [u8; 32];
 
-/// Another secret for a session.
+/// A new secret for a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NewSecret {
-    /// Its client is sent this one.
+    /// The secret is sent to the client.
     Offered(Hash),
-    /// Its client has shown this one.
+    /// The client has presented the secret.
     Shown(Hash),
 }
 
-/// How a write is to be read.
+/// The interpretation of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     Plain,
     /// A reconfig that may name any server.
     AnyId,
-    /// The session's program tells its name, which is the path.
+    /// The session's program registers its name, which is the path.
     OfProgram,
-    /// It brings back a subtree by the steps in the znodes whose paths begin with its data.
+    /// Restores a subtree from the steps in the znodes whose paths begin with the write's data.
     PutBack,
 }
 
@@ -115,7 +115,7 @@ pub(crate) enum Condition {
 pub(crate) struct NodeChange {
     pub(crate) step: Step,
     pub(crate) node: u64,
-    /// Whose node it is, if the entry says so.
+    /// The node's server, if the entry names it.
     pub(crate) server: Option<u8>,
 }
 
@@ -204,12 +204,12 @@ impl<'a> Reader<'a> {
         body.0.is_empty().then_some(command)
     }
 
-    /// A command without its length.
+    /// Decodes a command without its length prefix.
     fn body(&mut self) -> Option<Command> {
         Some(match self.u8()? {
             kind @ (1 | 10) => {
                 let command = Command::RegisterBoot { server: self.u8()?, boot: self.u32()? };
-                // The nonce tells two runs apart that chose the same number.
+                // The nonce distinguishes two boots that chose the same number.
                 self.take(if kind == 10 { 8 } else { 0 })?;
                 command
             }
@@ -265,7 +265,7 @@ impl<'a> Reader<'a> {
             12 => Command::Finish { begun: self.u64()? },
             13 => {
                 let command = Command::Abandon { begun: self.u64()? };
-                // The answer to its client.
+                // The result for the client.
                 self.take(4)?;
                 command
             }
@@ -298,16 +298,16 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The times in an entry.
+/// The timestamps of an entry.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stamp {
     /// Wall time.
     pub(crate) time_ms: i64,
-    /// How much time leaders have seen pass.
+    /// Time witnessed by leaders.
     pub(crate) witnessed_ms: Option<i64>,
 }
 
-/// The stamp and the commands of an entry; none if it is no batch.
+/// Decodes the timestamps and commands of an entry. Returns `None` if it is not a batch.
 pub(crate) fn read(data: &[u8]) -> Option<(Stamp, Vec<Command>)> {
     let mut reader = Reader(data);
     let version = reader.u8()?;
@@ -351,8 +351,8 @@ mod tests {
     const AT: Position = Position { session: SESSION, generation: 2, sequence: 3 };
     const LINE: &str = "a:1:2:participant;0.0.0.0:3";
 
-    /// The kinds under which a command of the servers is in the log. If there is a new one this does not compile, and the model must
-    /// learn it.
+    /// Returns the kind codes of a command in the log. A new command fails to compile here, as a reminder to extend the
+    /// model.
     fn kinds(command: &tree::Command<'_>) -> &'static [u8] {
         match command {
             tree::Command::RegisterBoot { .. } => &[1, 10],
@@ -390,7 +390,7 @@ mod tests {
         [vec![2], u64(70), u64(80), u32(1), u32(command.len() as u32), command].concat()
     }
 
-    /// A write after its kind.
+    /// Encodes a write without its kind.
     fn write(xid: Option<i32>) -> Vec<u8> {
         let who = [text("ip"), text("::1")].concat();
         let xid = xid.map_or_else(Vec::new, |xid| u32(xid.cast_unsigned()));

@@ -1,4 +1,5 @@
-//! Who belongs to the ensemble (`docs/reference/semantics.md`, "reconfig"; `docs/reference/log-and-snapshot.md`, "Membership entries").
+//! Model of the membership (`docs/reference/semantics.md`, "reconfig"; `docs/reference/log-and-snapshot.md`,
+//! "Membership entries").
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,10 +12,10 @@ use super::writes::{BAD_ARGUMENTS, BAD_VERSION, MARSHALLING_ERROR};
 
 const UNIMPLEMENTED: i32 = -6;
 const IN_PROGRESS: i32 = -14;
-/// Servers with these numbers are the only ones that old releases know.
+/// The only server ids that old releases support.
 const PLAIN: std::ops::RangeInclusive<i64> = 1..=254;
 
-/// A server with the id of its disk's node, which is 0 as long as there is none.
+/// A server with its node id, which is 0 until it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) node: u64,
@@ -25,7 +26,7 @@ type Servers = BTreeMap<i64, Member>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Members {
-    /// The zxid of the transaction that made it.
+    /// The zxid of the transaction that created this membership.
     pub(crate) version: i64,
     pub(crate) servers: Servers,
     pub(crate) voters: BTreeSet<u64>,
@@ -33,44 +34,44 @@ pub(crate) struct Members {
     pub(crate) pending: Option<Pending>,
 }
 
-/// A change that is under way.
+/// A membership change in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pending {
-    /// The entry that began it.
+    /// The entry that started the change.
     pub(crate) begun: u64,
     pub(crate) goal: Goal,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Goal {
-    /// A client wants these.
+    /// A client has requested these members.
     Servers(Position, Servers),
-    /// A server has come back with another disk.
+    /// A server has rejoined with another disk.
     Disk { server: u8, node: u64 },
 }
 
-/// How a pending change ended.
+/// The outcome of a pending change.
 pub(super) enum Ended {
-    /// Nothing has, or not yet.
+    /// No change has ended.
     Nothing,
     OfClient,
     OfDisk,
 }
 
 impl Members {
-    /// Text of the znode that shows them.
+    /// Returns the text of the config znode.
     pub(super) fn text(&self) -> String {
         let mut text = String::new();
         if !self.servers.is_empty() {
             for (id, Member { spec, .. }) in &self.servers {
-                writeln!(text, "server.{id}={spec}").expect("there is room");
+                writeln!(text, "server.{id}={spec}").expect("writing to a String cannot fail");
             }
-            write!(text, "version={:x}", self.version).expect("there is room");
+            write!(text, "version={:x}", self.version).expect("writing to a String cannot fail");
         }
         text
     }
 
-    /// The members of a server that was alone, if these can be some.
+    /// Sets the members of a standalone server. Returns whether they are valid.
     pub(super) fn adopt(&mut self, members: &[(i64, u64, String)]) -> bool {
         let read = |(id, node, line): &(i64, u64, String)| {
             (*id, Member { node: *node, spec: ServerSpec::parse(line).expect("the line of a server") })
@@ -88,7 +89,7 @@ impl Members {
         is_possible
     }
 
-    /// The only member is alone from now on.
+    /// Makes the only member a standalone server.
     pub(super) fn forget(&mut self) -> bool {
         let are_one = self.servers.len() == 1 && self.voters.len() == 1 && self.learners.is_empty();
         let is_possible = are_one && self.pending.is_none();
@@ -98,7 +99,8 @@ impl Members {
         is_possible
     }
 
-    /// A client asks for other members; `least` must vote. Returns an error for a request that is refused.
+    /// Computes the members that a reconfig requests, with at least `least` voters. Returns an error if the request is
+    /// refused.
     pub(super) fn ask(&self, request: &Request<'_>, any_id: bool, least: usize) -> Result<Servers, i32> {
         let Request::Reconfig { joining, leaving, new_members, config_id } = request else {
             unreachable!("another request")
@@ -149,7 +151,7 @@ impl Members {
         Ok(wanted)
     }
 
-    /// A server that is a member wants to come back with another disk.
+    /// Starts the change for a member that rejoins with another disk.
     pub(super) fn replace(&mut self, begun: u64, server: u8, node: u64) {
         let is_member = self.servers.get(&i64::from(server)).is_some_and(|member| member.node != node);
         let is_new = node != 0
@@ -161,7 +163,7 @@ impl Members {
         }
     }
 
-    /// The members that there are to be.
+    /// Returns the target membership.
     fn wanted(&self) -> Servers {
         let mut wanted = self.servers.clone();
         match self.pending.as_ref().map(|pending| &pending.goal) {
@@ -176,7 +178,8 @@ impl Members {
         wanted
     }
 
-    /// Whether every wanted server that has come has its role, and these are a majority of the wanted voters.
+    /// Returns whether every target server that has joined has its role, and these form a majority of the target
+    /// voters.
     fn are_as_wanted(&self) -> bool {
         let wanted = self.wanted();
         let there = || wanted.values().filter(|member| member.node != 0);
@@ -189,7 +192,7 @@ impl Members {
         there().all(has_role) && voters == self.voters.len() && voters > wanted_voters / 2
     }
 
-    /// The pending change that began with that entry is to end, `done` or given up.
+    /// Ends the pending change that started at entry `begun`: completed if `done`, otherwise aborted.
     pub(super) fn end(&mut self, begun: u64, done: bool) -> Ended {
         let is_it = self.pending.as_ref().is_some_and(|pending| pending.begun == begun);
         if !is_it || (done && !self.are_as_wanted()) {
@@ -206,7 +209,7 @@ impl Members {
         }
     }
 
-    /// The nodes of the log change.
+    /// Applies a change to the nodes of the log.
     pub(super) fn change(&mut self, NodeChange { step, node, server }: NodeChange) {
         let is_last_voter = self.voters.len() == 1 && self.voters.contains(&node);
         if node == 0 || (is_last_voter && step != Step::Votes) {
@@ -222,7 +225,7 @@ impl Members {
         let Some(server) = server else { return };
         let goal = self.pending.as_mut().map(|pending| &mut pending.goal);
         if step == Step::Leaves {
-            // The old disk of a server that has come back.
+            // The old node of a server that has rejoined.
             let is_replaced =
                 matches!(goal, Some(Goal::Disk { server: of, node: new }) if *of == server && *new != node);
             let old =
@@ -258,7 +261,7 @@ fn server(id: i64, line: &str, any_id: bool) -> Result<ServerSpec, i32> {
     ServerSpec::parse(line).filter(|_| is_allowed).ok_or(BAD_ARGUMENTS)
 }
 
-/// A list of all members, as Java's properties.
+/// Parses a full member list in Java properties syntax.
 fn listed(list: &str, any_id: bool) -> Result<BTreeMap<i64, ServerSpec>, i32> {
     let mut servers = BTreeMap::new();
     for line in items(list, &[',', '\n', '\r']).filter(|line| !line.starts_with(['#', '!'])) {
@@ -276,7 +279,7 @@ fn listed(list: &str, any_id: bool) -> Result<BTreeMap<i64, ServerSpec>, i32> {
     Ok(servers)
 }
 
-/// Whether two servers have an address and port in common that both can be reached at from elsewhere.
+/// Returns whether two servers share an externally reachable address and port.
 fn share_address(one: &ServerSpec, other: &ServerSpec) -> bool {
     let of = |spec: &ServerSpec| {
         let mut all: Vec<(String, u16)> = Vec::new();

@@ -1,5 +1,5 @@
-//! Quotas (`docs/reference/semantics.md`, "Quotas"). Nothing is remembered of them but the znodes: which subtrees have limits is looked up each
-//! time.
+//! Quotas (`docs/reference/semantics.md`, "Quotas"). The model keeps no index: it looks the limits up in the znodes
+//! each time.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use super::znodes::{Moment, Znodes};
 
 const TOP: &str = "/zookeeper/quota";
 
-/// What a subtree may hold or holds; -1 is no limit.
+/// The limits or the usage of a subtree; -1 means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Quota {
     pub(crate) count: i64,
@@ -47,7 +47,7 @@ impl Quota {
     }
 }
 
-/// The subtree that a znode below `/zookeeper/quota` with this last name is about.
+/// Returns the subtree that a znode called `name` below `/zookeeper/quota` refers to.
 fn subtree_of<'a>(path: &'a str, name: &str) -> Option<&'a str> {
     let subtree = path.strip_prefix(TOP)?.strip_suffix(name)?.strip_suffix('/')?;
     subtree.starts_with('/').then_some(subtree)
@@ -66,7 +66,7 @@ impl Znodes {
         Some(Quota::read(self.now(path)?.bytes()))
     }
 
-    /// Every subtree with limits, with these and what is counted there.
+    /// Returns every subtree that has limits, with its limits and usage.
     pub(crate) fn quotas(&self) -> impl Iterator<Item = (&str, Quota, Option<Quota>)> {
         self.below(TOP).filter_map(|(path, znode)| {
             let subtree = subtree_of(path, "zookeeper_limits")?;
@@ -84,7 +84,7 @@ impl Znodes {
         around.find(|subtree| self.now(&limits_of(subtree)).is_some())
     }
 
-    /// Whether a write that adds so much goes over a hard limit.
+    /// Returns whether a write that adds `count` znodes and `bytes` exceeds a hard limit.
     pub(super) fn is_over_quota(&self, path: &str, count: i64, bytes: i64) -> bool {
         let Some(subtree) = self.governing(path) else { return false };
         let (Some(limits), Some(used)) =
@@ -98,7 +98,7 @@ impl Znodes {
         is_over(count, used.count, limits.hard_count) || is_over(bytes, used.bytes, limits.hard_bytes)
     }
 
-    /// Counts a write.
+    /// Adds a write to the usage.
     pub(super) fn charge(&mut self, path: &str, count: i64, bytes: i64, at: Moment) {
         let Some(stats) = self.governing(path).map(stats_of) else { return };
         let Some(mut used) = self.quota_in(&stats) else { return };
@@ -107,7 +107,7 @@ impl Znodes {
         self.rewrite(&stats, used, at);
     }
 
-    /// If the new znode `path` is to hold what a subtree uses, that is counted now.
+    /// Computes a subtree's usage if the new znode `path` is its stats znode.
     pub(super) fn count_subtree(&mut self, path: &str, at: Moment) {
         let Some(subtree) = subtree_of(path, "zookeeper_stats") else { return };
         let top = self.now(subtree).map(|top| (subtree, top));
@@ -118,9 +118,9 @@ impl Znodes {
         self.rewrite(path, Quota::of(count, bytes), at);
     }
 
-    /// No transaction tells of this.
+    /// Updates a stats znode without a transaction of its own.
     fn rewrite(&mut self, path: &str, used: Quota, at: Moment) {
-        let mut znode = self.now(path).expect("just seen").clone();
+        let mut znode = self.now(path).expect("checked above").clone();
         let text = Bytes::from(used.text());
         znode.stat.data_length = text.len() as i32;
         znode.data = Some(text);

@@ -10,14 +10,14 @@ pub(crate) struct Session {
     pub(crate) generation: u64,
     /// The last write of this generation.
     pub(crate) sequence: u64,
-    /// The server that had its connection last.
+    /// The last server that the session was connected to.
     pub(crate) server: u8,
     pub(crate) secret: Hash,
-    /// The newest other secret that its client was sent, and the one before that.
+    /// The last two new secrets that were sent to the client, newest first.
     pub(crate) offered: Option<(Hash, Hash)>,
-    /// The program that it belongs to, if that has told.
+    /// The name of the session's program, if it has registered one.
     pub(crate) program: Option<String>,
-    /// What is kept of its writes, if its client has asked for that.
+    /// The recorded outcomes of its writes, if the client has requested them.
     pub(crate) doubts: Option<Doubts>,
     /// The last zxid before each attach.
     pub(crate) attached: Vec<i64>,
@@ -27,24 +27,25 @@ pub(crate) struct Session {
 /// The writes whose outcomes are kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Doubts {
-    /// All are of this generation.
+    /// The generation of all recorded writes.
     pub(crate) generation: u64,
-    /// The client's number of each, and its transaction.
+    /// The xid and zxid of each write.
     pub(crate) writes: VecDeque<(i32, i64)>,
 }
 
-/// How a session ended.
+/// Details of a session's end.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct End {
     pub(crate) zxid: i64,
     pub(crate) cause: u8,
     pub(crate) owner: u8,
-    /// Between the last sign of its client and the stamp of the entry, milliseconds.
+    /// Milliseconds between the client's last activity and the entry's timestamp.
     pub(crate) silent_ms: i64,
     pub(crate) by_client: bool,
 }
 
-/// The low bits of an xid tell how many writes before it have no answer yet (`docs/reference/protocol.md`, "Writes in doubt").
+/// The low bits of an xid hold the number of earlier writes that are still unanswered (`docs/reference/protocol.md`,
+/// "Writes in doubt").
 const UNANSWERED: i32 = 0x3ff;
 
 impl Session {
@@ -63,7 +64,7 @@ impl Session {
         }
     }
 
-    /// Another connection has it, on this server.
+    /// Attaches the session to a new connection on this server.
     pub(super) fn attach(&mut self, server: u8, timeout_ms: u32, secret: Option<NewSecret>, zxid: i64) {
         (self.generation, self.sequence) = (self.generation + 1, 0);
         (self.server, self.timeout_ms) = (server, timeout_ms);
@@ -77,7 +78,7 @@ impl Session {
         self.attached.push(zxid);
     }
 
-    /// A write is applied whose outcome is kept. Those whose answers its client has are forgotten.
+    /// Records the outcome of a write, and drops the outcomes that the client has already received.
     pub(super) fn keep(&mut self, xid: i32, zxid: i64) {
         let generation = self.generation;
         let doubts = self.doubts.get_or_insert_default();

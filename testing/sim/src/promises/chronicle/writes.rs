@@ -1,4 +1,5 @@
-//! What the writes of clients do, and how they are answered (`docs/reference/semantics.md`, "Per-operation validation order").
+//! Model of client writes: their effects and responses (`docs/reference/semantics.md`, "Per-operation validation
+//! order").
 
 use std::cmp::Ordering;
 
@@ -25,11 +26,11 @@ const NOT_EMPTY: i32 = -111;
 const QUOTA_EXCEEDED: i32 = -125;
 const NOT_TRIED: i32 = -2;
 
-/// Most znodes that the recursive deletes of one request delete.
+/// Maximum number of znodes that the recursive deletes of one request may delete.
 const MOST_REMOVED: usize = 50_000;
 const LONGEST_TTL_MS: i64 = (1 << 40) - 1;
 
-/// The answer to a client: a body, or an error.
+/// The response to a client: a body or an error.
 pub(crate) type Answer = Result<Response, i32>;
 
 /// The author of a write, its time, and the rules for it.
@@ -41,11 +42,11 @@ pub(super) struct Writer<'a> {
     pub(super) rules: Rules,
 }
 
-/// A write on its way through the tree.
+/// A write that is being applied.
 struct Transaction<'t> {
     znodes: &'t mut Znodes,
     by: Writer<'t>,
-    /// How many znodes its recursive deletes may still delete.
+    /// Number of znodes that its recursive deletes may still delete.
     removable: usize,
 }
 
@@ -72,14 +73,14 @@ fn has_version(wanted: i32, there: i32) -> Result<(), i32> {
     if wanted == -1 || wanted == there { Ok(()) } else { Err(BAD_VERSION) }
 }
 
-/// The later of two numbers that wrap.
+/// Returns the later of two wrapping counters.
 fn later(one: i32, other: i32) -> i32 {
     if other.wrapping_sub(one) > 0 { other } else { one }
 }
 
-/// Carries out a request with this code and body. Every kind of request has a place here; one that is new does not compile.
+/// Applies a request with this opcode and body. The match is exhaustive, so a new kind of request fails to compile.
 pub(super) fn write(znodes: &mut Znodes, by: Writer<'_>, op: i32, body: &[u8]) -> Answer {
-    const UNREADABLE: &str = "servers let nothing into the log that cannot be read";
+    const UNREADABLE: &str = "servers log only requests that can be decoded";
     let limits = Limits { max_field_bytes: usize::MAX };
     let mut transaction = Transaction { znodes, by, removable: MOST_REMOVED };
     if let Some(op) = KeeperOp::from_code(op) {
@@ -88,7 +89,7 @@ pub(super) fn write(znodes: &mut Znodes, by: Writer<'_>, op: i32, body: &[u8]) -
     let op = OpCode::from_code(op).expect(UNREADABLE);
     let request = match Request::decode(op, body, limits) {
         Ok(request) => request,
-        // Keeper's clients have more writes in their multis.
+        // Keeper's multis may contain additional kinds of writes.
         Err(_) if op == OpCode::Multi => {
             return transaction.keeper(&Writes::decode(KeeperOp::Multi, body, limits).expect(UNREADABLE));
         }
@@ -109,7 +110,7 @@ pub(super) fn write(znodes: &mut Znodes, by: Writer<'_>, op: i32, body: &[u8]) -
             transaction.set_acl(&path, acl.as_deref(), version).map(|stat| Response::Stat { stat })
         }
         Request::Multi(ops) => Ok(Response::Multi { results: transaction.multi(&ops, Transaction::one) }),
-        Request::Reconfig { .. } => unreachable!("members are elsewhere"),
+        Request::Reconfig { .. } => unreachable!("reconfig is handled by the membership model"),
         Request::Exists { .. }
         | Request::GetData { .. }
         | Request::GetAcl { .. }
@@ -131,17 +132,17 @@ pub(super) fn write(znodes: &mut Znodes, by: Writer<'_>, op: i32, body: &[u8]) -
         | Request::Sasl { .. }
         | Request::WhoAmI
         | Request::CreateSession
-        | Request::CloseSession => panic!("{op:?} is in the log, and is no write"),
+        | Request::CloseSession => panic!("{op:?} is in the log, but is not a write"),
     }
 }
 
-/// Brings back a subtree by the steps in some znodes. The request is a setData, whose data says how their paths begin. The answer names
-/// the transaction.
+/// Restores a subtree from the steps stored in znodes. The request is a setData whose data is the prefix of their
+/// paths. The response names the transaction.
 pub(super) fn put_back(znodes: &mut Znodes, by: Writer<'_>, body: &[u8]) -> Answer {
     let limits = Limits { max_field_bytes: usize::MAX };
     let Ok(Request::SetData { data: Some(begin), .. }) = Request::decode(OpCode::SetData, body, limits)
     else {
-        panic!("servers let nothing else into the log");
+        panic!("servers log no other request in this form");
     };
     let begin = std::str::from_utf8(begin).unwrap_or_default();
     let piece = |number| znodes.now(&put_back::piece(begin, number))?.data.clone();
@@ -160,7 +161,7 @@ pub(super) fn put_back(znodes: &mut Znodes, by: Writer<'_>, body: &[u8]) -> Answ
 }
 
 impl Transaction<'_> {
-    /// All of these, or none.
+    /// Applies all operations atomically.
     fn multi<T>(
         &mut self,
         ops: &[T],
@@ -243,7 +244,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// A step that brings back a subtree.
+    /// Applies one restore step.
     fn step(&mut self, Step { path, act }: &Step<'_>) -> Result<OpResult, i32> {
         if !self.by.who.iter().any(|identity| identity.scheme == "super") {
             return Err(NO_AUTH);
@@ -276,7 +277,7 @@ impl Transaction<'_> {
                 self.znodes.edit(path, at, |znode| {
                     (znode.stat.version, znode.stat.aversion) = (*version, *aversion);
                     znode.stat.ctime = *ctime;
-                    // What goes when it is old enough counts as written now.
+                    // Containers and TTL znodes count as written now.
                     if lasts == Lasts::Plain {
                         znode.stat.mtime = *mtime;
                     }
@@ -316,7 +317,7 @@ impl Transaction<'_> {
         Ok(OpResult::Check)
     }
 
-    /// The znode at a path that must be valid.
+    /// Validates a path and returns its znode.
     fn there(&self, path: &str) -> Result<&Znode, i32> {
         valid(path)?;
         self.znodes.now(path).ok_or(NO_NODE)
@@ -462,12 +463,12 @@ fn ttl(ttl_ms: i64) -> Result<Lasts, i32> {
     if (1..=LONGEST_TTL_MS).contains(&ttl_ms) { Ok(Lasts::Ttl(ttl_ms)) } else { Err(BAD_ARGUMENTS) }
 }
 
-/// Whether a znode is one of the servers' own.
+/// Returns whether a path is a system znode.
 fn is_servers(path: &str) -> bool {
     path == "/zookeeper" || path.starts_with("/zookeeper/")
 }
 
-/// Whether all fields are as wanted; -1 is anything.
+/// Returns whether all fields match; -1 matches any value.
 fn is_as_wanted(there: &Stat, wanted: &Stat) -> bool {
     let either = |there: i64, wanted: i64| wanted == -1 || wanted == there;
     let Stat { czxid, mzxid, pzxid, ctime, mtime, ephemeral_owner, .. } = *wanted;

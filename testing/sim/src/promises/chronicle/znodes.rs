@@ -1,4 +1,4 @@
-//! A tree of znodes that remembers its state at every zxid.
+//! A multi-version tree of znodes, which keeps its state at every zxid.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,10 +9,10 @@ use ostler_types::{Acl, EventType, Perms, SessionId, Stat, Zxid};
 
 use super::access::open;
 
-/// The znode that shows who belongs to the ensemble.
+/// The znode that holds the membership.
 pub(crate) const CONFIG: &str = "/zookeeper/config";
 
-/// A znode at some time.
+/// One version of a znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Znode {
     /// Null is not the same as empty.
@@ -20,23 +20,23 @@ pub(crate) struct Znode {
     pub(crate) stat: Stat,
     pub(crate) acl: Rc<[Acl]>,
     pub(crate) lasts: Lasts,
-    /// Children ever created: what sequential names are counted from.
+    /// Number of children ever created: the counter for sequential names.
     pub(crate) created: i32,
-    /// The transaction that put back its count of children, if it had had none before. The Stat does not tell.
+    /// The transaction that restored the child counter of a znode that never had children. The Stat does not show it.
     pub(crate) counted: i64,
-    /// When it was written, and when it lost its last child, by the clock that ages are measured with.
+    /// Times of the last write and of the deletion of the last child, on the clock for ages.
     written_ms: i64,
     emptied_ms: i64,
 }
 
-/// How long a znode lasts that nobody deletes.
+/// The lifetime of a znode that no client deletes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lasts {
-    /// For ever, or as long as its session.
+    /// Persistent, or as long as its session.
     Plain,
     /// As long as it has children, if it has had any.
     Container,
-    /// So many milliseconds after it was written, if it has no children.
+    /// This many milliseconds after its last write, if it has no children.
     Ttl(i64),
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Moment {
     pub(crate) zxid: i64,
     /// Wall time.
     pub(crate) time_ms: i64,
-    /// What ages are measured with.
+    /// The clock for ages.
     pub(crate) age_clock_ms: i64,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct New<'a> {
     pub(super) data: Option<&'a [u8]>,
     pub(super) acl: Vec<Acl>,
     pub(super) lasts: Lasts,
-    /// The session that it ends with.
+    /// The owning session of an ephemeral.
     pub(super) owner: SessionId,
 }
 
@@ -64,8 +64,8 @@ impl Znode {
         self.data.as_deref().unwrap_or_default()
     }
 
-    /// Since when the cleaner may remove it, by the clock that ages are measured with. A container that never had a child goes after
-    /// `never_used_ms`, unless that is 0.
+    /// Returns the time, on the clock for ages, from which the cleaner may remove the znode. A container that never had
+    /// a child is due after `never_used_ms`, unless that is 0.
     pub(crate) fn due_since(&self, never_used_ms: i64) -> Option<i64> {
         if self.stat.num_children > 0 {
             return None;
@@ -78,7 +78,7 @@ impl Znode {
         }
     }
 
-    /// How long it lasts after it was written, if it has no children and there is a limit.
+    /// Returns the lifetime after the last write, if the znode has no children and a limited lifetime.
     pub(crate) fn lasts_ms(&self, never_used_ms: i64) -> Option<i64> {
         match self.lasts {
             Lasts::Ttl(ttl_ms) => Some(ttl_ms),
@@ -88,10 +88,10 @@ impl Znode {
         }
     }
 
-    /// Sets the number of children created so far, and of those that are there.
+    /// Sets the numbers of children ever created and currently existing.
     pub(super) fn count_children(&mut self, created: i32, there: i32) {
         (self.created, self.stat.num_children) = (created, there);
-        // Clients see how many were created and deleted.
+        // The cversion counts both creations and deletions.
         self.stat.cversion = created.wrapping_mul(2).wrapping_sub(there);
     }
 }
@@ -108,7 +108,7 @@ pub(crate) struct Told {
 
 #[derive(Debug)]
 pub(crate) struct Znodes {
-    /// Each path's states, by the zxid that brought them about.
+    /// The versions of each path, by the zxid that created them.
     paths: BTreeMap<String, BTreeMap<i64, Option<Znode>>>,
     /// The earlier state of all paths that the present transaction has touched.
     undo: Vec<(String, Option<Option<Znode>>)>,
@@ -124,7 +124,7 @@ pub(super) fn parent_of(path: &str) -> Option<&str> {
 }
 
 impl Default for Znodes {
-    /// What a new server has (`docs/reference/semantics.md`, "Built-in tree").
+    /// Returns the tree of a new server (`docs/reference/semantics.md`, "Built-in tree").
     fn default() -> Self {
         let everybody: Rc<[Acl]> = open().into();
         let reads: Rc<[Acl]> = [Acl::new(Perms::READ, "world", "anyone")].into();
@@ -176,7 +176,7 @@ impl Znodes {
         names.filter(|name| !name.contains('/')).map(str::to_owned).collect()
     }
 
-    /// Every znode there is now.
+    /// Returns all current znodes.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&str, &Znode)> {
         self.paths
             .iter()
@@ -194,7 +194,7 @@ impl Znodes {
         std::mem::take(&mut self.changes)
     }
 
-    /// The znode at a path. The root has two.
+    /// Returns the current znode at a path. The root has two paths.
     pub(crate) fn now(&self, path: &str) -> Option<&Znode> {
         let path = if path.is_empty() { "/" } else { path };
         self.paths.get(path)?.last_key_value()?.1.as_ref()
@@ -221,7 +221,7 @@ impl Znodes {
         self.changes.clear();
     }
 
-    /// Creates a znode whose parent is there. Returns its Stat.
+    /// Creates a znode whose parent exists. Returns its Stat.
     pub(super) fn create(&mut self, path: &str, new: New<'_>, at: Moment) -> Stat {
         let parent_path = parent_of(path).expect("it is not the root").to_owned();
         let mut parent = self.now(&parent_path).expect("a child has a parent").clone();
@@ -259,17 +259,17 @@ impl Znodes {
         stat
     }
 
-    /// A znode that is there, has no children and is not the root goes.
+    /// Deletes an existing, childless znode other than the root.
     pub(crate) fn remove(&mut self, path: &str, at: Moment) {
         let parent_path = self.remove_quietly(path, at);
         let parents = self.now(&parent_path).expect("a child has a parent").acl.clone();
         self.tell(EventType::NodeChildrenChanged, &parent_path, parents);
     }
 
-    /// The same, and the watches of its parent hear nothing. Returns the parent's path.
+    /// Like `remove`, without an event for the parent. Returns the parent's path.
     pub(super) fn remove_quietly(&mut self, path: &str, at: Moment) -> String {
         let parent_path = parent_of(path).expect("it is not the root").to_owned();
-        let gone = self.now(path).expect("it is there");
+        let gone = self.now(path).expect("the znode exists");
         let (acl, length) = (gone.acl.clone(), gone.bytes().len() as i64);
         let mut parent = self.now(&parent_path).expect("a child has a parent").clone();
         parent.count_children(parent.created, parent.stat.num_children - 1);
@@ -282,9 +282,9 @@ impl Znodes {
         parent_path
     }
 
-    /// Replaces the data of a znode that is there. Returns its Stat.
+    /// Replaces the data of an existing znode. Returns its Stat.
     pub(super) fn set(&mut self, path: &str, data: Option<&[u8]>, at: Moment) -> Stat {
-        let mut znode = self.now(path).expect("it is there").clone();
+        let mut znode = self.now(path).expect("the znode exists").clone();
         let growth = data.map_or(0, <[u8]>::len) as i64 - znode.bytes().len() as i64;
         znode.data = data.map(Bytes::copy_from_slice);
         znode.stat.data_length = znode.bytes().len() as i32;
@@ -299,18 +299,18 @@ impl Znodes {
         stat
     }
 
-    /// Changes a znode that is there in a way that no watch reports. Returns its Stat.
+    /// Changes an existing znode without a watch event. Returns its Stat.
     pub(super) fn edit(&mut self, path: &str, at: Moment, change: impl FnOnce(&mut Znode)) -> Stat {
-        let mut znode = self.now(path).expect("it is there").clone();
+        let mut znode = self.now(path).expect("the znode exists").clone();
         change(&mut znode);
         let stat = znode.stat;
         self.put(at.zxid, path, Some(znode));
         stat
     }
 
-    /// Writes who belongs to the ensemble. The version of that znode is always the same.
+    /// Writes the config znode. Its version never changes.
     pub(super) fn set_config(&mut self, text: String, at: Moment) {
-        let mut znode = self.now(CONFIG).expect("nobody can delete it").clone();
+        let mut znode = self.now(CONFIG).expect("it cannot be deleted").clone();
         znode.stat.data_length = text.len() as i32;
         znode.data = Some(text.into());
         (znode.stat.version, znode.stat.mzxid, znode.stat.mtime) = (-1, Zxid(at.zxid), at.time_ms);
@@ -323,7 +323,7 @@ impl Znodes {
         self.changes.push(Told { change: (event, path.to_owned()), acl });
     }
 
-    /// Whether the cleaner may remove a znode that was made and written then.
+    /// Returns whether the cleaner may remove a znode that was created and last written at these zxids.
     pub(crate) fn may_clean(
         &self,
         path: &str,
@@ -340,7 +340,7 @@ impl Znodes {
         })
     }
 
-    /// From now on ages are measured with another clock, on which everything there is was written now.
+    /// Switches to another clock for ages, on which all existing znodes count as written now.
     pub(crate) fn are_new(&mut self, age_clock_ms: i64) {
         for znode in self.paths.values_mut().filter_map(|states| states.values_mut().next_back()?.as_mut()) {
             (znode.written_ms, znode.emptied_ms) = (age_clock_ms, age_clock_ms);

@@ -1,5 +1,5 @@
-//! Servers hold the watches that their clients have, and no others. A watch that is lost would show only when its znode changes, and one
-//! that is kept would cost memory for ever.
+//! Servers hold exactly the watches that their clients have set. Otherwise a lost watch would be noticed only when its
+//! znode changes, and a stale one would leak memory.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::{Kind, Table, Watches};
 use crate::promises::{Verdict, broken};
 
 impl Watches {
-    /// Nothing is under way. `held` has what the servers hold for a client: how it watches, and the path.
+    /// Compares a client's watches with `held`, the kind and path of those on the servers. Nothing may be in flight.
     pub(crate) fn are_held(
         &mut self,
         client: usize,
@@ -27,7 +27,7 @@ impl Watches {
             .flat_map(|(kind, name)| table.paths(kind).into_iter().map(move |path| (name.to_owned(), path)));
         let due: BTreeSet<(String, String)> = due.collect();
         if let Some(lost) = due.difference(held).next() {
-            return broken!(Watches, "client {client} has a watch {lost:?}, which no server knows");
+            return broken!(Watches, "client {client} has a watch {lost:?}, which no server holds");
         }
         if let Some(kept) = held.difference(&due).next() {
             return broken!(Watches, "client {client} has no watch {kept:?}, which a server holds for it");

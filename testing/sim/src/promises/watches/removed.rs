@@ -1,4 +1,4 @@
-//! checkWatches and removeWatches tell whether there is such a watch. A removed watch has no more events.
+//! checkWatches and removeWatches report correctly whether a watch exists. A removed watch has no more events.
 
 use ostler_types::WatcherKind;
 
@@ -7,7 +7,7 @@ use crate::promises::{Verdict, broken};
 
 const NO_WATCHER: i32 = -121;
 
-/// Whether a request for watches of a kind is about one of these.
+/// Returns whether a request for watches of kind `asked` covers this kind.
 fn covers(asked: WatcherKind, kind: Kind) -> bool {
     match asked {
         WatcherKind::Children => kind == Kind::Child,
@@ -48,7 +48,7 @@ impl Table {
 }
 
 impl Watches {
-    /// A client has asked for its watches on a path, perhaps to remove them, and is told that there are some, or an error.
+    /// Checks the response to a checkWatches or removeWatches.
     pub(crate) fn asked(
         &mut self,
         client: usize,
@@ -62,7 +62,7 @@ impl Watches {
         if answer != due {
             return broken!(
                 Watches,
-                "client {client} asks for watches of kind {asked:?} on {path} and is told {answer:?}, where it has {kinds:?}"
+                "client {client} asks for watches of kind {asked:?} on {path} and receives {answer:?}, where it has {kinds:?}"
             );
         }
         if is_removal && answer.is_ok() {

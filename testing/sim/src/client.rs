@@ -2,9 +2,9 @@
 //! that it receives.
 
 mod answers;
-mod antics;
-mod doubts;
 mod idlers;
+mod in_doubt;
+mod misbehaviour;
 mod workload;
 
 use std::collections::VecDeque;
@@ -12,12 +12,12 @@ use std::collections::VecDeque;
 use ostler_types::{AuthId, SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyHeader, Request, SetWatches, frame};
 
-use crate::faults::Moment;
+use crate::faults::Trigger;
 use crate::promises::watches::{Kind, Table};
 use crate::server::lease_us;
 use crate::world::{Event, World};
 use crate::{Micros, Plant, Random};
-pub(crate) use workload::{EPHEMERALS, GUARDED, Mark, What};
+pub(crate) use workload::{EPHEMERALS, GUARDED, Purpose, RequestTag};
 
 /// Maximum number of requests in flight.
 const PIPELINE: usize = 4;
@@ -28,7 +28,7 @@ const SLOW: usize = 4;
 /// Offset of the body in a request frame.
 const BODY_AT: usize = frame::LENGTH_BYTES + ostler_wire::RequestHeader::BYTES;
 /// Longest interval between two timer checks of a client.
-const LOOK_US: Micros = 200_000;
+const POLL_US: Micros = 200_000;
 
 /// Credentials of clients, and the resulting identities. Every third client has none.
 const CREDENTIALS: [(&str, &str); 3] = [
@@ -64,7 +64,7 @@ struct Session {
 #[derive(Debug)]
 struct Sent {
     xid: i32,
-    what: What,
+    what: Purpose,
     /// The operation whose response has the same layout.
     op: OpCode,
     /// The opcode on the wire.
@@ -103,18 +103,18 @@ pub(crate) struct Client {
     shown: i64,
     xid: i32,
     /// Tag of the latest request: counts connections, and requests on each.
-    mark: Mark,
+    mark: RequestTag,
     pending: VecDeque<Sent>,
     table: Table,
     is_rearming: bool,
     next_request: Micros,
     /// Number of the current timer event. Older events are ignored.
     turn: u64,
-    work: workload::Work,
+    work: workload::Workload,
     /// Set if the client uses ClickHouse Keeper's extensions.
     keeper: Option<workload::Keeper>,
-    antics: antics::Antics,
-    doubts: doubts::Doubts,
+    misbehaviour: misbehaviour::Misbehaviour,
+    doubts: in_doubt::Doubts,
     /// Set if the client only keeps its session alive.
     idler: Option<idlers::Idler>,
 }
@@ -146,16 +146,16 @@ impl Client {
             last_zxid: 0,
             shown: 0,
             xid: 0,
-            mark: Mark { client: number, connection: 0, number: 0 },
+            mark: RequestTag { client: number, connection: 0, number: 0 },
             pending: VecDeque::new(),
             table: Table::default(),
             is_rearming: false,
             next_request: 0,
             turn: 0,
-            work: workload::Work::default(),
+            work: workload::Workload::default(),
             keeper: random.chance(25).then(workload::Keeper::default),
-            antics: antics::Antics::new(random),
-            doubts: doubts::Doubts::default(),
+            misbehaviour: misbehaviour::Misbehaviour::new(random),
+            doubts: in_doubt::Doubts::default(),
             idler: None,
         };
         client.table = Table::of(client.who());
@@ -211,7 +211,7 @@ impl Client {
     }
 
     pub(crate) fn is_away(&self) -> bool {
-        self.antics.is_gone()
+        self.misbehaviour.is_gone()
     }
 
     /// Returns whether the client may send a reconfig request now.
@@ -221,12 +221,13 @@ impl Client {
 
     /// Returns whether the client is blocked until the next response arrives.
     fn awaits_answer(&self) -> bool {
-        let must_wait = |sent: &Sent| matches!(sent.what, What::Close | What::Doubts | What::Features);
+        let must_wait =
+            |sent: &Sent| matches!(sent.what, Purpose::Close | Purpose::Doubts | Purpose::Features);
         self.pending.len() >= PIPELINE || self.pending.iter().any(must_wait)
     }
 
     fn is_closing(&self) -> bool {
-        self.pending.iter().any(|sent| sent.what == What::Close)
+        self.pending.iter().any(|sent| sent.what == Purpose::Close)
     }
 
     /// Returns the client's watches and the events that it must receive.
@@ -252,7 +253,7 @@ impl World {
         if self.clients[client].turn != number {
             return;
         }
-        if let Some(back) = self.antics(client) {
+        if let Some(back) = self.misbehaviour(client) {
             return self.client_at(client, back);
         }
         let now = self.now;
@@ -283,14 +284,18 @@ impl World {
         }
         let Client { link, next_request, last_sent, .. } = self.clients[client];
         let next = match link {
-            Link::Down { .. } | Link::Asking { .. } if self.clients[client].antics.haunts() => now + 5_000,
+            Link::Down { .. } | Link::Asking { .. }
+                if self.clients[client].misbehaviour.has_old_connection() =>
+            {
+                now + 5_000
+            }
             Link::Down { retry } => retry,
-            Link::Asking { .. } => now + LOOK_US,
+            Link::Asking { .. } => now + POLL_US,
             Link::Up { .. } => {
                 let awaits_answer = next_request <= now && self.clients[client].awaits_answer();
                 let is_waiting = self.is_quiet || awaits_answer;
                 let next_request = if is_waiting { Micros::MAX } else { next_request.max(now + 100) };
-                (now + LOOK_US).min(next_request).min((last_sent + timeout / 3).max(now + 100))
+                (now + POLL_US).min(next_request).min((last_sent + timeout / 3).max(now + 100))
             }
         };
         self.client_at(client, next);
@@ -308,7 +313,7 @@ impl World {
         let session = asked.map_or(SessionId::NONE, |session| session.id);
         self.note(format_args!("c{client} asks s{} for session {session}", server + 1));
         if asked.is_some() {
-            self.moment(server, Moment::Return);
+            self.trigger(server, Trigger::Return);
         }
         let bytes = connect_request(session, &password, last_zxid, timeout_ms, may_read_only);
         self.client_sends(socket, bytes);
@@ -316,13 +321,13 @@ impl World {
         let state = &mut self.clients[client];
         state.link = Link::Asking { socket, since: self.now, timeout_ms };
         state.input.clear();
-        state.mark = Mark { connection: state.mark.connection + 1, number: 0, ..state.mark };
+        state.mark = RequestTag { connection: state.mark.connection + 1, number: 0, ..state.mark };
     }
 
     /// Abandons the session. A client that accepts read-only servers opens a new one rather than wait long.
     fn give_session_up(&mut self, client: usize) {
         let state = &mut self.clients[client];
-        let is_patient = state.attempts < ATTEMPTS || state.antics.haunts() || self.is_calm;
+        let is_patient = state.attempts < ATTEMPTS || state.misbehaviour.has_old_connection() || self.is_calm;
         if let Some(session) = state.session.filter(|_| state.may_read_only && !is_patient) {
             state.session = None;
             state.table.clear();
@@ -420,14 +425,14 @@ impl World {
     }
 
     /// Sends a request and records it, so that its response can be checked.
-    fn request(&mut self, client: usize, what: What, request: &Request<'_>) {
+    fn request(&mut self, client: usize, what: Purpose, request: &Request<'_>) {
         let mut frame = Vec::new();
         request.encode(Xid(0), &mut frame);
         self.request_frame(client, what, request.op(), frame);
     }
 
     /// Like `request`, for an encoded frame without an xid whose response has the layout of `op`.
-    fn request_frame(&mut self, client: usize, what: What, op: OpCode, mut frame: Vec<u8>) {
+    fn request_frame(&mut self, client: usize, what: Purpose, op: OpCode, mut frame: Vec<u8>) {
         let lease = lease_us(self.clients[client].timeout_ms, self.slowness);
         let floor = self.promises.order.floor(self.now);
         let stale_at = self.now.saturating_sub(lease + 50_000);
@@ -466,7 +471,7 @@ impl World {
         if self.program_of(client).is_some() {
             return self.program_receives(socket, bytes);
         }
-        if self.clients[client].antics.is_gone() {
+        if self.clients[client].misbehaviour.is_gone() {
             return;
         }
         match self.clients[client].link {
@@ -503,7 +508,7 @@ impl World {
         };
         let Link::Asking { timeout_ms: asked_ms, .. } = self.clients[client].link else { return };
         if answer.is_expired() {
-            return self.told_expired(client);
+            return self.reported_expired(client);
         }
         let result = self.promises.answers.negotiated(client, asked_ms, answer.timeout_ms);
         self.check(result);
@@ -544,7 +549,7 @@ impl World {
             self.read_only_shown(client);
         } else {
             self.sockets[socket].session = answer.session;
-            self.clients[client].antics.taken_over();
+            self.clients[client].misbehaviour.taken_over();
             if had.is_none() && last_zxid == 0 {
                 self.promises.session_ends.has_just_started(answer.session);
             }
@@ -560,9 +565,9 @@ impl World {
             self.send(client, Xid::AUTH.0, &wish);
         }
         if !is_read_only {
-            self.ask_of_doubts(client);
+            self.query_writes_in_doubt(client);
         }
-        self.ask_of_features(client);
+        self.query_features(client);
         self.client_at(client, self.now + 10);
     }
 
@@ -577,13 +582,13 @@ impl World {
     }
 
     /// Handles a handshake response that reports the session as expired.
-    fn told_expired(&mut self, client: usize) {
+    fn reported_expired(&mut self, client: usize) {
         self.note(format_args!("c{client} is told that its session has expired"));
         let state = &mut self.clients[client];
         if let Some(session) = state.session.take() {
-            let row = self.promises.chronicle.sessions.get(&session.id);
+            let row = self.promises.model.sessions.get(&session.id);
             let is_over = row.is_some_and(|row| row.end.is_some());
-            let result = self.promises.expiry.told_expired(session.id, is_over);
+            let result = self.promises.expiry.reported_expired(session.id, is_over);
             self.check(result);
             self.outcome.expired += 1;
         } else if state.read_only.take().is_none() {

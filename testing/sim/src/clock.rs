@@ -55,7 +55,7 @@ impl Clock {
     }
 
     /// Corrects the wall clock.
-    pub fn put_right(&mut self, at: Micros) {
+    pub fn correct(&mut self, at: Micros) {
         (self.wrong_by_ms, self.right_since) = (0, at);
     }
 
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_changes_its_speed_goes_on_from_what_it_shows() {
+    fn a_change_of_rate_does_not_step_the_clock() {
         let mut clock = Clock::new(&mut Random::new(1));
         let before = clock.now(10_000_000);
         clock.change_rate(10_000_000, 2_000_000);

@@ -15,44 +15,44 @@
 //! assert_eq!(first.trace_hash, run(options, false).unwrap().trace_hash);
 //! ```
 
-mod birth;
-mod bounds;
+mod admission;
+mod availability;
+mod bootstrap;
 mod client;
 mod clock;
-mod effort;
+mod coverage;
+mod cpu_time;
 mod faults;
-mod finish;
-mod gate;
-mod life;
-mod loss;
+mod interleaving;
+mod lifecycle;
+mod limits;
 mod network;
 mod observe;
 mod panics;
-mod perform;
+mod phases;
 mod plant;
 mod program;
 mod promises;
 mod random;
-mod reach;
-mod rehearsal;
 mod search;
 mod server;
+mod server_threads;
 mod shrink;
 mod snapshots;
-mod steps;
 mod trace;
-mod turns;
+mod trial_power_cut;
+mod wakeup;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use clock::Clock;
-pub use faults::{Aim, Kind, Mix, Moment, Scenario};
+pub use coverage::Situation;
+pub use faults::{Kind, Mix, Scenario, Trigger, TriggeredFault};
 pub use plant::{BUGS, Bug, IS_PATCHED, NOT_PATCHED, Plant, Planted, Plants, RARE};
 pub use promises::Promise;
 pub use random::Random;
-pub use reach::Situation;
 pub use search::Search;
 pub use shrink::shrink;
 pub use trace::Trace;
@@ -92,7 +92,7 @@ pub struct Options {
     /// Maximum number of faults.
     pub most_faults: Option<u64>,
     /// Triggered faults, in addition to those of the scenario.
-    pub aims: BTreeSet<Aim>,
+    pub aims: BTreeSet<TriggeredFault>,
     /// Times at which the random generators are reseeded. Earlier events are unaffected.
     pub turns: BTreeSet<Micros>,
     /// A planted bug.
@@ -199,7 +199,7 @@ impl std::fmt::Display for Options {
         for (option, values) in [
             ("with", bugs.map(|bug| format!("{bug:?}")).collect()),
             ("without", self.without.iter().map(u64::to_string).collect::<Vec<_>>()),
-            ("aim", self.aims.iter().map(Aim::to_string).collect()),
+            ("aim", self.aims.iter().map(TriggeredFault::to_string).collect()),
             ("turns", self.turns.iter().map(Micros::to_string).collect()),
         ] {
             if !values.is_empty() {
@@ -247,7 +247,7 @@ pub struct Outcome {
     /// Successful membership changes.
     pub reconfigs: u64,
     /// Number of checks of each promise.
-    pub judged: BTreeMap<Promise, u64>,
+    pub checks: BTreeMap<Promise, u64>,
     /// Injected faults, by kind.
     pub faults: BTreeMap<Kind, u64>,
     /// Hit counts of rarely reached branches.
@@ -290,8 +290,8 @@ impl Outcome {
         ] {
             *sum += value;
         }
-        for (&promise, count) in &other.judged {
-            *self.judged.entry(promise).or_default() += count;
+        for (&promise, count) in &other.checks {
+            *self.checks.entry(promise).or_default() += count;
         }
         for (reason, count) in &other.closed {
             *self.closed.entry(reason.clone()).or_default() += count;
@@ -344,8 +344,8 @@ fn begin(options: Options, trace: Trace) -> Result<Outcome, Box<Failure>> {
     let course = move || {
         // Both settings are thread-local, and each run has its own thread.
         own.plant.map_or(Plants::default(), Plant::inside).enable();
-        bounds::scale_thresholds(&own);
-        let (mut result, took) = effort::measured(|| World::new(own, trace).whole_run());
+        limits::scale_thresholds(&own);
+        let (mut result, took) = cpu_time::measured(|| World::new(own, trace).whole_run());
         match &mut result {
             Ok(outcome) => outcome.took = took,
             Err(failure) => failure.outcome.took = took,

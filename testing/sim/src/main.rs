@@ -1,9 +1,9 @@
 //! Runs seeds and reports the results.
 
+mod parallel;
 mod planted;
-mod race;
+mod rare_bugs;
 mod report;
-mod work;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use ostler_sim::{
-    Aim, BUGS, Failure, IS_PATCHED, Kind, Moment, NOT_PATCHED, Options, Outcome, Plant, Planted, RARE,
-    Scenario, Search, run, run_printing, shrink,
+    BUGS, Failure, IS_PATCHED, Kind, NOT_PATCHED, Options, Outcome, Plant, Planted, RARE, Scenario, Search,
+    Trigger, TriggeredFault, run, run_printing, shrink,
 };
+use parallel::{Progress, on_threads};
 use report::Summary;
-use work::{Progress, on_threads};
 
 /// The server's allocator, which makes runs slightly faster.
 #[global_allocator]
@@ -120,7 +120,7 @@ struct Arguments {
     /// Additional faults that wait for a trigger and hit the server on which it fires: crash@vote.2+150 is a crash 150
     /// us after the third vote. `--scenario list` lists the triggers.
     #[arg(long, value_name = "FAULT@TRIGGER.N+US,..", value_delimiter = ',', help_heading = "Simulation")]
-    aim: Vec<Aim>,
+    aim: Vec<TriggeredFault>,
     /// Reseed the random generators at these virtual microseconds; earlier events are unaffected.
     #[arg(long, value_name = "US,..", value_delimiter = ',', help_heading = "Simulation")]
     turns: Vec<u64>,
@@ -286,7 +286,7 @@ impl Plan {
             return Err("--aim cannot be used with leader-changes, in which only leaders fail".to_owned());
         }
         let is_pressed = arguments.is_pressed();
-        if let Some(scenario) = scenario.filter(|scenario| is_pressed && !scenario.bears_pressure()) {
+        if let Some(scenario) = scenario.filter(|scenario| is_pressed && !scenario.supports_pressure()) {
             return Err(format!(
                 "{scenario} does not support --pressure or --search; choose another scenario"
             ));
@@ -459,7 +459,7 @@ fn main() -> ExitCode {
         println!("\nKinds of faults:");
         Kind::ALL.iter().for_each(|kind| println!("{:16} {}", kind.name(), kind.about()));
         println!("\nTriggers for which a fault can wait:");
-        Moment::ALL.iter().for_each(|moment| println!("{:16} {}", moment.name(), moment.about()));
+        Trigger::ALL.iter().for_each(|trigger| println!("{:16} {}", trigger.name(), trigger.about()));
         return ExitCode::SUCCESS;
     }
     if arguments.needs_patches() && !IS_PATCHED {
@@ -467,10 +467,10 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     if let Some(bug) = &arguments.planted {
-        return planted::look(bug, &arguments);
+        return planted::report(bug, &arguments);
     }
     if let Some(rounds) = arguments.rare {
-        return race::look(rounds, &arguments);
+        return rare_bugs::report(rounds, &arguments);
     }
     let plan = match Plan::new(arguments) {
         Ok(plan) => plan,
@@ -555,7 +555,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_and_the_remedy_named() {
+    fn invalid_arguments_are_refused_with_a_remedy() {
         for (option, remedy) in [
             ("--servers 4", "1, 3, 5 or 7"),
             ("--servers 0", "1, 3, 5 or 7"),
@@ -609,7 +609,7 @@ mod tests {
     }
 
     #[test]
-    fn what_planted_does_not_heed_is_refused() {
+    fn options_that_planted_ignores_are_refused() {
         for option in [
             "--seed 1",
             "--scenario calm",

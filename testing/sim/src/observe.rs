@@ -5,18 +5,18 @@ use std::collections::BTreeSet;
 use ostler_engine::ConnId;
 
 use crate::Micros;
-use crate::client::Mark;
+use crate::client::RequestTag;
 use crate::faults::divergence::has_diverged;
 use crate::network::Socket;
 use crate::program;
-use crate::promises::chronicle::{Found, Founding, Void};
+use crate::promises::model::{InitialState, LogEffect, Void};
 use crate::promises::replicas::members_of;
 use crate::promises::session_ends::{EXPIRED, SessionEnds};
-use crate::promises::{Promises, Verdict, broken};
+use crate::promises::{CheckResult, Checkers, violation};
 use crate::world::{Event, World};
 
 /// Index of the bootstrap entry, which is part of the initial state and of no log.
-const FOUNDED: u64 = 1;
+const BOOTSTRAP_INDEX: u64 = 1;
 /// Digests are compared once per this many entries. Diverged states stay different.
 const DIGESTED: u64 = 4;
 
@@ -24,31 +24,31 @@ impl World {
     /// Runs the checkers after an iteration of a core.
     pub(crate) fn observe(&mut self, server: usize) {
         self.track_divergence(server);
-        let result = self.judge_turn(server);
+        let result = self.check_iteration(server);
         self.check(result);
     }
 
-    fn judge_turn(&mut self, server: usize) -> Verdict {
+    fn check_iteration(&mut self, server: usize) -> CheckResult {
         let (now, owners) = (self.now, self.servers.len() as u8);
         // An old or corrupt disk may lack entries that its server had acknowledged.
-        let is_suspect = self.servers.iter().any(|server| server.is_suspect || server.is_rotten);
+        let is_suspect = self.servers.iter().any(|server| server.is_suspect || server.has_corrupt_snapshot);
         // An ensemble that never accepts a write has a different initial state.
-        let (life, cluster) = (self.servers[server].life, self.servers[server].cluster);
+        let (incarnation, cluster) = (self.servers[server].incarnation, self.servers[server].cluster);
         let takes_writes = self.writing == Some(cluster);
         let process = self.servers[server].process.as_mut().expect("the process is running");
-        let judges = &mut self.promises;
+        let checkers = &mut self.promises;
         let status = process.core.status();
         self.slowness = self.slowness.max(status.slowness);
         let applied = status.applied.0;
-        judges.replicas.begins(server, life, process.compared);
-        if applied == FOUNDED {
+        checkers.replicas.begins(server, incarnation, process.compared);
+        if applied == BOOTSTRAP_INDEX {
             let state = process.state.read();
-            judges.chronicle.founded(cluster, || Founding {
+            checkers.model.founded(cluster, || InitialState {
                 members: members_of(state.membership()),
                 time_ms: state.time_ms(),
             });
         }
-        let is_first = judges.committed.is_known(status.committed.0, now);
+        let is_first = checkers.committed.is_known(status.committed.0, now);
         let voters = || status.membership.voters.iter().map(|node| node.0);
         let before = voters().ne(process.voters.iter().copied()).then(|| {
             process.voters_since = now;
@@ -56,27 +56,27 @@ impl World {
         });
         if is_first && status.is_leader && !is_suspect {
             let either = [before.as_ref().unwrap_or(&process.voters), &process.voters];
-            judges.durable.committed(status.node.0, status.committed.0, either.map(Vec::as_slice))?;
+            checkers.durable.committed(status.node.0, status.committed.0, either.map(Vec::as_slice))?;
         }
-        judges.lease.is_in_touch(server, status.contact, applied, &judges.committed)?;
+        checkers.lease.is_in_touch(server, status.contact, applied, &checkers.committed)?;
         for index in process.compared + 1..=applied {
             let Some(&entry) = process.mirror.get(&index) else {
-                return broken!(
+                return violation!(
                     History,
                     "server {} has applied {index}, which is not in its log",
                     server + 1
                 );
             };
-            judges.history.applied(server, index, entry)?;
-            judges.chronicle.applied(index, entry);
+            checkers.history.applied(server, index, entry)?;
+            checkers.model.applied(index, entry);
         }
         process.compared = process.compared.max(applied);
-        judges.replicas.ends(server, process.compared);
+        checkers.replicas.ends(server, process.compared);
         if status.is_leader {
-            judges.history.leads(server, status.term.0)?;
+            checkers.history.leads(server, status.term.0)?;
             let (term, log) = (status.term.0, &process.mirror);
-            judges.acknowledged.leads(server, term, applied, log, &judges.history)?;
-            judges.expiry.leads(server, term, now);
+            checkers.acknowledged.leads(server, term, applied, log, &checkers.history)?;
+            checkers.expiry.leads(server, term, now);
         }
         let state = process.state.read();
         // While a snapshot is being installed, the core is ahead of the state.
@@ -88,16 +88,16 @@ impl World {
             && !has_diverged(&state)
             && process.digested.replace(applied) != Some(applied)
         {
-            judges.history.digest(server, applied, state.agreement_digest())?;
+            checkers.history.digest(server, applied, state.agreement_digest())?;
         }
-        let found = judges.chronicle.read(cluster)?;
+        let found = checkers.model.read(cluster)?;
         let exists = |path: &str| state.lookup(path).is_some();
         let mut voids = BTreeSet::new();
         for found in &found {
-            if let Found::Void(void) = found {
+            if let LogEffect::Void(void) = found {
                 voids.insert(*void);
             }
-            if let Found::Ended { session, end, .. } = found {
+            if let LogEffect::Ended { session, end, .. } = found {
                 // A connection with unsent data may be closed already.
                 let is_its = |socket: &Socket| {
                     let is_open = socket.at_client && socket.at_server.is_some() && !socket.was_choked;
@@ -105,17 +105,17 @@ impl World {
                 };
                 SessionEnds::may_be_replaced(*session, *end, || self.sockets.iter().any(is_its))?;
             }
-            judges.judge(found, exists, owners, now)?;
+            checkers.check(found, exists, owners, now)?;
         }
-        if judges.chronicle.index == applied {
-            judges.chronicle.compare_zxid(server, state.last_zxid().0, &voids)?;
-            judges.replicas.caught_up(server, &state, &judges.chronicle)?;
+        if checkers.model.index == applied {
+            checkers.model.compare_zxid(server, state.last_zxid().0, &voids)?;
+            checkers.replicas.caught_up(server, &state, &checkers.model)?;
         }
         Ok(())
     }
 
     /// Checks for sessions that should have expired, and repeats the check every second.
-    pub(crate) fn look_at_sessions(&mut self) {
+    pub(crate) fn poll_sessions(&mut self) {
         // A server does not count a client as silent while it has not read the client's data.
         for socket in &self.sockets {
             let (Some(id), Some(process)) = (socket.at_server, &self.servers[socket.server].process) else {
@@ -130,72 +130,78 @@ impl World {
         // A server whose only fsync was stalled needs 13 s to detect the loss of its leader. Other checkers cover that
         // case.
         let steady_since = if self.leader().is_some() { self.steady_since() } else { self.now };
-        let (sessions, commit_us) = (&self.promises.chronicle.sessions, self.options.scenario.commit_us());
+        let (sessions, commit_us) = (&self.promises.model.sessions, self.options.scenario.commit_us());
         let delay = commit_us + self.servers[0].bounds.expiry_delay(sessions.len());
         let result = self.promises.expiry.look(sessions, steady_since, delay, self.now);
         self.check(result);
-        self.at(1_000_000, Event::SessionsLook);
+        self.at(1_000_000, Event::PollSessions);
     }
 
     /// Compares a server's state with the model at the end, when all servers have applied the same entries.
-    pub(crate) fn compare_states(&mut self, server: usize) -> Verdict {
+    pub(crate) fn compare_states(&mut self, server: usize) -> CheckResult {
         let process = self.servers[server].process.as_ref().expect("a member runs at the end");
         let state = process.state.read();
-        let judges = &self.promises;
-        if judges.chronicle.index != state.applied_index().0 {
-            return broken!(
+        let checkers = &self.promises;
+        if checkers.model.index != state.applied_index().0 {
+            return violation!(
                 Acknowledged,
                 "entry {} was applied, and at the end server {} is at {}",
-                judges.chronicle.index,
+                checkers.model.index,
                 server + 1,
                 state.applied_index()
             );
         }
-        judges.acknowledged.finish(state.last_zxid().0)?;
+        checkers.acknowledged.finish(state.last_zxid().0)?;
         let sessions = state.sessions().map(|(session, _)| session).collect();
-        judges.session_ends.compare(&sessions, &judges.chronicle)?;
+        checkers.session_ends.compare(&sessions, &checkers.model)?;
         if self.leader().is_some() {
-            let judges = &mut self.promises;
-            judges.cleaner.finish(judges.expiry.led_since(), self.now, &judges.chronicle)?;
+            let checkers = &mut self.promises;
+            checkers.cleaner.finish(checkers.expiry.led_since(), self.now, &checkers.model)?;
         }
         Ok(())
     }
 }
 
-impl Promises {
+impl Checkers {
     /// Checks one effect of the log. `exists` reports whether a znode exists, and `owners` is the number of servers.
-    fn judge(&mut self, found: &Found, exists: impl Fn(&str) -> bool, owners: u8, now: Micros) -> Verdict {
+    fn check(
+        &mut self,
+        found: &LogEffect,
+        exists: impl Fn(&str) -> bool,
+        owners: u8,
+        now: Micros,
+    ) -> CheckResult {
         match found {
-            Found::Void(void) => match void {
+            LogEffect::Void(void) => match void {
                 Void::Duplicate => self.exactly_once.duplicates += 1,
                 Void::Moved => self.moved.voids += 1,
                 Void::NoSession => self.expiry.write_was_void(),
                 Void::Gap | Void::Attached | Void::NotDue => {}
             },
-            Found::Write { zxid, at } => {
-                self.session_ends.wrote(at.session, &self.chronicle);
-                let transaction = &self.chronicle.transactions[zxid];
-                let fenced = self.chronicle.znodes.at(program::FENCED_AT_SERVERS, *zxid);
+            LogEffect::Write { zxid, at } => {
+                self.session_ends.wrote(at.session, &self.model);
+                let transaction = &self.model.transactions[zxid];
+                let fenced = self.model.znodes.at(program::FENCED_AT_SERVERS, *zxid);
                 let fenced = fenced.filter(|fenced| fenced.stat.mzxid.0 == *zxid);
                 if let Some(token) = fenced.and_then(|fenced| program::token(fenced.bytes())) {
                     self.fencing.wrote(token, *zxid)?;
                 }
-                if let Some(mark) = Mark::of(transaction.op, &transaction.body) {
+                if let Some(mark) = RequestTag::of(transaction.op, &transaction.body) {
                     self.exactly_once.applied(mark, *zxid)?;
                     self.moved.applied(mark, *zxid)?;
                     self.fifo.applied(at.session, mark)?;
                     self.client_answers.applied(mark, *zxid)?;
                 }
             }
-            Found::Cleaned { lasts_ms, written, removed } => {
+            LogEffect::Cleaned { lasts_ms, written, removed } => {
                 self.cleaner.removed(*lasts_ms, *written, *removed)?;
             }
-            Found::Ended { session, end, owned } => {
-                let row = &self.chronicle.sessions[session];
+            LogEffect::Ended { session, end, owned } => {
+                let row = &self.model.sessions[session];
                 self.session_ends.ended(*session, *end, row, owners)?;
                 let timeout_ms = row.timeout_ms;
                 self.expiry.ended(*session, end.cause == EXPIRED, timeout_ms, now)?;
-                self.ephemerals.ended(*end, owned, &self.chronicle, exists)?;
+                self.ephemerals.ended(*end, owned, &self.model, exists)?;
             }
         }
         Ok(())

@@ -5,34 +5,34 @@ use std::sync::Once;
 use std::sync::mpsc::{Sender, channel};
 
 /// The result of a run's thread, or the message of its panic.
-type Said<T> = Result<T, String>;
+type RunResult<T> = Result<T, String>;
 
 /// Receives the message of a panic.
-type Teller = Box<dyn Fn(String)>;
+type PanicHandler = Box<dyn Fn(String)>;
 
 thread_local! {
-    static TELL: RefCell<Option<Teller>> = const { RefCell::new(None) };
+    static PANIC_HANDLER: RefCell<Option<PanicHandler>> = const { RefCell::new(None) };
 }
 
 /// Runs `work` on a thread. Returns its result, or the message and location of its panic.
-pub(crate) fn guarded<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Said<T> {
+pub(crate) fn guarded<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> RunResult<T> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |panic| match TELL.take() {
+        std::panic::set_hook(Box::new(move |panic| match PANIC_HANDLER.take() {
             None => before(panic),
-            Some(tell) => tell(panic.to_string().replace('\n', " ")),
+            Some(handler) => handler(panic.to_string().replace('\n', " ")),
         }));
     });
-    let (said, heard) = channel::<Said<T>>();
+    let (sender, receiver) = channel::<RunResult<T>>();
     std::thread::spawn(move || {
-        let panicked: Sender<Said<T>> = said.clone();
-        TELL.set(Some(Box::new(move |why| drop(panicked.send(Err(why))))));
+        let panicked: Sender<RunResult<T>> = sender.clone();
+        PANIC_HANDLER.set(Some(Box::new(move |why| drop(panicked.send(Err(why))))));
         // The receiver waits for this message.
-        let _ = said.send(Ok(work()));
-        TELL.set(None);
+        let _ = sender.send(Ok(work()));
+        PANIC_HANDLER.set(None);
     });
-    heard.recv().unwrap_or_else(|_| Err("the run ended without a result".to_owned()))
+    receiver.recv().unwrap_or_else(|_| Err("the run ended without a result".to_owned()))
 }
 
 #[cfg(test)]
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_is_told_with_its_place_and_the_next_run_goes_on() {
+    fn a_panic_is_reported_with_its_location_and_later_runs_work() {
         let panicked = guarded(|| assert_eq!(1 + 1, 3, "seven")).unwrap_err();
         assert!(panicked.contains("seven") && panicked.contains("panics.rs"), "{panicked}");
         assert_eq!(guarded(|| 5), Ok(5));

@@ -7,10 +7,10 @@ use std::time::Duration;
 use ostler_sim::{BUGS, Bug, run, shrink};
 
 use crate::Arguments;
-use crate::work::each;
+use crate::parallel::each;
 
 /// Searches for the bug with this name, or for all bugs if the name is empty.
-pub(crate) fn look(name: &str, arguments: &Arguments) -> ExitCode {
+pub(crate) fn report(name: &str, arguments: &Arguments) -> ExitCode {
     let bugs: Vec<&Bug> = BUGS.iter().filter(|bug| bug.is_selected_by(name)).collect();
     if bugs.is_empty() {
         let names: Vec<String> = BUGS.iter().map(Bug::name).collect();
@@ -22,7 +22,7 @@ pub(crate) fn look(name: &str, arguments: &Arguments) -> ExitCode {
 
 /// Result of the search for one bug.
 #[derive(Default)]
-struct Found {
+struct Detection {
     /// The first seed that exposes the bug, and the checker's message.
     seed: Option<(u64, String)>,
     /// Length of the trace after shrinking, in lines.
@@ -33,8 +33,8 @@ struct Found {
     complaints: Vec<String>,
 }
 
-fn find(bug: &Bug, arguments: &Arguments) -> Found {
-    let (mut found, mut took) = (Found::default(), Duration::ZERO);
+fn find(bug: &Bug, arguments: &Arguments) -> Detection {
+    let (mut found, mut took) = (Detection::default(), Duration::ZERO);
     for seed in arguments.seeds() {
         let result = run(bug.options(seed), false);
         took += result.as_ref().map_or_else(|failure| failure.outcome.took, |outcome| outcome.took);

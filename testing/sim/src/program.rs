@@ -5,7 +5,7 @@
 //! program reports the client's responses and events as [`Note`]s to the checkers in `promises`. For faults and sockets
 //! a program is another client, numbered after those of [`client`](crate::client).
 
-mod desk;
+mod program_log;
 mod system;
 mod tasks;
 mod wire;
@@ -15,14 +15,14 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
-pub(crate) use desk::{Answer, Asked, Note, Wait};
+pub(crate) use program_log::{Answer, Note, ProgramRequest, Wait};
 use tasks::Settings;
 pub(crate) use tasks::holder::token;
 pub(crate) use tasks::{FENCED_AT_SERVERS, ROOT};
 
 use crate::world::{Event, World};
 use crate::{Clock, Micros, Plant, Promise, Random, Scenario};
-use desk::Desk;
+use program_log::ProgramLog;
 use system::System;
 use wire::Wire;
 
@@ -31,7 +31,7 @@ const TIMEOUTS_MS: [u64; 3] = [3_000, 4_000, 8_000];
 /// Range of the pause between two iterations of a program without input.
 const PAUSE_US: (Micros, Micros) = (10_000, 60_000);
 /// Interval at which the client polls its clock, because timers do not count the time a machine was suspended.
-const LOOK_US: Micros = 1_000_000;
+const POLL_US: Micros = 1_000_000;
 /// Range of the delay between input and the wakeup of a process.
 const WAKE_US: (Micros, Micros) = (10, 300);
 
@@ -64,7 +64,7 @@ impl Program {
 struct Process {
     runtime: Runtime,
     system: System,
-    desk: Desk,
+    program_log: ProgramLog,
     /// The process's connections.
     wires: BTreeMap<u64, Wire>,
     /// Start time of the process.
@@ -125,7 +125,7 @@ impl World {
         let state = &mut self.programs[program];
         state.processes += 1;
         let system = System::default();
-        let desk = Desk::new(number, state.processes, state.random.number());
+        let program_log = ProgramLog::new(number, state.processes, state.random.number());
         let asks = match self.options.plant {
             None | Some(Plant::Several(_)) => state.random.chance(50),
             // No random number is drawn, so that the recorded seeds of the other bugs stay valid.
@@ -141,9 +141,10 @@ impl World {
         };
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("the runtime needs no system resources");
-        runtime.spawn(tasks::run(settings, system.clone(), desk.clone()));
+        runtime.spawn(tasks::run(settings, system.clone(), program_log.clone()));
         let wires = BTreeMap::new();
-        state.process = Some(Process { runtime, system, desk, wires, since: now, slept: 0, shown_ms: 0 });
+        state.process =
+            Some(Process { runtime, system, program_log, wires, since: now, slept: 0, shown_ms: 0 });
         self.note(format_args!("c{number} begins"));
     }
 
@@ -163,7 +164,7 @@ impl World {
         }
         if std::mem::take(&mut self.programs[program].was_stalled) {
             let state = &mut self.programs[program];
-            state.aware = self.now + if std::mem::take(&mut state.sleeps) { LOOK_US } else { 0 };
+            state.aware = self.now + if std::mem::take(&mut state.sleeps) { POLL_US } else { 0 };
             let process = state.process.as_ref().expect("the process is running");
             for socket in process.wires.values().map(|wire| wire.socket).collect::<Vec<_>>() {
                 self.arrives_at_client(socket);
@@ -171,7 +172,7 @@ impl World {
         }
         self.run_process(program);
         self.carry(program);
-        self.judge_notes(program);
+        self.check_notes(program);
         self.drill_program(program);
         let pause = self.programs[program].random.between(PAUSE_US.0, PAUSE_US.1);
         self.program_at(program, self.now + pause);
@@ -199,7 +200,7 @@ impl World {
         // Sometimes the socket accepts only part of the written data.
         let room = if state.random.chance(10) { state.random.between(1, 200) as usize } else { 1 << 20 };
         let process = state.process.as_mut().expect("the process is running");
-        process.desk.be_quiet(is_quiet);
+        process.program_log.be_quiet(is_quiet);
         process.system.begin_turn(shown, room);
         // Tokio advances its paused clock when all tasks are idle, so the step must be positive.
         let passed_ms = (now - process.since).saturating_sub(process.slept) / 1_000;
@@ -238,7 +239,7 @@ impl World {
     pub(crate) fn program_is_settled(&self, program: usize) -> bool {
         let client = self.clients.len() + program;
         let process = self.programs[program].process.as_ref();
-        process.is_some_and(|process| process.desk.is_idle())
+        process.is_some_and(|process| process.program_log.is_idle())
             && self.stalled_until(client) <= self.now
             && self.promises.client_states.is_connected(client)
     }

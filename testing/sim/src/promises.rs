@@ -1,5 +1,5 @@
 //! Ostler's guarantees ("promises"), each with its own checker and file. The checkers see the data of clients, disks
-//! and the log, and share no code with the servers. [`chronicle`] replays the log in an independent model.
+//! and the log, and share no code with the servers. [`model`] replays the log in an independent model.
 //!
 //! Each checker counts its checks. A checker with no checks could not have detected an error, so it fails the run,
 //! unless the run could not exercise it.
@@ -10,7 +10,6 @@ pub(crate) mod answers;
 pub(crate) mod at_rest;
 pub(crate) mod available;
 pub(crate) mod barrier;
-pub(crate) mod chronicle;
 pub(crate) mod cleaner;
 pub(crate) mod client_answers;
 pub(crate) mod client_expiry;
@@ -31,6 +30,7 @@ pub(crate) mod freshness;
 pub(crate) mod history;
 pub(crate) mod keeper;
 pub(crate) mod lease;
+pub(crate) mod model;
 pub(crate) mod moved;
 pub(crate) mod multi;
 pub(crate) mod order;
@@ -49,7 +49,7 @@ use std::collections::BTreeMap;
 
 use ostler_client::State;
 
-use crate::program::{Answer, Asked, Note};
+use crate::program::{Answer, Note, ProgramRequest};
 use crate::{Kind, Micros, Options, Scenario};
 
 macro_rules! promises {
@@ -160,37 +160,37 @@ promises! {
 
 /// A violated promise, with a description.
 #[derive(Clone, Debug)]
-pub(crate) struct Broken {
+pub(crate) struct Violation {
     pub(crate) promise: Promise,
     pub(crate) why: String,
 }
 
-impl Broken {
-    pub(crate) fn new(promise: Promise, why: impl Into<String>) -> Broken {
-        Broken { promise, why: why.into() }
+impl Violation {
+    pub(crate) fn new(promise: Promise, why: impl Into<String>) -> Violation {
+        Violation { promise, why: why.into() }
     }
 }
 
-impl From<String> for Broken {
-    fn from(why: String) -> Broken {
-        Broken::new(Promise::Running, why)
+impl From<String> for Violation {
+    fn from(why: String) -> Violation {
+        Violation::new(Promise::Running, why)
     }
 }
 
 /// The result of a check.
-pub(crate) type Verdict = Result<(), Broken>;
+pub(crate) type CheckResult = Result<(), Violation>;
 
 /// Returns an error that describes the violation of a promise.
-macro_rules! broken {
+macro_rules! violation {
     ($promise:ident, $($text:tt)*) => {
-        Err($crate::promises::Broken::new($crate::Promise::$promise, format!($($text)*)))
+        Err($crate::promises::Violation::new($crate::Promise::$promise, format!($($text)*)))
     };
 }
-pub(crate) use broken;
+pub(crate) use violation;
 
 /// All checkers.
 #[derive(Debug, Default)]
-pub(crate) struct Promises {
+pub(crate) struct Checkers {
     pub(crate) history: history::History,
     pub(crate) access: access::Access,
     pub(crate) cleaner: cleaner::Cleaner,
@@ -198,7 +198,7 @@ pub(crate) struct Promises {
     pub(crate) read_only: read_only::ReadOnly,
     pub(crate) replicas: replicas::Replicas,
     pub(crate) acknowledged: acknowledged::Acknowledged,
-    pub(crate) chronicle: chronicle::Chronicle,
+    pub(crate) model: model::Model,
     pub(crate) answers: answers::Answers,
     pub(crate) at_rest: at_rest::AtRest,
     pub(crate) available: available::Available,
@@ -236,9 +236,9 @@ const LONG_ENOUGH_MS: u64 = 20_000;
 /// With fewer clients, it is possible that no client reads another's writes.
 const ENOUGH_CLIENTS: usize = 5;
 
-impl Promises {
+impl Checkers {
     /// Returns the number of checks of each promise.
-    pub(crate) fn judged(&self) -> BTreeMap<Promise, u64> {
+    pub(crate) fn checks(&self) -> BTreeMap<Promise, u64> {
         let count = |&promise| self.count(promise).map(|count| (promise, count));
         Promise::ALL.iter().filter_map(count).collect()
     }
@@ -247,54 +247,54 @@ impl Promises {
     pub(crate) fn count(&self, promise: Promise) -> Option<u64> {
         Some(match promise {
             Promise::Running | Promise::AtRest | Promise::Recovery => return None,
-            Promise::History => self.history.judged,
-            Promise::Votes => self.votes.judged,
-            Promise::Durable => self.durable.judged,
+            Promise::History => self.history.checks,
+            Promise::Votes => self.votes.checks,
+            Promise::Durable => self.durable.checks,
             Promise::Agreement => self.history.comparisons,
-            Promise::State => self.replicas.judged,
-            Promise::Acknowledged => self.acknowledged.judged,
-            Promise::Order => self.order.judged,
-            Promise::Barrier => self.barrier.judged,
-            Promise::Lease => self.lease.judged,
-            Promise::Freshness => self.freshness.judged,
-            Promise::Answers => self.answers.judged,
-            Promise::ExactlyOnce => self.exactly_once.judged,
-            Promise::Fifo => self.fifo.judged,
-            Promise::View => self.view.judged,
-            Promise::Watches => self.watches.judged,
-            Promise::Ephemerals => self.ephemerals.judged,
-            Promise::Expiry => self.expiry.judged,
-            Promise::Ended => self.expiry.judged_ended,
-            Promise::SessionEnds => self.session_ends.judged,
-            Promise::Moved => self.moved.judged,
-            Promise::Secrets => self.secrets.judged,
-            Promise::Sequential => self.sequential.judged,
-            Promise::Multi => self.multi.judged,
-            Promise::Connections => self.connections.judged,
-            Promise::Access => self.access.judged,
-            Promise::Cleaner => self.cleaner.judged,
-            Promise::Dates => self.dates.judged,
-            Promise::ReadOnly => self.read_only.judged,
-            Promise::ClientStates => self.client_states.judged,
-            Promise::ClientAnswers => self.client_answers.judged,
-            Promise::SentOnce => self.sent_once.judged,
-            Promise::ClientWatches => self.client_watches.judged,
-            Promise::ClientExpiry => self.client_expiry.judged,
-            Promise::Continuity => self.continuity.judged,
-            Promise::Fencing => self.fencing.judged,
-            Promise::Available => self.available.judged,
+            Promise::State => self.replicas.checks,
+            Promise::Acknowledged => self.acknowledged.checks,
+            Promise::Order => self.order.checks,
+            Promise::Barrier => self.barrier.checks,
+            Promise::Lease => self.lease.checks,
+            Promise::Freshness => self.freshness.checks,
+            Promise::Answers => self.answers.checks,
+            Promise::ExactlyOnce => self.exactly_once.checks,
+            Promise::Fifo => self.fifo.checks,
+            Promise::View => self.view.checks,
+            Promise::Watches => self.watches.checks,
+            Promise::Ephemerals => self.ephemerals.checks,
+            Promise::Expiry => self.expiry.checks,
+            Promise::Ended => self.expiry.ended_checks,
+            Promise::SessionEnds => self.session_ends.checks,
+            Promise::Moved => self.moved.checks,
+            Promise::Secrets => self.secrets.checks,
+            Promise::Sequential => self.sequential.checks,
+            Promise::Multi => self.multi.checks,
+            Promise::Connections => self.connections.checks,
+            Promise::Access => self.access.checks,
+            Promise::Cleaner => self.cleaner.checks,
+            Promise::Dates => self.dates.checks,
+            Promise::ReadOnly => self.read_only.checks,
+            Promise::ClientStates => self.client_states.checks,
+            Promise::ClientAnswers => self.client_answers.checks,
+            Promise::SentOnce => self.sent_once.checks,
+            Promise::ClientWatches => self.client_watches.checks,
+            Promise::ClientExpiry => self.client_expiry.checks,
+            Promise::Continuity => self.continuity.checks,
+            Promise::Fencing => self.fencing.checks,
+            Promise::Available => self.available.checks,
         })
     }
 
     /// Checks an outgoing consensus message.
-    pub(crate) fn consensus_sent(&mut self, message: peer_message::PeerMessage) -> Verdict {
+    pub(crate) fn consensus_sent(&mut self, message: peer_message::PeerMessage) -> CheckResult {
         self.votes.sent(message)?;
         self.durable.sent(message)
     }
 
     /// Checks an observation of the program that is client number `client`.
-    pub(crate) fn told_program(&mut self, client: usize, note: Note, now: Micros) -> Verdict {
-        let chronicle = &self.chronicle;
+    pub(crate) fn check_note(&mut self, client: usize, note: Note, now: Micros) -> CheckResult {
+        let model = &self.model;
         match note {
             Note::Begins { asks } => {
                 self.forget_program(client);
@@ -313,10 +313,10 @@ impl Promises {
                 }
                 let session = status.session.filter(|_| !status.is_final);
                 let session = session.map(|session| (session.id, session.timeout.as_micros() as Micros));
-                self.client_expiry.believes(client, session);
+                self.client_expiry.current_session(client, session);
                 return self.client_states.told(client, &status);
             }
-            Note::Succeeded(succession) => return self.continuity.succeeded(client, &succession, chronicle),
+            Note::Succeeded(succession) => return self.continuity.succeeded(client, &succession, model),
             Note::Registered(path) => self.continuity.registered(client, path),
             Note::Closes => self.client_losses.closes(client),
             Note::Answered { asked, answer, overtakes, losses } => {
@@ -327,7 +327,7 @@ impl Promises {
                     Ok(_) => {}
                     Err(error) => self.client_losses.failed(client, &asked, error, losses, now)?,
                 }
-                if let (Asked::Read(read), Ok(Answer::Znode { stat, .. })) = (&asked, &answer) {
+                if let (ProgramRequest::Read(read), Ok(Answer::Znode { stat, .. })) = (&asked, &answer) {
                     client_answers::ClientAnswers::is_in_order(
                         *read,
                         stat,
@@ -335,13 +335,13 @@ impl Promises {
                     )?;
                 }
                 let applied = asked.mark().and_then(|mark| self.exactly_once.transaction(mark));
-                return self.client_answers.answered(client, &asked, &answer, overtakes, applied, chronicle);
+                return self.client_answers.answered(client, &asked, &answer, overtakes, applied, model);
             }
             Note::Watches { id, wait, path, since } => {
                 let connections = self.client_losses.connections(client);
                 self.client_watches.set((client, id), wait, path, since, connections);
             }
-            Note::Event { id, event } => return self.client_watches.event(client, id, event, chronicle),
+            Note::Event { id, event } => return self.client_watches.event(client, id, event, model),
             Note::Missed { id } => {
                 return self.client_watches.missed(client, id, self.client_losses.connections(client));
             }
@@ -350,7 +350,7 @@ impl Promises {
             Note::WatchEnded { id, end } => {
                 self.client_watches.unset(client, id);
                 if end.session.is_none() || !self.client_losses.is_over(client) {
-                    return broken!(
+                    return violation!(
                         ClientWatches,
                         "client {client} is notified that {end}, but is still running"
                     );
@@ -363,10 +363,10 @@ impl Promises {
     }
 
     /// Checks a program that is idle after an iteration. Its clock has been correct since `aware`.
-    pub(crate) fn program_waits(&mut self, client: usize, now: Micros, aware: Micros) -> Verdict {
+    pub(crate) fn program_waits(&mut self, client: usize, now: Micros, aware: Micros) -> CheckResult {
         self.client_watches.waits(client)?;
         self.fencing.waits(client, now, aware)?;
-        let (sessions, expiry) = (&self.chronicle.sessions, &self.expiry);
+        let (sessions, expiry) = (&self.model.sessions, &self.expiry);
         let expired = |session| {
             let end = sessions.get(&session)?.end?;
             expiry.ended_at(session).filter(|_| !end.by_client).map(|at| at.max(aware))
@@ -377,27 +377,27 @@ impl Promises {
     /// Drops the expectations for a program that has exited or restarted.
     pub(crate) fn forget_program(&mut self, client: usize) {
         self.client_watches.forget(client);
-        self.client_expiry.believes(client, None);
+        self.client_expiry.current_session(client, None);
         self.continuity.forget(client);
         self.fencing.lets_go(client);
     }
 
     /// Fails if a sufficiently long run did not exercise every checker.
-    pub(crate) fn none_was_idle(&self, options: &Options) -> Verdict {
-        match idle(&self.judged(), options).first() {
-            Some(&promise) => Err(Broken::new(promise, "checked nothing in this run")),
+    pub(crate) fn none_was_idle(&self, options: &Options) -> CheckResult {
+        match idle(&self.checks(), options).first() {
+            Some(&promise) => Err(Violation::new(promise, "checked nothing in this run")),
             None => Ok(()),
         }
     }
 }
 
 /// Returns the checkers that should have been exercised and were not.
-fn idle(judged: &BTreeMap<Promise, u64>, options: &Options) -> Vec<Promise> {
+fn idle(checks: &BTreeMap<Promise, u64>, options: &Options) -> Vec<Promise> {
     if options.faults_ms < LONG_ENOUGH_MS || options.clients < ENOUGH_CLIENTS || options.pressure > 0 {
         return Vec::new();
     }
-    let is_idle = |&(&promise, &judged): &(&Promise, &u64)| judged == 0 && !may_be_idle(promise, options);
-    judged.iter().filter(is_idle).map(|(&promise, _)| promise).collect()
+    let is_idle = |&(&promise, &checks): &(&Promise, &u64)| checks == 0 && !may_be_idle(promise, options);
+    checks.iter().filter(is_idle).map(|(&promise, _)| promise).collect()
 }
 
 /// Returns whether a long run may leave this checker unexercised.
@@ -433,9 +433,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_judge_that_was_idle_fails_a_long_run_of_any_scenario() {
-        let judges = Promises::default();
-        let all: Vec<Promise> = judges.judged().into_keys().collect();
+    fn an_unexercised_checker_fails_a_long_run_of_any_scenario() {
+        let checkers = Checkers::default();
+        let all: Vec<Promise> = checkers.checks().into_keys().collect();
         for &scenario in Scenario::ALL {
             let options = Options { servers: 3, programs: 3, ..Options::of(scenario, 0) };
             let has_read_only = scenario == Scenario::NoQuorum;
@@ -449,32 +449,32 @@ mod tests {
                 _ => true,
             };
             let all: Vec<Promise> = all.iter().copied().filter(|&promise| must_work(promise)).collect();
-            assert_eq!(idle(&judges.judged(), &options), all, "{scenario}");
-            assert!(judges.none_was_idle(&options).is_err(), "{scenario}");
+            assert_eq!(idle(&checkers.checks(), &options), all, "{scenario}");
+            assert!(checkers.none_was_idle(&options).is_err(), "{scenario}");
             for &promise in &all {
-                let judged = all.iter().map(|&other| (other, u64::from(other != promise))).collect();
-                assert_eq!(idle(&judged, &options), [promise], "{scenario}");
+                let checks = all.iter().map(|&other| (other, u64::from(other != promise))).collect();
+                assert_eq!(idle(&checks, &options), [promise], "{scenario}");
                 let alone = Options { servers: 1, ..options.clone() };
                 let is_excused = matches!(
                     promise,
                     Promise::Agreement | Promise::Votes | Promise::Durable | Promise::Lease
                 );
-                assert_eq!(idle(&judged, &alone).is_empty(), is_excused, "{scenario}");
+                assert_eq!(idle(&checks, &alone).is_empty(), is_excused, "{scenario}");
             }
             let short = Options { faults_ms: LONG_ENOUGH_MS - 1, ..options.clone() };
-            assert!(judges.none_was_idle(&short).is_ok());
-            assert!(judges.none_was_idle(&Options { pressure: 1, ..options.clone() }).is_ok());
+            assert!(checkers.none_was_idle(&short).is_ok());
+            assert!(checkers.none_was_idle(&Options { pressure: 1, ..options.clone() }).is_ok());
             let lonely = Options { clients: ENOUGH_CLIENTS - 1, ..options };
-            assert!(judges.none_was_idle(&lonely).is_ok());
+            assert!(checkers.none_was_idle(&lonely).is_ok());
         }
     }
 
     #[test]
-    fn every_promise_is_counted_but_those_that_are_judged_as_a_whole() {
-        let judged = Promises::default().judged();
+    fn every_promise_is_counted_unless_it_is_checked_once_per_run() {
+        let checks = Checkers::default().checks();
         for &promise in Promise::ALL {
             let is_whole = matches!(promise, Promise::Running | Promise::AtRest | Promise::Recovery);
-            assert_eq!(judged.contains_key(&promise), !is_whole, "{}", promise.name());
+            assert_eq!(checks.contains_key(&promise), !is_whole, "{}", promise.name());
         }
     }
 }

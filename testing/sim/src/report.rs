@@ -50,8 +50,8 @@ impl Summary {
     pub(crate) fn json(&self) -> serde_json::Value {
         let faults: BTreeMap<&str, u64> =
             self.total.faults.iter().map(|(kind, &count)| (kind.name(), count)).collect();
-        let judged: BTreeMap<&str, u64> =
-            self.total.judged.iter().map(|(promise, &count)| (promise.name(), count)).collect();
+        let checks: BTreeMap<&str, u64> =
+            self.total.checks.iter().map(|(promise, &count)| (promise.name(), count)).collect();
         let failed: Vec<_> = self
             .failed
             .iter()
@@ -70,7 +70,7 @@ impl Summary {
             "faults": faults,
             "rare": self.total.rare,
             "closed": self.total.closed,
-            "judged": judged,
+            "judged": checks,
         })
     }
 }
@@ -104,7 +104,7 @@ impl fmt::Display for Summary {
             "connections closed by servers",
             self.total.closed.iter().map(|(why, &count)| (why.as_str(), count)).collect(),
         )?;
-        table("judged", self.total.judged.iter().map(|(promise, &count)| (promise.name(), count)).collect())?;
+        table("judged", self.total.checks.iter().map(|(promise, &count)| (promise.name(), count)).collect())?;
         for (options, why) in &self.failed {
             writeln!(f, "FAILED {options}: {why}")?;
         }

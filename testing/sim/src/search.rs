@@ -18,7 +18,7 @@ const FURTHEST: Micros = 40_000_000;
 
 /// The cheapest known run that reaches a state.
 #[derive(Debug)]
-struct Way {
+struct Prefix {
     run: Arc<Options>,
     at: Micros,
     /// Number of events in that run.
@@ -32,8 +32,8 @@ pub struct Search {
     random: Random,
     /// Creates the run for a seed.
     run_of: Box<dyn Fn(u64) -> Options + Send>,
-    ways: Vec<Way>,
-    /// For each state, its index in `ways`.
+    prefixes: Vec<Prefix>,
+    /// For each state, its index in `prefixes`.
     states: BTreeMap<u64, usize>,
     /// Runs from an earlier search.
     earlier: Vec<Options>,
@@ -46,7 +46,7 @@ impl Search {
         Search {
             random: Random::new(seed),
             run_of: Box::new(run_of),
-            ways: Vec::new(),
+            prefixes: Vec::new(),
             states: BTreeMap::new(),
             earlier: Vec::new(),
         }
@@ -60,12 +60,12 @@ impl Search {
     /// Returns the command lines of the runs that reach a state, and of the runs of an earlier search that have not
     /// been repeated yet.
     pub fn kept(&self) -> BTreeSet<String> {
-        self.ways.iter().map(|way| &*way.run).chain(&self.earlier).map(Options::to_string).collect()
+        self.prefixes.iter().map(|prefix| &*prefix.run).chain(&self.earlier).map(Options::to_string).collect()
     }
 
     /// Returns the number of states reached.
     pub fn reached(&self) -> usize {
-        self.ways.len()
+        self.prefixes.len()
     }
 
     /// The next run.
@@ -74,24 +74,26 @@ impl Search {
             return options;
         }
         let new = (self.run_of)(self.random.number() >> 16);
-        if self.ways.is_empty() || self.random.chance(NEW_PERCENT) {
+        if self.prefixes.is_empty() || self.random.chance(NEW_PERCENT) {
             return new;
         }
-        let drawn = (0..DRAWN).map(|_| self.random.below(self.ways.len() as u64) as usize);
-        let best = drawn.min_by_key(|&at| self.ways[at].visits * self.ways[at].cost).expect("some are drawn");
-        let way = &mut self.ways[best];
-        way.visits += 1;
+        let drawn = (0..DRAWN).map(|_| self.random.below(self.prefixes.len() as u64) as usize);
+        let best = drawn
+            .min_by_key(|&at| self.prefixes[at].visits * self.prefixes[at].cost)
+            .expect("some are drawn");
+        let prefix = &mut self.prefixes[best];
+        prefix.visits += 1;
         if self.random.chance(50) {
             // The same ensemble and mix of faults may reach similar states.
             let turns = [self.random.between(1, 1_000_000)].into();
-            return Options { turns, faults_ms: new.faults_ms, ..Options::clone(&way.run) };
+            return Options { turns, faults_ms: new.faults_ms, ..Options::clone(&prefix.run) };
         }
         // Each branch needs its own time, because the time determines the new seed.
-        let turn = way.at + way.visits;
-        let turns = way.run.turns.range(..=way.at).copied().chain([turn]).collect();
+        let turn = prefix.at + prefix.visits;
+        let turns = prefix.run.turns.range(..=prefix.at).copied().chain([turn]).collect();
         // A stuck server is detected only if no later fault frees it.
         let further = new.faults_ms / self.random.pick(&[1, 4, 16]);
-        Options { turns, faults_ms: turn / 1_000 + further, ..Options::clone(&way.run) }
+        Options { turns, faults_ms: turn / 1_000 + further, ..Options::clone(&prefix.run) }
     }
 
     /// Records the outcome of a run.
@@ -105,13 +107,13 @@ impl Search {
         let (run, cost) = (Arc::new(options.clone()), outcome.events);
         for (state, at) in reached {
             let place = *self.states.entry(state).or_insert_with(|| {
-                self.ways.push(Way { run: Arc::clone(&run), at, cost, visits: 0 });
-                self.ways.len() - 1
+                self.prefixes.push(Prefix { run: Arc::clone(&run), at, cost, visits: 0 });
+                self.prefixes.len() - 1
             });
-            let way = &mut self.ways[place];
-            way.visits += 1;
-            if cost < way.cost {
-                (way.run, way.at, way.cost) = (Arc::clone(&run), at, cost);
+            let prefix = &mut self.prefixes[place];
+            prefix.visits += 1;
+            if cost < prefix.cost {
+                (prefix.run, prefix.at, prefix.cost) = (Arc::clone(&run), at, cost);
             }
         }
     }
@@ -135,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_go_on_from_the_rarest_state_by_the_cheapest_way() {
+    fn runs_branch_from_the_rarest_state_with_the_cheapest_run() {
         let mut search = Search::new(1, run_of);
         (100..200).for_each(|seed| search.learn(&run_of(seed), &reaching("common", 2_000_000, 10)));
         search.learn(&run_of(1), &reaching("rare", 3_000_000, 50));

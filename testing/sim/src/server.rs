@@ -19,13 +19,13 @@ use ostler_tree::{Member, Settings, State};
 use ostler_types::{LogIndex, NodeId};
 use ostler_wire::Limits;
 
-use crate::birth::{Newborn, line};
-use crate::bounds::Bounds;
+use crate::admission::AdmissionGate;
+use crate::bootstrap::{Discovering, line};
 use crate::client::SUPER;
-use crate::gate::Gate;
-use crate::steps::CoreSlot;
+use crate::interleaving::CoreSlot;
+use crate::limits::ServerLimits;
 use crate::trace::hashed;
-use crate::turns::NextTurn;
+use crate::wakeup::NextTurn;
 use crate::{Clock, Micros, Random};
 
 /// Length of a consensus tick, as in a real server.
@@ -42,7 +42,7 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 /// Id of the cluster that exists from the start.
 pub(crate) const CLUSTER: u64 = 0xc1;
 /// The log's clock at bootstrap, in Unix milliseconds.
-pub(crate) const FOUNDED_MS: i64 = 1_699_999_999_000;
+pub(crate) const BOOTSTRAP_MS: i64 = 1_699_999_999_000;
 
 /// Interval of the cleaner's scans for containers and TTL znodes, in milliseconds.
 pub(crate) const CLEANER_MS: u64 = 1_500;
@@ -57,11 +57,11 @@ pub(crate) struct Server {
     /// The disk's identity; a new disk has a new one.
     pub(crate) node: u64,
     /// Set if the disk is empty except for `node`, and belongs to no cluster yet.
-    pub(crate) is_unborn: bool,
+    pub(crate) is_uninitialized: bool,
     /// Set if the server is not an initial member.
     pub(crate) is_spare: bool,
     /// Set while the server runs uninitialized, in discovery.
-    pub(crate) newborn: Option<Newborn>,
+    pub(crate) discovering: Option<Discovering>,
     /// The id of the server's cluster, if it has one.
     pub(crate) cluster: u64,
     /// The machine is on.
@@ -71,7 +71,7 @@ pub(crate) struct Server {
     has_log_dir: bool,
     pub(crate) clock: Clock,
     /// Incarnation number of the process. Events for an earlier process are dropped.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     pub(crate) process: Option<Process>,
     /// When the process was started last.
     pub(crate) started: Micros,
@@ -88,7 +88,7 @@ pub(crate) struct Server {
     /// Set if the disk may be corrupt, or lack entries that this server has acknowledged.
     pub(crate) is_suspect: bool,
     /// Set if a snapshot was corrupted while the server ran. The server may detect that at its next start.
-    pub(crate) is_rotten: bool,
+    pub(crate) has_corrupt_snapshot: bool,
     /// The node id whose data was outdated, corrupt or discarded, until the server runs with a new node id.
     pub(crate) damaged: Option<u64>,
     /// The last entry of the most recently installed snapshot.
@@ -97,7 +97,7 @@ pub(crate) struct Server {
     pub(crate) copy: Option<(SimDisk, u64)>,
     /// The longest election timeout, from which the serving lease is computed.
     pub(crate) lease_ms: Millis,
-    pub(crate) bounds: Bounds,
+    pub(crate) bounds: ServerLimits,
     /// A planted bug: a new process has forgotten the vote of the last one.
     pub(crate) forgets_votes: bool,
     /// Set if the server keeps enough log that a slightly lagging follower needs no snapshot.
@@ -107,7 +107,7 @@ pub(crate) struct Server {
 }
 
 /// A message to the core.
-pub(crate) enum Mail {
+pub(crate) enum CoreMessage {
     Frontend(FrontendRequests),
     Persisted(u64),
     Frame {
@@ -177,7 +177,7 @@ pub(crate) struct Fetch {
     pub(crate) ticket: SnapshotTicket,
     pub(crate) file: IncomingSnapshot,
     /// Number of steps without progress.
-    pub(crate) fruitless: u32,
+    pub(crate) stalled_steps: u32,
 }
 
 /// Returns the checkers' record of an entry: its index, its term, and a hash.
@@ -193,7 +193,7 @@ pub(crate) struct Process {
     pub(crate) core: CoreSlot,
     pub(crate) state: SharedState,
     pub(crate) workers: Vec<Worker>,
-    pub(crate) mail: VecDeque<Mail>,
+    pub(crate) messages: VecDeque<CoreMessage>,
     pub(crate) next_turn: NextTurn,
     pub(crate) turns: CoreTurns,
     pub(crate) log: Log,
@@ -213,7 +213,7 @@ pub(crate) struct Process {
     /// The links that the core knows to be up, by node: the peer's index and the link's number.
     pub(crate) links: BTreeMap<u64, (usize, u64)>,
     /// The membership may have changed.
-    pub(crate) is_roster_stale: bool,
+    pub(crate) is_membership_stale: bool,
     /// The membership change that was pending at the previous tick.
     pub(crate) pending: Option<LogIndex>,
     /// The term and vote last handed to the log.
@@ -223,7 +223,7 @@ pub(crate) struct Process {
     /// Set once the server has received a snapshot to install.
     pub(crate) has_installed: bool,
     /// Admission control for writes.
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) gate: Arc<AdmissionGate>,
     /// The log as it was handed to the disk.
     pub(crate) mirror: Mirror,
     /// Data recovered at the start: term, vote, and the last entry of the snapshot.
@@ -248,18 +248,18 @@ pub(crate) fn hash_entry(kind: EntryKind, data: &[u8]) -> u64 {
 }
 
 impl Server {
-    pub(crate) fn new(id: u8, bounds: Bounds, random: &mut Random) -> Server {
+    pub(crate) fn new(id: u8, bounds: ServerLimits, random: &mut Random) -> Server {
         Server {
             id,
             node: random.number() | 1,
             disk: SimDisk::new(random.number()),
             has_log_dir: random.chance(30),
             clock: Clock::new(random),
-            life: 0,
+            incarnation: 0,
             process: None,
-            is_unborn: false,
+            is_uninitialized: false,
             is_spare: false,
-            newborn: None,
+            discovering: None,
             cluster: 0,
             is_powered: true,
             started: 0,
@@ -269,7 +269,7 @@ impl Server {
             may_fail: false,
             short_until: 0,
             is_suspect: false,
-            is_rotten: false,
+            has_corrupt_snapshot: false,
             damaged: None,
             installed: None,
             copy: None,
@@ -294,7 +294,7 @@ impl Server {
         let home = self.home();
         let member =
             |(&id, &node): (&u8, &u64)| (id.into(), Member { node: Some(NodeId(node)), spec: line(id) });
-        let mut state = ostler_node::founded(members.iter().map(member).collect(), 7, FOUNDED_MS);
+        let mut state = ostler_node::founded(members.iter().map(member).collect(), 7, BOOTSTRAP_MS);
         let data_dir = home.open().map_err(|error| error.to_string())?;
         ostler_node::write_founding(&data_dir, self.identity(), &mut state, home.log, 0)
             .map_err(|error| error.to_string())
@@ -304,13 +304,14 @@ impl Server {
     pub(crate) fn wipe(&mut self, random: &mut Random) {
         self.disk = SimDisk::new(random.number());
         self.node = random.number() | 1;
-        (self.is_unborn, self.is_suspect, self.is_rotten, self.may_fail) = (true, false, false, false);
+        (self.is_uninitialized, self.is_suspect, self.has_corrupt_snapshot, self.may_fail) =
+            (true, false, false, false);
         self.damaged = None;
     }
 
     /// Returns whether no process is running.
     pub(crate) fn is_down(&self) -> bool {
-        self.process.is_none() && self.newborn.is_none()
+        self.process.is_none() && self.discovering.is_none()
     }
 
     /// Returns the server's data paths.
@@ -364,7 +365,7 @@ impl Server {
         let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
         let lease = Arc::new(Lease::new(self.lease_ms));
         let recorder = Arc::new(Recorder::new(self.bounds.recorder));
-        let gate = Arc::new(Gate::default());
+        let gate = Arc::new(AdmissionGate::default());
         let (mut workers, mut inboxes) = (Vec::new(), Vec::new());
         for number in 0..frontends {
             let inbox = Arc::new(Inbox::default());
@@ -404,7 +405,7 @@ impl Server {
             core: core.into(),
             state,
             workers,
-            mail: VecDeque::new(),
+            messages: VecDeque::new(),
             next_turn: NextTurn::default(),
             turns: CoreTurns::new(TICK_MS, now),
             log,
@@ -416,7 +417,7 @@ impl Server {
             writing: None,
             fetch: None,
             fetches: 0,
-            is_roster_stale: false,
+            is_membership_stale: false,
             pending: None,
             voted: (started_on.0, started_on.1),
             has_reported: false,
@@ -462,7 +463,7 @@ impl Server {
     fn frontend_settings(
         &self,
         max_frame: usize,
-        gate: Arc<Gate>,
+        gate: Arc<AdmissionGate>,
         lease: Arc<Lease>,
         recorder: Arc<Recorder>,
         random: &mut Random,
@@ -502,7 +503,7 @@ impl Process {
         // On a real server a thread prepares segments. Here this call does, and it also clears the bytes of a failed
         // append.
         let _ = self.log.prepare_spare();
-        self.gate.has_room()
+        self.gate.has_capacity()
     }
 
     /// Records the entries that the log will hold after a round: its entries, by index, following the snapshot that it

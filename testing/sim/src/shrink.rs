@@ -14,8 +14,7 @@ const EARLY_SNAPSHOTS: u64 = 20;
 /// Searches for a smaller run with the same kind of failure: fewer faults, clients and servers, less time, and if
 /// necessary another seed. Tries at most `runs` runs. Returns the one with the shortest trace.
 pub fn shrink(failure: Failure, runs: u32) -> Failure {
-    let mut shrinking =
-        Shrinking { kind: kind_of(&failure.why), best: failure, runs, tried: BTreeSet::new() };
+    let mut shrinking = Shrinker { kind: kind_of(&failure.why), best: failure, runs, tried: BTreeSet::new() };
     shrinking.leave_out();
     for seed in 0..u64::from(runs) {
         if shrinking.best.outcome.lines > FEW_LINES && shrinking.try_seed(seed) {
@@ -25,14 +24,14 @@ pub fn shrink(failure: Failure, runs: u32) -> Failure {
     shrinking.best
 }
 
-struct Shrinking {
+struct Shrinker {
     kind: String,
     best: Failure,
     runs: u32,
     tried: BTreeSet<String>,
 }
 
-impl Shrinking {
+impl Shrinker {
     /// Runs `options`, and keeps the result if it fails in the same way with a trace that is no longer. Returns whether
     /// it did.
     fn attempt(&mut self, options: Options) -> bool {

@@ -6,9 +6,9 @@ use ostler_replication::{Nodes, SnapshotOffer};
 use ostler_types::{LogIndex, Term};
 
 use crate::Micros;
-use crate::faults::Moment;
-use crate::promises::{Verdict, broken};
-use crate::server::{Fetch, Mail, Writing};
+use crate::faults::Trigger;
+use crate::promises::{CheckResult, violation};
+use crate::server::{CoreMessage, Fetch, Writing};
 use crate::world::{Event, World};
 
 /// Tree slots per slice: few, so that writes interleave.
@@ -21,29 +21,29 @@ const SLOW_US: Micros = 200_000;
 /// Number of snapshots retained.
 const RETAIN: usize = 2;
 /// Attempts without progress after which a download is aborted.
-const FRUITLESS: u32 = 10;
+const MAX_STALLED_STEPS: u32 = 10;
 
 impl World {
     /// Starts a snapshot of the current state, whose last entry is `last`.
     pub(crate) fn begin_snapshot(&mut self, server: usize, last: (LogIndex, Term), membership: Nodes) {
         let slow_slices = self.random.chance(SLOW_PERCENT).then(|| self.random.between(1, SLOW_SLICES));
-        let (identity, life) = (self.servers[server].identity(), self.servers[server].life);
+        let (identity, incarnation) = (self.servers[server].identity(), self.servers[server].incarnation);
         let process = self.servers[server].process.as_mut().expect("the process is running");
         let digest = process.state.read().agreement_digest();
         let request = SnapshotRequest::begin(&mut process.state.write(), last, membership);
         process.writing =
             Some(Writing { snapshot: SnapshotInProgress::new(request, identity, 0), slow_slices, digest });
         self.note(format_args!("s{} snapshot of {} begun", server + 1, last.0));
-        self.moment(server, Moment::Snapshot);
-        self.at(500, Event::SnapshotStep { server, life });
+        self.trigger(server, Trigger::Snapshot);
+        self.at(500, Event::SnapshotStep { server, incarnation });
     }
 
     /// Writes the next slice of the snapshot.
     pub(crate) fn snapshot_step(&mut self, server: usize) {
         let machine = &self.servers[server];
-        let life = machine.life;
+        let incarnation = machine.incarnation;
         if machine.stalled_until > self.now {
-            return self.at_time(machine.stalled_until, Event::SnapshotStep { server, life });
+            return self.at_time(machine.stalled_until, Event::SnapshotStep { server, incarnation });
         }
         if self.is_snapshot_awaited(server) {
             self.trouble(self.now + SLOW_US);
@@ -60,17 +60,17 @@ impl World {
         match writing.snapshot.write(&process.store, &process.state, slots) {
             Ok(Written::More) => {
                 process.writing = Some(writing);
-                self.at(pause, Event::SnapshotStep { server, life });
+                self.at(pause, Event::SnapshotStep { server, incarnation });
             }
             Ok(Written::Whole(offer)) => {
                 if writing.slow_slices.is_some() {
-                    let result = self.judge_snapshot(server, offer.index, writing.digest);
+                    let result = self.check_snapshot(server, offer.index, writing.digest);
                     self.check(result);
                 }
                 self.snapshot_written(server, offer);
             }
             // Another snapshot has replaced the state.
-            Ok(Written::GivenUp) => self.mail(server, Mail::SnapshotFailed),
+            Ok(Written::GivenUp) => self.send_to_core(server, CoreMessage::SnapshotFailed),
             Err(error) => self.snapshot_failed(server, &error.to_string()),
         }
     }
@@ -82,7 +82,7 @@ impl World {
 
     /// Reads a new snapshot back, since few are ever read otherwise. It must hold the state of its entry, whatever was
     /// applied while it was written.
-    fn judge_snapshot(&self, server: usize, index: LogIndex, digest: u64) -> Verdict {
+    fn check_snapshot(&self, server: usize, index: LogIndex, digest: u64) -> CheckResult {
         let store = &self.servers[server].process.as_ref().expect("the process is running").store;
         // Its disk may be failing.
         let mut all = store.list().into_iter().flatten().flatten();
@@ -90,14 +90,14 @@ impl World {
         let Ok(reader) = store.read(&info) else { return Ok(()) };
         match ostler_node::restore(reader, &info, 0, &mut |_| {}) {
             Ok(state) if state.agreement_digest() != digest => {
-                broken!(
+                violation!(
                     State,
                     "server {} has written a snapshot of another state than after entry {index}",
                     server + 1
                 )
             }
             Err(why @ (DataError::Snapshot { .. } | DataError::Inconsistent(_))) => {
-                broken!(State, "server {} has written an unusable snapshot: {why}", server + 1)
+                violation!(State, "server {} has written an unusable snapshot: {why}", server + 1)
             }
             _ => Ok(()),
         }
@@ -114,8 +114,8 @@ impl World {
             return self.disk_failed(server, "purging");
         }
         self.outcome.snapshots += 1;
-        self.may_rehearse(server, 200);
-        self.mail(server, Mail::SnapshotWritten(offer));
+        self.may_try_power_cut(server, 200);
+        self.send_to_core(server, CoreMessage::SnapshotWritten(offer));
     }
 
     fn snapshot_failed(&mut self, server: usize, why: &str) {
@@ -124,13 +124,13 @@ impl World {
         }
         self.rare("snapshots that failed");
         self.note(format_args!("s{} cannot write a snapshot: {why}", server + 1));
-        self.mail(server, Mail::SnapshotFailed);
+        self.send_to_core(server, CoreMessage::SnapshotFailed);
     }
 
     /// Begins to fetch a snapshot and drops an earlier fetch.
     pub(crate) fn fetch(&mut self, server: usize, from: u64, offer: SnapshotOffer) {
         let ticket = ticket_from(&offer).expect("a server has made it");
-        self.moment(server, Moment::Fetch);
+        self.trigger(server, Trigger::Fetch);
         let process = self.servers[server].process.as_mut().expect("the process is running");
         // This removes the file of the earlier fetch.
         process.fetch = None;
@@ -138,20 +138,20 @@ impl World {
             Ok(file) => {
                 process.fetches += 1;
                 let number = process.fetches;
-                process.fetch = Some(Fetch { from, offer, ticket, file, fruitless: 0 });
-                let life = self.servers[server].life;
-                self.at(1_000, Event::FetchStep { server, life, number });
+                process.fetch = Some(Fetch { from, offer, ticket, file, stalled_steps: 0 });
+                let incarnation = self.servers[server].incarnation;
+                self.at(1_000, Event::FetchStep { server, incarnation, number });
             }
             Err(error) if self.servers[server].disk.crashed() => {
                 self.disk_failed(server, &error.to_string());
             }
-            Err(_) => self.mail(server, Mail::FetchFailed(offer.index)),
+            Err(_) => self.send_to_core(server, CoreMessage::FetchFailed(offer.index)),
         }
     }
 
     /// Downloads the next piece of a snapshot, or adopts the complete file.
     pub(crate) fn fetch_step(&mut self, server: usize, number: u64) {
-        let life = self.servers[server].life;
+        let incarnation = self.servers[server].incarnation;
         let process = self.servers[server].process.as_mut().expect("the process is running");
         if process.fetches != number {
             return;
@@ -167,13 +167,13 @@ impl World {
         });
         let sender = sender.filter(|&sender| !self.is_blocked(server, sender));
         let Some(sender) = sender else {
-            fetch.fruitless += 1;
-            if fetch.fruitless > FRUITLESS {
+            fetch.stalled_steps += 1;
+            if fetch.stalled_steps > MAX_STALLED_STEPS {
                 self.rare("snapshot fetches given up");
-                return self.mail(server, Mail::FetchFailed(index));
+                return self.send_to_core(server, CoreMessage::FetchFailed(index));
             }
             self.servers[server].process.as_mut().expect("the process is running").fetch = Some(fetch);
-            return self.at(200_000, Event::FetchStep { server, life, number });
+            return self.at(200_000, Event::FetchStep { server, incarnation, number });
         };
         // Large snapshots take no longer.
         let most = (fetch.ticket.file_bytes / 20).max(16 << 10);
@@ -187,7 +187,7 @@ impl World {
         if read == 0 {
             // Purged meanwhile, or corrupt.
             self.rare("snapshots that were gone");
-            return self.mail(server, Mail::FetchFailed(index));
+            return self.send_to_core(server, CoreMessage::FetchFailed(index));
         }
         let left = (fetch.ticket.file_bytes - fetch.file.bytes_written()) as usize;
         if let Err(error) = fetch.file.push(&bytes[..read.min(left)]) {
@@ -195,14 +195,14 @@ impl World {
                 return self.disk_failed(server, &error.to_string());
             }
             self.rare("snapshot fetches that found no room");
-            return self.mail(server, Mail::FetchFailed(index));
+            return self.send_to_core(server, CoreMessage::FetchFailed(index));
         }
-        fetch.fruitless = 0;
-        let way = self.links.way(sender, server);
-        let extra = if way.slow.0 > self.now { way.slow.1 } else { 0 };
+        fetch.stalled_steps = 0;
+        let path = self.links.path(sender, server);
+        let extra = if path.slow.0 > self.now { path.slow.1 } else { 0 };
         let delay = self.random.between(500, 60_000) + extra;
         self.servers[server].process.as_mut().expect("the process is running").fetch = Some(fetch);
-        self.at(delay, Event::FetchStep { server, life, number });
+        self.at(delay, Event::FetchStep { server, incarnation, number });
     }
 
     /// Verifies a downloaded snapshot, makes it durable, and reads it.
@@ -218,18 +218,18 @@ impl World {
             return self.disk_failed(server, "taking over a snapshot");
         }
         self.trouble(self.now);
-        let mail = match adopted {
+        let message = match adopted {
             Ok(state) => {
-                self.moment(server, Moment::Install);
-                Mail::Fetched { index: offer.index, state: Box::new(state) }
+                self.trigger(server, Trigger::Install);
+                CoreMessage::Fetched { index: offer.index, state: Box::new(state) }
             }
             Err(DataError::Inconsistent(why)) => return self.fail(why),
             Err(why) => {
                 self.rare("fetched snapshots of no use");
                 self.note(format_args!("s{} cannot use a snapshot: {why}", server + 1));
-                Mail::FetchFailed(LogIndex(ticket.index))
+                CoreMessage::FetchFailed(LogIndex(ticket.index))
             }
         };
-        self.mail(server, mail);
+        self.send_to_core(server, message);
     }
 }

@@ -6,37 +6,37 @@ use std::fmt::Arguments;
 
 use ostler_engine::CoreStatus;
 
-use crate::birth::say_new;
-use crate::bounds::Bounds;
+use crate::bootstrap::declare_new_ensemble;
 use crate::client::Client;
+use crate::coverage::Coverage;
 use crate::faults::{Fault, Faults, Kind};
+use crate::limits::ServerLimits;
 use crate::network::{Links, NewLink, Socket};
 use crate::program::Program;
-use crate::promises::{Broken, Promises};
-use crate::reach::Reach;
+use crate::promises::{Checkers, Violation};
 use crate::server::{CLUSTER, Server};
 use crate::{Failure, Micros, Options, Outcome, Random, Scenario, Trace};
 
 /// An event in the queue.
 pub(crate) enum Event {
     /// Run an iteration of a server's core.
-    CoreTurn { server: usize, life: u64 },
+    CoreTurn { server: usize, incarnation: u64 },
     /// Run an iteration of a frontend.
-    FrontendTurn { server: usize, life: u64, frontend: usize },
+    FrontendTurn { server: usize, incarnation: u64, frontend: usize },
     /// A server's disk has finished a round.
-    LogDone { server: usize, life: u64 },
+    LogDone { server: usize, incarnation: u64 },
     /// Recheck the free space of a full disk.
-    SpaceLook { server: usize, life: u64 },
+    PollDiskSpace { server: usize, incarnation: u64 },
     /// Run a step of the snapshot thread.
-    SnapshotStep { server: usize, life: u64 },
+    SnapshotStep { server: usize, incarnation: u64 },
     /// Run a step of a snapshot download.
-    FetchStep { server: usize, life: u64, number: u64 },
+    FetchStep { server: usize, incarnation: u64, number: u64 },
     /// An uninitialized server sends its discovery messages.
-    Introduce { server: usize, life: u64 },
+    Discovery { server: usize, incarnation: u64 },
     /// Frames arrive at a server.
     Frames { from: usize, to: usize },
     /// A server learns that its link to another one is lost.
-    LinkDown { from: usize, to: usize, link: u64, life: u64 },
+    LinkDown { from: usize, to: usize, link: u64, incarnation: u64 },
     /// A server dials another one.
     Dial { from: usize, to: usize, number: u64 },
     /// A link is established. Boxed to keep queued events small.
@@ -54,44 +54,44 @@ pub(crate) enum Event {
     /// Run an iteration of a program.
     ProgramTurn { program: usize, number: u64 },
     /// The expiry checker polls all sessions.
-    SessionsLook,
+    PollSessions,
     /// A fault begins or ends.
     Fault(Fault),
 }
 
 /// An event and its time. Simultaneous events run in the order in which they were scheduled.
-struct Planned {
+struct ScheduledEvent {
     at: Micros,
     number: u64,
     event: Event,
 }
 
-impl Ord for Planned {
-    fn cmp(&self, other: &Planned) -> Ordering {
+impl Ord for ScheduledEvent {
+    fn cmp(&self, other: &ScheduledEvent) -> Ordering {
         (self.at, self.number).cmp(&(other.at, other.number))
     }
 }
 
-impl PartialOrd for Planned {
-    fn partial_cmp(&self, other: &Planned) -> Option<Ordering> {
+impl PartialOrd for ScheduledEvent {
+    fn partial_cmp(&self, other: &ScheduledEvent) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Planned {
-    fn eq(&self, other: &Planned) -> bool {
+impl PartialEq for ScheduledEvent {
+    fn eq(&self, other: &ScheduledEvent) -> bool {
         self.number == other.number
     }
 }
 
-impl Eq for Planned {}
+impl Eq for ScheduledEvent {}
 
 /// A whole ensemble with its clients. See the module's documentation.
 pub(crate) struct World {
     pub(crate) options: Options,
     pub(crate) now: Micros,
     pub(crate) random: Random,
-    queue: BinaryHeap<Reverse<Planned>>,
+    queue: BinaryHeap<Reverse<ScheduledEvent>>,
     queued: u64,
     pub(crate) trace: Trace,
     pub(crate) servers: Vec<Server>,
@@ -106,7 +106,7 @@ pub(crate) struct World {
     pub(crate) sockets: Vec<Socket>,
     pub(crate) clients: Vec<Client>,
     pub(crate) programs: Vec<Program>,
-    pub(crate) promises: Promises,
+    pub(crate) promises: Checkers,
     /// For each checker, the last time that a client tried to exercise it after the fault phase.
     pub(crate) drilled: BTreeMap<crate::Promise, Micros>,
     /// The clusters that empty servers have bootstrapped: at most one, unless an operator has declared the ensemble
@@ -116,7 +116,7 @@ pub(crate) struct World {
     pub(crate) writing: Option<u64>,
     /// Set if an operator has declared the ensemble new on one server.
     pub(crate) is_new_ensemble: bool,
-    pub(crate) failure: Option<Broken>,
+    pub(crate) failure: Option<Violation>,
     /// The largest factor by which servers slowed their elections down.
     pub(crate) slowness: u64,
     /// Arrival time, at the client's machine, of the data being read.
@@ -127,7 +127,7 @@ pub(crate) struct World {
     pub(crate) is_quiet: bool,
     /// The end of the last fault of servers or their network.
     pub(crate) trouble_until: Micros,
-    pub(crate) reach: Reach,
+    pub(crate) reach: Coverage,
     pub(crate) outcome: Outcome,
 }
 
@@ -137,7 +137,7 @@ impl World {
         let faults = Faults::new(&options, &mut random);
         let spares = u8::from(faults.mix.has(Kind::Reconfig));
         let servers: Vec<Server> = (1..=options.servers + spares)
-            .map(|id| Server::new(id, Bounds::of(&options), &mut random))
+            .map(|id| Server::new(id, ServerLimits::of(&options), &mut random))
             .collect();
         // Usually ample, sometimes small enough to fill up.
         let queue_bytes = random.pick(&[64 << 20, 64 << 20, 64 << 10]);
@@ -163,7 +163,7 @@ impl World {
             sockets: Vec::new(),
             clients: Vec::new(),
             programs: Vec::new(),
-            promises: Promises::default(),
+            promises: Checkers::default(),
             drilled: BTreeMap::new(),
             clusters: BTreeSet::new(),
             writing: None,
@@ -174,7 +174,7 @@ impl World {
             is_calm: false,
             is_quiet: false,
             trouble_until: 0,
-            reach: Reach::default(),
+            reach: Coverage::default(),
             outcome: Outcome::default(),
             options,
         };
@@ -185,26 +185,26 @@ impl World {
 
     /// Bootstraps a cluster, or leaves that to the servers, and starts them.
     fn begin_ensemble(&mut self) {
-        let founders = usize::from(self.options.servers);
-        let is_founded = self.random.chance(70) || self.options.scenario == Scenario::LeaderChanges;
-        let members = self.servers[..founders].iter().map(|server| (server.id, server.node)).collect();
-        for server in &mut self.servers[..founders] {
-            server.is_unborn = !is_founded;
-            if is_founded {
+        let initial_members = usize::from(self.options.servers);
+        let is_bootstrapped = self.random.chance(70) || self.options.scenario == Scenario::LeaderChanges;
+        let members = self.servers[..initial_members].iter().map(|server| (server.id, server.node)).collect();
+        for server in &mut self.servers[..initial_members] {
+            server.is_uninitialized = !is_bootstrapped;
+            if is_bootstrapped {
                 server.found(CLUSTER, &members).expect("a new disk can be used");
             }
         }
-        for spare in &mut self.servers[founders..] {
-            (spare.is_spare, spare.is_unborn) = (true, true);
+        for spare in &mut self.servers[initial_members..] {
+            (spare.is_spare, spare.is_uninitialized) = (true, true);
         }
         self.plant();
         // In some runs an initial member starts late, and an operator declares the ensemble new on another, so that it
         // need not wait.
-        let late = (!is_founded && founders > 2 && self.random.chance(50))
-            .then(|| self.random.below(founders as u64) as usize);
+        let late = (!is_bootstrapped && initial_members > 2 && self.random.chance(50))
+            .then(|| self.random.below(initial_members as u64) as usize);
         self.is_new_ensemble = late.is_some();
         if let Some(late) = late {
-            say_new(&self.servers[(late + founders - 1) % founders]);
+            declare_new_ensemble(&self.servers[(late + initial_members - 1) % initial_members]);
         }
         for server in 0..self.servers.len() {
             if late == Some(server) {
@@ -246,7 +246,7 @@ impl World {
             let Some(Reverse(next)) = self.queue.pop() else { break };
             self.now = next.at;
             self.outcome.events += 1;
-            self.happen(next.event);
+            self.dispatch(next.event);
         }
         self.now = self.now.max(end);
     }
@@ -258,7 +258,7 @@ impl World {
 
     pub(crate) fn at_time(&mut self, at: Micros, event: Event) {
         self.queued += 1;
-        self.queue.push(Reverse(Planned { at: at.max(self.now), number: self.queued, event }));
+        self.queue.push(Reverse(ScheduledEvent { at: at.max(self.now), number: self.queued, event }));
     }
 
     pub(crate) fn note(&mut self, what: Arguments<'_>) {
@@ -266,29 +266,29 @@ impl World {
     }
 
     /// Records the violation of a promise.
-    pub(crate) fn fail(&mut self, broken: impl Into<Broken>) {
+    pub(crate) fn fail(&mut self, violation: impl Into<Violation>) {
         if self.failure.is_none() {
-            let broken = broken.into();
-            self.note(format_args!("FAILED: {}: {}", broken.promise.name(), broken.why));
-            self.failure = Some(broken);
+            let violation = violation.into();
+            self.note(format_args!("FAILED: {}: {}", violation.promise.name(), violation.why));
+            self.failure = Some(violation);
         }
     }
 
-    pub(crate) fn check(&mut self, result: Result<(), impl Into<Broken>>) {
-        if let Err(broken) = result {
-            self.fail(broken);
+    pub(crate) fn check(&mut self, result: Result<(), impl Into<Violation>>) {
+        if let Err(violation) = result {
+            self.fail(violation);
         }
     }
 
     /// Returns whether this incarnation of a server's process is still running.
-    pub(crate) fn lives(&self, server: usize, life: u64) -> bool {
-        self.servers[server].life == life && self.servers[server].process.is_some()
+    pub(crate) fn is_current_process(&self, server: usize, incarnation: u64) -> bool {
+        self.servers[server].incarnation == incarnation && self.servers[server].process.is_some()
     }
 
     /// Counts a rarely reached branch.
     pub(crate) fn rare(&mut self, what: &'static str) {
         *self.outcome.rare.entry(what).or_default() += 1;
-        self.reaches(None, what);
+        self.record_step(None, what);
     }
 
     /// Adds the counters of a core that stops.
@@ -301,21 +301,21 @@ impl World {
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         // Events for a paused process are deferred. Its sockets keep filling, because the kernel serves them.
-        if let Event::CoreTurn { server, life }
-        | Event::FrontendTurn { server, life, .. }
-        | Event::LogDone { server, life }
-        | Event::SpaceLook { server, life }
-        | Event::SnapshotStep { server, life }
-        | Event::FetchStep { server, life, .. }
-        | Event::Introduce { server, life } = event
+        if let Event::CoreTurn { server, incarnation }
+        | Event::FrontendTurn { server, incarnation, .. }
+        | Event::LogDone { server, incarnation }
+        | Event::PollDiskSpace { server, incarnation }
+        | Event::SnapshotStep { server, incarnation }
+        | Event::FetchStep { server, incarnation, .. }
+        | Event::Discovery { server, incarnation } = event
         {
             let machine = &self.servers[server];
-            let is_there = if matches!(event, Event::Introduce { .. }) {
-                machine.life == life && machine.newborn.is_some()
+            let is_there = if matches!(event, Event::Discovery { .. }) {
+                machine.incarnation == incarnation && machine.discovering.is_some()
             } else {
-                self.lives(server, life)
+                self.is_current_process(server, incarnation)
             };
             if !is_there {
                 return;
@@ -328,12 +328,12 @@ impl World {
             Event::CoreTurn { server, .. } => self.core_turn(server),
             Event::FrontendTurn { server, frontend, .. } => self.frontend_turn(server, frontend),
             Event::LogDone { server, .. } => self.log_done(server),
-            Event::SpaceLook { server, .. } => self.watch_space(server),
+            Event::PollDiskSpace { server, .. } => self.watch_space(server),
             Event::SnapshotStep { server, .. } => self.snapshot_step(server),
             Event::FetchStep { server, number, .. } => self.fetch_step(server, number),
-            Event::Introduce { server, .. } => self.introduce(server),
+            Event::Discovery { server, .. } => self.introduce(server),
             Event::Frames { from, to } => self.frames_arrive(from, to),
-            Event::LinkDown { from, to, link, life } => self.link_down(from, to, link, life),
+            Event::LinkDown { from, to, link, incarnation } => self.link_down(from, to, link, incarnation),
             Event::Dial { from, to, number } => self.dial(from, to, number),
             Event::LinkUp(link) => self.link_up(*link),
             Event::LinkDead { from, to, link } => self.link_dead(from, to, link),
@@ -348,7 +348,7 @@ impl World {
                 self.client_turn(client, number);
             }
             Event::ProgramTurn { program, number } => self.program_turn(program, number),
-            Event::SessionsLook => self.look_at_sessions(),
+            Event::PollSessions => self.poll_sessions(),
             Event::Fault(fault) => self.fault(fault),
         }
     }
@@ -373,7 +373,7 @@ impl World {
         self.outcome.entries = self.promises.history.len() as u64;
         match self.failure {
             None => Ok(self.outcome),
-            Some(Broken { promise, why }) => Err(Box::new(Failure {
+            Some(Violation { promise, why }) => Err(Box::new(Failure {
                 options: self.options,
                 promise,
                 why: format!("{}: {why}", promise.name()),

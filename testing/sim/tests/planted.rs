@@ -104,12 +104,12 @@ fn the_search_finds_a_rare_bug() {
 }
 
 #[test]
-fn every_judge_has_its_bug() {
-    let judged: BTreeSet<Promise> = BUGS.iter().map(|bug| bug.promise).collect();
+fn every_checker_has_a_planted_bug() {
+    let checks: BTreeSet<Promise> = BUGS.iter().map(|bug| bug.promise).collect();
     // Diverging logs would need a bug in the consensus library.
     let without = [Promise::History];
     for promise in Promise::ALL {
-        assert_eq!(judged.contains(promise), !without.contains(promise), "{}", promise.name());
+        assert_eq!(checks.contains(promise), !without.contains(promise), "{}", promise.name());
     }
 }
 

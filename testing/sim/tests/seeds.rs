@@ -1,6 +1,6 @@
 //! A few short runs of every scenario. `cargo run -p ostler-sim --release -- --seeds 1000 --jobs 2` runs more.
 
-use ostler_sim::{Aim, Kind, Options, Scenario, run};
+use ostler_sim::{Kind, Options, Scenario, TriggeredFault, run};
 
 /// Executes a run and returns its trace hash. Panics with the end of the trace if a promise is violated.
 fn keeps_its_promises(options: Options) -> u64 {
@@ -41,7 +41,7 @@ fn runs_under_pressure_keep_the_promises_and_are_repeated_by_their_seeds() {
 }
 
 #[test]
-fn pressure_brings_more_faults_and_a_turn_forgets_what_was_reached_before() {
+fn pressure_adds_faults_and_a_reseed_resets_coverage() {
     let usual = Options { faults_ms: 12_000, clients: 2, programs: 0, ..Options::of(Scenario::Chaos, 5) };
     let pressed = Options { pressure: 16, ..usual.clone() };
     let turned = Options { turns: [6_000_000].into(), ..pressed.clone() };
@@ -80,8 +80,8 @@ fn a_majority_is_lost_only_when_there_is_an_ensemble() {
 }
 
 #[test]
-fn a_fault_waits_for_its_moment_and_a_turn_leaves_alone_what_came_before() {
-    let aim: Aim = "crash@lead.0+1000".parse().unwrap();
+fn a_fault_waits_for_its_trigger_and_a_reseed_keeps_earlier_events() {
+    let aim: TriggeredFault = "crash@lead.0+1000".parse().unwrap();
     let options = Options { faults_ms: 6_000, aims: [aim].into(), ..Options::of(Scenario::Calm, 12) };
     assert!(options.to_string().ends_with("--aim crash@lead.0+1000"), "{options}");
     let first = run(options.clone(), false).unwrap();

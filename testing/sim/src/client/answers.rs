@@ -5,13 +5,13 @@ use ostler_wire::keeper::{self, KeeperOp, OUT_OF_MEMORY};
 use ostler_wire::multi::{OpResult, ReadOp};
 use ostler_wire::{Limits, OpCode, ReplyHeader, Request, Response};
 
-use super::workload::{self, Mark, PAIR, What};
+use super::workload::{self, PAIR, Purpose, RequestTag};
 use super::{Sent, header_of};
 use crate::promises::answers::Answered;
-use crate::promises::chronicle::NO_AUTH;
+use crate::promises::model::NO_AUTH;
 use crate::promises::view::Reader;
 use crate::promises::watches::{Kind, Table};
-use crate::promises::{Verdict, broken};
+use crate::promises::{CheckResult, violation};
 use crate::world::World;
 
 const NO_LIMIT: Limits = Limits { max_field_bytes: usize::MAX };
@@ -21,12 +21,12 @@ impl World {
         let Some((header, body)) = header_of(payload) else {
             return self.fail(format!("client {client} cannot read a frame"));
         };
-        if let Err(broken) = self.judge_frame(client, header, body) {
-            self.fail(broken);
+        if let Err(violation) = self.check_frame(client, header, body) {
+            self.fail(violation);
         }
     }
 
-    fn judge_frame(&mut self, client: usize, header: ReplyHeader, body: &[u8]) -> Verdict {
+    fn check_frame(&mut self, client: usize, header: ReplyHeader, body: &[u8]) -> CheckResult {
         if self.clients[client].is_read_only {
             self.read_only_shown(client);
         }
@@ -36,7 +36,7 @@ impl World {
             self.promises.view.shown(client, zxid, self.clients[client].shown)?;
             self.clients[client].shown = zxid;
         }
-        let judges = &mut self.promises;
+        let checkers = &mut self.promises;
         let state = &mut self.clients[client];
         if xid == Xid::NOTIFICATION {
             let event = ostler_wire::WatchEvent::decode(body)
@@ -45,15 +45,14 @@ impl World {
             let sets_watches = |sent: &Sent| matches!(sent.op, OpCode::SetWatches | OpCode::SetWatches2);
             // While a server is receiving a long setWatches, events carry no zxid (invariant 7a).
             let is_hidden = zxid <= 0 && !state.is_rearming && state.pending.iter().any(sets_watches);
-            let zxid =
-                if is_hidden { state.table.next_event(&judges.chronicle).unwrap_or(zxid) } else { zxid };
-            return judges.watches.event(client, &mut state.table, zxid, change, &judges.chronicle);
+            let zxid = if is_hidden { state.table.next_event(&checkers.model).unwrap_or(zxid) } else { zxid };
+            return checkers.watches.event(client, &mut state.table, zxid, change, &checkers.model);
         }
         if xid == Xid::SET_WATCHES {
             state.is_rearming = false;
-            judges.watches.returned(client, &mut state.table, zxid, &judges.chronicle)?;
+            checkers.watches.returned(client, &mut state.table, zxid, &checkers.model)?;
         } else if zxid > 0 {
-            judges.watches.shown(client, &mut state.table, zxid, &judges.chronicle)?;
+            checkers.watches.shown(client, &mut state.table, zxid, &checkers.model)?;
         }
         if zxid > 0 {
             state.last_zxid = zxid;
@@ -64,7 +63,7 @@ impl World {
             Xid::AUTH => Err(format!("client {client}: authentication fails"))?,
             _ => {
                 let expected = state.pending.front().map(|sent| sent.xid);
-                judges.fifo.answered(client, xid.0, expected)?;
+                checkers.fifo.answered(client, xid.0, expected)?;
                 let sent = state.pending.pop_front().expect("checked above");
                 self.outcome.answers += 1;
                 self.answered(client, &sent, header, body)?;
@@ -85,10 +84,10 @@ impl World {
         sent: &Sent,
         header: ReplyHeader,
         body: &[u8],
-    ) -> Verdict {
+    ) -> CheckResult {
         let (zxid, now) = (header.zxid.0, self.now);
         let error = self.error_of(client, sent, header);
-        if let What::KeepersReads(op) = sent.what {
+        if let Purpose::KeepersReads(op) = sent.what {
             let answer = if error == 0 { Ok(body) } else { Err(error) };
             return self.keepers_read_answered(client, sent, op, zxid, answer);
         }
@@ -100,26 +99,26 @@ impl World {
             Err(error)
         };
         match &sent.what {
-            What::Records | What::Kill(_) | What::PutBack if error == NO_AUTH => {
-                return broken!(Access, "client {client} is the super user, and may not {:?}", sent.what);
+            Purpose::Records | Purpose::Kill(_) | Purpose::PutBack if error == NO_AUTH => {
+                return violation!(Access, "client {client} is the super user, and may not {:?}", sent.what);
             }
             // Throttled before it got a sequence number, for lack of disk space or memory.
-            What::Write(_) | What::PutBack if error == ErrorCode::ThrottledOp.code() => {}
-            What::PutBack if error == ErrorCode::Unimplemented.code() => {}
-            What::PutBack => self.write_answered(client, sent, None, zxid, answer)?,
-            What::Refused(due) if error == due.code() => self.rare("requests refused as they must be"),
-            What::Refused(due) => {
+            Purpose::Write(_) | Purpose::PutBack if error == ErrorCode::ThrottledOp.code() => {}
+            Purpose::PutBack if error == ErrorCode::Unimplemented.code() => {}
+            Purpose::PutBack => self.write_answered(client, sent, None, zxid, answer)?,
+            Purpose::Refused(due) if error == due.code() => self.rare("requests refused as they must be"),
+            Purpose::Refused(due) => {
                 Err(format!("client {client}'s {:?} is answered {error}, not {due:?}", sent.op))?;
             }
-            What::Write(mark) => {
+            Purpose::Write(mark) => {
                 if self.clients[client].has_keepers_codes() {
                     translate(&mut answer);
                 }
                 self.write_answered(client, sent, *mark, zxid, answer)?;
             }
-            What::Read { watch } => self.read_answered(client, sent, *watch, zxid, &answer)?,
-            What::Watches => {
-                self.judge_age(client, sent, zxid)?;
+            Purpose::Read { watch } => self.read_answered(client, sent, *watch, zxid, &answer)?,
+            Purpose::Watches => {
+                self.check_staleness(client, sent, zxid)?;
                 let request = Request::decode(sent.op, &sent.body, NO_LIMIT);
                 let Ok(Request::CheckWatches { path, kind } | Request::RemoveWatches { path, kind }) =
                     &request
@@ -130,31 +129,31 @@ impl World {
                 let table = &mut self.clients[client].table;
                 self.promises.watches.asked(client, table, what, answer.map(|_| ()))?;
             }
-            What::Records => self.told_records(client, &answer)?,
-            What::Kill(victim) => self.told_killed(client, *victim, &answer)?,
-            What::Doubts => self.told_of_doubts(client, &answer)?,
-            What::Features => self.told_of_features(client, &answer)?,
-            What::Limit if error == 0 => {}
-            What::Limit => Err(format!("client {client} failed to read the request size limit: {error}"))?,
-            What::Sync => {
-                let judges = &mut self.promises;
-                judges.order.read(client, zxid, sent.floor, now)?;
-                let due = judges.chronicle.zxid_after(sent.committed);
-                judges.barrier.passed(client, zxid, due)?;
+            Purpose::Records => self.check_records(client, &answer)?,
+            Purpose::Kill(victim) => self.check_kill(client, *victim, &answer)?,
+            Purpose::Doubts => self.check_writes_in_doubt(client, &answer)?,
+            Purpose::Features => self.check_features(client, &answer)?,
+            Purpose::Limit if error == 0 => {}
+            Purpose::Limit => Err(format!("client {client} failed to read the request size limit: {error}"))?,
+            Purpose::Sync => {
+                let checkers = &mut self.promises;
+                checkers.order.read(client, zxid, sent.floor, now)?;
+                let due = checkers.model.zxid_after(sent.committed);
+                checkers.barrier.passed(client, zxid, due)?;
             }
-            What::Reconfigure => {
+            Purpose::Reconfigure => {
                 self.outcome.reconfigs += u64::from(error == 0);
                 if error != 0 {
                     self.note(format_args!("c{client}: no reconfig, error {error}"));
                 }
             }
-            What::Close if error == 0 => {
+            Purpose::Close if error == 0 => {
                 let state = &mut self.clients[client];
                 (state.session, state.read_only) = (None, None);
                 state.table.clear();
             }
-            What::Close => Err(format!("client {client} may not close its session: {error}"))?,
-            What::KeepersReads(_) => unreachable!("answered above"),
+            Purpose::Close => Err(format!("client {client} may not close its session: {error}"))?,
+            Purpose::KeepersReads(_) => unreachable!("answered above"),
         }
         Ok(())
     }
@@ -166,7 +165,7 @@ impl World {
         if header.err != OUT_OF_MEMORY || !state.has_keepers_codes() {
             return header.err;
         }
-        let found = self.promises.chronicle.transactions.get(&header.zxid.0);
+        let found = self.promises.model.transactions.get(&header.zxid.0);
         let is_its = found.is_some_and(|found| {
             (Some(found.session), found.op, &found.body) == (state.session(), sent.code, &sent.body)
         });
@@ -179,42 +178,42 @@ impl World {
         &mut self,
         client: usize,
         sent: &Sent,
-        mark: Option<Mark>,
+        mark: Option<RequestTag>,
         zxid: i64,
         answer: Result<Response, i32>,
-    ) -> Verdict {
-        let judges = &mut self.promises;
+    ) -> CheckResult {
+        let checkers = &mut self.promises;
         let state = &mut self.clients[client];
-        judges.order.wrote(client, zxid, sent.floor, self.now)?;
-        judges.acknowledged.answered(zxid);
+        checkers.order.wrote(client, zxid, sent.floor, self.now)?;
+        checkers.acknowledged.answered(zxid);
         // Keeper's writes do not decode as ZooKeeper requests.
         if let Ok(request) = Request::decode(sent.op, &sent.body, NO_LIMIT) {
             if let Ok(Response::Path { path }) = &answer
                 && workload::is_sequential(&request)
             {
-                judges.sequential.created(path, zxid)?;
+                checkers.sequential.created(path, zxid)?;
             }
             state.work.answered(&answer, &request);
         }
         if let (Some(mark), Ok(_)) = (mark, &answer) {
-            judges.exactly_once.answered(mark, zxid)?;
+            checkers.exactly_once.answered(mark, zxid)?;
         }
         let (session, who) = (state.session.expect("it has one").id, state.who());
         let &Sent { op, code, ref body, .. } = sent;
         let answered = Answered { client, session, who: &who, op, code, body, zxid, answer };
-        judges.answers.judge(&answered, &judges.chronicle, &mut judges.access)
+        checkers.answers.check(&answered, &checkers.model, &mut checkers.access)
     }
 
     /// Checks that a read reflects all writes visible when it was sent, or one serving lease earlier.
-    fn judge_age(&mut self, client: usize, sent: &Sent, zxid: i64) -> Verdict {
-        let judges = &mut self.promises;
+    fn check_staleness(&mut self, client: usize, sent: &Sent, zxid: i64) -> CheckResult {
+        let checkers = &mut self.promises;
         if self.clients[client].is_linearizable {
-            judges.order.read(client, zxid, sent.floor, self.now)?;
-            let due = judges.chronicle.zxid_after(sent.committed);
-            judges.barrier.passed(client, zxid, due)
+            checkers.order.read(client, zxid, sent.floor, self.now)?;
+            let due = checkers.model.zxid_after(sent.committed);
+            checkers.barrier.passed(client, zxid, due)
         } else {
-            let due = judges.chronicle.zxid_after(sent.stale_committed);
-            judges.freshness.read(client, zxid, sent.stale_floor.max(due))
+            let due = checkers.model.zxid_after(sent.stale_committed);
+            checkers.freshness.read(client, zxid, sent.stale_floor.max(due))
         }
     }
 
@@ -225,19 +224,19 @@ impl World {
         watch: Option<Kind>,
         zxid: i64,
         answer: &Result<Response, i32>,
-    ) -> Verdict {
-        self.judge_age(client, sent, zxid)?;
-        let judges = &mut self.promises;
+    ) -> CheckResult {
+        self.check_staleness(client, sent, zxid)?;
+        let checkers = &mut self.promises;
         let state = &mut self.clients[client];
         let request = Request::decode(sent.op, &sent.body, NO_LIMIT).expect("a client's own bytes");
         if let (Request::MultiRead(ops), Ok(Response::Multi { results })) = (&request, answer)
             && *ops == PAIR.map(|path| ReadOp::GetData { path: path.into() })
         {
-            judges.multi.read(client, zxid, results)?;
+            checkers.multi.read(client, zxid, results)?;
         }
         let (session, who) = (state.session().unwrap_or(SessionId::NONE), state.who());
         let by = Reader { client, session, who: &who };
-        judges.view.read(by, &request, zxid, answer, &judges.chronicle, &mut judges.access)?;
+        checkers.view.read(by, &request, zxid, answer, &checkers.model, &mut checkers.access)?;
         state.work.read(&request, answer);
         if let Some(kind) = watch {
             set_watch(&mut state.table, kind, &request, answer, zxid);
@@ -252,16 +251,16 @@ impl World {
         op: KeeperOp,
         zxid: i64,
         answer: Result<&[u8], i32>,
-    ) -> Verdict {
-        self.judge_age(client, sent, zxid)?;
+    ) -> CheckResult {
+        self.check_staleness(client, sent, zxid)?;
         let reads = keeper::Reads { code: op.code(), body: &sent.body, limits: NO_LIMIT };
         let reads: Vec<_> = reads.iter().map(|read| read.expect("a client's own bytes")).collect();
-        let judges = &mut self.promises;
+        let checkers = &mut self.promises;
         let state = &mut self.clients[client];
         let (session, who) = (state.session().unwrap_or(SessionId::NONE), state.who());
         let by = Reader { client, session, who: &who };
         let asked = (&reads[..], op == KeeperOp::MultiRead);
-        for (kind, path) in judges.view.read_as_keeper(by, asked, zxid, answer, &judges.chronicle)? {
+        for (kind, path) in checkers.view.read_as_keeper(by, asked, zxid, answer, &checkers.model)? {
             state.table.set(kind, &path, zxid);
         }
         Ok(())

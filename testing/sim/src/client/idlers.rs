@@ -5,7 +5,7 @@
 
 use ostler_wire::Request;
 
-use super::{Client, Link, What};
+use super::{Client, Link, Purpose};
 use crate::world::World;
 use crate::{Micros, Random};
 
@@ -51,7 +51,7 @@ impl World {
             match self.random.below(4) {
                 0 if may_ask => self.close_session(client),
                 1 | 2 if may_ask => {
-                    self.request(client, What::Sync, &Request::Sync { path: Some("/".into()) })
+                    self.request(client, Purpose::Sync, &Request::Sync { path: Some("/".into()) })
                 }
                 _ => self.hang_up(client, socket),
             }

@@ -25,12 +25,12 @@ pub(super) use keeper::Keeper;
 const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
 /// Parent znodes of the workload.
-const PARENTS: [&str; 5] = ["/seq", "/names", EPHEMERALS, GUARDED, FLEETING];
+const PARENTS: [&str; 5] = ["/seq", "/names", EPHEMERALS, GUARDED, EXPIRING];
 pub(crate) const EPHEMERALS: &str = "/eph";
 /// Parent of the znodes with restrictive ACLs.
 pub(crate) const GUARDED: &str = "/guarded";
 /// Parent of containers and TTL znodes.
-const FLEETING: &str = "/fleeting";
+const EXPIRING: &str = "/fleeting";
 /// Two znodes with as much data as fits into a request.
 const LARGE: [&str; 2] = ["/large", "/larger"];
 /// Number of znodes that all clients write.
@@ -49,23 +49,23 @@ const OWN: usize = 5;
 
 /// Unique tag of a request, embedded in the data that it writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Mark {
+pub(crate) struct RequestTag {
     pub(crate) client: usize,
     pub(crate) connection: u32,
     /// Position of the request on its connection.
     pub(crate) number: u32,
 }
 
-impl Mark {
+impl RequestTag {
     /// Returns the prefix of the tagged data. Any further data follows after a space.
     pub(crate) fn text(self) -> String {
         format!("{}.{}.{}", self.client, self.connection, self.number)
     }
 
-    fn parse(data: &[u8]) -> Option<Mark> {
+    fn parse(data: &[u8]) -> Option<RequestTag> {
         let marked = data.split(|&byte| byte == b' ').next()?;
         let mut numbers = std::str::from_utf8(marked).ok()?.split('.');
-        Some(Mark {
+        Some(RequestTag {
             client: numbers.next()?.parse().ok()?,
             connection: numbers.next()?.parse().ok()?,
             number: numbers.next()?.parse().ok()?,
@@ -73,12 +73,14 @@ impl Mark {
     }
 
     /// Extracts the tag from an encoded write.
-    pub(crate) fn of(op: i32, body: &[u8]) -> Option<Mark> {
+    pub(crate) fn of(op: i32, body: &[u8]) -> Option<RequestTag> {
         let limits = Limits { max_field_bytes: usize::MAX };
         match Request::decode(OpCode::from_code(op)?, body, limits).ok()? {
-            Request::Create(Create { data, .. }) | Request::SetData { data, .. } => Mark::parse(data?),
+            Request::Create(Create { data, .. }) | Request::SetData { data, .. } => RequestTag::parse(data?),
             Request::Multi(ops) => ops.iter().find_map(|op| match op {
-                WriteOp::Create(Create { data, .. }) | WriteOp::SetData { data, .. } => Mark::parse((*data)?),
+                WriteOp::Create(Create { data, .. }) | WriteOp::SetData { data, .. } => {
+                    RequestTag::parse((*data)?)
+                }
                 WriteOp::Delete { .. } | WriteOp::Check { .. } => None,
             }),
             _ => None,
@@ -88,9 +90,9 @@ impl Mark {
 
 /// The purpose of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum What {
+pub(crate) enum Purpose {
     /// A write.
-    Write(Option<Mark>),
+    Write(Option<RequestTag>),
     /// A request that every server must refuse, with this error.
     Refused(ErrorCode),
     /// A read, which may set a watch.
@@ -119,10 +121,10 @@ pub(crate) enum What {
     KeepersReads(KeeperOp),
 }
 
-impl What {
+impl Purpose {
     /// Classifies an arbitrary request.
-    fn of(request: &Request<'_>) -> What {
-        let read = |is_watching: bool, kind| What::Read { watch: is_watching.then_some(kind) };
+    fn of(request: &Request<'_>) -> Purpose {
+        let read = |is_watching: bool, kind| Purpose::Read { watch: is_watching.then_some(kind) };
         match request {
             Request::Create(_)
             | Request::Delete { .. }
@@ -132,20 +134,20 @@ impl What {
                 let (op, body) = (request.op(), super::body_of(request));
                 // A multi is more restricted than its operations are on their own.
                 match Request::decode(op, &body, Limits { max_field_bytes: usize::MAX }) {
-                    Ok(_) => What::Write(Mark::of(op.code(), &body)),
-                    Err(_) => What::Refused(ErrorCode::MarshallingError),
+                    Ok(_) => Purpose::Write(RequestTag::of(op.code(), &body)),
+                    Err(_) => Purpose::Refused(ErrorCode::MarshallingError),
                 }
             }
-            Request::Reconfig { .. } => What::Reconfigure,
-            Request::CloseSession => What::Close,
-            Request::Sync { .. } => What::Sync,
+            Request::Reconfig { .. } => Purpose::Reconfigure,
+            Request::CloseSession => Purpose::Close,
+            Request::Sync { .. } => Purpose::Sync,
             Request::Exists { watch, .. } | Request::GetData { watch, .. } => read(*watch, Kind::Data),
             Request::GetChildren { watch, .. } | Request::GetChildren2 { watch, .. } => {
                 read(*watch, Kind::Child)
             }
             Request::AddWatch { mode: AddWatchMode::Persistent, .. } => read(true, Kind::Persistent),
             Request::AddWatch { mode: AddWatchMode::PersistentRecursive, .. } => read(true, Kind::Recursive),
-            Request::CheckWatches { .. } | Request::RemoveWatches { .. } => What::Watches,
+            Request::CheckWatches { .. } | Request::RemoveWatches { .. } => Purpose::Watches,
             Request::GetAcl { .. }
             | Request::GetAllChildrenNumber { .. }
             | Request::GetEphemerals { .. }
@@ -155,9 +157,9 @@ impl What {
             | Request::SetWatches2 { .. }
             | Request::Ping
             | Request::Auth { .. }
-            | Request::Sasl { .. } => What::Read { watch: None },
+            | Request::Sasl { .. } => Purpose::Read { watch: None },
             Request::Check | Request::DeleteContainer | Request::CreateSession => {
-                What::Refused(ErrorCode::Unimplemented)
+                Purpose::Refused(ErrorCode::Unimplemented)
             }
         }
     }
@@ -165,7 +167,7 @@ impl What {
 
 /// The znodes that a client knows.
 #[derive(Debug, Default)]
-pub(crate) struct Work {
+pub(crate) struct Workload {
     /// Number of shared znodes whose creation the client has requested.
     begun: usize,
     /// Existing sequential znodes that may be deleted.
@@ -179,7 +181,7 @@ pub(crate) struct Work {
     race: u32,
 }
 
-impl Work {
+impl Workload {
     /// Makes the client create the shared znodes again.
     pub(super) fn begin_again(&mut self) {
         self.begun = 0;
@@ -243,7 +245,7 @@ impl World {
             } else if self.may_burst(client) {
                 1_000
             } else {
-                self.go_on(client);
+                self.send_next_request(client);
                 if self.random.chance(6) {
                     self.random.between(0, 2_000_000)
                 } else {
@@ -274,7 +276,7 @@ impl World {
         }
     }
 
-    fn next_mark(&mut self, client: usize) -> Mark {
+    fn next_mark(&mut self, client: usize) -> RequestTag {
         self.clients[client].mark.number += 1;
         self.clients[client].mark
     }
@@ -282,8 +284,9 @@ impl World {
     /// Creates the next shared znode. Returns false if none is left.
     fn begin(&mut self, client: usize) -> bool {
         let begun = self.clients[client].work.begun;
-        let mut single =
-            [&PARENTS[..], &REGISTER_PATHS, &LARGE, &any::GROUND, &clickhouse::GROUND].into_iter().flatten();
+        let mut single = [&PARENTS[..], &REGISTER_PATHS, &LARGE, &any::BASE_ZNODES, &clickhouse::BASE_ZNODES]
+            .into_iter()
+            .flatten();
         let count = single.clone().count();
         if begun > count {
             return false;
@@ -291,7 +294,7 @@ impl World {
         let mark = self.next_mark(client);
         let text = mark.text();
         let data = text.as_bytes();
-        let what = What::Write(Some(mark));
+        let what = Purpose::Write(Some(mark));
         if let Some(path) = single.nth(begun) {
             self.request(client, what, &Request::Create(create(path, data, 0)));
         } else {
@@ -302,7 +305,7 @@ impl World {
         true
     }
 
-    fn go_on(&mut self, client: usize) {
+    fn send_next_request(&mut self, client: usize) {
         // One client rarely writes, so its reads are not delayed by its own writes.
         let writes = if client == READER { 4 } else { 44 };
         // No watches are added or removed while setWatches is pending.
@@ -321,11 +324,11 @@ impl World {
             0..88 if is_special => self.read_something_special(client),
             0..88 => self.read_something(client),
             88..96 => {
-                self.request(client, What::Sync, &Request::Sync { path: Some("/".into()) });
+                self.request(client, Purpose::Sync, &Request::Sync { path: Some("/".into()) });
                 let path = format!("/r{}", self.random.below(REGISTERS));
                 self.request(
                     client,
-                    What::Read { watch: None },
+                    Purpose::Read { watch: None },
                     &Request::GetData { path: path.into(), watch: false },
                 );
             }
@@ -341,7 +344,7 @@ impl World {
                 };
                 if !self.clients[client].is_rearming {
                     let request = Request::AddWatch { path: path.into(), mode };
-                    self.request(client, What::Read { watch: Some(kind) }, &request);
+                    self.request(client, Purpose::Read { watch: Some(kind) }, &request);
                 }
             }
             _ => {
@@ -357,7 +360,7 @@ impl World {
         if let Some(session) = self.clients[client].session() {
             self.promises.session_ends.asked(session);
         }
-        self.request(client, What::Close, &Request::CloseSession);
+        self.request(client, Purpose::Close, &Request::CloseSession);
         let mark = self.next_mark(client);
         let text = mark.text();
         let set = Request::SetData { path: "/r0".into(), data: Some(text.as_bytes()), version: -1 };
@@ -371,7 +374,7 @@ impl World {
         let mark = self.next_mark(client);
         let text = mark.text();
         let data = text.as_bytes();
-        let what = What::Write(Some(mark));
+        let what = Purpose::Write(Some(mark));
         let register = format!("/r{}", self.random.below(REGISTERS));
         match self.random.below(100) {
             0..28 => {
@@ -400,7 +403,11 @@ impl World {
             }
             64..72 => {
                 let Some(path) = self.clients[client].work.numbered.pop() else { return };
-                self.request(client, What::Write(None), &Request::Delete { path: path.into(), version: -1 });
+                self.request(
+                    client,
+                    Purpose::Write(None),
+                    &Request::Delete { path: path.into(), version: -1 },
+                );
             }
             72..80 => {
                 let path = format!("/names/{}", self.random.below(NAMES));
@@ -408,13 +415,17 @@ impl World {
             }
             80..88 => {
                 let path = format!("/names/{}", self.random.below(NAMES));
-                self.request(client, What::Write(None), &Request::Delete { path: path.into(), version: -1 });
+                self.request(
+                    client,
+                    Purpose::Write(None),
+                    &Request::Delete { path: path.into(), version: -1 },
+                );
             }
             88..96 => {
                 if self.clients[client].work.owned.len() >= OWN {
                     let path = self.clients[client].work.owned.remove(0);
                     let delete = Request::Delete { path: path.into(), version: -1 };
-                    return self.request(client, What::Write(None), &delete);
+                    return self.request(client, Purpose::Write(None), &delete);
                 }
                 self.clients[client].work.ephemerals += 1;
                 let path = format!("{EPHEMERALS}/{client}-{}", self.clients[client].work.ephemerals);
@@ -440,18 +451,18 @@ impl World {
             }
             _ => self.random.pick(&PARENTS).to_owned(),
         };
-        let data = What::Read { watch: watch.then_some(Kind::Data) };
+        let data = Purpose::Read { watch: watch.then_some(Kind::Data) };
         match self.random.below(10) {
             0..4 => self.request(client, data, &Request::GetData { path: path.into(), watch }),
             4..6 => self.request(client, data, &Request::Exists { path: path.into(), watch }),
             6..8 => {
                 let path = self.random.pick(&PARENTS);
-                let what = What::Read { watch: watch.then_some(Kind::Child) };
+                let what = Purpose::Read { watch: watch.then_some(Kind::Child) };
                 self.request(client, what, &Request::GetChildren2 { path: path.into(), watch });
             }
             _ => {
                 let ops = PAIR.map(|path| ReadOp::GetData { path: path.into() });
-                self.request(client, What::Read { watch: None }, &Request::MultiRead(ops.to_vec()));
+                self.request(client, Purpose::Read { watch: None }, &Request::MultiRead(ops.to_vec()));
             }
         }
     }

@@ -25,7 +25,7 @@ impl World {
     }
 
     /// Returns the time at which the last absent client reconnects.
-    pub(super) fn everybody_is_back(&self) -> Micros {
+    pub(super) fn last_reconnect_time(&self) -> Micros {
         let clients = self.clients.iter().filter_map(Client::returns_at);
         clients.chain(self.programs.iter().filter_map(Program::returns_at)).max().unwrap_or(0)
     }
@@ -50,12 +50,15 @@ impl World {
 
     /// Returns the time until which a client reads no responses.
     pub(crate) fn deaf_until(&self, client: usize) -> Micros {
-        self.faults.manners.get(&client).map_or(0, |manners| manners.deaf_until.max(manners.stalled_until))
+        self.faults
+            .client_faults
+            .get(&client)
+            .map_or(0, |client_faults| client_faults.deaf_until.max(client_faults.stalled_until))
     }
 
     /// Returns the time until which a client is stalled.
     pub(crate) fn stalled_until(&self, client: usize) -> Micros {
-        self.faults.manners.get(&client).map_or(0, |manners| manners.stalled_until)
+        self.faults.client_faults.get(&client).map_or(0, |client_faults| client_faults.stalled_until)
     }
 
     pub(super) fn inject_reconfig(&mut self) -> bool {
@@ -114,9 +117,9 @@ impl World {
 
     /// Stalls a client for `length`.
     pub(crate) fn stall(&mut self, client: usize, length: Micros) {
-        let manners = self.faults.manners.entry(client).or_default();
+        let client_faults = self.faults.client_faults.entry(client).or_default();
         // An earlier, longer stall stays in effect.
-        manners.stalled_until = manners.stalled_until.max(self.now + length);
+        client_faults.stalled_until = client_faults.stalled_until.max(self.now + length);
     }
 
     pub(super) fn inject_client_deaf(&mut self) -> bool {
@@ -129,7 +132,7 @@ impl World {
         }
         let length = self.faults.span(500_000, 20 * SECOND);
         self.note(format_args!("c{client} takes no answers for {} ms", length / 1_000));
-        self.faults.manners.entry(client).or_default().deaf_until = self.now + length;
+        self.faults.client_faults.entry(client).or_default().deaf_until = self.now + length;
         self.at(0, Event::Fault(Fault::Flood { client, socket }));
         true
     }

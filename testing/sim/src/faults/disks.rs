@@ -59,7 +59,7 @@ impl World {
                     server + 1,
                     length / 1_000
                 ));
-                self.at(length, Event::Fault(Fault::MakeRoom { server }));
+                self.at(length, Event::Fault(Fault::FreeDiskSpace { server }));
             }
         }
         self.trouble(self.now + length + SECOND);
@@ -88,8 +88,8 @@ impl World {
         self.die(server, false);
         self.note(format_args!("s{} gets an empty disk", server + 1));
         self.servers[server].wipe(&mut self.random);
-        if self.faults.delicate == Some(server) {
-            self.faults.delicate = None;
+        if self.faults.unverified_disk == Some(server) {
+            self.faults.unverified_disk = None;
         }
         let down = self.faults.span(100_000, 7 * SECOND);
         self.trouble(self.now + down + 20 * SECOND);
@@ -105,11 +105,13 @@ impl World {
         let voters = process.core.status().membership.voters;
         // A change that is or may be in progress relies on the current members.
         let is_changing = members.pending.is_some() || self.faults.last_reconfig + 10 * SECOND > self.now;
-        if is_changing || self.servers[server].is_unborn || self.may_hold_divergence() {
+        if is_changing || self.servers[server].is_uninitialized || self.may_hold_divergence() {
             return false;
         }
         let whole = |node: &&NodeId| {
-            let keeps = |server: &Server| !server.is_unborn && !server.is_suspect && !server.is_rotten;
+            let keeps = |server: &Server| {
+                !server.is_uninitialized && !server.is_suspect && !server.has_corrupt_snapshot
+            };
             self.servers.iter().any(|server| server.node == node.0 && keeps(server))
         };
         let left = voters.iter().filter(whole).filter(|node| node.0 != self.servers[server].node).count();
@@ -133,7 +135,7 @@ impl World {
         let Some((copy, node)) = self.servers[server].copy.take() else {
             // The copy is taken now and restored by a later fault.
             let machine = &mut self.servers[server];
-            if machine.is_unborn || machine.is_suspect {
+            if machine.is_uninitialized || machine.is_suspect {
                 return false;
             }
             machine.copy = Some((machine.disk.fork(), machine.node));
@@ -160,7 +162,7 @@ impl World {
             let later = self.faults.between(4 * SECOND, 9 * SECOND);
             self.at(later, Event::Fault(Fault::Wipe { server, node }));
         } else {
-            self.faults.delicate = Some(server);
+            self.faults.unverified_disk = Some(server);
         }
         true
     }
@@ -180,7 +182,7 @@ impl World {
         }
         if is_damaged {
             self.servers[server].is_suspect = true;
-            self.faults.delicate = Some(server);
+            self.faults.unverified_disk = Some(server);
         }
         let down = self.faults.between(50_000, 2 * SECOND);
         self.at(down, Event::Fault(Fault::Start { server }));
@@ -194,7 +196,7 @@ impl World {
             return false;
         }
         let is_damaged = self.flip(server, |name| name.ends_with(".snap"));
-        self.servers[server].is_rotten |= is_damaged;
+        self.servers[server].has_corrupt_snapshot |= is_damaged;
         is_damaged
     }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use ostler_tree::{Command, State};
 use ostler_types::{LogIndex, Slot};
 
-use crate::promises::{Verdict, broken};
+use crate::promises::{CheckResult, violation};
 use crate::server::Server;
 use crate::world::World;
 
@@ -74,12 +74,12 @@ impl World {
 
     /// Checks a server's decision to discard its data. A correct server is outvoted only if the wrong state has reached
     /// a majority.
-    pub(crate) fn judge_verdict(&mut self, server: usize, index: LogIndex) -> Verdict {
+    pub(crate) fn check_discard(&mut self, server: usize, index: LogIndex) -> CheckResult {
         self.track_divergence(server);
         let (node, voters) = (self.servers[server].node, usize::from(self.options.servers));
         match &self.faults.divergence {
             Some(Divergence { nodes, .. }) if nodes.contains(&node) || nodes.len() > voters / 2 => Ok(()),
-            _ => broken!(
+            _ => violation!(
                 Agreement,
                 "server {} has the correct state after entry {index}, but discards it",
                 server + 1

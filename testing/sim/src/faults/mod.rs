@@ -6,19 +6,19 @@ mod clients;
 mod disks;
 pub(crate) mod divergence;
 mod kind;
-mod moment;
 mod named;
 mod network;
 mod pressure;
 mod processes;
 mod scenario;
 mod stop;
+mod trigger;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use kind::Kind;
-pub use moment::{Aim, Moment};
 pub use scenario::{Mix, Scenario};
+pub use trigger::{Trigger, TriggeredFault};
 
 use pressure::Pressure;
 
@@ -35,7 +35,7 @@ pub(crate) enum Fault {
     /// Draw the next fault.
     Next,
     /// Inject a fault whose trigger has fired on this server.
-    Aimed { aim: Aim, server: usize },
+    Aimed { aim: TriggeredFault, server: usize },
     /// Under pressure: inject the fault that follows a step, on this server or on any.
     Follows { server: Option<usize> },
     /// Under pressure: reset a new connection.
@@ -47,13 +47,13 @@ pub(crate) enum Fault {
     /// Stop the leader after its handover.
     StopGracefully { server: usize },
     /// Poll a process that is shutting down.
-    Stopping { server: usize, life: u64, until: Micros },
+    Stopping { server: usize, incarnation: u64, until: Micros },
     /// Replace a server's disk with an empty one.
     Wipe { server: usize, node: u64 },
     /// Free space on a full disk.
-    MakeRoom { server: usize },
+    FreeDiskSpace { server: usize },
     /// Correct a wall clock.
-    PutClockRight { server: usize },
+    CorrectClock { server: usize },
     /// Send more requests from a client that reads no responses.
     Flood { client: usize, socket: usize },
     /// Close a client's old connection.
@@ -71,7 +71,7 @@ pub(crate) struct Faults {
     limit: u64,
     skipped: BTreeSet<u64>,
     /// Faults that wait for a trigger, each with the number of occurrences still to skip.
-    waiting: Vec<(Aim, u32)>,
+    waiting: Vec<(TriggeredFault, u32)>,
     /// The server that the next fault must hit, and the one that the last fault hit.
     target: Option<usize>,
     hit: Option<usize>,
@@ -79,9 +79,9 @@ pub(crate) struct Faults {
     pub(crate) counts: BTreeMap<Kind, u64>,
     /// A server whose disk may be outdated. No other fault is injected until that is resolved, because an old disk that
     /// votes undetected could lose acknowledged entries.
-    pub(crate) delicate: Option<usize>,
+    pub(crate) unverified_disk: Option<usize>,
     pub(crate) divergence: Option<divergence::Divergence>,
-    manners: BTreeMap<usize, Manners>,
+    client_faults: BTreeMap<usize, ClientFaults>,
     /// End of the partition, in both directions, between each client and server.
     cuts: BTreeMap<(usize, usize), Micros>,
     /// Time of the last reconfig request.
@@ -90,7 +90,7 @@ pub(crate) struct Faults {
 
 /// Active faults of a client.
 #[derive(Clone, Copy, Debug, Default)]
-struct Manners {
+struct ClientFaults {
     /// The client is stalled until this time.
     stalled_until: Micros,
     /// The client reads no responses until this time.
@@ -126,9 +126,9 @@ impl Faults {
             target: None,
             hit: None,
             counts: BTreeMap::new(),
-            delicate: None,
+            unverified_disk: None,
             divergence: None,
-            manners: BTreeMap::new(),
+            client_faults: BTreeMap::new(),
             cuts: BTreeMap::new(),
             last_reconfig: 0,
         }
@@ -212,12 +212,12 @@ impl World {
         }
         self.faults.cuts.clear();
         over = self.sockets.iter().map(|socket| socket.blocked_until).max().unwrap_or(0).max(over);
-        for manners in self.faults.manners.values() {
-            over = over.max(manners.stalled_until).max(manners.deaf_until);
+        for client_faults in self.faults.client_faults.values() {
+            over = over.max(client_faults.stalled_until).max(client_faults.deaf_until);
         }
         self.trouble(over);
         // A client that is absent for longer reconnects to healthy servers.
-        self.everybody_is_back().max(over)
+        self.last_reconnect_time().max(over)
     }
 
     /// Returns the time since which servers and network have had no faults, except the scenario's permanent ones.
@@ -253,9 +253,9 @@ impl World {
                     self.reset(socket);
                 }
             }
-            Fault::Follows { server } => self.go_on_with_faults(server),
+            Fault::Follows { server } => self.inject_next_fault(server),
             Fault::Next => {
-                self.go_on_with_faults(None);
+                self.inject_next_fault(None);
                 let level = self.faults.pressure.as_ref().map_or(1, |pressure| pressure.level);
                 let (shortest, longest) = self.faults.mix.pause;
                 let is_burst = self.faults.chance(self.faults.mix.burst_percent);
@@ -281,18 +281,18 @@ impl World {
                     self.end_process(server);
                 }
             }
-            Fault::Stopping { server, life, until } => self.go_on_stopping(server, life, until),
+            Fault::Stopping { server, incarnation, until } => self.poll_shutdown(server, incarnation, until),
             // The server may have got another disk meanwhile.
             Fault::Wipe { server, node } if self.servers[server].node != node => {}
             Fault::Wipe { server, .. } => self.wipe(server),
-            Fault::MakeRoom { server } => {
+            Fault::FreeDiskSpace { server } => {
                 self.note(format_args!("disk of s{} has space again", server + 1));
                 self.servers[server].disk.set_capacity(None);
             }
-            Fault::PutClockRight { server } => {
+            Fault::CorrectClock { server } => {
                 self.note(format_args!("wall clock of s{} is right", server + 1));
                 let now = self.now;
-                self.servers[server].clock.put_right(now);
+                self.servers[server].clock.correct(now);
             }
             Fault::Flood { client, socket } => self.flood(client, socket),
             Fault::CloseOld { socket } => {
@@ -304,8 +304,8 @@ impl World {
     }
 
     /// Draws a fault and injects it, on `target` or on any server.
-    fn go_on_with_faults(&mut self, target: Option<usize>) {
-        if !self.is_delicate_over() || self.faults.drawn >= self.faults.limit || !self.bears_more() {
+    fn inject_next_fault(&mut self, target: Option<usize>) {
+        if !self.is_disk_verified() || self.faults.drawn >= self.faults.limit || !self.has_fault_budget() {
             return;
         }
         let mix = self.faults.mix.clone();
@@ -322,12 +322,12 @@ impl World {
                 return self.note(format_args!("fault {number}, {kind}, is left out"));
             }
             if self.faults.pressure.is_none() && kind.may_wait() && self.faults.chance(WAITING_PERCENT) {
-                let aim = Aim::draw(kind, &mut self.faults.random);
+                let aim = TriggeredFault::draw(kind, &mut self.faults.random);
                 self.faults.waiting.push((aim, aim.passed));
                 self.faults.drawn += 1;
                 return self.note(format_args!("fault {number} waits: {aim}"));
             }
-            if self.strike(kind, victim.or(target)) {
+            if self.inject_on(kind, victim.or(target)) {
                 self.faults.drawn += 1;
                 return self.note(format_args!("that was fault {number}, {kind}"));
             }
@@ -335,14 +335,14 @@ impl World {
     }
 
     /// Returns whether the possibly outdated disk is resolved, so that other faults may follow.
-    fn is_delicate_over(&mut self) -> bool {
-        let Some(server) = self.faults.delicate else { return true };
+    fn is_disk_verified(&mut self) -> bool {
+        let Some(server) = self.faults.unverified_disk else { return true };
         let machine = &self.servers[server];
         let has_leader =
             machine.process.as_ref().is_some_and(|process| process.core.status().leader.is_some());
         if has_leader && machine.started + 3 * SECOND < self.now {
             // No leader has rejected the disk, so it lacks no acknowledged entry.
-            self.faults.delicate = None;
+            self.faults.unverified_disk = None;
             self.servers[server].is_suspect = false;
             self.rare("old or damaged disks that did no harm");
             return true;
@@ -377,13 +377,13 @@ impl World {
     }
 
     /// Injects a fault, on `target` if it affects a single server. Returns whether that was possible.
-    fn strike(&mut self, kind: Kind, target: Option<usize>) -> bool {
+    fn inject_on(&mut self, kind: Kind, target: Option<usize>) -> bool {
         (self.faults.target, self.faults.hit) = (target, None);
         let has_happened = self.inject(kind);
         self.faults.target = None;
         if has_happened {
             *self.faults.counts.entry(kind).or_default() += 1;
-            self.reaches(self.faults.hit, kind.name());
+            self.record_step(self.faults.hit, kind.name());
         }
         has_happened
     }

@@ -34,14 +34,15 @@ impl World {
         let server = self.some_server();
         let length = self.faults.length();
         let until = self.now + length;
-        let (speaks, hears) = self.faults.random.pick(&[(false, false), (false, true), (true, false)]);
+        let (speaks, handle_discovery) =
+            self.faults.random.pick(&[(false, false), (false, true), (true, false)]);
         self.note(format_args!(
             "s{} is alone for {} ms{}",
             server + 1,
             length / 1_000,
             if speaks {
                 ", and heard"
-            } else if hears {
+            } else if handle_discovery {
                 ", and hears"
             } else {
                 ""
@@ -51,7 +52,7 @@ impl World {
             if !speaks {
                 self.block(server, peer, until);
             }
-            if !hears {
+            if !handle_discovery {
                 self.block(peer, server, until);
             }
         }
@@ -61,7 +62,7 @@ impl World {
 
     pub(super) fn inject_no_quorum(&mut self) -> bool {
         // Servers that never reach each other cannot bootstrap an ensemble, so there would be nothing to read.
-        if self.servers.iter().all(|server| server.is_unborn) {
+        if self.servers.iter().all(|server| server.is_uninitialized) {
             return false;
         }
         let length = self.faults.span(5 * SECOND, 16 * SECOND);
@@ -137,7 +138,7 @@ impl World {
             other + 1,
             length / 1_000
         ));
-        self.links.way(server, other).flaky = (self.now + length, one_in);
+        self.links.path(server, other).flaky = (self.now + length, one_in);
         self.trouble(self.now + length + SECOND);
         true
     }
@@ -146,7 +147,7 @@ impl World {
         let Some((server, other)) = self.two_servers() else { return false };
         let (length, extra) = (self.faults.length(), self.faults.between(1_000, 700_000));
         self.note(format_args!("s{} to s{} slow by {} ms", server + 1, other + 1, extra / 1_000));
-        self.links.way(server, other).slow = (self.now + length, extra);
+        self.links.path(server, other).slow = (self.now + length, extra);
         self.trouble(self.now + length + extra);
         true
     }
@@ -157,8 +158,8 @@ impl World {
         self.note(format_args!("all ways of s{} slow by {} ms", server + 1, extra / 1_000));
         let slow = (self.now + length, extra);
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
-            self.links.way(server, peer).slow = slow;
-            self.links.way(peer, server).slow = slow;
+            self.links.path(server, peer).slow = slow;
+            self.links.path(peer, server).slow = slow;
         }
         self.trouble(self.now + length + extra);
         true
@@ -173,7 +174,7 @@ impl World {
             other + 1,
             length / 1_000
         ));
-        self.links.way(server, other).twice_until = self.now + length;
+        self.links.path(server, other).twice_until = self.now + length;
         true
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::moment::DELAYS;
+use super::trigger::DELAYS;
 use super::{Fault, Kind, SECOND, Scenario};
 use crate::world::{Event, World};
 use crate::{Micros, Options, Random};
@@ -138,7 +138,7 @@ impl World {
     }
 
     /// Returns whether the budget allows another fault, and counts it if so.
-    pub(super) fn bears_more(&mut self) -> bool {
+    pub(super) fn has_fault_budget(&mut self) -> bool {
         let Some(pressure) = &mut self.faults.pressure else { return true };
         let entries = match pressure.victim.map(|victim| &self.servers[victim].process) {
             None => self.promises.history.len() as u64,

@@ -1,7 +1,7 @@
 //! Process faults (crashes, pauses, handovers) and clock faults.
 
-use super::{Fault, Moment, SECOND};
-use crate::server::Mail;
+use super::{Fault, SECOND, Trigger};
+use crate::server::CoreMessage;
 use crate::world::{Event, World};
 
 /// Maximum injected clock drift, in parts per billion. Leader and client measure the session timeout on different
@@ -76,8 +76,8 @@ impl World {
         let Some(leader) = self.leader() else { return false };
         self.note(format_args!("s{} hands over", leader + 1));
         self.trouble(self.now + SECOND);
-        self.mail(leader, Mail::HandOver);
-        self.moment(leader, Moment::HandOver);
+        self.send_to_core(leader, CoreMessage::HandOver);
+        self.trigger(leader, Trigger::HandOver);
         true
     }
 
@@ -91,7 +91,7 @@ impl World {
             self.end_process(server);
         } else {
             self.note(format_args!("s{} hands over and ends", server + 1));
-            self.mail(server, Mail::HandOver);
+            self.send_to_core(server, CoreMessage::HandOver);
             self.at(200_000, Event::Fault(Fault::StopGracefully { server }));
         }
         true
@@ -113,7 +113,7 @@ impl World {
         // In most cases an operator corrects the clock eventually.
         if self.faults.chance(80) {
             let length = self.faults.length();
-            self.at(length, Event::Fault(Fault::PutClockRight { server }));
+            self.at(length, Event::Fault(Fault::CorrectClock { server }));
         }
         true
     }

@@ -224,7 +224,7 @@ impl Scenario {
     }
 
     /// Returns whether the scenario can run under pressure. The checkers of leader-changes rely on one fault at a time.
-    pub fn bears_pressure(self) -> bool {
+    pub fn supports_pressure(self) -> bool {
         !matches!(self, Scenario::Calm | Scenario::LeaderChanges)
     }
 

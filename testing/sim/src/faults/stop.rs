@@ -2,11 +2,11 @@
 
 use super::Fault;
 use crate::Micros;
-use crate::server::Mail;
+use crate::server::CoreMessage;
 use crate::world::{Event, World};
 
 /// Polling interval for a server that is shutting down.
-const LOOK_US: Micros = 10_000;
+const POLL_US: Micros = 10_000;
 /// Timeouts, as in a real server, for the election of another leader and for flushing responses to clients.
 const HAND_OVER_US: Micros = 1_500_000;
 const LINGER_US: Micros = 2_000_000;
@@ -18,19 +18,19 @@ impl World {
             return false;
         }
         self.note(format_args!("s{} is told to stop", server + 1));
-        self.go_on_stopping(server, self.servers[server].life, self.now + HAND_OVER_US);
+        self.poll_shutdown(server, self.servers[server].incarnation, self.now + HAND_OVER_US);
         true
     }
 
     /// Polls a process that is shutting down. Its current step times out at `until`.
-    pub(super) fn go_on_stopping(&mut self, server: usize, life: u64, mut until: Micros) {
-        if !self.lives(server, life) {
+    pub(super) fn poll_shutdown(&mut self, server: usize, incarnation: u64, mut until: Micros) {
+        if !self.is_current_process(server, incarnation) {
             return;
         }
         let paused_until = self.servers[server].paused_until;
         if paused_until > self.now {
-            self.trouble(paused_until + LOOK_US);
-            return self.at_time(paused_until, Event::Fault(Fault::Stopping { server, life, until }));
+            self.trouble(paused_until + POLL_US);
+            return self.at_time(paused_until, Event::Fault(Fault::Stopping { server, incarnation, until }));
         }
         let is_over = self.now >= until || self.is_calm;
         let process = self.servers[server].process.as_mut().expect("the process is running");
@@ -39,15 +39,15 @@ impl World {
                 return self.end_process(server);
             }
         } else if process.core.is_leader() && process.voters.len() > 1 && !is_over {
-            self.mail(server, Mail::HandOver);
+            self.send_to_core(server, CoreMessage::HandOver);
         } else {
             process.stopping = true;
             process.workers.iter_mut().for_each(|worker| worker.frontend.begin_shutdown());
             (0..self.options.frontends).for_each(|frontend| self.wake_frontend(server, frontend));
-            self.reaches(Some(server), "stops");
+            self.record_step(Some(server), "stops");
             until = self.now + LINGER_US;
         }
-        self.trouble(self.now + LOOK_US);
-        self.at(LOOK_US, Event::Fault(Fault::Stopping { server, life, until }));
+        self.trouble(self.now + POLL_US);
+        self.at(POLL_US, Event::Fault(Fault::Stopping { server, incarnation, until }));
     }
 }

@@ -11,9 +11,9 @@ use ostler_types::{LogIndex, Slot};
 
 use super::DELAY_US;
 use crate::Micros;
-use crate::faults::Moment;
+use crate::faults::Trigger;
 use crate::promises::peer_message::PeerMessage;
-use crate::server::Mail;
+use crate::server::CoreMessage;
 use crate::world::{Event, World};
 
 /// Timeout after which a blocked link, or a link to a dead machine, is closed.
@@ -34,7 +34,7 @@ struct Frame {
     link: u64,
     /// The sender's node id, and the process that the frame is addressed to.
     node: u64,
-    life: u64,
+    incarnation: u64,
     bytes: Bytes,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct NewLink {
     to: usize,
     link: u64,
     /// The process that owns the link, and the process and node id at the other end.
-    life: u64,
+    incarnation: u64,
     there: u64,
     node: u64,
     /// Set if the other end does not know the sender as a member, as of this entry.
@@ -54,7 +54,7 @@ pub(crate) struct NewLink {
 
 /// The network path from one server to another.
 #[derive(Debug, Default)]
-pub(crate) struct Way {
+pub(crate) struct NetworkPath {
     /// Nothing arrives before this time: a silent partition.
     pub(crate) blocked_until: Micros,
     /// Extra latency of each frame, and the end of that fault.
@@ -71,9 +71,9 @@ pub(crate) struct Way {
     incoming: Option<u64>,
     /// The receiver's process that accepted the link.
     there: u64,
-    under_way: VecDeque<Frame>,
-    bytes_under_way: usize,
-    /// Whether a delivery event for `under_way` is scheduled.
+    in_flight: VecDeque<Frame>,
+    bytes_in_flight: usize,
+    /// Whether a delivery event for `in_flight` is scheduled.
     is_watched: bool,
     /// Number of the current dial attempt, and attempts since the last good link.
     dial: u64,
@@ -83,18 +83,18 @@ pub(crate) struct Way {
     /// Set if the receiver has connected first. The sender then dials it even though it is not a known member.
     is_called_back: bool,
     /// Time at which the sender is notified of the loss of its last link. The next link is not reported before that.
-    told_lost: Micros,
+    loss_reported_at: Micros,
 }
 
 #[derive(Debug)]
 pub(crate) struct Links {
     servers: usize,
-    ways: Vec<Way>,
+    paths: Vec<NetworkPath>,
     /// Capacity of the send queue for one server, in bytes.
     pub(crate) queue_bytes: usize,
 }
 
-impl Way {
+impl NetworkPath {
     /// Returns whether the path was blocked at any time after `since`.
     pub(crate) fn is_held_up(&self, since: Micros) -> bool {
         self.blocked_until > since
@@ -108,37 +108,43 @@ impl Way {
 
 impl Links {
     pub(crate) fn new(servers: usize, queue_bytes: usize) -> Links {
-        Links { servers, ways: (0..servers * servers).map(|_| Way::default()).collect(), queue_bytes }
+        Links {
+            servers,
+            paths: (0..servers * servers).map(|_| NetworkPath::default()).collect(),
+            queue_bytes,
+        }
     }
 
-    pub(crate) fn way(&mut self, from: usize, to: usize) -> &mut Way {
-        &mut self.ways[from * self.servers + to]
+    pub(crate) fn path(&mut self, from: usize, to: usize) -> &mut NetworkPath {
+        &mut self.paths[from * self.servers + to]
     }
 
     /// Returns whether all paths between `servers` are free of faults at `now`.
     pub(crate) fn is_whole(&self, now: Micros, servers: &[usize]) -> bool {
-        let ways = servers.iter().flat_map(|from| servers.iter().map(move |to| (from, to)));
-        ways.filter(|(from, to)| from != to).map(|(from, to)| &self.ways[from * self.servers + to]).all(
-            |way| way.blocked_until <= now && way.slow.0 <= now && way.flaky.0 <= now && way.link % 2 == 1,
+        let paths = servers.iter().flat_map(|from| servers.iter().map(move |to| (from, to)));
+        paths.filter(|(from, to)| from != to).map(|(from, to)| &self.paths[from * self.servers + to]).all(
+            |path| {
+                path.blocked_until <= now && path.slow.0 <= now && path.flaky.0 <= now && path.link % 2 == 1
+            },
         )
     }
 
     /// Returns whether the path from one server to another is blocked or slow.
     pub(crate) fn is_late(&self, from: usize, to: usize, now: Micros) -> bool {
-        let way = &self.ways[from * self.servers + to];
-        way.blocked_until.max(way.slow.0) > now
+        let path = &self.paths[from * self.servers + to];
+        path.blocked_until.max(path.slow.0) > now
     }
 
     /// Repairs all links. Delayed frames keep their delay.
     pub(crate) fn heal(&mut self) {
-        for way in &mut self.ways {
-            (way.slow, way.flaky, way.twice_until) = ((0, 0), (0, 0), 0);
+        for path in &mut self.paths {
+            (path.slow, path.flaky, path.twice_until) = ((0, 0), (0, 0), 0);
         }
     }
 
     /// Returns the time at which the last blocked path opens.
     pub(crate) fn blocked_until(&self) -> Micros {
-        self.ways.iter().map(|way| way.blocked_until).max().unwrap_or(0)
+        self.paths.iter().map(|path| path.blocked_until).max().unwrap_or(0)
     }
 }
 
@@ -148,7 +154,7 @@ impl World {
     pub(crate) fn send_frame(&mut self, from: usize, node: u64, bytes: Bytes, must_deliver: bool) {
         let links = self.servers[from].process.as_ref().map(|process| &process.links);
         let Some(&(to, link)) = links.and_then(|links| links.get(&node)) else { return };
-        if self.links.way(from, to).link != link {
+        if self.links.path(from, to).link != link {
             return;
         }
         let room = self.links.queue_bytes + if must_deliver { OVERSHOOT_BYTES } else { 0 };
@@ -157,7 +163,7 @@ impl World {
                 self.note(format_args!("s{} has too much for s{}: the link breaks", from + 1, to + 1));
                 self.lose_link(from, to);
             } else {
-                self.mail(from, Mail::Unreachable { node });
+                self.send_to_core(from, CoreMessage::Unreachable { node });
             }
         }
     }
@@ -165,7 +171,7 @@ impl World {
     /// Sends a frame that waited for the log, on whichever link exists now.
     pub(crate) fn send_late_frame(&mut self, from: usize, node: u64, bytes: Bytes) {
         let Some(to) = self.servers.iter().position(|server| server.node == node) else { return };
-        if self.links.way(from, to).link % 2 == 1 {
+        if self.links.path(from, to).link % 2 == 1 {
             self.queue_frame(from, to, bytes, self.links.queue_bytes);
         }
     }
@@ -173,33 +179,33 @@ impl World {
     /// Queues a frame. Returns false if the queue is full.
     fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes, room: usize) -> bool {
         let bytes = self.planted_frame(bytes);
-        let (now, node, life) = (self.now, self.servers[from].node, self.links.way(from, to).there);
+        let (now, node, incarnation) = (self.now, self.servers[from].node, self.links.path(from, to).there);
         let distance = self.options.scenario.distance_us();
         let delay = self.random.between(DELAY_US.0, DELAY_US.1) + distance;
-        let way = self.links.way(from, to);
+        let path = self.links.path(from, to);
         // An empty queue accepts any frame. Frames in transit have left the queue, and a high-latency path always has
         // some.
-        let waits = |last: &Frame| last.at >= now + distance || way.blocked_until >= now;
-        if way.under_way.back().is_some_and(waits) && way.bytes_under_way + bytes.len() > room {
+        let waits = |last: &Frame| last.at >= now + distance || path.blocked_until >= now;
+        if path.in_flight.back().is_some_and(waits) && path.bytes_in_flight + bytes.len() > room {
             return false;
         }
-        let extra = if way.slow.0 > now { way.slow.1 } else { 0 };
-        let last = way.under_way.back().map_or(0, |frame| frame.at);
+        let extra = if path.slow.0 > now { path.slow.1 } else { 0 };
+        let last = path.in_flight.back().map_or(0, |frame| frame.at);
         let at = last.max(now + delay + extra);
-        let is_twice = way.twice_until > now && bytes.get(1).is_some_and(|kind| TWICE.contains(kind));
-        let link = way.link;
+        let is_twice = path.twice_until > now && bytes.get(1).is_some_and(|kind| TWICE.contains(kind));
+        let link = path.link;
         if let Some(message) = PeerMessage::read(&bytes) {
             let result = self.promises.consensus_sent(message);
             self.check(result);
         }
-        let way = self.links.way(from, to);
+        let path = self.links.path(from, to);
         for _ in 0..1 + u8::from(is_twice) {
-            way.bytes_under_way += bytes.len();
-            way.under_way.push_back(Frame { at, link, node, life, bytes: bytes.clone() });
+            path.bytes_in_flight += bytes.len();
+            path.in_flight.push_back(Frame { at, link, node, incarnation, bytes: bytes.clone() });
         }
-        let breaks = way.flaky.0 > now && way.flaky.1 > 0;
-        let one_in = way.flaky.1;
-        if !std::mem::replace(&mut way.is_watched, true) {
+        let breaks = path.flaky.0 > now && path.flaky.1 > 0;
+        let one_in = path.flaky.1;
+        if !std::mem::replace(&mut path.is_watched, true) {
             self.at_time(at, Event::Frames { from, to });
         }
         if breaks && self.random.below(one_in) == 0 {
@@ -211,25 +217,25 @@ impl World {
     pub(crate) fn frames_arrive(&mut self, from: usize, to: usize) {
         let now = self.now;
         loop {
-            let life = self.servers[to].life;
-            let lives = self.servers[to].process.is_some();
-            let way = self.links.way(from, to);
-            let Some(first) = way.under_way.front() else {
-                way.is_watched = false;
+            let incarnation = self.servers[to].incarnation;
+            let is_current_process = self.servers[to].process.is_some();
+            let path = self.links.path(from, to);
+            let Some(first) = path.in_flight.front() else {
+                path.is_watched = false;
                 return;
             };
-            let at = first.at.max(way.blocked_until);
+            let at = first.at.max(path.blocked_until);
             if at > now {
                 return self.at_time(at, Event::Frames { from, to });
             }
-            let frame = way.under_way.pop_front().expect("the queue is not empty");
-            way.bytes_under_way -= frame.bytes.len();
+            let frame = path.in_flight.pop_front().expect("the queue is not empty");
+            path.bytes_in_flight -= frame.bytes.len();
             // Links older than the accepted one are closed.
-            let is_let_in = frame.link == way.entered && way.incoming == Some(frame.node);
-            let is_current = frame.link == way.link;
-            if lives && frame.life == life && is_let_in {
-                self.mail(to, Mail::Frame { node: frame.node, bytes: frame.bytes });
-            } else if is_current && frame.life != life && self.servers[to].is_powered {
+            let is_let_in = frame.link == path.entered && path.incoming == Some(frame.node);
+            let is_current = frame.link == path.link;
+            if is_current_process && frame.incarnation == incarnation && is_let_in {
+                self.send_to_core(to, CoreMessage::Frame { node: frame.node, bytes: frame.bytes });
+            } else if is_current && frame.incarnation != incarnation && self.servers[to].is_powered {
                 // The receiving machine does not know this connection.
                 self.lose_link(from, to);
             }
@@ -238,69 +244,69 @@ impl World {
 
     /// Breaks a link. All frames in flight arrive, or only a prefix.
     pub(crate) fn break_link(&mut self, from: usize, to: usize) {
-        let way = self.links.way(from, to);
-        if way.link.is_multiple_of(2) {
+        let path = self.links.path(from, to);
+        if path.link.is_multiple_of(2) {
             return;
         }
-        let kept = self.random.below(2 * way.under_way.len() as u64 + 1) as usize;
-        for frame in way.under_way.drain(kept.min(way.under_way.len())..) {
-            way.bytes_under_way -= frame.bytes.len();
+        let kept = self.random.below(2 * path.in_flight.len() as u64 + 1) as usize;
+        for frame in path.in_flight.drain(kept.min(path.in_flight.len())..) {
+            path.bytes_in_flight -= frame.bytes.len();
         }
         self.lose_link(from, to);
     }
 
     /// Closes the sender's end and schedules its notification.
     fn lose_link(&mut self, from: usize, to: usize) {
-        let way = self.links.way(from, to);
-        if way.link.is_multiple_of(2) {
+        let path = self.links.path(from, to);
+        if path.link.is_multiple_of(2) {
             return;
         }
-        way.link += 1;
-        let (link, life) = (way.link, self.servers[from].life);
+        path.link += 1;
+        let (link, incarnation) = (path.link, self.servers[from].incarnation);
         let delay = self.random.between(50, 2_000);
-        self.links.way(from, to).told_lost = self.now + delay;
-        self.at(delay, Event::LinkDown { from, to, link, life });
+        self.links.path(from, to).loss_reported_at = self.now + delay;
+        self.at(delay, Event::LinkDown { from, to, link, incarnation });
     }
 
-    pub(crate) fn link_down(&mut self, from: usize, to: usize, link: u64, life: u64) {
-        if !self.lives(from, life) {
+    pub(crate) fn link_down(&mut self, from: usize, to: usize, link: u64, incarnation: u64) {
+        if !self.is_current_process(from, incarnation) {
             return;
         }
         self.note(format_args!("s{} has lost its link to s{}", from + 1, to + 1));
-        self.mail(from, Mail::LinkDown { peer: to });
-        self.reaches(Some(from), "loses a link");
-        let way = self.links.way(from, to);
-        if way.link == link {
-            way.missed = way.incoming.or(way.missed);
-            way.attempts = 0;
+        self.send_to_core(from, CoreMessage::LinkDown { peer: to });
+        self.record_step(Some(from), "loses a link");
+        let path = self.links.path(from, to);
+        if path.link == link {
+            path.missed = path.incoming.or(path.missed);
+            path.attempts = 0;
             self.dial_at(from, to, 0);
         }
     }
 
     /// Schedules a dial attempt, and cancels the previous schedule.
     fn dial_at(&mut self, from: usize, to: usize, delay: Micros) {
-        let way = self.links.way(from, to);
-        way.dial += 1;
-        let number = way.dial;
+        let path = self.links.path(from, to);
+        path.dial += 1;
+        let number = path.dial;
         self.at(delay, Event::Dial { from, to, number });
     }
 
     /// Makes a starting server dial all others.
     pub(crate) fn dial_all(&mut self, from: usize) {
         for to in (0..self.servers.len()).filter(|&to| to != from) {
-            self.links.way(from, to).attempts = 0;
+            self.links.path(from, to).attempts = 0;
             self.dial_at(from, to, 0);
         }
     }
 
     pub(crate) fn dial(&mut self, from: usize, to: usize, number: u64) {
-        let way = self.links.way(from, to);
-        let is_up = way.link % 2 == 1;
-        if way.dial != number || is_up || self.servers[from].process.is_none() {
+        let path = self.links.path(from, to);
+        let is_up = path.link % 2 == 1;
+        if path.dial != number || is_up || self.servers[from].process.is_none() {
             return;
         }
-        way.attempts += 1;
-        let attempts = way.attempts;
+        path.attempts += 1;
+        let attempts = path.attempts;
         let doubled = (10_000 << attempts.saturating_sub(3).min(10)).min(LONGEST_PAUSE_US);
         let pause = if attempts <= 2 { 100 } else { doubled * 3 / 4 + self.random.below(doubled / 2) };
         if !self.wants(from, to) {
@@ -312,60 +318,60 @@ impl World {
         }
         if self.servers[to].process.is_none() {
             // The connection is refused, or the peer is uninitialized and takes no frames.
-            let is_gone = self.servers[to].newborn.is_none();
-            if is_gone && let Some(node) = self.links.way(from, to).missed.take() {
+            let is_gone = self.servers[to].discovering.is_none();
+            if is_gone && let Some(node) = self.links.path(from, to).missed.take() {
                 // The peer will connect again if it restarts.
-                self.links.way(from, to).is_called_back = false;
-                self.mail(from, Mail::Gone { node });
+                self.links.path(from, to).is_called_back = false;
+                self.send_to_core(from, CoreMessage::Gone { node });
             }
             return self.dial_at(from, to, pause);
         }
         if self.servers[from].cluster != self.servers[to].cluster {
             let (server, cluster) = (self.servers[from].id, self.servers[from].cluster);
-            self.mail(to, Mail::Elsewhere { server, cluster });
+            self.send_to_core(to, CoreMessage::Elsewhere { server, cluster });
             return self.dial_at(from, to, pause);
         }
-        let (node, there) = (self.servers[from].node, self.servers[to].life);
-        let way = self.links.way(from, to);
-        if way.is_another(node) {
+        let (node, there) = (self.servers[from].node, self.servers[to].incarnation);
+        let path = self.links.path(from, to);
+        if path.is_another(node) {
             // Another node with this server id is connected.
             return self.dial_at(from, to, pause);
         }
-        way.link += 1;
-        (way.entered, way.incoming, way.missed) = (way.link, Some(node), None);
-        way.there = there;
-        let link = way.link;
-        let (life, node) = (self.servers[from].life, self.servers[to].node);
+        path.link += 1;
+        (path.entered, path.incoming, path.missed) = (path.link, Some(node), None);
+        path.there = there;
+        let link = path.link;
+        let (incarnation, node) = (self.servers[from].incarnation, self.servers[to].node);
         let standing = match self.standing(to, self.servers[from].id, self.servers[from].node, true) {
             Standing::NotMember { index } => Some(LogIndex(index)),
             _ => None,
         };
         // Time for the handshake.
         let delay = self.random.between(500, 5_000) + 4 * self.options.scenario.distance_us();
-        let new = NewLink { from, to, link, life, there, node, not_member: standing };
-        let told_lost = self.links.way(from, to).told_lost;
-        self.at_time((self.now + delay).max(told_lost), Event::LinkUp(Box::new(new)));
+        let new = NewLink { from, to, link, incarnation, there, node, not_member: standing };
+        let loss_reported_at = self.links.path(from, to).loss_reported_at;
+        self.at_time((self.now + delay).max(loss_reported_at), Event::LinkUp(Box::new(new)));
         if !self.wants(to, from) {
             // A lagging server may not know the current leader, and must still be able to reply to it.
             self.rare("servers called back that were not known");
-            self.links.way(to, from).is_called_back = true;
+            self.links.path(to, from).is_called_back = true;
             self.dial_at(to, from, 0);
         }
     }
 
     /// Establishes a link, so that frames can be sent.
     pub(crate) fn link_up(&mut self, new: NewLink) {
-        let NewLink { from, to, link, life, there, node, not_member } = new;
-        if !self.lives(from, life) || self.links.way(from, to).link != link {
+        let NewLink { from, to, link, incarnation, there, node, not_member } = new;
+        if !self.is_current_process(from, incarnation) || self.links.path(from, to).link != link {
             return;
         }
         self.note(format_args!("s{} has a link to s{}", from + 1, to + 1));
-        self.moment(from, Moment::Link);
+        self.trigger(from, Trigger::Link);
         if self.leader() == Some(from) {
             self.promises.expiry.reports_may_end(self.now);
         }
-        self.mail(from, Mail::LinkUp { peer: to, node, link, not_member });
-        if self.servers[to].life != there {
+        self.send_to_core(from, CoreMessage::LinkUp { peer: to, node, link, not_member });
+        if self.servers[to].incarnation != there {
             // The peer exited meanwhile.
             self.lose_link(from, to);
         }
@@ -373,28 +379,29 @@ impl World {
 
     /// Blocks the path from one server to another. The servers notice only if the block lasts long.
     pub(crate) fn block(&mut self, from: usize, to: usize, until: Micros) {
-        let way = self.links.way(from, to);
-        way.blocked_until = way.blocked_until.max(until);
-        let link = way.link;
+        let path = self.links.path(from, to);
+        path.blocked_until = path.blocked_until.max(until);
+        let link = path.link;
         if until > self.now + DEAD_AFTER_US {
             self.at(DEAD_AFTER_US, Event::LinkDead { from, to, link });
             // TCP acknowledgements for the opposite link are blocked too.
-            let link = self.links.way(to, from).link;
+            let link = self.links.path(to, from).link;
             self.at(DEAD_AFTER_US, Event::LinkDead { from: to, to: from, link });
         }
     }
 
     pub(crate) fn is_blocked(&mut self, a: usize, b: usize) -> bool {
         let now = self.now;
-        self.links.way(a, b).blocked_until > now || self.links.way(b, a).blocked_until > now
+        self.links.path(a, b).blocked_until > now || self.links.path(b, a).blocked_until > now
     }
 
     /// Closes a link that has been blocked for too long.
     pub(crate) fn link_dead(&mut self, from: usize, to: usize, link: u64) {
-        if self.links.way(from, to).link != link || link.is_multiple_of(2) {
+        if self.links.path(from, to).link != link || link.is_multiple_of(2) {
             return;
         }
-        let is_there = self.servers[to].is_powered && self.servers[to].life == self.links.way(from, to).there;
+        let is_there =
+            self.servers[to].is_powered && self.servers[to].incarnation == self.links.path(from, to).there;
         if self.is_blocked(from, to) || !is_there {
             self.lose_link(from, to);
         }
@@ -404,24 +411,24 @@ impl World {
     pub(crate) fn links_of_dead(&mut self, server: usize, loses_power: bool) {
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
             // All its frames in flight arrive, or only a prefix.
-            let way = self.links.way(server, peer);
-            let kept = self.random.below(2 * way.under_way.len() as u64 + 1) as usize;
-            for frame in way.under_way.drain(kept.min(way.under_way.len())..) {
-                way.bytes_under_way -= frame.bytes.len();
+            let path = self.links.path(server, peer);
+            let kept = self.random.below(2 * path.in_flight.len() as u64 + 1) as usize;
+            for frame in path.in_flight.drain(kept.min(path.in_flight.len())..) {
+                path.bytes_in_flight -= frame.bytes.len();
             }
-            way.link += way.link % 2;
-            way.missed = None;
-            way.is_called_back = false;
-            let entered = way.entered;
+            path.link += path.link % 2;
+            path.missed = None;
+            path.is_called_back = false;
+            let entered = path.entered;
             let noticed = if loses_power { DEAD_AFTER_US } else { self.random.between(50, 2_000) };
             self.at(noticed, Event::IncomingEnds { from: server, to: peer, entered });
-            let way = self.links.way(peer, server);
-            way.incoming = None;
-            let link = way.link;
+            let path = self.links.path(peer, server);
+            path.incoming = None;
+            let link = path.link;
             if loses_power {
                 self.at(DEAD_AFTER_US, Event::LinkDead { from: peer, to: server, link });
             } else {
-                way.missed = Some(self.servers[server].node);
+                path.missed = Some(self.servers[server].node);
                 self.lose_link(peer, server);
             }
         }
@@ -429,16 +436,16 @@ impl World {
 
     /// Notifies a receiver that the sender of its current link is gone.
     pub(crate) fn incoming_ends(&mut self, from: usize, to: usize, entered: u64) {
-        let way = self.links.way(from, to);
-        if way.entered == entered && way.link != entered {
-            way.incoming = None;
+        let path = self.links.path(from, to);
+        if path.entered == entered && path.link != entered {
+            path.incoming = None;
         }
     }
 
     /// Resets the links that a rebooted machine had before.
     pub(crate) fn links_of_past(&mut self, server: usize) {
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
-            if self.links.way(peer, server).link % 2 == 1 && !self.is_blocked(peer, server) {
+            if self.links.path(peer, server).link % 2 == 1 && !self.is_blocked(peer, server) {
                 self.lose_link(peer, server);
             }
         }
@@ -460,7 +467,7 @@ impl World {
 
     /// Returns whether `from` dials `to`: it knows that server, or that server has connected to it.
     fn wants(&mut self, from: usize, to: usize) -> bool {
-        self.links.way(from, to).is_called_back || self.knows(from, to)
+        self.links.path(from, to).is_called_back || self.knows(from, to)
     }
 
     /// Updates a server's links after a membership change: dials new peers and closes the links to all others.
@@ -468,16 +475,16 @@ impl World {
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
             if self.knows(server, peer) {
                 // From now on the link depends only on the membership.
-                self.links.way(server, peer).is_called_back = false;
+                self.links.path(server, peer).is_called_back = false;
             }
             if self.wants(server, peer) {
-                if self.links.way(server, peer).link.is_multiple_of(2) {
+                if self.links.path(server, peer).link.is_multiple_of(2) {
                     self.dial_at(server, peer, 100);
                 }
             } else {
                 self.lose_link(server, peer);
                 // The peer redials, and then learns that it is not a member.
-                self.links.way(peer, server).incoming = None;
+                self.links.path(peer, server).incoming = None;
                 self.lose_link(peer, server);
             }
         }

@@ -24,7 +24,7 @@ enum Packet {
 /// One direction of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Pipe {
-    under_way: VecDeque<(Micros, Packet)>,
+    in_flight: VecDeque<(Micros, Packet)>,
     bytes: usize,
     is_watched: bool,
     /// Set once no more packets are accepted.
@@ -37,7 +37,7 @@ pub(crate) struct Socket {
     pub(crate) client: usize,
     pub(crate) server: usize,
     /// Incarnation of the process that accepted the connection.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     pub(crate) frontend: usize,
     /// The frontend's connection id, while the server holds the connection.
     pub(crate) at_server: Option<u32>,
@@ -72,17 +72,17 @@ impl Pipe {
         if self.is_closed {
             return None;
         }
-        let at = self.under_way.back().map_or(at, |&(last, _)| last.max(at));
+        let at = self.in_flight.back().map_or(at, |&(last, _)| last.max(at));
         if let Packet::Bytes(bytes) = &packet {
             self.bytes += bytes.len();
         }
         self.is_closed = matches!(packet, Packet::End { .. });
-        self.under_way.push_back((at, packet));
+        self.in_flight.push_back((at, packet));
         (!std::mem::replace(&mut self.is_watched, true)).then_some(at)
     }
 
     fn pop(&mut self) -> Option<Packet> {
-        let (_, packet) = self.under_way.pop_front()?;
+        let (_, packet) = self.in_flight.pop_front()?;
         if let Packet::Bytes(bytes) = &packet {
             self.bytes -= bytes.len();
         }
@@ -92,7 +92,7 @@ impl Pipe {
     /// Delivers only the first `kept` bytes, then the end of the stream.
     fn cut(&mut self, mut kept: usize, at: Micros) -> Option<Micros> {
         let mut left = VecDeque::new();
-        for (at, packet) in std::mem::take(&mut self.under_way) {
+        for (at, packet) in std::mem::take(&mut self.in_flight) {
             match packet {
                 Packet::Open => left.push_back((at, Packet::Open)),
                 Packet::Bytes(mut bytes) if kept > 0 => {
@@ -103,10 +103,10 @@ impl Pipe {
                 Packet::Bytes(_) | Packet::End { .. } => {}
             }
         }
-        self.under_way = left;
+        self.in_flight = left;
         let bytes =
             |packet: &(Micros, Packet)| if let Packet::Bytes(bytes) = &packet.1 { bytes.len() } else { 0 };
-        self.bytes = self.under_way.iter().map(bytes).sum();
+        self.bytes = self.in_flight.iter().map(bytes).sum();
         self.is_closed = false;
         self.push(at, Packet::End { is_reset: true })
     }
@@ -127,7 +127,7 @@ impl World {
         self.sockets.push(Socket {
             client,
             server,
-            life: 0,
+            incarnation: 0,
             frontend,
             at_server: None,
             at_client: true,
@@ -261,7 +261,7 @@ impl World {
         loop {
             let (now, blocked) = (self.now, self.sockets[socket].blocked_until);
             let pipe = &mut self.sockets[socket].to_server;
-            let Some(&(at, _)) = pipe.under_way.front() else {
+            let Some(&(at, _)) = pipe.in_flight.front() else {
                 pipe.is_watched = false;
                 return;
             };
@@ -271,15 +271,15 @@ impl World {
             let packet = pipe.pop().expect("the queue is not empty");
             let server = self.sockets[socket].server;
             if matches!(packet, Packet::Open) && self.servers[server].process.is_some() {
-                self.sockets[socket].life = self.servers[server].life;
+                self.sockets[socket].incarnation = self.servers[server].incarnation;
                 self.sockets[socket].is_open = true;
             }
             if !self.servers[server].is_powered {
                 // The machine is down and does not respond.
                 continue;
             }
-            let life = self.sockets[socket].life;
-            if !self.sockets[socket].is_open || !self.lives(server, life) {
+            let incarnation = self.sockets[socket].incarnation;
+            if !self.sockets[socket].is_open || !self.is_current_process(server, incarnation) {
                 // No process is listening, or the one that accepted the connection has died.
                 self.sockets[socket].to_client.is_closed = false;
                 self.push_to_client(socket, Packet::End { is_reset: true });
@@ -304,7 +304,7 @@ impl World {
     pub(crate) fn deliver_early(&mut self, socket: usize) {
         let state = &mut self.sockets[socket];
         while state.blocked_until <= self.now
-            && matches!(state.to_server.under_way.front(), Some((_, Packet::Bytes(_))))
+            && matches!(state.to_server.in_flight.front(), Some((_, Packet::Bytes(_))))
             && let Some(Packet::Bytes(bytes)) = state.to_server.pop()
         {
             state.received.extend(bytes);
@@ -381,7 +381,7 @@ impl World {
             }
             let held = if at_client { blocked_until.max(self.deaf_until(client)) } else { blocked_until };
             let pipe = &mut self.sockets[socket].to_client;
-            let Some(&(at, _)) = pipe.under_way.front() else {
+            let Some(&(at, _)) = pipe.in_flight.front() else {
                 pipe.is_watched = false;
                 return;
             };
@@ -410,8 +410,8 @@ impl World {
     /// Lets the server resume sending after the client has read some data.
     fn unchoke(&mut self, socket: usize) {
         if std::mem::take(&mut self.sockets[socket].is_choked) {
-            let Socket { server, frontend, life, .. } = self.sockets[socket];
-            if self.lives(server, life)
+            let Socket { server, frontend, incarnation, .. } = self.sockets[socket];
+            if self.is_current_process(server, incarnation)
                 && let Some(process) = &mut self.servers[server].process
             {
                 process.workers[frontend].writable.push(socket);

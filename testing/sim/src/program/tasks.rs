@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ostler_client::{Chroot, Client, Options, ServerAddress};
 
-use super::desk::{Desk, Note};
+use super::program_log::{Note, ProgramLog};
 use super::system::System;
 
 /// The root of the programs' znodes, as a chroot.
@@ -45,11 +45,11 @@ fn full(path: &str) -> String {
 }
 
 /// Runs the program, starting a new client whenever the previous one ends.
-pub(super) async fn run(settings: Settings, system: System, desk: Desk) {
+pub(super) async fn run(settings: Settings, system: System, program_log: ProgramLog) {
     let chroot = Chroot::new(ROOT).expect("it is a path");
     loop {
-        desk.next_client(settings.asks);
-        let successions = desk.clone();
+        program_log.next_client(settings.asks);
+        let successions = program_log.clone();
         let options = Options::new()
             .session_timeout(settings.session_timeout)
             .successor(settings.has_successors)
@@ -60,17 +60,17 @@ pub(super) async fn run(settings: Settings, system: System, desk: Desk) {
             .max_request_bytes(settings.max_request_bytes)
             .transport(system.clone())
             .clock(system.clone())
-            .metrics(desk.clone())
-            .seed(desk.random().number());
+            .metrics(program_log.clone())
+            .seed(program_log.random().number());
         let client = options.start_with(settings.servers.clone(), chroot.clone());
-        if prepare(&client, &desk).await.is_ok() {
+        if prepare(&client, &program_log).await.is_ok() {
             // At most one of them may wait for the client's status: tokio wakes waiting tasks in random order.
             let tasks = [
-                tokio::spawn(holder::hold(client.clone(), desk.clone())),
-                tokio::spawn(watchers::watch_once(client.clone(), desk.clone())),
-                tokio::spawn(watchers::watch_all(client.clone(), desk.clone())),
-                tokio::spawn(register(client.clone(), desk.clone(), settings.number)),
-                tokio::spawn(requests::ask(client, desk.clone())),
+                tokio::spawn(holder::hold(client.clone(), program_log.clone())),
+                tokio::spawn(watchers::watch_once(client.clone(), program_log.clone())),
+                tokio::spawn(watchers::watch_all(client.clone(), program_log.clone())),
+                tokio::spawn(register(client.clone(), program_log.clone(), settings.number)),
+                tokio::spawn(requests::ask(client, program_log.clone())),
             ];
             for task in tasks {
                 task.await.expect("tasks neither panic nor are cancelled");
@@ -80,9 +80,9 @@ pub(super) async fn run(settings: Settings, system: System, desk: Desk) {
 }
 
 /// Waits until the program may start new work. Returns false if its client has ended.
-async fn is_wanted(client: &Client, desk: &Desk) -> bool {
+async fn is_wanted(client: &Client, program_log: &ProgramLog) -> bool {
     while !is_over(client) {
-        if !desk.is_quiet() {
+        if !program_log.is_quiet() {
             return true;
         }
         tokio::time::sleep(PAUSE).await;
@@ -96,8 +96,8 @@ fn is_over(client: &Client) -> bool {
 }
 
 /// Creates the shared znodes. Fails if the client has ended.
-async fn prepare(client: &Client, desk: &Desk) -> Result<(), ()> {
-    let _busy = desk.busy();
+async fn prepare(client: &Client, program_log: &ProgramLog) -> Result<(), ()> {
+    let _busy = program_log.busy();
     for path in ["/", SEQUENCE, NAMES, MEMBERS, FENCED].into_iter().chain(REGISTERS) {
         while client.ensure_path(path).await.is_err() {
             if is_over(client) {
@@ -110,16 +110,16 @@ async fn prepare(client: &Client, desk: &Desk) -> Result<(), ()> {
 }
 
 /// Registers an ephemeral membership znode in every session.
-async fn register(client: Client, desk: Desk, number: usize) {
+async fn register(client: Client, program_log: ProgramLog, number: usize) {
     let path = format!("{MEMBERS}/{number}");
     while !is_over(&client) {
         let registered = {
-            let _busy = desk.busy();
+            let _busy = program_log.busy();
             client.create_registered(&path, b"", None).await
         };
         match registered {
             Ok((registration, _)) => {
-                desk.note(Note::Registered(full(&path)));
+                program_log.note(Note::Registered(full(&path)));
                 while !is_over(&client) {
                     tokio::time::sleep(PAUSE * 10).await;
                 }

@@ -8,8 +8,8 @@ use ostler_wire::multi::WriteOp;
 use ostler_wire::{ConnectRequest, ConnectResponse, Limits, OpCode, ReplyHeader, Request, RequestHeader};
 
 use super::Note;
-use crate::client::{Mark, next_frame};
-use crate::promises::Verdict;
+use crate::client::{RequestTag, next_frame};
+use crate::promises::CheckResult;
 use crate::world::World;
 use crate::{Micros, Plant};
 
@@ -68,7 +68,7 @@ impl World {
     }
 
     /// Checks a frame that a program has started to write.
-    fn sent_by_program(&mut self, client: usize, wire: &mut Wire, payload: &[u8]) -> Verdict {
+    fn sent_by_program(&mut self, client: usize, wire: &mut Wire, payload: &[u8]) -> CheckResult {
         if wire.asked.is_some() {
             let request = ConnectRequest::decode(payload)
                 .map_err(|error| format!("client {client} sends a handshake that cannot be read: {error}"))?;
@@ -82,7 +82,7 @@ impl World {
             self.promises.session_ends.asked(wire.session);
         }
         self.outcome.requests += 1;
-        match Mark::of(header.op, body) {
+        match RequestTag::of(header.op, body) {
             Some(mark) => {
                 let applied = self.promises.exactly_once.transaction(mark);
                 self.promises.sent_once.sent(client, mark, applied)
@@ -120,19 +120,19 @@ impl World {
     }
 
     /// Checks a frame that a program receives.
-    fn sent_to_program(&mut self, wire: &mut Wire, payload: &[u8]) -> Verdict {
-        let judges = &mut self.promises;
+    fn sent_to_program(&mut self, wire: &mut Wire, payload: &[u8]) -> CheckResult {
+        let checkers = &mut self.promises;
         if let Some((asked, at)) = wire.asked.take() {
             let answer = ConnectResponse::decode(payload)
                 .map_err(|error| format!("a handshake cannot be read: {error}"))?;
             if answer.is_expired() {
-                let is_over = judges.chronicle.sessions.get(&asked).is_some_and(|row| row.end.is_some());
-                judges.client_expiry.refused(asked);
-                return judges.expiry.told_expired(asked, is_over);
+                let is_over = checkers.model.sessions.get(&asked).is_some_and(|row| row.end.is_some());
+                checkers.client_expiry.refused(asked);
+                return checkers.expiry.reported_expired(asked, is_over);
             }
             wire.session = answer.session;
             self.sockets[wire.socket].session = answer.session;
-            judges.client_expiry.heard(answer.session, at);
+            checkers.client_expiry.heard(answer.session, at);
             self.outcome.connections += 1;
             return Ok(());
         }
@@ -142,7 +142,7 @@ impl World {
         if let Some(at) = wire.sent.iter().position(|(xid, _)| *xid == header.xid)
             && let Some((_, at)) = wire.sent.remove(at)
         {
-            judges.client_expiry.heard(wire.session, at);
+            checkers.client_expiry.heard(wire.session, at);
             self.outcome.answers += 1;
         }
         Ok(())
@@ -171,15 +171,15 @@ impl World {
     }
 
     /// Passes the notes of a program's iteration to the checkers.
-    pub(super) fn judge_notes(&mut self, program: usize) {
+    pub(super) fn check_notes(&mut self, program: usize) {
         let process = self.programs[program].process.as_ref().expect("the process is running");
-        let notes = process.desk.take_notes();
+        let notes = process.program_log.take_notes();
         let (now, client) = (self.now, self.clients.len() + program);
         for note in notes {
             if let Note::Status(status) = &note {
                 self.note(format_args!("c{client} is {:?}", status.state));
             }
-            let result = self.promises.told_program(client, note, now);
+            let result = self.promises.check_note(client, note, now);
             self.check(result);
         }
         let result = self.promises.program_waits(client, now, self.programs[program].aware);

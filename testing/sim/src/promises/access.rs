@@ -3,12 +3,12 @@
 
 use ostler_types::AuthId;
 
-use super::chronicle::{Answer, NO_AUTH};
-use super::{Verdict, broken};
+use super::model::{Answer, NO_AUTH};
+use super::{CheckResult, violation};
 
 #[derive(Debug, Default)]
 pub(crate) struct Access {
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
     /// Requests that were refused for lack of permission.
     pub(crate) refused: u64,
 }
@@ -20,11 +20,11 @@ impl Access {
         answer: &Answer,
         expected: &Answer,
         what: impl Fn() -> String,
-    ) -> Verdict {
-        self.judged += 1;
+    ) -> CheckResult {
+        self.checks += 1;
         self.refused += u64::from(*answer == Err(NO_AUTH));
         if (*answer == Err(NO_AUTH)) != (*expected == Err(NO_AUTH)) {
-            return broken!(Access, "{}", what());
+            return violation!(Access, "{}", what());
         }
         Ok(())
     }
@@ -36,11 +36,11 @@ impl Access {
         zxid: i64,
         logged: &[AuthId],
         own: &[AuthId],
-    ) -> Verdict {
-        self.judged += 1;
+    ) -> CheckResult {
+        self.checks += 1;
         let is_same = logged.len() == own.len() && own.iter().all(|identity| logged.contains(identity));
         if !is_same {
-            return broken!(
+            return violation!(
                 Access,
                 "client {client}, which is {own:?}, wrote {zxid:#x}, which is in the log as a write of {logged:?}"
             );

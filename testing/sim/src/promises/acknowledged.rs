@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::history::History;
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 
 #[derive(Debug, Default)]
 pub(crate) struct Acknowledged {
@@ -12,7 +12,7 @@ pub(crate) struct Acknowledged {
     term: u64,
     /// Largest zxid in a response to a write.
     zxid: i64,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Acknowledged {
@@ -30,15 +30,15 @@ impl Acknowledged {
         applied: u64,
         log: &BTreeMap<u64, (u64, u64)>,
         history: &History,
-    ) -> Verdict {
+    ) -> CheckResult {
         if term <= self.term {
             return Ok(());
         }
         self.term = term;
-        self.judged += 1;
+        self.checks += 1;
         let missing = history.entries_after(applied).find(|(index, entry)| log.get(index) != Some(entry));
         match missing {
-            Some((index, _)) => broken!(
+            Some((index, _)) => violation!(
                 Acknowledged,
                 "server {} leads in term {term} without entry {index}, which was applied",
                 server + 1
@@ -48,9 +48,9 @@ impl Acknowledged {
     }
 
     /// Checks that the final `zxid` of all servers covers every acknowledged write.
-    pub(crate) fn finish(&self, zxid: i64) -> Verdict {
+    pub(crate) fn finish(&self, zxid: i64) -> CheckResult {
         if self.zxid > zxid {
-            return broken!(
+            return violation!(
                 Acknowledged,
                 "a write was answered with zxid {:#x}, but the final zxid is {zxid:#x}",
                 self.zxid

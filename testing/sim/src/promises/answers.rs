@@ -5,8 +5,8 @@ use ostler_types::AuthId;
 use ostler_wire::{OpCode, Response};
 
 use super::access::Access;
-use super::chronicle::{Answer, Chronicle, NO_AUTH};
-use super::{Verdict, broken};
+use super::model::{Answer, Model, NO_AUTH};
+use super::{CheckResult, violation};
 use crate::server::SESSION_TIMEOUT_MS;
 
 /// A request and its response.
@@ -26,39 +26,39 @@ pub(crate) struct Answered<'a> {
 
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Answers {
     /// Checks the session timeout that a handshake has negotiated.
-    pub(crate) fn negotiated(&mut self, client: usize, asked_ms: u32, granted_ms: i32) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn negotiated(&mut self, client: usize, asked_ms: u32, granted_ms: i32) -> CheckResult {
+        self.checks += 1;
         let due = asked_ms.clamp(*SESSION_TIMEOUT_MS.start(), *SESSION_TIMEOUT_MS.end());
         if u32::try_from(granted_ms) == Ok(due) {
             return Ok(());
         }
-        broken!(
+        violation!(
             Answers,
             "client {client} asks for a timeout of {asked_ms} ms and is given {granted_ms}, not {due}"
         )
     }
 
-    pub(crate) fn judge(
+    pub(crate) fn check(
         &mut self,
         answered: &Answered<'_>,
-        chronicle: &Chronicle,
+        model: &Model,
         access: &mut Access,
-    ) -> Verdict {
+    ) -> CheckResult {
         let Answered { client, session, who, op, code, body, zxid, answer } = answered;
-        self.judged += 1;
-        let Some(transaction) = chronicle.transactions.get(zxid) else {
-            return broken!(
+        self.checks += 1;
+        let Some(transaction) = model.transactions.get(zxid) else {
+            return violation!(
                 Answers,
                 "client {client}'s {op:?} is answered with zxid {zxid:#x}, which belongs to no write"
             );
         };
         if (transaction.session, transaction.op, &transaction.body[..]) != (*session, *code, *body) {
-            return broken!(
+            return violation!(
                 Answers,
                 "client {client}'s {op:?} is answered with zxid {zxid:#x}, which is another request's"
             );
@@ -75,9 +75,9 @@ impl Answers {
         }
         match (answer, &transaction.answer) {
             (answer, due) if answer == due => Ok(()),
-            (Ok(Response::Path { .. }), Ok(Response::Path { .. })) => broken!(Sequential, "{}", text()),
-            (Ok(Response::Multi { .. }), _) => broken!(Multi, "{}", text()),
-            _ => broken!(Answers, "{}", text()),
+            (Ok(Response::Path { .. }), Ok(Response::Path { .. })) => violation!(Sequential, "{}", text()),
+            (Ok(Response::Multi { .. }), _) => violation!(Multi, "{}", text()),
+            _ => violation!(Answers, "{}", text()),
         }
     }
 }

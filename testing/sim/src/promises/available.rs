@@ -1,7 +1,7 @@
 //! After each kind of failure the ensemble accepts writes again within the documented time
 //! (`docs/manual/operations.md`, "Stops and failures, as clients see them").
 
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 use crate::Micros;
 
 /// A failure of one server in a healthy ensemble.
@@ -54,16 +54,16 @@ impl Loss {
 
 #[derive(Debug, Default)]
 pub(crate) struct Available {
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Available {
     /// Checks the length of a write outage.
-    pub(crate) fn judge(&mut self, loss: Loss, servers: u8, gap: Micros) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn check(&mut self, loss: Loss, servers: u8, gap: Micros) -> CheckResult {
+        self.checks += 1;
         let (gap_ms, most_ms) = (gap / 1_000, loss.most_ms(servers));
         if gap_ms > most_ms {
-            return broken!(
+            return violation!(
                 Available,
                 "after failure {loss:?}, {servers} servers accept no writes for {gap_ms} ms; the limit is {most_ms} ms"
             );

@@ -8,19 +8,19 @@ use ostler_client::{Error, ErrorCode, Outcome, Stat};
 use ostler_wire::Response;
 use ostler_wire::multi::OpResult;
 
-use super::chronicle::{self, Chronicle};
-use super::{Verdict, broken};
-use crate::client::Mark;
-use crate::program::{Answer, Asked};
+use super::model::{self, Model};
+use super::{CheckResult, violation};
+use crate::client::RequestTag;
+use crate::program::{Answer, ProgramRequest};
 
 #[derive(Debug, Default)]
 pub(crate) struct ClientAnswers {
-    answered: BTreeSet<Mark>,
+    answered: BTreeSet<RequestTag>,
     /// Writes reported as not carried out.
-    void: BTreeSet<Mark>,
+    void: BTreeSet<RequestTag>,
     /// Znodes whose deletion was reported as not applied, and that no other client deletes.
     kept: BTreeSet<String>,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl ClientAnswers {
@@ -29,25 +29,25 @@ impl ClientAnswers {
     pub(crate) fn answered(
         &mut self,
         client: usize,
-        asked: &Asked,
+        asked: &ProgramRequest,
         answer: &Result<Answer, Error>,
         overtakes: bool,
         applied: Option<i64>,
-        chronicle: &Chronicle,
-    ) -> Verdict {
-        self.judged += 1;
+        model: &Model,
+    ) -> CheckResult {
+        self.checks += 1;
         let is_servers = answer.as_ref().map_or_else(|error| error.code().is_some(), |_| true);
         if overtakes && is_servers {
-            return broken!(
+            return violation!(
                 ClientAnswers,
                 "client {client} is answered {answer:?} before an earlier request"
             );
         }
-        if let Asked::Delete { own: Some(path) } = asked {
-            return self.deleted(client, path, answer, chronicle);
+        if let ProgramRequest::Delete { own: Some(path) } = asked {
+            return self.deleted(client, path, answer, model);
         }
-        if let Asked::Close { session: Some(session) } = asked
-            && let Some(known) = chronicle.sessions.get(session)
+        if let ProgramRequest::Close { session: Some(session) } = asked
+            && let Some(known) = model.sessions.get(session)
         {
             let is_true = match answer {
                 Ok(_) => known.end.is_some(),
@@ -57,7 +57,7 @@ impl ClientAnswers {
             };
             if !is_true {
                 let end = known.end;
-                return broken!(
+                return violation!(
                     ClientAnswers,
                     "client {client} closes {session} and receives {answer:?}: {end:?}"
                 );
@@ -65,18 +65,18 @@ impl ClientAnswers {
         }
         let mark = asked.mark();
         if mark.is_some_and(|mark| !self.answered.insert(mark)) {
-            return broken!(ClientAnswers, "client {client}: {mark:?} is answered again, {answer:?}");
+            return violation!(ClientAnswers, "client {client}: {mark:?} is answered again, {answer:?}");
         }
         match (answer, mark) {
             (Ok(Answer::Wrote(zxid)), Some(mark)) => is_there(client, mark, *zxid, applied),
             (Ok(Answer::Znode { path, data, stat }), _) => {
-                let there = chronicle.znodes.at(path, stat.mzxid.0);
+                let there = model.znodes.at(path, stat.mzxid.0);
                 let is_true = there.is_some_and(|there| {
                     there.stat.czxid == stat.czxid
                         && data.as_ref().is_none_or(|data| data[..] == *there.bytes())
                 });
                 if !is_true {
-                    return broken!(
+                    return violation!(
                         ClientAnswers,
                         "client {client} receives the result that {path} is {data:?} {stat:?}, where it is {there:?}"
                     );
@@ -84,19 +84,19 @@ impl ClientAnswers {
                 mark.map_or(Ok(()), |mark| is_there(client, mark, stat.czxid.0, applied))
             }
             (Ok(_), _) | (Err(_), None) => Ok(()),
-            (Err(error), Some(mark)) => self.failed(client, mark, error, applied, chronicle),
+            (Err(error), Some(mark)) => self.failed(client, mark, error, applied, model),
         }
     }
 
     /// Checks that a read does not reflect any of the `later` writes of its client.
     pub(crate) fn is_in_order(
-        read: Mark,
+        read: RequestTag,
         stat: &Stat,
-        mut later: impl Iterator<Item = (Mark, i64)>,
-    ) -> Verdict {
+        mut later: impl Iterator<Item = (RequestTag, i64)>,
+    ) -> CheckResult {
         let shown = stat.mzxid.max(stat.pzxid).0;
         match later.find(|&(_, zxid)| zxid <= shown) {
-            Some((write, zxid)) => broken!(
+            Some((write, zxid)) => violation!(
                 ClientAnswers,
                 "the read {read:?} shows {shown:#x}, and the later write {write:?} is {zxid:#x}"
             ),
@@ -110,9 +110,9 @@ impl ClientAnswers {
         client: usize,
         path: &str,
         answer: &Result<Answer, Error>,
-        chronicle: &Chronicle,
-    ) -> Verdict {
-        let is_there = chronicle.znodes.at(path, chronicle.zxid).is_some();
+        model: &Model,
+    ) -> CheckResult {
+        let is_there = model.znodes.at(path, model.zxid).is_some();
         let is_true = match answer {
             Ok(_) => !is_there,
             Err(Error::Server { code: ErrorCode::NoNode, .. }) => false,
@@ -129,14 +129,14 @@ impl ClientAnswers {
             return Ok(());
         }
         let state = if is_there { "there" } else { "gone" };
-        broken!(ClientAnswers, "client {client} deletes {path} and receives {answer:?}: it is {state}")
+        violation!(ClientAnswers, "client {client} deletes {path} and receives {answer:?}: it is {state}")
     }
 
     /// Checks at the end that the znodes reported as not deleted exist.
-    pub(crate) fn finish(&self, chronicle: &Chronicle) -> Verdict {
-        match self.kept.iter().find(|path| chronicle.znodes.at(path, chronicle.zxid).is_none()) {
+    pub(crate) fn finish(&self, model: &Model) -> CheckResult {
+        match self.kept.iter().find(|path| model.znodes.at(path, model.zxid).is_none()) {
             Some(path) => {
-                broken!(ClientAnswers, "{path} is missing although its delete was reported as not applied")
+                violation!(ClientAnswers, "{path} is missing although its delete was reported as not applied")
             }
             None => Ok(()),
         }
@@ -145,17 +145,17 @@ impl ClientAnswers {
     fn failed(
         &mut self,
         client: usize,
-        mark: Mark,
+        mark: RequestTag,
         error: &Error,
         applied: Option<i64>,
-        chronicle: &Chronicle,
-    ) -> Verdict {
+        model: &Model,
+    ) -> CheckResult {
         match error.outcome() {
             // The log may contain a failed transaction.
             Outcome::NotCarriedOut if error.code().is_some() => {
-                let done = applied.and_then(|zxid| chronicle.transactions.get(&zxid));
+                let done = applied.and_then(|zxid| model.transactions.get(&zxid));
                 match done.filter(|done| !has_failed(&done.answer)) {
-                    Some(done) => broken!(
+                    Some(done) => violation!(
                         ClientAnswers,
                         "client {client} receives the result that {mark:?} failed, {error}, where it gave {:?}",
                         done.answer
@@ -172,14 +172,16 @@ impl ClientAnswers {
             }
             // The outcome of this operation is unknown, so any result is valid.
             Outcome::Unknown => Ok(()),
-            Outcome::CarriedOut => broken!(ClientAnswers, "client {client} cannot read an answer: {error}"),
+            Outcome::CarriedOut => {
+                violation!(ClientAnswers, "client {client} cannot read an answer: {error}")
+            }
         }
     }
 
     /// Checks a request that appears in the history.
-    pub(crate) fn applied(&self, mark: Mark, zxid: i64) -> Verdict {
+    pub(crate) fn applied(&self, mark: RequestTag, zxid: i64) -> CheckResult {
         if self.void.contains(&mark) {
-            return broken!(
+            return violation!(
                 ClientAnswers,
                 "{mark:?} was reported as not applied, but is applied with {zxid:#x}"
             );
@@ -188,17 +190,17 @@ impl ClientAnswers {
     }
 }
 
-fn is_there(client: usize, mark: Mark, zxid: i64, applied: Option<i64>) -> Verdict {
+fn is_there(client: usize, mark: RequestTag, zxid: i64, applied: Option<i64>) -> CheckResult {
     if applied == Some(zxid) {
         return Ok(());
     }
-    broken!(
+    violation!(
         ClientAnswers,
         "client {client} receives the result that {mark:?} is {zxid:#x}, where it is {applied:x?}"
     )
 }
 
-fn has_failed(answer: &chronicle::Answer) -> bool {
+fn has_failed(answer: &model::Answer) -> bool {
     match answer {
         Ok(Response::Multi { results }) => {
             results.iter().any(|result| matches!(result, OpResult::Error(code) if *code != 0))

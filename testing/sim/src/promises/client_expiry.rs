@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use ostler_client::{EndCause, SessionEnd};
 use ostler_types::SessionId;
 
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 use crate::Micros;
 
 /// Tolerance for clock drift, including injected changes of rate.
 const SLACK_PERCENT: u64 = 2;
 /// Longest interval at which a program polls its clock.
-const LOOK_US: Micros = 100_000;
+const POLL_US: Micros = 100_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct ClientExpiry {
@@ -22,8 +22,8 @@ pub(crate) struct ClientExpiry {
     /// Sessions that a server has reported as expired.
     refused: BTreeSet<SessionId>,
     /// The session that each client considers alive, and its timeout.
-    believes: BTreeMap<usize, (SessionId, Micros)>,
-    pub(crate) judged: u64,
+    current_session: BTreeMap<usize, (SessionId, Micros)>,
+    pub(crate) checks: u64,
 }
 
 impl ClientExpiry {
@@ -39,37 +39,37 @@ impl ClientExpiry {
     }
 
     /// Records a client's current session and timeout, if it has one.
-    pub(crate) fn believes(&mut self, client: usize, session: Option<(SessionId, Micros)>) {
+    pub(crate) fn current_session(&mut self, client: usize, session: Option<(SessionId, Micros)>) {
         match session {
-            Some(session) => drop(self.believes.insert(client, session)),
-            None => drop(self.believes.remove(&client)),
+            Some(session) => drop(self.current_session.insert(client, session)),
+            None => drop(self.current_session.remove(&client)),
         }
     }
 
     /// Returns the session that a client considers alive.
     pub(crate) fn session_of(&self, client: usize) -> Option<SessionId> {
-        self.believes.get(&client).map(|&(session, _)| session)
+        self.current_session.get(&client).map(|&(session, _)| session)
     }
 
     /// Checks the cause that a client reports for the end of its session.
-    pub(crate) fn told(&mut self, client: usize, end: &SessionEnd, now: Micros) -> Verdict {
+    pub(crate) fn told(&mut self, client: usize, end: &SessionEnd, now: Micros) -> CheckResult {
         let Some(session) = end.session else { return Ok(()) };
         match end.cause {
             EndCause::ExpiredAtServer if !self.refused.contains(&session.id) => {
-                broken!(
+                violation!(
                     ClientExpiry,
                     "client {client} claims that a server reported {} as expired, but none did",
                     session.id
                 )
             }
             EndCause::ExpiredByClock => {
-                self.judged += 1;
+                self.checks += 1;
                 let silent = now - self.heard.get(&session.id).copied().unwrap_or(0);
                 let timeout = session.timeout.as_micros() as Micros;
                 if silent + timeout * SLACK_PERCENT / 100 >= timeout {
                     return Ok(());
                 }
-                broken!(
+                violation!(
                     ClientExpiry,
                     "client {client} abandons session {} (timeout {} ms) only {} ms after its last contact",
                     session.id,
@@ -88,10 +88,10 @@ impl ClientExpiry {
         client: usize,
         now: Micros,
         ended: impl FnOnce(SessionId) -> Option<Micros>,
-    ) -> Verdict {
-        let Some(&(session, timeout)) = self.believes.get(&client) else { return Ok(()) };
+    ) -> CheckResult {
+        let Some(&(session, timeout)) = self.current_session.get(&client) else { return Ok(()) };
         match ended(session) {
-            Some(at) if now > at + LOOK_US + timeout * SLACK_PERCENT / 100 => broken!(
+            Some(at) if now > at + POLL_US + timeout * SLACK_PERCENT / 100 => violation!(
                 ClientExpiry,
                 "client {client} still uses session {session}, which expired {} ms ago",
                 (now - at) / 1_000

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use ostler_client::{Error, LossCause, State};
 
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 use crate::Micros;
-use crate::program::Asked;
+use crate::program::ProgramRequest;
 
 /// Maximum number of connections on which a request is sent.
 const MOST_SENDS: u64 = 8;
@@ -100,14 +100,14 @@ impl ClientLosses {
     pub(crate) fn failed(
         &self,
         client: usize,
-        asked: &Asked,
+        asked: &ProgramRequest,
         error: &Error,
         losses: u64,
         now: Micros,
-    ) -> Verdict {
+    ) -> CheckResult {
         let Some(connection) = self.connections.get(&client) else { return Ok(()) };
         let (was_lost, has_ended) = (connection.lost == Some(now), connection.ended == Some(now));
-        let is_read = matches!(asked, Asked::Read(_));
+        let is_read = matches!(asked, ProgramRequest::Read(_));
         let has_reason = match error {
             // Its reply was lost, and a later write may have overtaken it.
             Error::OutcomeUnknown { .. } if is_read => losses > 0,
@@ -121,7 +121,7 @@ impl ClientLosses {
             }
             Error::NotSent { cause: LossCause::ClosedHere, .. } if connection.closes => true,
             Error::NotSent { cause: LossCause::NotConnected, .. } => {
-                matches!(asked, Asked::Close { .. }) && has_ended
+                matches!(asked, ProgramRequest::Close { .. }) && has_ended
             }
             Error::NotSent { .. } if is_read => losses >= MOST_SENDS,
             // Writes also fail if they follow one that has lost this many connections.
@@ -131,9 +131,11 @@ impl ClientLosses {
             // Reads carry over to the next session, as do requests made between two sessions. A fenced write belongs to
             // its own session.
             Error::SessionEnded(_) => match asked {
-                Asked::Read(_) => false,
-                Asked::FencedWrite(_) => connection.ended.is_some(),
-                Asked::Write(_) | Asked::Delete { .. } | Asked::Close { .. } => has_ended,
+                ProgramRequest::Read(_) => false,
+                ProgramRequest::FencedWrite(_) => connection.ended.is_some(),
+                ProgramRequest::Write(_) | ProgramRequest::Delete { .. } | ProgramRequest::Close { .. } => {
+                    has_ended
+                }
             },
             // Other errors come from a server, or are about the request itself.
             _ => true,
@@ -141,7 +143,7 @@ impl ClientLosses {
         if has_reason {
             return Ok(());
         }
-        broken!(
+        violation!(
             ClientAnswers,
             "client {client} is notified of {asked:?} at {now}: {error}, and is {connection:?}"
         )

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ostler_client::WatchedEvent;
 use ostler_types::EventType;
 
-use super::chronicle::{Change, Chronicle, Told};
-use super::{Verdict, broken};
+use super::model::{Change, Model, VisibleChange};
+use super::{CheckResult, violation};
 use crate::program::{ROOT, Wait};
 
 /// The events that a persistent watch has reported and must still report.
@@ -17,7 +17,7 @@ struct Stream {
     /// Every later change must be reported. `None` until the user has reread the state.
     complete_since: Option<i64>,
     /// Changes up to this zxid are in `due` or have been reported.
-    looked_to: i64,
+    scanned_to: i64,
     due: VecDeque<(i64, Change)>,
     told: BTreeSet<(i64, i32, String)>,
     last: i64,
@@ -40,7 +40,7 @@ pub(crate) struct ClientWatches {
     watches: BTreeMap<(usize, u64), Watch>,
     /// Reads of clients since their watches were last checked.
     read: Vec<(usize, String, i64)>,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Watch {
@@ -62,51 +62,51 @@ impl Watch {
     /// Returns the changes that match the watch, after one transaction and up to another.
     fn changes<'a>(
         &'a self,
-        chronicle: &'a Chronicle,
+        model: &'a Model,
         after: i64,
         to: i64,
     ) -> impl Iterator<Item = (i64, &'a Change)> {
-        let transactions = chronicle.changes.range(after + 1..=to.max(after + 1));
-        let changes =
-            transactions.flat_map(|(&zxid, told)| told.iter().map(move |Told { change, .. }| (zxid, change)));
+        let transactions = model.changes.range(after + 1..=to.max(after + 1));
+        let changes = transactions
+            .flat_map(|(&zxid, told)| told.iter().map(move |VisibleChange { change, .. }| (zxid, change)));
         changes.filter(move |(zxid, change)| *zxid <= to && self.is_about(change))
     }
 
     /// Returns a change that should have been reported by `zxid` and was not.
-    fn missing(&self, zxid: i64, chronicle: &Chronicle) -> Option<(i64, Change)> {
+    fn missing(&self, zxid: i64, model: &Model) -> Option<(i64, Change)> {
         let first = match self.wait {
             // A znode that was created and deleted while the client was disconnected leaves no trace.
             Wait::Creation => {
-                let there = chronicle.znodes.at(&self.path, zxid)?;
+                let there = model.znodes.at(&self.path, zxid)?;
                 return (there.stat.czxid.0 > self.since)
                     .then(|| (there.stat.czxid.0, (EventType::NodeCreated, self.path.clone())));
             }
-            Wait::Data | Wait::Children => self.changes(chronicle, self.since, zxid).next(),
+            Wait::Data | Wait::Children => self.changes(model, self.since, zxid).next(),
             Wait::Below => {
                 let since = self.stream.complete_since?;
                 let is_untold = |(zxid, (kind, path)): &(i64, &Change)| {
                     !self.stream.told.contains(&(*zxid, *kind as i32, path.clone()))
                 };
-                self.changes(chronicle, since, zxid).find(is_untold)
+                self.changes(model, since, zxid).find(is_untold)
             }
         };
         first.map(|(zxid, change)| (zxid, change.clone()))
     }
 
     /// Checks an event of a persistent watch.
-    fn streamed(&mut self, zxid: i64, change: Change, chronicle: &Chronicle) -> Result<(), String> {
-        if !self.changes(chronicle, zxid - 1, zxid).any(|(_, other)| *other == change) {
+    fn streamed(&mut self, zxid: i64, change: Change, model: &Model) -> Result<(), String> {
+        if !self.changes(model, zxid - 1, zxid).any(|(_, other)| *other == change) {
             return Err("which has not happened".to_owned());
         }
         if zxid < self.stream.last {
             return Err(format!("after one of {:#x}", self.stream.last));
         }
         if let Some(since) = self.stream.complete_since.filter(|&since| zxid > since) {
-            let from = self.stream.looked_to.max(since);
+            let from = self.stream.scanned_to.max(since);
             let more: Vec<_> =
-                self.changes(chronicle, from, zxid).map(|(at, change)| (at, change.clone())).collect();
+                self.changes(model, from, zxid).map(|(at, change)| (at, change.clone())).collect();
             self.stream.due.extend(more);
-            self.stream.looked_to = zxid.max(from);
+            self.stream.scanned_to = zxid.max(from);
             let next = self.stream.due.pop_front();
             if next.as_ref() != Some(&(zxid, change.clone())) {
                 return Err(format!("when {next:x?} is next"));
@@ -146,10 +146,10 @@ impl ClientWatches {
 
     /// Checks a report of missed events, which is allowed once for each connection on which the watch was set again.
     /// The program may receive it after later reconnects.
-    pub(crate) fn missed(&mut self, client: usize, id: u64, connections: u64) -> Verdict {
+    pub(crate) fn missed(&mut self, client: usize, id: u64, connections: u64) -> CheckResult {
         let Some(watch) = self.watches.get_mut(&(client, id)) else { return Ok(()) };
         if watch.connections >= connections {
-            return broken!(
+            return violation!(
                 ClientWatches,
                 "client {client} reports missed events below {} without having been disconnected",
                 watch.path
@@ -174,11 +174,11 @@ impl ClientWatches {
         client: usize,
         id: u64,
         event: WatchedEvent,
-        chronicle: &Chronicle,
-    ) -> Verdict {
-        self.judged += 1;
+        model: &Model,
+    ) -> CheckResult {
+        self.checks += 1;
         let Some(watch) = self.watches.get_mut(&(client, id)) else {
-            return broken!(ClientWatches, "client {client} gets {event:?} for an unknown watch");
+            return violation!(ClientWatches, "client {client} gets {event:?} for an unknown watch");
         };
         // The path including the chroot.
         let change = (event.kind, format!("{ROOT}{}", event.path));
@@ -186,9 +186,9 @@ impl ClientWatches {
             // When a server sets one-shot watches again and finds a change, the client reports it to all watches of
             // that znode.
             let Some(zxid) = event.zxid else { return Ok(()) };
-            return match watch.streamed(zxid.0, change.clone(), chronicle) {
+            return match watch.streamed(zxid.0, change.clone(), model) {
                 Ok(()) => Ok(()),
-                Err(how) => broken!(
+                Err(how) => violation!(
                     ClientWatches,
                     "client {client} gets {change:?} of {:#x} from a watch of {}, {how}",
                     zxid.0,
@@ -199,15 +199,13 @@ impl ClientWatches {
         let watch = self.watches.remove(&(client, id)).expect("checked above");
         let is_due = match (event.zxid, watch.wait) {
             (Some(zxid), Wait::Creation) => {
-                zxid.0 > watch.since && watch.changes(chronicle, zxid.0 - 1, zxid.0).next().is_some()
+                zxid.0 > watch.since && watch.changes(model, zxid.0 - 1, zxid.0).next().is_some()
             }
-            (Some(zxid), _) => {
-                watch.changes(chronicle, watch.since, zxid.0).next() == Some((zxid.0, &change))
-            }
-            (None, _) => watch.changes(chronicle, watch.since, chronicle.zxid).next().is_some(),
+            (Some(zxid), _) => watch.changes(model, watch.since, zxid.0).next() == Some((zxid.0, &change)),
+            (None, _) => watch.changes(model, watch.since, model.zxid).next().is_some(),
         };
         if !is_due {
-            return broken!(ClientWatches, "client {client} gets {event:?} for {watch:?}");
+            return violation!(ClientWatches, "client {client} gets {event:?} for {watch:?}");
         }
         Ok(())
     }
@@ -218,13 +216,13 @@ impl ClientWatches {
     }
 
     /// Checks a client's reads against its watches once it has processed all input.
-    pub(crate) fn waits(&mut self, client: usize) -> Verdict {
+    pub(crate) fn waits(&mut self, client: usize) -> CheckResult {
         for (_, path, zxid) in std::mem::take(&mut self.read).into_iter().filter(|(of, ..)| *of == client) {
             let of_client = self.watches.range((client, 0)..=(client, u64::MAX));
             let is_late =
                 |watch: &&Watch| watch.wait == Wait::Data && watch.path == path && watch.since < zxid;
             if let Some(watch) = of_client.map(|(_, watch)| watch).find(is_late) {
-                return broken!(
+                return violation!(
                     ClientWatches,
                     "client {client} reads {path} as of {zxid:#x}, and is not notified of a change since {:#x}",
                     watch.since
@@ -235,10 +233,10 @@ impl ClientWatches {
     }
 
     /// Checks at the end that every watch has reported all changes up to `due`.
-    pub(crate) fn finish(&self, due: i64, chronicle: &Chronicle) -> Verdict {
+    pub(crate) fn finish(&self, due: i64, model: &Model) -> CheckResult {
         for ((client, _), watch) in &self.watches {
-            if let Some((zxid, change)) = watch.missing(due, chronicle) {
-                return broken!(
+            if let Some((zxid, change)) = watch.missing(due, model) {
+                return violation!(
                     ClientWatches,
                     "client {client} was never notified of {change:?} of {zxid:#x}, for which it waited since {:#x}",
                     watch.since

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use ostler_engine::ConnectionEnd;
 
-use super::chronicle::Session;
-use super::{Verdict, broken};
+use super::model::Session;
+use super::{CheckResult, violation};
 use crate::Micros;
 
 /// The longest serving lease plus the longest election.
-const PATIENCE_US: Micros = 4_000_000;
+const TIMEOUT_US: Micros = 4_000_000;
 
 /// Iterations within which a frontend must close its connections after a snapshot is installed.
 const TURNS: u32 = 3;
@@ -18,15 +18,15 @@ const TURNS: u32 = 3;
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     pub(crate) closed: BTreeMap<String, u64>,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Connections {
     /// Checks the close of a session's connection by a server that stayed healthy while others exited.
-    pub(crate) fn left_alone(&mut self, end: ConnectionEnd) -> Verdict {
+    pub(crate) fn left_alone(&mut self, end: ConnectionEnd) -> CheckResult {
         match end {
             ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled | ConnectionEnd::Shutdown => {
-                broken!(
+                violation!(
                     Connections,
                     "a client of a server that stayed has noticed a change of leader: {end:?}"
                 )
@@ -36,10 +36,10 @@ impl Connections {
     }
 
     /// Checks a connection that is still open `turns` iterations after its server installed a snapshot.
-    pub(crate) fn outlived_install(&mut self, client: usize, turns: u32) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn outlived_install(&mut self, client: usize, turns: u32) -> CheckResult {
+        self.checks += 1;
         if turns > TURNS {
-            return broken!(
+            return violation!(
                 Connections,
                 "the connection of client {client} is kept although its server has installed a snapshot under it"
             );
@@ -57,7 +57,7 @@ impl Connections {
         session: Option<&Session>,
         is_returning: bool,
         has_installed: bool,
-    ) -> Verdict {
+    ) -> CheckResult {
         let is_true = match end {
             // The attach has been applied, so the server has everything that the client has seen.
             ConnectionEnd::ClientAhead => !is_returning,
@@ -69,7 +69,7 @@ impl Connections {
         if is_true {
             return Ok(());
         }
-        broken!(
+        violation!(
             Connections,
             "a connection was closed for {end:?}, which is false: its session is {session:?}"
         )
@@ -82,12 +82,12 @@ impl Connections {
         end: ConnectionEnd,
         now: Micros,
         steady_since: Option<Micros>,
-    ) -> Verdict {
+    ) -> CheckResult {
         *self.closed.entry(format!("{end:?}")).or_default() += 1;
         match (end, steady_since) {
             (ConnectionEnd::LeaseOver, None) => return Ok(()),
-            (ConnectionEnd::LeaseOver, Some(steady_since)) if now > steady_since + PATIENCE_US => {
-                return broken!(
+            (ConnectionEnd::LeaseOver, Some(steady_since)) if now > steady_since + TIMEOUT_US => {
+                return violation!(
                     Connections,
                     "a server in contact with the others has closed a connection for an expired lease"
                 );
@@ -99,10 +99,10 @@ impl Connections {
                 | ConnectionEnd::AuthFailed
                 | ConnectionEnd::Throttled,
                 _,
-            ) => return broken!(Connections, "a well-behaved client was closed: {end:?}"),
+            ) => return violation!(Connections, "a well-behaved client was closed: {end:?}"),
             _ => {}
         }
-        self.judged += 1;
+        self.checks += 1;
         Ok(())
     }
 }

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use super::peer_message::{Kind, PeerMessage};
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 
 /// Term and hash of an entry.
-type Known = (u64, u64);
+type EntryId = (u64, u64);
 
 /// A node's log.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ struct Node {
     /// The last entry covered by a snapshot.
     snapshot: u64,
     /// The entries handed to the disk.
-    log: BTreeMap<u64, Known>,
+    log: BTreeMap<u64, EntryId>,
     /// The last entry that is on the disk.
     on_disk: u64,
     /// Rounds that wait for the disk: the number, and the last index on the disk after it.
@@ -31,10 +31,10 @@ struct Node {
 #[derive(Debug, Default)]
 pub(crate) struct Durable {
     nodes: BTreeMap<u64, Node>,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
-fn last_of(snapshot: u64, log: &BTreeMap<u64, Known>) -> u64 {
+fn last_of(snapshot: u64, log: &BTreeMap<u64, EntryId>) -> u64 {
     log.last_key_value().map_or(snapshot, |(&index, _)| index.max(snapshot))
 }
 
@@ -46,7 +46,7 @@ impl Durable {
         round: u64,
         term: Option<u64>,
         install: Option<u64>,
-        entries: impl IntoIterator<Item = (u64, Known)>,
+        entries: impl IntoIterator<Item = (u64, EntryId)>,
     ) {
         let node = self.nodes.entry(node).or_default();
         node.term = node.term.max(term.unwrap_or(0));
@@ -79,7 +79,7 @@ impl Durable {
     }
 
     /// Checks an outgoing message.
-    pub(crate) fn sent(&mut self, message: PeerMessage) -> Verdict {
+    pub(crate) fn sent(&mut self, message: PeerMessage) -> CheckResult {
         let PeerMessage { kind: Kind::Appended, from, term, index, .. } = message else { return Ok(()) };
         let node = self.nodes.entry(from).or_default();
         // An acknowledgement to an earlier leader may be sent after a later leader has replaced the entry. It cannot
@@ -88,9 +88,9 @@ impl Durable {
         if term < node.term {
             return Ok(());
         }
-        self.judged += 1;
+        self.checks += 1;
         if index > node.on_disk {
-            return broken!(
+            return violation!(
                 Durable,
                 "node {from:x} acknowledges entry {index}, but its disk only has entries up to {}",
                 node.on_disk
@@ -103,7 +103,7 @@ impl Durable {
     /// Checks a commit. `leader` is the first server to know that `index` is committed, so a majority of the voters,
     /// from before or after this iteration, must have it on disk. (`acknowledged` checks the commits of a single
     /// server.)
-    pub(crate) fn committed(&mut self, leader: u64, index: u64, voters: [&[u64]; 2]) -> Verdict {
+    pub(crate) fn committed(&mut self, leader: u64, index: u64, voters: [&[u64]; 2]) -> CheckResult {
         let Some(entry) = self.nodes.get(&leader).and_then(|node| node.log.get(&index)) else {
             return Ok(());
         };
@@ -114,19 +114,24 @@ impl Durable {
         };
         let is_enough =
             |voters: &[u64]| voters.len() == 1 || voters.iter().filter(has_it).count() > voters.len() / 2;
-        self.judged += 1;
+        self.checks += 1;
         if voters.iter().any(|voters| is_enough(voters)) {
             return Ok(());
         }
-        broken!(
+        violation!(
             Durable,
             "node {leader:x} commits entry {index}, which no majority of {voters:x?} has on its disk"
         )
     }
 
     /// Checks and records the data recovered at a start: the last entry of the snapshot, and the log.
-    pub(crate) fn restarted(&mut self, node: u64, snapshot: u64, log: &BTreeMap<u64, Known>) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn restarted(
+        &mut self,
+        node: u64,
+        snapshot: u64,
+        log: &BTreeMap<u64, EntryId>,
+    ) -> CheckResult {
+        self.checks += 1;
         let verdict = self.are_kept(node, snapshot, log);
         let known = self.nodes.entry(node).or_default();
         *known = Node {
@@ -141,18 +146,18 @@ impl Durable {
     }
 
     /// Checks that this snapshot and log contain all entries that the node has acknowledged.
-    pub(crate) fn are_kept(&self, node: u64, snapshot: u64, log: &BTreeMap<u64, Known>) -> Verdict {
+    pub(crate) fn are_kept(&self, node: u64, snapshot: u64, log: &BTreeMap<u64, EntryId>) -> CheckResult {
         let Some(known) = self.nodes.get(&node) else { return Ok(()) };
         let told = known.log.range(snapshot + 1..).take_while(|&(&index, _)| index <= known.told);
         let missing = told.into_iter().find(|&(index, entry)| log.get(index) != Some(entry));
         let last = last_of(snapshot, log);
         match missing {
-            Some((index, _)) => broken!(
+            Some((index, _)) => violation!(
                 Durable,
                 "node {node:x} starts without entry {index}, but has acknowledged entries up to {}",
                 known.told
             ),
-            None if last < known.told => broken!(
+            None if last < known.told => violation!(
                 Durable,
                 "node {node:x} starts with a log up to {last}, but has acknowledged entries up to {}",
                 known.told
@@ -173,16 +178,16 @@ mod tests {
 
     const NODE: u64 = 1;
 
-    fn says(durable: &mut Durable, index: u64) -> Verdict {
+    fn says(durable: &mut Durable, index: u64) -> CheckResult {
         durable.sent(PeerMessage { kind: Kind::Appended, to: 2, from: NODE, term: 3, index })
     }
 
-    fn log(entries: std::ops::RangeInclusive<u64>, term: u64) -> BTreeMap<u64, Known> {
+    fn log(entries: std::ops::RangeInclusive<u64>, term: u64) -> BTreeMap<u64, EntryId> {
         entries.map(|index| (index, (term, 0))).collect()
     }
 
     #[test]
-    fn nothing_is_said_that_is_not_on_the_disk() {
+    fn only_durable_entries_are_acknowledged() {
         let mut durable = Durable::default();
         durable.handed(NODE, 1, None, None, log(1..=3, 3));
         assert!(says(&mut durable, 1).is_err());
@@ -204,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_committed_is_on_the_disks_of_a_majority() {
+    fn committed_entries_are_on_the_disks_of_a_majority() {
         let mut durable = Durable::default();
         for node in 1..=3 {
             durable.handed(node, 1, None, None, log(1..=2, 3));
@@ -219,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_said_is_there_after_a_crash() {
+    fn acknowledged_entries_survive_a_crash() {
         let mut durable = Durable::default();
         durable.handed(NODE, 1, None, None, log(1..=5, 3));
         durable.on_disk(NODE, 1);
@@ -232,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_replaced_need_not_be_there() {
+    fn replaced_entries_may_be_lost() {
         let mut durable = Durable::default();
         durable.handed(NODE, 1, None, None, log(1..=5, 3));
         durable.on_disk(NODE, 1);

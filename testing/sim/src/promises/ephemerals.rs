@@ -1,12 +1,12 @@
 //! An ephemeral lives exactly as long as its session: it exists until it is deleted or the session ends, and is removed
 //! in the same transaction (invariant 9; ZooKeeper: ephemeral nodes).
 
-use super::chronicle::{Chronicle, End};
-use super::{Verdict, broken};
+use super::model::{End, Model};
+use super::{CheckResult, violation};
 
 #[derive(Debug, Default)]
 pub(crate) struct Ephemerals {
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Ephemerals {
@@ -15,14 +15,18 @@ impl Ephemerals {
         &mut self,
         end: End,
         owned: &[String],
-        chronicle: &Chronicle,
+        model: &Model,
         exists: impl Fn(&str) -> bool,
-    ) -> Verdict {
-        self.judged += owned.len() as u64;
+    ) -> CheckResult {
+        self.checks += owned.len() as u64;
         for path in owned {
-            let is_there_again = chronicle.znodes.at(path, i64::MAX).is_some();
+            let is_there_again = model.znodes.at(path, i64::MAX).is_some();
             if exists(path) && !is_there_again {
-                return broken!(Ephemerals, "{path} still exists after its session ended at {:#x}", end.zxid);
+                return violation!(
+                    Ephemerals,
+                    "{path} still exists after its session ended at {:#x}",
+                    end.zxid
+                );
             }
         }
         Ok(())

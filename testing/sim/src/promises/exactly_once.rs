@@ -3,28 +3,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Verdict, broken};
-use crate::client::Mark;
+use super::{CheckResult, violation};
+use crate::client::RequestTag;
 
 #[derive(Debug, Default)]
 pub(crate) struct ExactlyOnce {
-    applied: BTreeMap<Mark, i64>,
+    applied: BTreeMap<RequestTag, i64>,
     /// Requests that no server may accept.
-    refused: BTreeSet<Mark>,
-    pub(crate) judged: u64,
+    refused: BTreeSet<RequestTag>,
+    pub(crate) checks: u64,
     /// Writes that were in the log twice.
     pub(crate) duplicates: u64,
 }
 
 impl ExactlyOnce {
     /// Checks a request that appears in the history.
-    pub(crate) fn applied(&mut self, mark: Mark, zxid: i64) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn applied(&mut self, mark: RequestTag, zxid: i64) -> CheckResult {
+        self.checks += 1;
         if self.refused.contains(&mark) {
-            return broken!(ExactlyOnce, "request {mark:?} had to be refused and is applied with {zxid:#x}");
+            return violation!(
+                ExactlyOnce,
+                "request {mark:?} had to be refused and is applied with {zxid:#x}"
+            );
         }
         match self.applied.insert(mark, zxid) {
-            Some(first) => broken!(
+            Some(first) => violation!(
                 ExactlyOnce,
                 "request {mark:?} is applied with zxid {first:#x} and again with {zxid:#x}"
             ),
@@ -33,27 +36,27 @@ impl ExactlyOnce {
     }
 
     /// Returns the zxid of a request, if it is in the history.
-    pub(crate) fn transaction(&self, mark: Mark) -> Option<i64> {
+    pub(crate) fn transaction(&self, mark: RequestTag) -> Option<i64> {
         self.applied.get(&mark).copied()
     }
 
     /// The applied writes that the same connection or Rust client submitted after `mark`, with their transactions.
-    pub(crate) fn applied_after(&self, mark: Mark) -> impl Iterator<Item = (Mark, i64)> {
-        self.applied.range(mark..Mark { number: u32::MAX, ..mark }).map(|(&mark, &zxid)| (mark, zxid))
+    pub(crate) fn applied_after(&self, mark: RequestTag) -> impl Iterator<Item = (RequestTag, i64)> {
+        self.applied.range(mark..RequestTag { number: u32::MAX, ..mark }).map(|(&mark, &zxid)| (mark, zxid))
     }
 
     /// Records a request that servers must refuse.
-    pub(crate) fn must_be_refused(&mut self, mark: Mark) {
+    pub(crate) fn must_be_refused(&mut self, mark: RequestTag) {
         self.refused.insert(mark);
     }
 
     /// Checks a request in doubt that a server reports as never applied.
-    pub(crate) fn told_void(&mut self, mark: Mark) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn reported_void(&mut self, mark: RequestTag) -> CheckResult {
+        self.checks += 1;
         self.refused.insert(mark);
         match self.applied.get(&mark) {
             Some(zxid) => {
-                broken!(
+                violation!(
                     ExactlyOnce,
                     "request {mark:?} is reported as not applied but was applied with {zxid:#x}"
                 )
@@ -63,11 +66,11 @@ impl ExactlyOnce {
     }
 
     /// Checks a successful response.
-    pub(crate) fn answered(&self, mark: Mark, zxid: i64) -> Verdict {
+    pub(crate) fn answered(&self, mark: RequestTag, zxid: i64) -> CheckResult {
         if self.applied.get(&mark) == Some(&zxid) {
             Ok(())
         } else {
-            broken!(
+            violation!(
                 ExactlyOnce,
                 "request {mark:?} is answered with zxid {zxid:#x}, and was not applied there"
             )

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use ostler_types::SessionId;
 
-use super::chronicle::Session;
-use super::{Verdict, broken};
+use super::model::Session;
+use super::{CheckResult, violation};
 use crate::Micros;
 use crate::server::ELECTION_MS;
 
@@ -20,7 +20,7 @@ const PAUSE_US: Micros = 200_000;
 const LONG_US: Micros = 1_500_000;
 /// Longest time until a server's report reaches the leader, and until the leader's decision reaches its disk. Links and
 /// disks may be slow.
-const UNDER_WAY_US: Micros = 3_000_000;
+const IN_FLIGHT_US: Micros = 3_000_000;
 /// Without faults, an expired session ends within this time after its deadline.
 const END_US: Micros = 1_000_000;
 
@@ -33,14 +33,14 @@ struct Silence {
 
 /// The latest time from which a server could count a session's timeout, and the session's number of attaches then.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sign {
+struct LastActivity {
     at: Micros,
     attaches: usize,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
-    signs: BTreeMap<SessionId, Sign>,
+    signs: BTreeMap<SessionId, LastActivity>,
     /// The latest start of a fault-free period that any poll has seen.
     steady_since: Micros,
     /// Time of each client's last activity at a server that was allowed to serve it.
@@ -55,9 +55,9 @@ pub(crate) struct Expiry {
     /// even if the client reconnects before a majority has the entry.
     proposed: BTreeMap<SessionId, Vec<Silence>>,
     /// The last long silence of a client that became active again, and the time it ended.
-    broken: BTreeMap<SessionId, (Silence, Micros)>,
-    pub(crate) judged: u64,
-    pub(crate) judged_ended: u64,
+    violation: BTreeMap<SessionId, (Silence, Micros)>,
+    pub(crate) checks: u64,
+    pub(crate) ended_checks: u64,
 }
 
 impl Expiry {
@@ -66,19 +66,19 @@ impl Expiry {
         let last = *self.heard.entry(session).or_insert(at);
         if at > last + LONG_US {
             let silence = Silence { since_heard: at - last, stalled: self.stalled(last, at) };
-            self.broken.insert(session, (silence, at));
+            self.violation.insert(session, (silence, at));
         }
         self.heard.insert(session, at.max(last));
     }
 
     /// Records a pause of a server, replacing an earlier record of it.
     pub(crate) fn pauses(&mut self, server: usize, from: Micros, until: Micros) {
-        self.goes_on(server, from);
+        self.resumes(server, from);
         self.pauses.entry(server).or_default().push((from, until));
     }
 
     /// Records that a paused server has resumed.
-    pub(crate) fn goes_on(&mut self, server: usize, now: Micros) {
+    pub(crate) fn resumes(&mut self, server: usize, now: Micros) {
         for (_, until) in self.pauses.entry(server).or_default() {
             *until = now.min(*until);
         }
@@ -109,7 +109,7 @@ impl Expiry {
         let Some(&heard) = self.heard.get(&session) else { return };
         let silence = Silence { since_heard: now - heard, stalled: self.stalled(heard, now) };
         // The leader may have decided before the report of the activity reached it.
-        let just_broken = self.broken.get(&session).filter(|(_, until)| now < until + UNDER_WAY_US);
+        let just_broken = self.violation.get(&session).filter(|(_, until)| now < until + IN_FLIGHT_US);
         let silences = [silence].into_iter().chain(just_broken.map(|&(silence, _)| silence));
         self.proposed.entry(session).or_default().extend(silences);
     }
@@ -121,17 +121,17 @@ impl Expiry {
         is_expiry: bool,
         timeout_ms: u32,
         now: Micros,
-    ) -> Verdict {
+    ) -> CheckResult {
         self.ended.insert(session, now);
         // There is no data for a session that was never active.
         let Some(silences) = self.proposed.get(&session).filter(|_| is_expiry) else { return Ok(()) };
-        self.judged += 1;
+        self.checks += 1;
         let timeout = Micros::from(timeout_ms) * 1_000;
         let is_long = |silence: &Silence| {
             silence.since_heard.saturating_sub(silence.stalled) + timeout * SLACK_PERCENT / 100 >= timeout
         };
         match silences.first() {
-            Some(Silence { since_heard, stalled }) if !silences.iter().any(is_long) => broken!(
+            Some(Silence { since_heard, stalled }) if !silences.iter().any(is_long) => violation!(
                 Expiry,
                 "session {session} of {timeout_ms} ms was to expire {} ms after its client was heard, of which the \
                  leader was stalled for {}",
@@ -151,21 +151,21 @@ impl Expiry {
     ///
     /// `is_over` is set if the log contains the end of the session. The server that applied it may have stopped before
     /// it could report it.
-    pub(crate) fn told_expired(&mut self, session: SessionId, is_over: bool) -> Verdict {
-        self.judged_ended += 1;
+    pub(crate) fn reported_expired(&mut self, session: SessionId, is_over: bool) -> CheckResult {
+        self.ended_checks += 1;
         if is_over || self.ended.contains_key(&session) {
             Ok(())
         } else {
-            broken!(Ended, "live session {session} was reported to its client as expired")
+            violation!(Ended, "live session {session} was reported to its client as expired")
         }
     }
 
     /// Checks data sent to a session's client. A session may be served for `lease` after its end, whatever the cause.
-    pub(crate) fn served(&mut self, session: SessionId, now: Micros, lease: Micros) -> Verdict {
+    pub(crate) fn served(&mut self, session: SessionId, now: Micros, lease: Micros) -> CheckResult {
         let Some(&at) = self.ended.get(&session) else { return Ok(()) };
-        self.judged_ended += 1;
+        self.ended_checks += 1;
         if now > at + lease {
-            return broken!(Ended, "session {session} is served {} ms after its end", (now - at) / 1_000);
+            return violation!(Ended, "session {session} is served {} ms after its end", (now - at) / 1_000);
         }
         Ok(())
     }
@@ -189,18 +189,18 @@ impl Expiry {
         steady_since: Micros,
         delay: Micros,
         now: Micros,
-    ) -> Verdict {
+    ) -> CheckResult {
         self.steady_since = self.steady_since.max(steady_since).max(self.led_since());
         for (&session, row) in sessions.iter().filter(|(_, row)| row.end.is_none()) {
             let sign = self.signs.entry(session).or_default();
             if sign.attaches != row.attached.len() {
-                *sign = Sign { at: now, attaches: row.attached.len() };
+                *sign = LastActivity { at: now, attaches: row.attached.len() };
             }
             let timeout = Micros::from(row.timeout_ms) * 1_000;
             let granted = timeout + (timeout / 3).max(ELECTION_MS * 1_000);
             if now > sign.at.max(self.steady_since) + granted + granted * SLACK_PERCENT / 100 + END_US + delay
             {
-                return broken!(
+                return violation!(
                     Expiry,
                     "session {session} (timeout {} ms) still exists {} ms after its client's last activity",
                     row.timeout_ms,
@@ -213,6 +213,6 @@ impl Expiry {
 
     /// Counts a logged write of an ended session that had no effect.
     pub(crate) fn write_was_void(&mut self) {
-        self.judged_ended += 1;
+        self.ended_checks += 1;
     }
 }

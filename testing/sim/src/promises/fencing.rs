@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 use crate::Micros;
 
 /// Time within which a running client must notice that it has lost the lock.
-const LOOK_US: Micros = 100_000;
+const POLL_US: Micros = 100_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Fencing {
@@ -17,15 +17,15 @@ pub(crate) struct Fencing {
     holders: BTreeMap<usize, i64>,
     /// The latest holder, and when it got the lock.
     last: Option<(i64, Micros)>,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Fencing {
     /// Checks the token of an applied fenced write.
-    pub(crate) fn wrote(&mut self, token: i64, zxid: i64) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn wrote(&mut self, token: i64, zxid: i64) -> CheckResult {
+        self.checks += 1;
         if token < self.written {
-            return broken!(
+            return violation!(
                 Fencing,
                 "holder {token:#x} writes with {zxid:#x}, after its successor {:#x} has",
                 self.written
@@ -49,10 +49,10 @@ impl Fencing {
     }
 
     /// Checks a client that is idle after an iteration. Its clock has been correct since `aware`.
-    pub(crate) fn waits(&self, client: usize, now: Micros, aware: Micros) -> Verdict {
+    pub(crate) fn waits(&self, client: usize, now: Micros, aware: Micros) -> CheckResult {
         let (Some(&own), Some((last, since))) = (self.holders.get(&client), self.last) else { return Ok(()) };
-        if own < last && now > since.max(aware) + LOOK_US {
-            return broken!(
+        if own < last && now > since.max(aware) + POLL_US {
+            return violation!(
                 Fencing,
                 "client {client} still claims the lock with token {own:#x}, {} ms after {last:#x} acquired it",
                 (now - since) / 1_000

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
@@ -14,25 +14,29 @@ pub(crate) struct History {
     /// The hash of each entry that was handed to a disk, by index and term.
     written: BTreeMap<(u64, u64), u64>,
     leaders: BTreeMap<u64, usize>,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
     pub(crate) comparisons: u64,
 }
 
 impl History {
     /// Checks an entry that `server` hands to its disk. A leader creates one entry per index in its term, and all other
     /// servers copy it (Raft: log matching).
-    pub(crate) fn written(&mut self, server: usize, index: u64, (term, hash): (u64, u64)) -> Verdict {
+    pub(crate) fn written(&mut self, server: usize, index: u64, (term, hash): (u64, u64)) -> CheckResult {
         if *self.written.entry((index, term)).or_insert(hash) == hash {
             return Ok(());
         }
-        broken!(History, "server {} writes another entry {index} of term {term} than there was", server + 1)
+        violation!(
+            History,
+            "server {} writes another entry {index} of term {term} than there was",
+            server + 1
+        )
     }
 
-    pub(crate) fn applied(&mut self, server: usize, index: u64, entry: (u64, u64)) -> Verdict {
+    pub(crate) fn applied(&mut self, server: usize, index: u64, entry: (u64, u64)) -> CheckResult {
         let first = *self.entries.entry(index).or_insert(entry);
-        self.judged += 1;
+        self.checks += 1;
         if first != entry {
-            return broken!(
+            return violation!(
                 History,
                 "server {} has applied entry {index} of term {}, another one has applied one of term {}",
                 server + 1,
@@ -44,11 +48,11 @@ impl History {
     }
 
     /// Compares the digest of `server` after an entry with that of the other servers.
-    pub(crate) fn digest(&mut self, server: usize, index: u64, digest: u64) -> Verdict {
+    pub(crate) fn digest(&mut self, server: usize, index: u64, digest: u64) -> CheckResult {
         let &mut (first, who) = self.digests.entry(index).or_insert((digest, server));
         self.comparisons += u64::from(who != server);
         if first != digest {
-            return broken!(
+            return violation!(
                 Agreement,
                 "after entry {index} server {} has another state than server {}",
                 server + 1,
@@ -58,10 +62,10 @@ impl History {
         Ok(())
     }
 
-    pub(crate) fn leads(&mut self, server: usize, term: u64) -> Verdict {
+    pub(crate) fn leads(&mut self, server: usize, term: u64) -> CheckResult {
         match *self.leaders.entry(term).or_insert(server) {
             first if first == server => Ok(()),
-            first => broken!(History, "servers {} and {} both lead in term {term}", first + 1, server + 1),
+            first => violation!(History, "servers {} and {} both lead in term {term}", first + 1, server + 1),
         }
     }
 

@@ -8,17 +8,17 @@ use ostler_wire::Limits;
 use ostler_wire::jute::{DecodeError, Reader};
 use ostler_wire::keeper::{Kinds, List, ListForm, Read};
 
-use super::chronicle::{Chronicle, NO_AUTH, READ, Znode, allows};
+use super::model::{Model, NO_AUTH, READ, Znode, allows};
 use super::view::{self, View};
 use super::watches::Kind;
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 
 const BAD_ARGUMENTS: i32 = -8;
 const NO_NODE: i32 = -101;
 
 /// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Shown {
+enum ReadResult {
     Error(i32),
     Stat(Stat),
     Data(Option<Vec<u8>>, Stat),
@@ -61,11 +61,11 @@ fn strings(reader: &mut Reader<'_>) -> Result<Vec<String>, DecodeError> {
 }
 
 /// The result of a read that has succeeded.
-fn result(read: &Read<'_>, reader: &mut Reader<'_>) -> Result<Shown, DecodeError> {
+fn result(read: &Read<'_>, reader: &mut Reader<'_>) -> Result<ReadResult, DecodeError> {
     Ok(match read {
-        Read::Exists { .. } => Shown::Stat(stat(reader)?),
-        Read::GetData { .. } => Shown::Data(data(reader)?, stat(reader)?),
-        Read::ListRecursive { .. } => Shown::Paths(strings(reader)?),
+        Read::Exists { .. } => ReadResult::Stat(stat(reader)?),
+        Read::GetData { .. } => ReadResult::Data(data(reader)?, stat(reader)?),
+        Read::ListRecursive { .. } => ReadResult::Paths(strings(reader)?),
         Read::List(List { form, .. }) => {
             let names = strings(reader)?;
             let parent = if *form == ListForm::Names { None } else { Some(stat(reader)?) };
@@ -77,13 +77,13 @@ fn result(read: &Read<'_>, reader: &mut Reader<'_>) -> Result<Shown, DecodeError
             let child = |name| Child { name, stat: stats.next(), data: all_data.next() };
             let mut children: Vec<Child> = names.into_iter().map(child).collect();
             children.sort_by(|one, other| one.name.cmp(&other.name));
-            Shown::Children(children, parent)
+            ReadResult::Children(children, parent)
         }
     })
 }
 
 /// The results of a multiRead.
-fn results(reads: &[Read<'_>], body: &[u8]) -> Result<Vec<Shown>, DecodeError> {
+fn results(reads: &[Read<'_>], body: &[u8]) -> Result<Vec<ReadResult>, DecodeError> {
     let mut reader = Reader::new(body, Limits { max_field_bytes: usize::MAX });
     let mut shown = Vec::new();
     for read in reads {
@@ -91,25 +91,25 @@ fn results(reads: &[Read<'_>], body: &[u8]) -> Result<Vec<Shown>, DecodeError> {
         if code != read.code() {
             return Err(DecodeError::OperationNotAllowed(code));
         }
-        shown.push(if error == 0 { result(read, &mut reader)? } else { Shown::Error(error) });
+        shown.push(if error == 0 { result(read, &mut reader)? } else { ReadResult::Error(error) });
     }
     Ok(shown)
 }
 
 /// Returns the expected result of a read at `zxid`. A recursive list has all paths, regardless of the limit.
-fn due(read: &Read<'_>, zxid: i64, by: view::Reader<'_>, chronicle: &Chronicle) -> Result<Shown, i32> {
-    let may_read = |znode: &Znode| chronicle.rules.skips_acl || allows(&znode.acl, READ, by.who);
-    let znode = match chronicle.znodes.at(read.path(), zxid) {
+fn due(read: &Read<'_>, zxid: i64, by: view::Reader<'_>, model: &Model) -> Result<ReadResult, i32> {
+    let may_read = |znode: &Znode| model.rules.skips_acl || allows(&znode.acl, READ, by.who);
+    let znode = match model.znodes.at(read.path(), zxid) {
         _ if matches!(read, Read::Exists { .. }) && read.path().contains('\0') => return Err(BAD_ARGUMENTS),
         None => return Err(NO_NODE),
         Some(znode) if !may_read(znode) => return Err(NO_AUTH),
         Some(znode) => znode,
     };
     let bytes = |znode: &Znode| znode.data.as_ref().map(|data| data.to_vec());
-    let below = chronicle.znodes.below_at(read.path(), zxid);
+    let below = model.znodes.below_at(read.path(), zxid);
     Ok(match read {
-        Read::Exists { .. } => Shown::Stat(znode.stat),
-        Read::GetData { .. } => Shown::Data(bytes(znode), znode.stat),
+        Read::Exists { .. } => ReadResult::Stat(znode.stat),
+        Read::GetData { .. } => ReadResult::Data(bytes(znode), znode.stat),
         Read::List(list) => {
             let from = if read.path() == "/" { 1 } else { read.path().len() + 1 };
             let children: Vec<_> = below.filter(|(path, _)| !path[from..].contains('/')).collect();
@@ -127,7 +127,7 @@ fn due(read: &Read<'_>, zxid: i64, by: view::Reader<'_>, chronicle: &Chronicle) 
                 stat: list.with_stats.then_some(child.stat),
                 data: list.with_data.then(|| bytes(child)),
             });
-            Shown::Children(shown.collect(), (list.form != ListForm::Names).then_some(znode.stat))
+            ReadResult::Children(shown.collect(), (list.form != ListForm::Names).then_some(znode.stat))
         }
         Read::ListRecursive { path: top, .. } => {
             // Descendants of an unreadable znode are hidden too.
@@ -140,7 +140,7 @@ fn due(read: &Read<'_>, zxid: i64, by: view::Reader<'_>, chronicle: &Chronicle) 
             }
             let mut paths: Vec<String> = shown.into_iter().map(str::to_owned).collect();
             paths.sort_by_key(|path| depth(path));
-            Shown::Paths(paths)
+            ReadResult::Paths(paths)
         }
     })
 }
@@ -160,10 +160,10 @@ fn is_beginning(shown: &[String], all: &[String], limit: u32) -> bool {
 }
 
 /// The watch that a read has set, if any.
-fn watch(read: &Read<'_>, shown: &Shown) -> Option<Kind> {
+fn watch(read: &Read<'_>, shown: &ReadResult) -> Option<Kind> {
     match (read, shown) {
-        (Read::Exists { watch: true, .. }, Shown::Error(NO_NODE)) => Some(Kind::Exist),
-        (_, Shown::Error(_)) => None,
+        (Read::Exists { watch: true, .. }, ReadResult::Error(NO_NODE)) => Some(Kind::Exist),
+        (_, ReadResult::Error(_)) => None,
         (Read::Exists { watch: true, .. } | Read::GetData { watch: true, .. }, _) => Some(Kind::Data),
         (Read::List(List { watch: true, .. }), _) => Some(Kind::Child),
         _ => None,
@@ -178,14 +178,14 @@ impl View {
         (reads, is_multi): (&[Read<'_>], bool),
         zxid: i64,
         answer: Result<&[u8], i32>,
-        chronicle: &Chronicle,
-    ) -> Result<Vec<(Kind, String)>, super::Broken> {
+        model: &Model,
+    ) -> Result<Vec<(Kind, String)>, super::Violation> {
         let client = by.client;
         let shown = match answer {
             Err(error) if is_multi => {
-                return broken!(View, "client {client} requests {reads:?} and receives {error}");
+                return violation!(View, "client {client} requests {reads:?} and receives {error}");
             }
-            Err(error) => Ok(vec![Shown::Error(error)]),
+            Err(error) => Ok(vec![ReadResult::Error(error)]),
             Ok(body) if is_multi => results(reads, body),
             Ok(body) => {
                 let mut reader = Reader::new(body, Limits { max_field_bytes: usize::MAX });
@@ -196,24 +196,24 @@ impl View {
             shown.map_err(|error| format!("client {client} cannot read an answer to {reads:?}: {error}"))?;
         let mut watches = Vec::new();
         for (read, shown) in reads.iter().zip(&shown) {
-            self.judge(by, read, shown, zxid, chronicle)?;
+            self.check(by, read, shown, zxid, model)?;
             watches.extend(watch(read, shown).map(|kind| (kind, read.path().to_owned())));
         }
         Ok(watches)
     }
 
-    fn judge(
+    fn check(
         &mut self,
         by: view::Reader<'_>,
         read: &Read<'_>,
-        shown: &Shown,
+        shown: &ReadResult,
         zxid: i64,
-        chronicle: &Chronicle,
-    ) -> Verdict {
-        self.judged += 1;
-        let due = due(read, zxid, by, chronicle).unwrap_or_else(Shown::Error);
+        model: &Model,
+    ) -> CheckResult {
+        self.checks += 1;
+        let due = due(read, zxid, by, model).unwrap_or_else(ReadResult::Error);
         let is_true = match (read, shown, &due) {
-            (Read::ListRecursive { limit, .. }, Shown::Paths(shown), Shown::Paths(all)) => {
+            (Read::ListRecursive { limit, .. }, ReadResult::Paths(shown), ReadResult::Paths(all)) => {
                 is_beginning(shown, all, *limit)
             }
             (_, shown, due) => shown == due,
@@ -221,7 +221,7 @@ impl View {
         if is_true {
             return Ok(());
         }
-        broken!(
+        violation!(
             View,
             "client {} requests {read:?} and receives, at {zxid:#x}, {shown:?} but the model has {due:?}",
             by.client

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::committed::Committed;
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 use crate::Micros;
 
 /// Retention time of a server's clock readings.
@@ -17,7 +17,7 @@ pub(crate) struct Lease {
     turns: BTreeMap<usize, VecDeque<(u64, Micros)>>,
     /// The last checked contact of each server.
     contacts: BTreeMap<usize, u64>,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Lease {
@@ -45,7 +45,7 @@ impl Lease {
         contact: u64,
         applied: u64,
         committed: &Committed,
-    ) -> Verdict {
+    ) -> CheckResult {
         let turns = self.turns.entry(server).or_default();
         if self.contacts.insert(server, contact) == Some(contact) {
             return Ok(());
@@ -56,10 +56,10 @@ impl Lease {
         if shown != contact {
             return Ok(());
         }
-        self.judged += 1;
+        self.checks += 1;
         let due = committed.at(at);
         if applied < due {
-            return broken!(
+            return violation!(
                 Lease,
                 "server {} counts as in touch with the ensemble at {at} us, when entry {due} was committed, and has \
                  applied {applied}",
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contact_says_that_everything_until_then_is_applied() {
+    fn contact_implies_that_earlier_commits_are_applied() {
         let mut committed = Committed::default();
         committed.is_known(5, 1_000);
         committed.is_known(6, 2_500);
@@ -87,6 +87,6 @@ mod tests {
         assert!(lease.is_in_touch(0, 73, 5, &committed).is_err());
         lease.is_in_touch(0, 71, 5, &committed).unwrap();
         assert!(lease.is_in_touch(0, 72, 4, &committed).is_err());
-        assert_eq!(lease.judged, 4);
+        assert_eq!(lease.checks, 4);
     }
 }

@@ -3,30 +3,30 @@
 
 use std::collections::BTreeSet;
 
-use super::chronicle::Session;
-use super::{Verdict, broken};
-use crate::client::Mark;
+use super::model::Session;
+use super::{CheckResult, violation};
+use crate::client::RequestTag;
 
 #[derive(Debug, Default)]
 pub(crate) struct Moved {
     /// Requests sent on an old connection after the session had moved.
-    forbidden: BTreeSet<Mark>,
-    pub(crate) judged: u64,
+    forbidden: BTreeSet<RequestTag>,
+    pub(crate) checks: u64,
     /// Number of logged writes from an old connection.
     pub(crate) voids: u64,
 }
 
 impl Moved {
     /// Records a request that a client sends on the old connection of its moved session.
-    pub(crate) fn sent_too_late(&mut self, mark: Mark) {
+    pub(crate) fn sent_too_late(&mut self, mark: RequestTag) {
         self.forbidden.insert(mark);
-        self.judged += 1;
+        self.checks += 1;
     }
 
     /// Checks a request that appears in the history.
-    pub(crate) fn applied(&mut self, mark: Mark, zxid: i64) -> Verdict {
+    pub(crate) fn applied(&mut self, mark: RequestTag, zxid: i64) -> CheckResult {
         if self.forbidden.contains(&mark) {
-            return broken!(
+            return violation!(
                 Moved,
                 "request {mark:?} was sent on a connection whose session had moved, and is applied with {zxid:#x}"
             );
@@ -37,7 +37,7 @@ impl Moved {
     /// Records that a server has closed the connection of a session's attach number `attaches`.
     pub(crate) fn closed(&mut self, attaches: usize, session: Option<&Session>) {
         if session.is_some_and(|session| session.attached.len() > attaches) {
-            self.judged += 1;
+            self.checks += 1;
         }
     }
 
@@ -48,11 +48,11 @@ impl Moved {
         zxid: i64,
         attaches: usize,
         session: Option<&Session>,
-    ) -> Verdict {
+    ) -> CheckResult {
         let Some(&moved) = session.and_then(|session| session.attached.get(attaches)) else { return Ok(()) };
-        self.judged += 1;
+        self.checks += 1;
         if zxid > moved {
-            return broken!(
+            return violation!(
                 Moved,
                 "client {client} receives {zxid:#x} on a connection that had lost its session by {moved:#x}"
             );

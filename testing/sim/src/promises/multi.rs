@@ -3,17 +3,17 @@
 
 use ostler_wire::multi::OpResult;
 
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 
 #[derive(Debug, Default)]
 pub(crate) struct Multi {
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Multi {
     /// Checks a pair that one multiRead has returned.
-    pub(crate) fn read(&mut self, client: usize, zxid: i64, pair: &[OpResult]) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn read(&mut self, client: usize, zxid: i64, pair: &[OpResult]) -> CheckResult {
+        self.checks += 1;
         match pair {
             [OpResult::GetData { data: one, stat: s1 }, OpResult::GetData { data: other, stat: s2 }]
                 if one == other && (s1.mzxid, s1.version) == (s2.mzxid, s2.version) =>
@@ -21,7 +21,7 @@ impl Multi {
                 Ok(())
             }
             [OpResult::Error(one), OpResult::Error(other)] if one == other => Ok(()),
-            _ => broken!(Multi, "client {client} reads, at {zxid:#x}, half of a multi: {pair:?}"),
+            _ => violation!(Multi, "client {client} reads, at {zxid:#x}, half of a multi: {pair:?}"),
         }
     }
 }

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 use crate::Micros;
 
 /// Retention time of the history.
@@ -22,7 +22,7 @@ pub(crate) struct Order {
     /// The largest zxid of any write or linearizable read completed by each time, oldest first.
     largest: VecDeque<(Micros, i64)>,
     forgotten: i64,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Order {
@@ -38,13 +38,13 @@ impl Order {
     }
 
     /// Checks the response to a write. `floor` was the largest completed zxid when it was sent.
-    pub(crate) fn wrote(&mut self, client: usize, zxid: i64, floor: i64, now: Micros) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn wrote(&mut self, client: usize, zxid: i64, floor: i64, now: Micros) -> CheckResult {
+        self.checks += 1;
         if let Some(other) = self.answered.insert(zxid, client) {
-            return broken!(Order, "two writes have zxid {zxid:#x}: of clients {client} and {other}");
+            return violation!(Order, "two writes have zxid {zxid:#x}: of clients {client} and {other}");
         }
         if zxid <= floor {
-            return broken!(
+            return violation!(
                 Order,
                 "client {client} wrote with zxid {zxid:#x} after {floor:#x} had been returned to a client"
             );
@@ -54,10 +54,10 @@ impl Order {
     }
 
     /// Checks the response to a linearizable read. `floor` was the largest completed zxid when it was sent.
-    pub(crate) fn read(&mut self, client: usize, zxid: i64, floor: i64, now: Micros) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn read(&mut self, client: usize, zxid: i64, floor: i64, now: Micros) -> CheckResult {
+        self.checks += 1;
         if zxid < floor {
-            return broken!(
+            return violation!(
                 Order,
                 "client {client}'s sync or linearizable read shows {zxid:#x} although {floor:#x} had been shown before \
                  it was sent"

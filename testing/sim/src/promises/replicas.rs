@@ -15,10 +15,11 @@ use ostler_types::{SessionId, Slot};
 use ostler_wire::multi::OpResult;
 use ostler_wire::{OpCode, Response};
 
-use super::chronicle::{
-    Answer, Chronicle, Goal, Lasts, Member, Members, Pending, Position, Rules, Session, Transaction, Znode,
+use super::model::{
+    Answer, Goal, Lifetime, Member, Members, Model, ModelSettings, Pending, Position, Session, Transaction,
+    Znode,
 };
-use super::{Broken, Verdict, broken};
+use super::{CheckResult, Violation, violation};
 use crate::Promise;
 use crate::faults::divergence::DIVERGED_SLOT;
 
@@ -27,9 +28,9 @@ const BETWEEN: u64 = 200;
 
 /// Comparison progress of a server.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct Progress {
     /// Incarnation of the server's process.
-    life: u64,
+    incarnation: u64,
     /// Entries up to this index are compared with other servers', or come from a snapshot.
     compared: u64,
     /// The next comparison is due when the server has caught up at this entry or a later one.
@@ -38,23 +39,23 @@ struct Seen {
 
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
-    seen: BTreeMap<usize, Seen>,
-    pub(crate) judged: u64,
+    seen: BTreeMap<usize, Progress>,
+    pub(crate) checks: u64,
 }
 
 /// The result of a comparison; the error describes the difference.
-type Same = Result<(), String>;
+type Comparison = Result<(), String>;
 
-fn same<T: PartialEq + Debug>(what: &str, there: T, due: T) -> Same {
+fn same<T: PartialEq + Debug>(what: &str, there: T, due: T) -> Comparison {
     if there == due { Ok(()) } else { Err(format!("{what} {there:?}, but the model has {due:?}")) }
 }
 
 impl Replicas {
     /// Records the start of a server's iteration. Entries that were skipped come from a snapshot.
-    pub(crate) fn begins(&mut self, server: usize, life: u64, compared: u64) {
+    pub(crate) fn begins(&mut self, server: usize, incarnation: u64, compared: u64) {
         let seen = self.seen.entry(server).or_default();
-        if (seen.life, seen.compared) != (life, compared) {
-            *seen = Seen { life, compared, due: 0 };
+        if (seen.incarnation, seen.compared) != (incarnation, compared) {
+            *seen = Progress { incarnation, compared, due: 0 };
         }
     }
 
@@ -64,50 +65,50 @@ impl Replicas {
     }
 
     /// Compares the state of a server that has caught up with the model, if a comparison is due.
-    pub(crate) fn caught_up(&mut self, server: usize, state: &State, chronicle: &Chronicle) -> Verdict {
-        let Some(seen) = self.seen.get_mut(&server).filter(|seen| seen.due <= chronicle.index) else {
+    pub(crate) fn caught_up(&mut self, server: usize, state: &State, model: &Model) -> CheckResult {
+        let Some(seen) = self.seen.get_mut(&server).filter(|seen| seen.due <= model.index) else {
             return Ok(());
         };
-        seen.due = chronicle.index + BETWEEN;
-        self.judge(server, state, chronicle)
+        seen.due = model.index + BETWEEN;
+        self.check(server, state, model)
     }
 
     /// Compares the state of a server that has caught up with the model.
-    pub(crate) fn judge(&mut self, server: usize, state: &State, chronicle: &Chronicle) -> Verdict {
-        self.judged += 1;
-        let differs = position(state, chronicle)
-            .and_then(|()| tables(state, chronicle))
-            .and_then(|()| sessions(state, chronicle))
-            .and_then(|()| znodes(state, chronicle));
+    pub(crate) fn check(&mut self, server: usize, state: &State, model: &Model) -> CheckResult {
+        self.checks += 1;
+        let differs = position(state, model)
+            .and_then(|()| tables(state, model))
+            .and_then(|()| sessions(state, model))
+            .and_then(|()| znodes(state, model));
         match differs {
             Ok(()) => Ok(()),
-            Err(what) => broken!(State, "server {} has {what}, after entry {}", server + 1, chronicle.index),
+            Err(what) => violation!(State, "server {} has {what}, after entry {}", server + 1, model.index),
         }
     }
 
-    /// Like [`judge`](Self::judge), including the expensive checks.
-    pub(crate) fn judge_all(&mut self, server: usize, state: &State, chronicle: &Chronicle) -> Verdict {
-        self.judge(server, state, chronicle)?;
+    /// Like [`check`](Self::check), including the expensive checks.
+    pub(crate) fn check_all(&mut self, server: usize, state: &State, model: &Model) -> CheckResult {
+        self.check(server, state, model)?;
         let newest = state.tree_digest_history().last().map(|digest| (digest.zxid.0, digest.digest));
-        let due = chronicle.digested.back().map(|&zxid| (zxid, chronicle.znodes.digest_at(zxid)));
+        let due = model.digested.back().map(|&zxid| (zxid, model.znodes.digest_at(zxid)));
         let digests = (state.agreement_digest(), state.tree_digest());
         let differs = same("the last digest it keeps", newest, due)
             .and_then(|()| same("the digests", digests, state.recompute_digests()))
-            .and_then(|()| same("ZooKeeper's digest", digests.1, chronicle.znodes.digest_at(chronicle.zxid)));
-        differs.map_err(|what| Broken::new(Promise::State, format!("server {}: {what}", server + 1)))
+            .and_then(|()| same("ZooKeeper's digest", digests.1, model.znodes.digest_at(model.zxid)));
+        differs.map_err(|what| Violation::new(Promise::State, format!("server {}: {what}", server + 1)))
     }
 }
 
-fn position(state: &State, chronicle: &Chronicle) -> Same {
-    same("zxid", state.last_zxid().0, chronicle.zxid)?;
-    same("time", state.time_ms(), chronicle.time_ms)?;
-    let witnessed_ms = chronicle.is_witnessed.then_some(chronicle.age_clock_ms);
+fn position(state: &State, model: &Model) -> Comparison {
+    same("zxid", state.last_zxid().0, model.zxid)?;
+    same("time", state.time_ms(), model.time_ms)?;
+    let witnessed_ms = model.is_witnessed.then_some(model.age_clock_ms);
     same("witnessed time", state.witnessed_ms(), witnessed_ms)
 }
 
-fn tables(state: &State, chronicle: &Chronicle) -> Same {
+fn tables(state: &State, model: &Model) -> Comparison {
     let settings = *state.settings();
-    let rules = Rules {
+    let rules = ModelSettings {
         skips_acl: settings.skip_acl,
         enforces_quota: settings.enforce_quota,
         has_extended_types: settings.extended_types_enabled,
@@ -117,17 +118,17 @@ fn tables(state: &State, chronicle: &Chronicle) -> Same {
         never_used_ms: settings.container_max_never_used_ms,
         level: settings.feature_level,
     };
-    same("settings", rules, chronicle.rules)?;
+    same("settings", rules, model.rules)?;
     for slot in (1..=u8::MAX).filter(|&slot| Slot(slot) != DIVERGED_SLOT) {
-        same("a newest run", state.lane(Slot(slot)), chronicle.boots.get(&slot).copied())
+        same("a newest run", state.lane(Slot(slot)), model.boots.get(&slot).copied())
             .map_err(|why| format!("of server {slot} {why}"))?;
     }
-    same("members", &members_of(state.membership()), &chronicle.members)?;
+    same("members", &members_of(state.membership()), &model.members)?;
     let digested: Vec<i64> = state.tree_digest_history().map(|digest| digest.zxid.0).collect();
-    if chronicle.digested.iter().eq(&digested) {
+    if model.digested.iter().eq(&digested) {
         return Ok(());
     }
-    Err(format!("digests of {digested:x?}, but the model has {:x?}", chronicle.digested))
+    Err(format!("digests of {digested:x?}, but the model has {:x?}", model.digested))
 }
 
 /// Converts a server's membership to the model's form.
@@ -158,18 +159,18 @@ pub(crate) fn members_of(membership: &Membership) -> Members {
     }
 }
 
-fn sessions(state: &State, chronicle: &Chronicle) -> Same {
-    let due = chronicle.sessions.iter().filter(|(_, row)| row.end.is_none());
+fn sessions(state: &State, model: &Model) -> Comparison {
+    let due = model.sessions.iter().filter(|(_, row)| row.end.is_none());
     let due: BTreeMap<SessionId, &Session> = due.map(|(&session, row)| (session, row)).collect();
     let there: Vec<SessionId> = state.sessions().map(|(session, _)| session).collect();
     same("sessions", there, due.keys().copied().collect())?;
     for ((session, there), due) in state.sessions().zip(due.values()) {
-        self::session(there, due, chronicle).map_err(|why| format!("of session {session} {why}"))?;
+        self::session(there, due, model).map_err(|why| format!("of session {session} {why}"))?;
     }
     Ok(())
 }
 
-fn session(there: &ostler_tree::Session, due: &Session, chronicle: &Chronicle) -> Same {
+fn session(there: &ostler_tree::Session, due: &Session, model: &Model) -> Comparison {
     same("timeout", there.timeout_ms, due.timeout_ms)?;
     same("server", there.server.0, due.server)?;
     same("last write", (there.generation.0, there.sequence.0), (due.generation, due.sequence))?;
@@ -189,7 +190,7 @@ fn session(there: &ostler_tree::Session, due: &Session, chronicle: &Chronicle) -
     let due = due.doubts.as_ref().map(|doubts| (doubts.generation, doubts.writes.iter().copied().collect()));
     same("writes in doubt", kept, due)?;
     for write in there.in_doubt.iter().flat_map(|record| record.outcomes()) {
-        if let Some(transaction) = chronicle.transactions.get(&write.zxid.0) {
+        if let Some(transaction) = model.transactions.get(&write.zxid.0) {
             outcome(write, transaction).map_err(|why| format!("of write {} {why}", write.zxid))?;
         }
     }
@@ -197,7 +198,7 @@ fn session(there: &ostler_tree::Session, due: &Session, chronicle: &Chronicle) -
 }
 
 /// Checks that the recorded outcome of a write equals its response.
-fn outcome(kept: &WriteOutcome, Transaction { op, answer, .. }: &Transaction) -> Same {
+fn outcome(kept: &WriteOutcome, Transaction { op, answer, .. }: &Transaction) -> Comparison {
     let error = match answer {
         Ok(Response::Multi { results }) => results.iter().find_map(|result| match *result {
             OpResult::Error(error) if error != 0 => Some(error),
@@ -213,17 +214,17 @@ fn outcome(kept: &WriteOutcome, Transaction { op, answer, .. }: &Transaction) ->
     same("reply", &told, answer)
 }
 
-fn znodes(state: &State, chronicle: &Chronicle) -> Same {
+fn znodes(state: &State, model: &Model) -> Comparison {
     let (mut count, mut bytes) = (0, 0);
     let mut ephemerals: BTreeMap<SessionId, Vec<String>> = BTreeMap::new();
     let mut cleanable: Vec<&str> = Vec::new();
-    for (path, due) in chronicle.znodes.all() {
+    for (path, due) in model.znodes.all() {
         let there = state.lookup(path).ok_or_else(|| format!("no {path}, but the model has {due:?}"))?;
-        znode(path, &there, due, chronicle).map_err(|why| format!("of {path} {why}"))?;
+        znode(path, &there, due, model).map_err(|why| format!("of {path} {why}"))?;
         if let Owner::Ephemeral(session) = there.owner() {
             ephemerals.entry(session).or_default().push(path.to_owned());
         }
-        cleanable.extend(due.due_since(chronicle.rules.never_used_ms).map(|_| path));
+        cleanable.extend(due.due_since(model.rules.never_used_ms).map(|_| path));
         let path = if path == "/" { "" } else { path };
         (count, bytes) = (count + 1, bytes + (path.len() + due.bytes().len()) as u64);
     }
@@ -245,31 +246,31 @@ fn znodes(state: &State, chronicle: &Chronicle) -> Same {
     let mut found: Vec<&str> = found.iter().map(|candidate| &*candidate.path).collect();
     found.sort_unstable();
     same("cleanable containers and TTL znodes", found, cleanable)?;
-    quotas(state, chronicle)
+    quotas(state, model)
 }
 
-fn znode(path: &str, there: &ZnodeRef<'_>, due: &Znode, chronicle: &Chronicle) -> Same {
+fn znode(path: &str, there: &ZnodeRef<'_>, due: &Znode, model: &Model) -> Comparison {
     same("data", there.data(), due.data.as_deref())?;
     same("Stat", there.stat(), due.stat)?;
     same("ACL", &there.acl()[..], &due.acl[..])?;
     same("next number", there.next_number(), due.created)?;
     let owner = match due.lasts {
-        Lasts::Plain if due.stat.ephemeral_owner == SessionId::NONE => Owner::Persistent,
-        Lasts::Plain => Owner::Ephemeral(due.stat.ephemeral_owner),
-        Lasts::Container => Owner::Container,
-        Lasts::Ttl(ttl_ms) => Owner::Ttl(ttl_ms),
+        Lifetime::Plain if due.stat.ephemeral_owner == SessionId::NONE => Owner::Persistent,
+        Lifetime::Plain => Owner::Ephemeral(due.stat.ephemeral_owner),
+        Lifetime::Container => Owner::Container,
+        Lifetime::Ttl(ttl_ms) => Owner::Ttl(ttl_ms),
     };
     same("owner", there.owner(), owner)?;
     same("number of children", there.children().len(), due.stat.num_children as usize)?;
     let parent = if path == "/" { "" } else { path };
-    match there.children().find(|name| chronicle.znodes.now(&format!("{parent}/{name}")).is_none()) {
+    match there.children().find(|name| model.znodes.now(&format!("{parent}/{name}")).is_none()) {
         Some(name) => Err(format!("a child {name:?}, which the model lacks")),
         None => Ok(()),
     }
 }
 
-fn quotas(state: &State, chronicle: &Chronicle) -> Same {
-    let mut due: Vec<Quota<'_>> = chronicle
+fn quotas(state: &State, model: &Model) -> Comparison {
+    let mut due: Vec<Quota<'_>> = model
         .znodes
         .quotas()
         .map(|(subtree, limits, used)| {

@@ -2,19 +2,19 @@
 
 use ostler_types::SessionId;
 
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 
 #[derive(Debug, Default)]
 pub(crate) struct Secrets {
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Secrets {
     /// Checks the response to an attach with a wrong secret.
-    pub(crate) fn answered(&mut self, session: SessionId, is_given: bool) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn answered(&mut self, session: SessionId, is_given: bool) -> CheckResult {
+        self.checks += 1;
         if is_given {
-            return broken!(Secrets, "session {session} is given to a client with a wrong secret");
+            return violation!(Secrets, "session {session} is given to a client with a wrong secret");
         }
         Ok(())
     }

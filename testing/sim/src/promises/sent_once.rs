@@ -3,15 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use super::{Verdict, broken};
-use crate::client::Mark;
+use super::{CheckResult, violation};
+use crate::client::RequestTag;
 
 #[derive(Debug, Default)]
 pub(crate) struct SentOnce {
     /// Clients that query the outcomes of writes in doubt.
     asking: BTreeSet<usize>,
-    sent: BTreeSet<Mark>,
-    pub(crate) judged: u64,
+    sent: BTreeSet<RequestTag>,
+    pub(crate) checks: u64,
     /// Number of writes that were correctly resent.
     pub(crate) repeated: u64,
 }
@@ -27,17 +27,17 @@ impl SentOnce {
     }
 
     /// Checks a write whose first byte a client sends. `applied` is its zxid if it is already in the log.
-    pub(crate) fn sent(&mut self, client: usize, mark: Mark, applied: Option<i64>) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn sent(&mut self, client: usize, mark: RequestTag, applied: Option<i64>) -> CheckResult {
+        self.checks += 1;
         if self.sent.insert(mark) {
             return Ok(());
         }
         if !self.asking.contains(&client) {
-            return broken!(SentOnce, "{mark:?} is sent again");
+            return violation!(SentOnce, "{mark:?} is sent again");
         }
         self.repeated += 1;
         match applied {
-            Some(zxid) => broken!(SentOnce, "{mark:?} is sent again, and was carried out with {zxid:#x}"),
+            Some(zxid) => violation!(SentOnce, "{mark:?} is sent again, and was carried out with {zxid:#x}"),
             None => Ok(()),
         }
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ostler_types::SessionId;
 
-use super::chronicle::{Chronicle, End, Session};
-use super::{Verdict, broken};
+use super::model::{End, Model, Session};
+use super::{CheckResult, violation};
 
 /// Causes, as in the log.
 const CLOSED: u8 = 1;
@@ -21,7 +21,7 @@ pub(crate) struct SessionEnds {
     newcomers: BTreeSet<SessionId>,
     /// Sessions with the name of a program that has started since.
     former: BTreeSet<SessionId>,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl SessionEnds {
@@ -36,41 +36,51 @@ impl SessionEnds {
     }
 
     /// Handles a logged write of a session, which may register its program's name.
-    pub(crate) fn wrote(&mut self, session: SessionId, chronicle: &Chronicle) {
-        let name = &chronicle.sessions[&session].program;
+    pub(crate) fn wrote(&mut self, session: SessionId, model: &Model) {
+        let name = &model.sessions[&session].program;
         if name.is_some() && self.newcomers.remove(&session) {
-            let alike = chronicle.sessions.iter().filter(|&(&id, row)| id != session && row.program == *name);
+            let alike = model.sessions.iter().filter(|&(&id, row)| id != session && row.program == *name);
             self.former.extend(alike.map(|(&id, _)| id));
         }
     }
 
     /// Checks that a session replaced by its restarted program has no connection. If it has one, a different program
     /// uses the same name.
-    pub(crate) fn may_be_replaced(session: SessionId, end: End, is_connected: impl Fn() -> bool) -> Verdict {
+    pub(crate) fn may_be_replaced(
+        session: SessionId,
+        end: End,
+        is_connected: impl Fn() -> bool,
+    ) -> CheckResult {
         if end.cause == REPLACED && is_connected() {
-            return broken!(SessionEnds, "session {session} was replaced, and its client has a connection");
+            return violation!(
+                SessionEnds,
+                "session {session} was replaced, and its client has a connection"
+            );
         }
         Ok(())
     }
 
     /// Checks the end of a session in the log. `owners` is the number of servers.
-    pub(crate) fn ended(&mut self, session: SessionId, end: End, row: &Session, owners: u8) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn ended(&mut self, session: SessionId, end: End, row: &Session, owners: u8) -> CheckResult {
+        self.checks += 1;
         let timeout_ms = row.timeout_ms;
         let End { cause, owner, silent_ms, by_client, .. } = end;
         if !(1..=owners).contains(&owner) {
-            return broken!(SessionEnds, "session {session} ended on server {owner}, which does not exist");
+            return violation!(
+                SessionEnds,
+                "session {session} ended on server {owner}, which does not exist"
+            );
         }
         match (cause, by_client) {
             (CLOSED, true) | (KILLED, false) if self.asked.contains(&session) => Ok(()),
             // Both times are of one clock, which may have been corrected.
             (EXPIRED, false) if silent_ms * 100 >= i64::from(timeout_ms) * 99 => Ok(()),
-            (EXPIRED, false) => broken!(
+            (EXPIRED, false) => violation!(
                 SessionEnds,
                 "session {session} of {timeout_ms} ms expired, according to the log, after only {silent_ms} ms of silence"
             ),
             (REPLACED, false) if self.former.contains(&session) => Ok(()),
-            _ => broken!(
+            _ => violation!(
                 SessionEnds,
                 "session {session} ended, and the cause is given as {cause} (asked for by its client: {by_client})"
             ),
@@ -78,19 +88,19 @@ impl SessionEnds {
     }
 
     /// Compares the sessions of a server that has applied everything with the model's.
-    pub(crate) fn compare(&self, there: &BTreeSet<SessionId>, chronicle: &Chronicle) -> Verdict {
-        for (session, row) in &chronicle.sessions {
+    pub(crate) fn compare(&self, there: &BTreeSet<SessionId>, model: &Model) -> CheckResult {
+        for (session, row) in &model.sessions {
             if row.end.is_none() != there.contains(session) {
                 let what = if row.end.is_none() {
                     "is gone without an end in the log"
                 } else {
                     "has ended but still exists"
                 };
-                return broken!(SessionEnds, "session {session} {what}");
+                return violation!(SessionEnds, "session {session} {what}");
             }
         }
-        match there.iter().find(|session| !chronicle.sessions.contains_key(session)) {
-            Some(session) => broken!(SessionEnds, "session {session} exists but was never created"),
+        match there.iter().find(|session| !model.sessions.contains_key(session)) {
+            Some(session) => violation!(SessionEnds, "session {session} exists but was never created"),
             None => Ok(()),
         }
     }

@@ -6,8 +6,8 @@ use ostler_wire::multi::{OpResult, ReadOp};
 use ostler_wire::{Request, Response};
 
 use super::access::Access;
-use super::chronicle::{Answer, Chronicle};
-use super::{Verdict, broken};
+use super::model::{Answer, Model};
+use super::{CheckResult, violation};
 
 /// A client that reads.
 #[derive(Clone, Copy, Debug)]
@@ -19,15 +19,15 @@ pub(crate) struct Reader<'a> {
 
 #[derive(Debug, Default)]
 pub(crate) struct View {
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl View {
     /// Checks a frame with this zxid that follows a frame with zxid `last`.
-    pub(crate) fn shown(&mut self, client: usize, zxid: i64, last: i64) -> Verdict {
-        self.judged += 1;
+    pub(crate) fn shown(&mut self, client: usize, zxid: i64, last: i64) -> CheckResult {
+        self.checks += 1;
         if zxid < last {
-            return broken!(View, "client {client} receives zxid {zxid:#x} after {last:#x}");
+            return violation!(View, "client {client} receives zxid {zxid:#x} after {last:#x}");
         }
         Ok(())
     }
@@ -39,14 +39,14 @@ impl View {
         request: &Request<'_>,
         zxid: i64,
         answer: &Answer,
-        chronicle: &Chronicle,
+        model: &Model,
         access: &mut Access,
-    ) -> Verdict {
+    ) -> CheckResult {
         if let (Request::MultiRead(ops), Ok(Response::Multi { results })) = (request, answer) {
-            return self.read_many(by, ops, zxid, results, chronicle, access);
+            return self.read_many(by, ops, zxid, results, model, access);
         }
-        let Some(expected) = chronicle.answer_at(request, zxid, (by.session, by.who)) else { return Ok(()) };
-        self.judged += 1;
+        let Some(expected) = model.answer_at(request, zxid, (by.session, by.who)) else { return Ok(()) };
+        self.checks += 1;
         let why = || {
             let client = by.client;
             format!(
@@ -83,9 +83,9 @@ impl View {
         };
         match path {
             _ if is_same => Ok(()),
-            _ if *request == Request::WhoAmI => broken!(Access, "{}", why()),
-            path if path.starts_with(crate::client::EPHEMERALS) => broken!(Ephemerals, "{}", why()),
-            _ => broken!(View, "{}", why()),
+            _ if *request == Request::WhoAmI => violation!(Access, "{}", why()),
+            path if path.starts_with(crate::client::EPHEMERALS) => violation!(Ephemerals, "{}", why()),
+            _ => violation!(View, "{}", why()),
         }
     }
 
@@ -96,12 +96,12 @@ impl View {
         ops: &[ReadOp<'_>],
         zxid: i64,
         results: &[OpResult],
-        chronicle: &Chronicle,
+        model: &Model,
         access: &mut Access,
-    ) -> Verdict {
+    ) -> CheckResult {
         let client = by.client;
         if ops.len() != results.len() {
-            return broken!(
+            return violation!(
                 View,
                 "client {client} requests {ops:?} and receives {} answers: {results:?}",
                 results.len()
@@ -116,13 +116,15 @@ impl View {
                     Ok(Response::Strings { strings: children.clone() })
                 }
                 (_, OpResult::Error(error)) => Err(*error),
-                (_, other) => return broken!(View, "client {client} requests {op:?} and receives {other:?}"),
+                (_, other) => {
+                    return violation!(View, "client {client} requests {op:?} and receives {other:?}");
+                }
             };
             let alone = match op {
                 ReadOp::GetData { path } => Request::GetData { path: path.clone(), watch: false },
                 ReadOp::GetChildren { path } => Request::GetChildren { path: path.clone(), watch: false },
             };
-            self.read(by, &alone, zxid, &answer, chronicle, access)?;
+            self.read(by, &alone, zxid, &answer, model, access)?;
         }
         Ok(())
     }

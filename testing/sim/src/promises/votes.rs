@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::peer_message::{Kind, PeerMessage};
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 
 /// A node's messages, and the contents of its disk.
 #[derive(Debug, Default)]
@@ -23,19 +23,23 @@ struct Node {
 pub(crate) struct Votes {
     nodes: BTreeMap<u64, Node>,
     leaders: BTreeMap<u64, u64>,
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
 }
 
 impl Votes {
     /// Checks an outgoing message.
-    pub(crate) fn sent(&mut self, message: PeerMessage) -> Verdict {
+    pub(crate) fn sent(&mut self, message: PeerMessage) -> CheckResult {
         let PeerMessage { kind, to, from, term, .. } = message;
         let node = self.nodes.entry(from).or_default();
         if term < node.term {
-            return broken!(Votes, "node {from:x} sends in term {term} after sending in term {}", node.term);
+            return violation!(
+                Votes,
+                "node {from:x} sends in term {term} after sending in term {}",
+                node.term
+            );
         }
         if term > node.on_disk.0 {
-            return broken!(
+            return violation!(
                 Votes,
                 "node {from:x} sends in term {term}, but its disk has term {}",
                 node.on_disk.0
@@ -47,24 +51,24 @@ impl Votes {
             Kind::Stands => from,
             Kind::Leads => {
                 let leader = *self.leaders.entry(term).or_insert(from);
-                self.judged += 1;
+                self.checks += 1;
                 if leader != from {
-                    return broken!(Votes, "nodes {leader:x} and {from:x} both lead in term {term}");
+                    return violation!(Votes, "nodes {leader:x} and {from:x} both lead in term {term}");
                 }
                 return Ok(());
             }
             Kind::Appended | Kind::Other => return Ok(()),
         };
-        self.judged += 1;
+        self.checks += 1;
         if node.voted.0 == term && node.voted.1 != vote {
-            return broken!(
+            return violation!(
                 Votes,
                 "node {from:x} votes for {vote:x} in term {term}, in which it has voted for {:x}",
                 node.voted.1
             );
         }
         if node.on_disk.0 == term && node.on_disk.1 != vote {
-            return broken!(
+            return violation!(
                 Votes,
                 "node {from:x} votes for {vote:x} in term {term}, but the vote is not on its disk"
             );
@@ -74,14 +78,14 @@ impl Votes {
     }
 
     /// Checks and records the term and vote on a node's disk.
-    pub(crate) fn on_disk(&mut self, node: u64, term: u64, vote: u64) -> Verdict {
+    pub(crate) fn on_disk(&mut self, node: u64, term: u64, vote: u64) -> CheckResult {
         let known = self.nodes.entry(node).or_default();
         let had = std::mem::replace(&mut known.on_disk, (term, vote));
         if term < had.0 {
-            return broken!(Votes, "node {node:x} goes back from term {} to {term} on its disk", had.0);
+            return violation!(Votes, "node {node:x} goes back from term {} to {term} on its disk", had.0);
         }
         if term == had.0 && had.1 != 0 && vote != had.1 {
-            return broken!(
+            return violation!(
                 Votes,
                 "in term {term} the disk of node {node:x} had a vote for {:x}, and now has one for {vote:x}",
                 had.1
@@ -91,24 +95,24 @@ impl Votes {
     }
 
     /// Checks and records the term and vote recovered at a start.
-    pub(crate) fn restarted(&mut self, node: u64, term: u64, vote: u64) -> Verdict {
+    pub(crate) fn restarted(&mut self, node: u64, term: u64, vote: u64) -> CheckResult {
         self.nodes.entry(node).or_default().on_disk = (term, vote);
-        self.judged += 1;
+        self.checks += 1;
         self.are_kept(node, term, vote)
     }
 
     /// Checks that this term and vote cover all messages that the node has sent.
-    pub(crate) fn are_kept(&self, node: u64, term: u64, vote: u64) -> Verdict {
+    pub(crate) fn are_kept(&self, node: u64, term: u64, vote: u64) -> CheckResult {
         let Some(known) = self.nodes.get(&node) else { return Ok(()) };
         if term < known.term {
-            return broken!(
+            return violation!(
                 Votes,
                 "node {node:x} starts in term {term} after sending in term {}",
                 known.term
             );
         }
         if term == known.voted.0 && vote != known.voted.1 {
-            return broken!(
+            return violation!(
                 Votes,
                 "node {node:x} starts with a vote for {vote:x} in term {term}, in which it has voted for {:x}",
                 known.voted.1
@@ -132,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_that_are_kept_are_well_and_others_are_not() {
+    fn votes_must_be_durable_and_unique() {
         let mut votes = Votes::default();
         assert!(votes.sent(message(Kind::Votes, 1, 2, 5)).is_err(), "the disk knows nothing of it");
         votes.on_disk(1, 5, 2).unwrap();

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ostler_types::{AuthId, EventType};
 
-use super::chronicle::{Change, Chronicle, READ, Told, allows};
-use super::{Verdict, broken};
+use super::model::{Change, Model, READ, VisibleChange, allows};
+use super::{CheckResult, violation};
 
 /// Kinds of watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(crate) struct Table {
 
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
-    pub(crate) judged: u64,
+    pub(crate) checks: u64,
     pub(crate) events: u64,
 }
 
@@ -146,31 +146,31 @@ impl Table {
     }
 
     /// The transaction of the next event that is due, if there is one.
-    pub(crate) fn next_event(&mut self, chronicle: &Chronicle) -> Option<i64> {
-        for (&zxid, _) in chronicle.changes.range(self.seen + 1..) {
+    pub(crate) fn next_event(&mut self, model: &Model) -> Option<i64> {
+        for (&zxid, _) in model.changes.range(self.seen + 1..) {
             if !self.expected.is_empty() {
                 break;
             }
-            self.look(zxid, chronicle);
+            self.look(zxid, model);
         }
         self.expected.front().map(|expected| expected.zxid)
     }
 
     /// Processes the changes up to `zxid`.
-    fn look(&mut self, zxid: i64, chronicle: &Chronicle) {
+    fn look(&mut self, zxid: i64, model: &Model) {
         if self.returning.is_some() || zxid <= self.seen {
             return;
         }
-        for (&zxid, changes) in chronicle.changes.range(self.seen + 1..=zxid) {
+        for (&zxid, changes) in model.changes.range(self.seen + 1..=zxid) {
             for told in changes {
-                self.trigger(zxid, told, chronicle.rules.skips_acl);
+                self.trigger(zxid, told, model.rules.skips_acl);
             }
         }
         self.seen = zxid;
     }
 
     /// Triggers the watches of a change. `may_read` is set if ACLs are not enforced.
-    fn trigger(&mut self, zxid: i64, Told { change, acl }: &Told, may_read: bool) {
+    fn trigger(&mut self, zxid: i64, VisibleChange { change, acl }: &VisibleChange, may_read: bool) {
         let (event, path) = change;
         let touches_data = *event != EventType::NodeChildrenChanged;
         let touches_children = matches!(event, EventType::NodeDeleted | EventType::NodeChildrenChanged);
@@ -200,10 +200,10 @@ impl Table {
     }
 
     /// The events for a client that knew the state of `since`, when its watches are set again at `zxid`.
-    fn catch_up(&mut self, since: i64, zxid: i64, chronicle: &Chronicle) -> Vec<Change> {
+    fn catch_up(&mut self, since: i64, zxid: i64, model: &Model) -> Vec<Change> {
         let mut told = Vec::new();
         self.data.retain(|path, kind| {
-            let event = match (chronicle.znodes.at(path, zxid), kind) {
+            let event = match (model.znodes.at(path, zxid), kind) {
                 (None, Kind::Exist) => return true,
                 (Some(_), Kind::Exist) => EventType::NodeCreated,
                 (None, _) => EventType::NodeDeleted,
@@ -214,7 +214,7 @@ impl Table {
             false
         });
         self.child.retain(|path| {
-            let event = match chronicle.znodes.at(path, zxid) {
+            let event = match model.znodes.at(path, zxid) {
                 None => EventType::NodeDeleted,
                 Some(znode) if znode.stat.pzxid.0 > since => EventType::NodeChildrenChanged,
                 Some(_) => return true,
@@ -234,12 +234,12 @@ impl Watches {
         table: &mut Table,
         zxid: i64,
         event: Change,
-        chronicle: &Chronicle,
-    ) -> Verdict {
-        (self.judged, self.events) = (self.judged + 1, self.events + 1);
+        model: &Model,
+    ) -> CheckResult {
+        (self.checks, self.events) = (self.checks + 1, self.events + 1);
         if zxid <= 0 {
             if table.returning.is_none() {
-                return broken!(
+                return violation!(
                     Watches,
                     "client {client} gets catch-up event {event:?} although it missed nothing"
                 );
@@ -247,7 +247,7 @@ impl Watches {
             table.caught_up.push(event);
             return Ok(());
         }
-        table.look(zxid, chronicle);
+        table.look(zxid, model);
         let next = table.expected.front().map(|expected| expected.zxid);
         let at =
             table.expected.iter().position(|expected| Some(expected.zxid) == next && expected.event == event);
@@ -256,12 +256,12 @@ impl Watches {
                 table.expected.remove(at);
                 Ok(())
             }
-            _ if table.withheld.contains(&(zxid, event.clone())) => broken!(
+            _ if table.withheld.contains(&(zxid, event.clone())) => violation!(
                 Access,
                 "client {client}, which is {:?}, gets event {event:?} of {zxid:#x} and may not read that znode",
                 table.who
             ),
-            _ => broken!(
+            _ => violation!(
                 Watches,
                 "client {client} gets event {event:?} of {zxid:#x} when {:?} is next",
                 table.expected.front()
@@ -275,21 +275,21 @@ impl Watches {
         client: usize,
         table: &mut Table,
         zxid: i64,
-        chronicle: &Chronicle,
-    ) -> Verdict {
+        model: &Model,
+    ) -> CheckResult {
         // The client may use any zxid it has seen as lastZxidSeen on its next connection.
         if let Some(since) = table.returning.filter(|&since| zxid > since) {
-            let missed = table.clone().catch_up(since, zxid, chronicle);
+            let missed = table.clone().catch_up(since, zxid, model);
             if let Some(event) = missed.iter().find(|event| !table.caught_up.contains(event)) {
-                return broken!(
+                return violation!(
                     Watches,
                     "client {client}, which knew {since:#x}, receives {zxid:#x} before it receives {event:?}, which it missed"
                 );
             }
         }
-        table.look(zxid, chronicle);
+        table.look(zxid, model);
         match table.expected.front() {
-            Some(expected) => broken!(
+            Some(expected) => violation!(
                 Watches,
                 "client {client} receives {zxid:#x} before the event {:?} of {:#x}",
                 expected.event,
@@ -305,18 +305,18 @@ impl Watches {
         client: usize,
         table: &mut Table,
         zxid: i64,
-        chronicle: &Chronicle,
-    ) -> Verdict {
-        self.judged += 1;
+        model: &Model,
+    ) -> CheckResult {
+        self.checks += 1;
         let Some(since) = table.returning.take() else { return Ok(()) };
         let mut told = std::mem::take(&mut table.caught_up);
-        let mut due = table.catch_up(since, zxid, chronicle);
+        let mut due = table.catch_up(since, zxid, model);
         let key = |change: &Change| (change.1.clone(), change.0 as i32);
         told.sort_by_key(key);
         due.sort_by_key(key);
         table.seen = zxid;
         if told != due {
-            return broken!(
+            return violation!(
                 Watches,
                 "client {client}, which knew {since:#x} and is back at {zxid:#x}, receives {told:?} where it missed {due:?}"
             );

@@ -10,7 +10,7 @@ use ostler_types::{AddWatchMode, Perms, WatcherKind, Xid, Zxid};
 use ostler_wire::multi::{ReadOp, WriteOp};
 use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request, SetWatches};
 
-use super::{EPHEMERALS, What};
+use super::{EPHEMERALS, Purpose};
 use crate::Random;
 use crate::client::CREDENTIALS;
 use crate::faults;
@@ -19,7 +19,7 @@ use crate::world::World;
 /// Parent for random requests. Its descendants are deleted and recreated, possibly with another create mode.
 pub(crate) const ANYTHING: &str = "/any";
 /// Znodes that every client creates once.
-pub(super) const GROUND: [&str; 4] =
+pub(super) const BASE_ZNODES: [&str; 4] =
     [ANYTHING, "/any/few", "/zookeeper/quota/any", "/zookeeper/quota/any/few"];
 const PATHS: [&str; 12] = [
     ANYTHING,
@@ -87,13 +87,13 @@ const IDS: [(&str, &str); 13] = [
 ];
 
 /// Generator of random request options.
-pub(super) struct Lots<'r, 'd> {
+pub(super) struct RequestGenerator<'r, 'd> {
     pub(super) random: &'r mut Random,
     /// The data of the request.
     pub(super) data: &'d [u8],
 }
 
-impl<'d> Lots<'_, 'd> {
+impl<'d> RequestGenerator<'_, 'd> {
     pub(super) fn path(&mut self) -> &'static str {
         match self.random.below(100) {
             0..80 => self.random.pick(&PATHS),
@@ -204,7 +204,7 @@ impl<'d> Lots<'_, 'd> {
     }
 
     /// Returns watches on znodes that never exist.
-    fn vain_watches(&mut self) -> SetWatches<'static> {
+    fn unused_watches(&mut self) -> SetWatches<'static> {
         let exist = (0..self.random.below(4)).map(|number| format!("/none/{number}").into()).collect();
         SetWatches {
             relative_zxid: Zxid(self.random.pick(&[0, -1, 1 << 40])),
@@ -219,65 +219,72 @@ impl World {
     pub(super) fn ask_anything(&mut self, client: usize) {
         let op = self.random.pick(OpCode::ALL);
         let mark = self.next_mark(client).text();
-        let mut lots = Lots { random: &mut self.random, data: mark.as_bytes() };
-        let watch = lots.random.chance(50);
+        let mut generator = RequestGenerator { random: &mut self.random, data: mark.as_bytes() };
+        let watch = generator.random.chance(50);
         let request = match op {
-            OpCode::Create => Request::Create(lots.create(CreateForm::Create)),
-            OpCode::Create2 => Request::Create(lots.create(CreateForm::Create2)),
-            OpCode::CreateContainer => Request::Create(lots.create(CreateForm::Container)),
+            OpCode::Create => Request::Create(generator.create(CreateForm::Create)),
+            OpCode::Create2 => Request::Create(generator.create(CreateForm::Create2)),
+            OpCode::CreateContainer => Request::Create(generator.create(CreateForm::Container)),
             OpCode::CreateTtl => {
-                let form = lots.ttl();
-                Request::Create(lots.create(form))
+                let form = generator.ttl();
+                Request::Create(generator.create(form))
             }
-            OpCode::Delete => Request::Delete { path: lots.path().into(), version: lots.version() },
+            OpCode::Delete => Request::Delete { path: generator.path().into(), version: generator.version() },
             OpCode::SetData => {
-                let path = lots.path();
-                Request::SetData { path: path.into(), data: lots.data(path), version: lots.version() }
+                let path = generator.path();
+                Request::SetData {
+                    path: path.into(),
+                    data: generator.data(path),
+                    version: generator.version(),
+                }
             }
             OpCode::SetAcl => {
-                let path = lots.path();
-                Request::SetAcl { path: path.into(), acl: lots.acl(path), version: lots.version() }
+                let path = generator.path();
+                Request::SetAcl { path: path.into(), acl: generator.acl(path), version: generator.version() }
             }
-            OpCode::Multi if lots.random.chance(50) => {
-                let mut ops = lots.fitting_writes(|path| self.promises.chronicle.znodes.now(path).is_some());
-                if lots.random.chance(70) {
+            OpCode::Multi if generator.random.chance(50) => {
+                let mut ops = generator.fitting_writes(|path| self.promises.model.znodes.now(path).is_some());
+                if generator.random.chance(70) {
                     ops.push(WriteOp::Check { path: ANYTHING.into(), version: i32::MAX });
                 }
                 Request::Multi(ops)
             }
             OpCode::Multi => {
-                let count = lots.random.pick(&[0, 1, 2, 2, 3, 3, 4, 6]);
-                Request::Multi((0..count).map(|_| lots.write()).collect())
+                let count = generator.random.pick(&[0, 1, 2, 2, 3, 3, 4, 6]);
+                Request::Multi((0..count).map(|_| generator.write()).collect())
             }
-            OpCode::Exists => Request::Exists { path: lots.path().into(), watch },
-            OpCode::GetData => Request::GetData { path: lots.path().into(), watch },
-            OpCode::GetChildren => Request::GetChildren { path: lots.path().into(), watch },
-            OpCode::GetChildren2 => Request::GetChildren2 { path: lots.path().into(), watch },
-            OpCode::GetAcl => Request::GetAcl { path: lots.path().into() },
-            OpCode::GetAllChildrenNumber => Request::GetAllChildrenNumber { path: lots.path().into() },
+            OpCode::Exists => Request::Exists { path: generator.path().into(), watch },
+            OpCode::GetData => Request::GetData { path: generator.path().into(), watch },
+            OpCode::GetChildren => Request::GetChildren { path: generator.path().into(), watch },
+            OpCode::GetChildren2 => Request::GetChildren2 { path: generator.path().into(), watch },
+            OpCode::GetAcl => Request::GetAcl { path: generator.path().into() },
+            OpCode::GetAllChildrenNumber => Request::GetAllChildrenNumber { path: generator.path().into() },
             OpCode::MultiRead => {
-                let count = lots.random.below(5);
-                Request::MultiRead((0..count).map(|_| lots.read()).collect())
+                let count = generator.random.below(5);
+                Request::MultiRead((0..count).map(|_| generator.read()).collect())
             }
-            OpCode::Sync => Request::Sync { path: Some(lots.path().into()) },
+            OpCode::Sync => Request::Sync { path: Some(generator.path().into()) },
             OpCode::GetEphemerals => {
                 let prefixes = [None, Some(""), Some("/"), Some("/any"), Some("/any/a"), Some(EPHEMERALS)];
-                Request::GetEphemerals { prefix: lots.random.pick(&prefixes).map(Into::into) }
+                Request::GetEphemerals { prefix: generator.random.pick(&prefixes).map(Into::into) }
             }
             OpCode::WhoAmI => Request::WhoAmI,
             OpCode::AddWatch => {
                 let modes = [AddWatchMode::Persistent, AddWatchMode::PersistentRecursive];
-                Request::AddWatch { path: lots.random.pick(&PATHS).into(), mode: lots.random.pick(&modes) }
+                Request::AddWatch {
+                    path: generator.random.pick(&PATHS).into(),
+                    mode: generator.random.pick(&modes),
+                }
             }
             OpCode::CheckWatches => {
-                Request::CheckWatches { path: lots.path().into(), kind: lots.watcher_kind() }
+                Request::CheckWatches { path: generator.path().into(), kind: generator.watcher_kind() }
             }
             OpCode::RemoveWatches => {
-                Request::RemoveWatches { path: lots.path().into(), kind: lots.watcher_kind() }
+                Request::RemoveWatches { path: generator.path().into(), kind: generator.watcher_kind() }
             }
-            OpCode::SetWatches => Request::SetWatches(lots.vain_watches()),
+            OpCode::SetWatches => Request::SetWatches(generator.unused_watches()),
             OpCode::SetWatches2 => Request::SetWatches2 {
-                one_shot: lots.vain_watches(),
+                one_shot: generator.unused_watches(),
                 persistent: vec!["/none".into()],
                 persistent_recursive: Vec::new(),
             },
@@ -285,11 +292,11 @@ impl World {
             OpCode::Reconfig if self.faults.mix.has(faults::Kind::Reconfig) => return,
             OpCode::Reconfig => Request::Reconfig {
                 joining: Some(
-                    lots.random.pick(&["server.1=a:1:2;3", "server.1000=a:1:2;3", "nonsense"]).into(),
+                    generator.random.pick(&["server.1=a:1:2;3", "server.1000=a:1:2;3", "nonsense"]).into(),
                 ),
-                leaving: lots.random.pick(&[None, Some("1,2"), Some("x")]).map(Into::into),
+                leaving: generator.random.pick(&[None, Some("1,2"), Some("x")]).map(Into::into),
                 new_members: None,
-                config_id: lots.random.pick(&[-1, 0, 7]),
+                config_id: generator.random.pick(&[-1, 0, 7]),
             },
             OpCode::Check => Request::Check,
             OpCode::DeleteContainer => Request::DeleteContainer,
@@ -298,11 +305,11 @@ impl World {
             OpCode::Auth => return self.identify(client),
             OpCode::Sasl => return,
             OpCode::CloseSession => {
-                return if lots.random.chance(10) {
+                return if generator.random.chance(10) {
                     self.close_session(client)
                 };
             }
         };
-        self.request(client, What::of(&request), &request);
+        self.request(client, Purpose::of(&request), &request);
     }
 }

@@ -4,7 +4,7 @@ use ostler_types::{Perms, Zxid};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, Create, Request, SetWatches};
 
-use super::{ANYTHING, EPHEMERAL, FLEETING, LARGE, SEQUENTIAL, What, create};
+use super::{ANYTHING, EPHEMERAL, EXPIRING, LARGE, Purpose, SEQUENTIAL, create};
 use crate::Micros;
 use crate::world::World;
 
@@ -61,7 +61,7 @@ impl World {
             ops.push(WriteOp::Check { path: ANYTHING.into(), version: i32::MAX });
         }
         self.rare("znodes created by the hundred");
-        self.request(client, What::Write(Some(mark)), &Request::Multi(ops));
+        self.request(client, Purpose::Write(Some(mark)), &Request::Multi(ops));
     }
 
     /// Sends as many bytes as a server may buffer, if the request size limit allows it in a few requests.
@@ -78,7 +78,7 @@ impl World {
             filling[text.len()] = b' ';
             let path = LARGE[number % LARGE.len()];
             let set = Request::SetData { path: path.into(), data: Some(&filling), version: -1 };
-            self.request(client, What::Write(Some(mark)), &set);
+            self.request(client, Purpose::Write(Some(mark)), &set);
         }
     }
 
@@ -88,7 +88,7 @@ impl World {
         let exist = (0..count).map(|number| format!("/none/{client}/{number}").into()).collect();
         let watches = SetWatches { relative_zxid: Zxid(0), exist, ..SetWatches::default() };
         self.rare("watches set by the thousand");
-        self.request(client, What::Read { watch: None }, &Request::SetWatches(watches));
+        self.request(client, Purpose::Read { watch: None }, &Request::SetWatches(watches));
     }
 
     /// Repeatedly creates and deletes the only child of a container, so that the cleaner may find the container empty.
@@ -96,14 +96,14 @@ impl World {
         let left = &mut self.clients[client].work.race;
         *left -= 1;
         let is_coming = left.is_multiple_of(2);
-        let path = format!("{FLEETING}/c0/child");
+        let path = format!("{EXPIRING}/c0/child");
         if is_coming {
             let mark = self.next_mark(client);
             let text = mark.text();
             let create = create(&path, text.as_bytes(), 0);
-            self.request(client, What::Write(Some(mark)), &Request::Create(create));
+            self.request(client, Purpose::Write(Some(mark)), &Request::Create(create));
         } else {
-            self.request(client, What::Write(None), &Request::Delete { path: path.into(), version: -1 });
+            self.request(client, Purpose::Write(None), &Request::Delete { path: path.into(), version: -1 });
         }
     }
 }

@@ -8,10 +8,10 @@ use ostler_wire::keeper::{
 };
 use ostler_wire::{CreateForm, Limits, Request, Response};
 
-use super::any::Lots;
-use super::{Mark, What};
+use super::any::RequestGenerator;
+use super::{Purpose, RequestTag};
 use crate::client::Client;
-use crate::promises::Verdict;
+use crate::promises::CheckResult;
 use crate::world::World;
 
 /// State of a client that uses Keeper's extensions.
@@ -21,7 +21,7 @@ pub(in crate::client) struct Keeper {
     may_write: bool,
 }
 
-impl Lots<'_, '_> {
+impl RequestGenerator<'_, '_> {
     fn kinds(&mut self) -> Kinds {
         self.random.pick(&[Kinds::All, Kinds::Persistent, Kinds::Ephemeral])
     }
@@ -71,7 +71,7 @@ impl Lots<'_, '_> {
     }
 }
 
-impl<'d> Lots<'_, 'd> {
+impl<'d> RequestGenerator<'_, 'd> {
     /// Returns a random write for this operation, if it is a single write.
     fn keepers_write(&mut self, op: KeeperOp) -> Option<Write<'d>> {
         let (path, version) = (self.path().into(), self.version());
@@ -115,26 +115,26 @@ impl Client {
 
 impl World {
     /// Queries the server's features. Nothing else is sent until the response arrives.
-    pub(in crate::client) fn ask_of_features(&mut self, client: usize) {
+    pub(in crate::client) fn query_features(&mut self, client: usize) {
         if let Some(keeper) = &mut self.clients[client].keeper {
             keeper.may_write = false;
             let get = Request::GetData { path: FEATURE_FLAGS.into(), watch: false };
-            self.request(client, What::Features, &get);
+            self.request(client, Purpose::Features, &get);
         }
     }
 
-    pub(in crate::client) fn told_of_features(
+    pub(in crate::client) fn check_features(
         &mut self,
         client: usize,
         answer: &Result<Response, i32>,
-    ) -> Verdict {
+    ) -> CheckResult {
         let Ok(Response::DataAndStat { data: Some(flags), .. }) = answer else {
             return Err(format!("client {client} failed to read the Keeper features: {answer:?}").into());
         };
         self.clients[client].keeper =
             Some(Keeper { may_write: keeper::has_feature(flags, Feature::TryRemove) });
         if self.clients[client].is_clickhouse() && !self.is_quiet {
-            self.tell_name(client);
+            self.register_name(client);
         }
         Ok(())
     }
@@ -147,7 +147,7 @@ impl World {
             return;
         }
         let mark = self.next_mark(client).text();
-        let mut lots = Lots { random: &mut self.random, data: mark.as_bytes() };
+        let mut generator = RequestGenerator { random: &mut self.random, data: mark.as_bytes() };
         let mut frame = Vec::new();
         match op {
             KeeperOp::CheckNotExists
@@ -155,36 +155,37 @@ impl World {
             | KeeperOp::RemoveRecursive
             | KeeperOp::CheckStat
             | KeeperOp::TryRemove => {
-                let write = lots.keepers_write(op).expect("it is a single write");
+                let write = generator.keepers_write(op).expect("it is a single write");
                 Writes::One(write).encode(&mut frame);
             }
             KeeperOp::Multi => {
-                let count = lots.random.pick(&[1, 2, 3, 3, 5]);
-                Writes::Multi((0..count).map(|_| lots.any_write()).collect()).encode(&mut frame);
+                let count = generator.random.pick(&[1, 2, 3, 3, 5]);
+                Writes::Multi((0..count).map(|_| generator.any_write()).collect()).encode(&mut frame);
             }
             KeeperOp::MultiRead => {
-                let reads: Vec<Read<'_>> = (0..lots.random.below(6)).map(|_| lots.keepers_read()).collect();
+                let reads: Vec<Read<'_>> =
+                    (0..generator.random.below(6)).map(|_| generator.keepers_read()).collect();
                 keeper::encode_reads(&reads, &mut frame);
             }
-            KeeperOp::FilteredList => lots.list(ListForm::Filtered).encode(&mut frame),
+            KeeperOp::FilteredList => generator.list(ListForm::Filtered).encode(&mut frame),
             KeeperOp::FilteredListWithStatsAndData => {
-                lots.list(ListForm::WithStatsAndData).encode(&mut frame);
+                generator.list(ListForm::WithStatsAndData).encode(&mut frame);
             }
             KeeperOp::ListRecursive => {
-                let (path, limit) = (lots.path().into(), lots.limit());
+                let (path, limit) = (generator.path().into(), generator.limit());
                 Read::ListRecursive { path, limit }.encode(&mut frame);
             }
         }
-        let what = if op.is_write() { purpose(op, &frame) } else { What::KeepersReads(op) };
+        let what = if op.is_write() { purpose(op, &frame) } else { Purpose::KeepersReads(op) };
         self.request_frame(client, what, op.nearest(), frame);
     }
 }
 
-/// Classifies a Keeper request, like `What::of`.
-fn purpose(op: KeeperOp, frame: &[u8]) -> What {
+/// Classifies a Keeper request, like `Purpose::of`.
+fn purpose(op: KeeperOp, frame: &[u8]) -> Purpose {
     let body = &frame[crate::client::BODY_AT..];
     match Writes::decode(op, body, Limits { max_field_bytes: usize::MAX }) {
-        Ok(_) => What::Write(Mark::of(op.code(), body)),
-        Err(_) => What::Refused(ostler_types::ErrorCode::MarshallingError),
+        Ok(_) => Purpose::Write(RequestTag::of(op.code(), body)),
+        Err(_) => Purpose::Refused(ostler_types::ErrorCode::MarshallingError),
     }
 }

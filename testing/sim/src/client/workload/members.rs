@@ -2,7 +2,7 @@
 
 use ostler_wire::Request;
 
-use super::What;
+use super::Purpose;
 use crate::world::World;
 
 impl World {
@@ -23,13 +23,13 @@ impl World {
         }
         let list = |items: Vec<String>| (!items.is_empty()).then(|| items.join(",").into());
         // Another change may be applied first.
-        let config_id = if self.random.chance(30) { self.promises.chronicle.members.version } else { -1 };
+        let config_id = if self.random.chance(30) { self.promises.model.members.version } else { -1 };
         let request = if names_all {
             Request::Reconfig { joining: None, leaving: None, new_members: list(joining), config_id }
         } else {
             Request::Reconfig { joining: list(joining), leaving: list(leaving), new_members: None, config_id }
         };
         self.note(format_args!("c{client} asks for {request:?}"));
-        self.request(client, What::Reconfigure, &request);
+        self.request(client, Purpose::Reconfigure, &request);
     }
 }

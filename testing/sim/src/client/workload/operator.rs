@@ -5,8 +5,8 @@ use ostler_types::{ErrorCode, NodeKind, Perms, SessionId};
 use ostler_wire::put_back::{self, Act, Step};
 use ostler_wire::{AclEntry, Request, Response};
 
-use super::{ANYTHING, EPHEMERAL, What, create};
-use crate::promises::{Verdict, broken};
+use super::{ANYTHING, EPHEMERAL, Purpose, create};
+use crate::promises::{CheckResult, violation};
 use crate::world::World;
 
 const SESSIONS: &str = "/zookeeper/ostler/sessions";
@@ -17,7 +17,7 @@ impl World {
     /// Sends a request that only the super user may send. Other clients try as well.
     pub(super) fn operate(&mut self, client: usize) {
         let is_super = self.clients[client].is_super();
-        let may_put_back = is_super && self.promises.chronicle.rules.level >= LEVEL;
+        let may_put_back = is_super && self.promises.model.rules.level >= LEVEL;
         match self.random.below(10) {
             0..5 => {
                 let victim = self.some_session(client);
@@ -26,12 +26,12 @@ impl World {
                     1 => "/zookeeper/ostler".to_owned(),
                     _ => format!("{SESSIONS}/{victim}"),
                 };
-                let what = if is_super { What::Records } else { What::Refused(ErrorCode::NoAuth) };
+                let what = if is_super { Purpose::Records } else { Purpose::Refused(ErrorCode::NoAuth) };
                 self.request(client, what, &Request::GetData { path: path.into(), watch: false });
             }
             5 => {
                 let victim = self.some_session(client);
-                let what = if is_super { What::Kill(victim) } else { What::Refused(ErrorCode::NoAuth) };
+                let what = if is_super { Purpose::Kill(victim) } else { Purpose::Refused(ErrorCode::NoAuth) };
                 if is_super {
                     self.promises.session_ends.asked(victim);
                 }
@@ -60,7 +60,7 @@ impl World {
                 continue;
             }
             let path = format!("{ANYTHING}{name}");
-            let there = self.promises.chronicle.znodes.at(&path, i64::MAX).map(|znode| znode.stat);
+            let there = self.promises.model.znodes.at(&path, i64::MAX).map(|znode| znode.stat);
             let (data, acl) = (Some(&b"as it was"[..]), vec![anyone.clone()]);
             let (version, aversion) = (self.random.below(9) as i32, self.random.below(9) as i32);
             let act = match (there, self.random.below(4)) {
@@ -82,32 +82,36 @@ impl World {
         let (one, other) = bytes.split_at(bytes.len() / 2);
         for (number, piece) in [one, other].into_iter().enumerate() {
             let path = put_back::piece(&begin, number);
-            self.request(client, What::Write(None), &Request::Create(create(&path, piece, EPHEMERAL)));
+            self.request(client, Purpose::Write(None), &Request::Create(create(&path, piece, EPHEMERAL)));
         }
         let path = put_back::PATH.into();
         let set = Request::SetData { path, data: Some(begin.as_bytes()), version: -1 };
-        self.request(client, What::PutBack, &set);
+        self.request(client, Purpose::PutBack, &set);
     }
 
     /// Checks that the session records are returned as JSON.
-    pub(in crate::client) fn told_records(&self, client: usize, answer: &Result<Response, i32>) -> Verdict {
+    pub(in crate::client) fn check_records(
+        &self,
+        client: usize,
+        answer: &Result<Response, i32>,
+    ) -> CheckResult {
         let is_json = |data: &[u8]| serde_json::from_slice::<serde_json::Value>(data).is_ok();
         match answer {
             Ok(Response::DataAndStat { data: Some(data), .. }) if is_json(data) => Ok(()),
             // This server does not know the session yet.
             Err(error) if *error == ErrorCode::NoNode.code() => Ok(()),
-            _ => broken!(View, "client {client} reads the records of sessions, and receives {answer:?}"),
+            _ => violation!(View, "client {client} reads the records of sessions, and receives {answer:?}"),
         }
     }
 
     /// Checks that the session which the super user killed has ended.
-    pub(in crate::client) fn told_killed(
+    pub(in crate::client) fn check_kill(
         &self,
         client: usize,
         victim: SessionId,
         answer: &Result<Response, i32>,
-    ) -> Verdict {
-        let found = self.promises.chronicle.sessions.get(&victim);
+    ) -> CheckResult {
+        let found = self.promises.model.sessions.get(&victim);
         match answer {
             // Or the session never existed.
             Ok(_) if found.is_none_or(|session| session.end.is_some()) => Ok(()),
@@ -116,7 +120,7 @@ impl World {
             {
                 Ok(())
             }
-            _ => broken!(
+            _ => violation!(
                 SessionEnds,
                 "client {client} kills session {victim} and receives {answer:?}: {found:?}"
             ),

@@ -5,7 +5,7 @@ use ostler_types::{AddWatchMode, ErrorCode, Perms};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, Create, CreateForm, Request, RequestHeader};
 
-use super::{EPHEMERALS, FLEETING, GUARDED, LARGE, REGISTERS, What, create};
+use super::{EPHEMERALS, EXPIRING, GUARDED, LARGE, Purpose, REGISTERS, create};
 use crate::promises::watches::Kind;
 use crate::world::World;
 
@@ -13,7 +13,7 @@ use crate::world::World;
 const SECRETS: u64 = 4;
 /// Number of containers, and of TTL znodes.
 const CONTAINERS: u64 = 3;
-const PASSING: u64 = 5;
+const TTL_ZNODES: u64 = 5;
 /// Create flags.
 const CONTAINER: i32 = 4;
 const TTL: i32 = 5;
@@ -45,7 +45,7 @@ impl World {
     pub(super) fn write_something_special(&mut self, client: usize) {
         match self.random.below(100) {
             0..50 => self.write_guarded(client),
-            50..90 => self.write_fleeting(client),
+            50..90 => self.write_expiring(client),
             _ => self.write_large(client),
         }
     }
@@ -59,7 +59,7 @@ impl World {
         match self.random.below(100) {
             0..30 => {
                 let create = Create { acl: Some(acl), ..create(&path, data, 0) };
-                self.request(client, What::Write(Some(mark)), &Request::Create(create));
+                self.request(client, Purpose::Write(Some(mark)), &Request::Create(create));
             }
             30..55 => {
                 // The parent's ACL changes too, so that only some clients may create and delete there. All clients can
@@ -75,11 +75,11 @@ impl World {
                 };
                 let version = self.random.pick(&[-1, -1, -1, 0, 1]);
                 let request = Request::SetAcl { path: path.into(), acl: Some(acl), version };
-                self.request(client, What::Write(None), &request);
+                self.request(client, Purpose::Write(None), &request);
             }
             55..80 => {
                 let set = Request::SetData { path: path.into(), data: Some(data), version: -1 };
-                self.request(client, What::Write(Some(mark)), &set);
+                self.request(client, Purpose::Write(Some(mark)), &set);
             }
             80..90 => {
                 let other = format!("{GUARDED}/{}", self.random.below(SECRETS));
@@ -87,21 +87,21 @@ impl World {
                     WriteOp::Check { path: path.into(), version: -1 },
                     WriteOp::SetData { path: other.into(), data: Some(data), version: -1 },
                 ];
-                self.request(client, What::Write(Some(mark)), &Request::Multi(ops));
+                self.request(client, Purpose::Write(Some(mark)), &Request::Multi(ops));
             }
             _ => {
                 let delete = Request::Delete { path: path.into(), version: -1 };
-                self.request(client, What::Write(None), &delete);
+                self.request(client, Purpose::Write(None), &delete);
             }
         }
     }
 
-    fn write_fleeting(&mut self, client: usize) {
+    fn write_expiring(&mut self, client: usize) {
         let mark = self.next_mark(client);
         let text = mark.text();
-        let (data, what) = (text.as_bytes(), What::Write(Some(mark)));
-        let container = format!("{FLEETING}/c{}", self.random.below(CONTAINERS));
-        let passing = format!("{FLEETING}/t{}", self.random.below(PASSING));
+        let (data, what) = (text.as_bytes(), Purpose::Write(Some(mark)));
+        let container = format!("{EXPIRING}/c{}", self.random.below(CONTAINERS));
+        let passing = format!("{EXPIRING}/t{}", self.random.below(TTL_ZNODES));
         match self.random.below(100) {
             0..20 => {
                 let create = Create { form: CreateForm::Container, ..create(&container, data, CONTAINER) };
@@ -113,7 +113,11 @@ impl World {
             }
             45..65 => {
                 let path = format!("{container}/child");
-                self.request(client, What::Write(None), &Request::Delete { path: path.into(), version: -1 });
+                self.request(
+                    client,
+                    Purpose::Write(None),
+                    &Request::Delete { path: path.into(), version: -1 },
+                );
             }
             65..85 => {
                 let form = CreateForm::Ttl(self.random.pick(&[200, 1_000, 3_000, 10_000]));
@@ -129,7 +133,11 @@ impl World {
             }
             _ => {
                 let path = format!("{passing}/child");
-                self.request(client, What::Write(None), &Request::Delete { path: path.into(), version: -1 });
+                self.request(
+                    client,
+                    Purpose::Write(None),
+                    &Request::Delete { path: path.into(), version: -1 },
+                );
             }
         }
     }
@@ -137,9 +145,9 @@ impl World {
     /// Creates a znode that the cleaner must delete soon.
     pub(in crate::client) fn write_short_lived(&mut self, client: usize) {
         let mark = self.next_mark(client);
-        let (path, text) = (format!("{FLEETING}/due-"), mark.text());
+        let (path, text) = (format!("{EXPIRING}/due-"), mark.text());
         let create = Create { form: CreateForm::Ttl(100), ..create(&path, text.as_bytes(), SEQUENTIAL_TTL) };
-        self.request(client, What::Write(Some(mark)), &Request::Create(create));
+        self.request(client, Purpose::Write(Some(mark)), &Request::Create(create));
     }
 
     /// Writes data of the maximum request size, or one byte more.
@@ -165,17 +173,17 @@ impl World {
         data.truncate(bytes);
         if is_refused {
             self.promises.exactly_once.must_be_refused(mark);
-            return self.request(client, What::Refused(ErrorCode::BadArguments), &set(&data));
+            return self.request(client, Purpose::Refused(ErrorCode::BadArguments), &set(&data));
         }
         self.rare("requests with much data");
-        self.request(client, What::Write(Some(mark)), &set(&data));
+        self.request(client, Purpose::Write(Some(mark)), &set(&data));
     }
 
     pub(super) fn read_something_special(&mut self, client: usize) {
         // No watches are added while setWatches is pending.
         let may_watch = !self.clients[client].is_rearming;
         let watch = self.random.chance(50) && may_watch;
-        let what = |kind| What::Read { watch: watch.then_some(kind) };
+        let what = |kind| Purpose::Read { watch: watch.then_some(kind) };
         let guarded = format!("{GUARDED}/{}", self.random.below(SECRETS));
         match self.random.below(100) {
             0..22 => {
@@ -186,35 +194,35 @@ impl World {
             }
             38..50 => {
                 let path = self.random.pick(&[GUARDED, &guarded]);
-                self.request(client, What::Read { watch: None }, &Request::GetAcl { path: path.into() });
+                self.request(client, Purpose::Read { watch: None }, &Request::GetAcl { path: path.into() });
             }
             50..60 => {
-                let path = self.random.pick(&[GUARDED, FLEETING]);
+                let path = self.random.pick(&[GUARDED, EXPIRING]);
                 self.request(client, what(Kind::Child), &Request::GetChildren2 { path: path.into(), watch });
             }
             60..64 if may_watch => {
                 let mode = AddWatchMode::PersistentRecursive;
                 let request = Request::AddWatch { path: GUARDED.into(), mode };
-                self.request(client, What::Read { watch: Some(Kind::Recursive) }, &request);
+                self.request(client, Purpose::Read { watch: Some(Kind::Recursive) }, &request);
             }
             60..90 => {
                 let path = match self.random.below(3) {
-                    0 => format!("{FLEETING}/c{}", self.random.below(CONTAINERS)),
-                    _ => format!("{FLEETING}/t{}", self.random.below(PASSING)),
+                    0 => format!("{EXPIRING}/c{}", self.random.below(CONTAINERS)),
+                    _ => format!("{EXPIRING}/t{}", self.random.below(TTL_ZNODES)),
                 };
                 self.request(client, what(Kind::Data), &Request::Exists { path: path.into(), watch });
             }
             _ => {
                 let path = self.random.pick(&LARGE);
                 let get = Request::GetData { path: path.into(), watch: false };
-                self.request(client, What::Read { watch: None }, &get);
+                self.request(client, Purpose::Read { watch: None }, &get);
             }
         }
     }
 
     /// Sends a request in a read-only session.
     pub(super) fn only_read(&mut self, client: usize) {
-        let refused = What::Refused(ErrorCode::NotReadOnly);
+        let refused = Purpose::Refused(ErrorCode::NotReadOnly);
         match self.random.below(100) {
             0..60 => self.read_something(client),
             60..80 => self.read_something_special(client),
@@ -236,7 +244,7 @@ impl World {
             _ if self.clients[client].session().is_some() => {
                 self.request(client, refused, &Request::CloseSession);
             }
-            _ => self.request(client, What::Close, &Request::CloseSession),
+            _ => self.request(client, Purpose::Close, &Request::CloseSession),
         }
     }
 }

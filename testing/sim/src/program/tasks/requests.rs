@@ -10,7 +10,7 @@ use ostler_client::{Client, CreateMode, Error, State, Version, WriteResult};
 
 use super::{NAMES, REGISTERS, SEQUENCE, full, is_over};
 use crate::Random;
-use crate::program::desk::{Answer, Asked, Busy, Desk, Note};
+use crate::program::program_log::{Answer, Busy, Note, ProgramLog, ProgramRequest};
 
 /// Maximum number of requests in flight.
 const PIPELINE: usize = 8;
@@ -28,7 +28,7 @@ type Answered = Result<Answer, Error>;
 /// A request in flight.
 struct Waiting {
     /// `None` once the response has arrived.
-    asked: Option<Asked>,
+    asked: Option<ProgramRequest>,
     answer: Pin<Box<dyn Future<Output = Answered> + Send>>,
     /// Number of connections lost before the request was submitted.
     losses: u64,
@@ -37,7 +37,7 @@ struct Waiting {
 
 /// The znodes that a program knows.
 #[derive(Default)]
-struct Known {
+struct KnownZnodes {
     /// Sequential znodes that it may delete.
     numbered: Vec<String>,
     /// A register and its version, as last read.
@@ -45,15 +45,15 @@ struct Known {
 }
 
 /// Sends requests until the client has ended.
-pub(super) async fn ask(client: Client, desk: Desk) {
-    let mut random = desk.random();
+pub(super) async fn ask(client: Client, program_log: ProgramLog) {
+    let mut random = program_log.random();
     let mut waiting: VecDeque<Waiting> = VecDeque::new();
-    let mut known = Known::default();
+    let mut known = KnownZnodes::default();
     while !is_over(&client) || !waiting.is_empty() {
         let pause = tokio::time::sleep(Duration::from_millis(random.between(1, PAUSE_MS)));
         let answers = async {
             loop {
-                next_answers(&mut waiting, &desk, &mut known).await;
+                next_answers(&mut waiting, &program_log, &mut known).await;
             }
         };
         tokio::select! {
@@ -71,15 +71,15 @@ pub(super) async fn ask(client: Client, desk: Desk) {
             choices.splice(..1, [(GET, register), (SET, register)]);
         }
         for choice in choices {
-            if !desk.is_quiet() && waiting.len() < PIPELINE && !is_over(&client) {
-                waiting.push_back(send(&client, &desk, choice, &mut random, &mut known));
+            if !program_log.is_quiet() && waiting.len() < PIPELINE && !is_over(&client) {
+                waiting.push_back(send(&client, &program_log, choice, &mut random, &mut known));
             }
         }
     }
 }
 
 /// Waits for a response, and records all that have arrived.
-async fn next_answers(waiting: &mut VecDeque<Waiting>, desk: &Desk, known: &mut Known) {
+async fn next_answers(waiting: &mut VecDeque<Waiting>, program_log: &ProgramLog, known: &mut KnownZnodes) {
     std::future::poll_fn(|context| {
         let before = waiting.len();
         let mut overtakes = false;
@@ -91,8 +91,8 @@ async fn next_answers(waiting: &mut VecDeque<Waiting>, desk: &Desk, known: &mut 
             Poll::Ready(answer) => {
                 known.learn(&answer);
                 let asked = request.asked.take().expect("it is answered once");
-                let losses = desk.losses() - request.losses;
-                desk.note(Note::Answered { asked, answer, overtakes, losses });
+                let losses = program_log.losses() - request.losses;
+                program_log.note(Note::Answered { asked, answer, overtakes, losses });
                 false
             }
         });
@@ -101,7 +101,7 @@ async fn next_answers(waiting: &mut VecDeque<Waiting>, desk: &Desk, known: &mut 
     .await;
 }
 
-impl Known {
+impl KnownZnodes {
     fn learn(&mut self, answer: &Answered) {
         let Ok(Answer::Znode { path, data, stat }) = answer else { return };
         let path = path.strip_prefix(super::ROOT).unwrap_or(path);
@@ -116,24 +116,31 @@ impl Known {
 /// Submits the request that `choice`, from 0 to 99, stands for.
 fn send(
     client: &Client,
-    desk: &Desk,
+    program_log: &ProgramLog,
     (choice, register): (u64, &'static str),
     random: &mut Random,
-    known: &mut Known,
+    known: &mut KnownZnodes,
 ) -> Waiting {
     let name = format!("{NAMES}/{}", random.below(4));
-    let mark = desk.next_mark();
+    let mark = program_log.next_mark();
     let text = mark.text();
     let data = text.as_bytes();
-    let request =
-        |asked, answer| Waiting { asked: Some(asked), answer, losses: desk.losses(), _busy: desk.busy() };
+    let request = |asked, answer| Waiting {
+        asked: Some(asked),
+        answer,
+        losses: program_log.losses(),
+        _busy: program_log.busy(),
+    };
     let wrote = |stat: ostler_client::Stat| Answer::Wrote(stat.mzxid.0);
     let close = || {
-        desk.note(Note::Closes);
+        program_log.note(Note::Closes);
         let status = client.status().borrow().clone();
         let session = status.session.or(status.ended.and_then(|end| end.session)).map(|session| session.id);
         let close = client.close();
-        request(Asked::Close { session }, Box::pin(async move { close.await.map(|()| Answer::Done) }))
+        request(
+            ProgramRequest::Close { session },
+            Box::pin(async move { close.await.map(|()| Answer::Done) }),
+        )
     };
     let is_away = client.status().borrow().state == State::Disconnected;
     match choice {
@@ -141,12 +148,12 @@ fn send(
         _ if is_away && mark.number.is_multiple_of(CLOSES_AWAY) => close(),
         SET..22 => {
             let set = client.set_data(register, data, Version::Any);
-            request(Asked::Write(mark), Box::pin(async move { set.await.map(wrote) }))
+            request(ProgramRequest::Write(mark), Box::pin(async move { set.await.map(wrote) }))
         }
         22..30 if known.version.is_some() => {
             let (path, version) = known.version.as_ref().expect("checked above");
             let set = client.set_data(path, data, Version::Exactly(*version));
-            request(Asked::Write(mark), Box::pin(async move { set.await.map(wrote) }))
+            request(ProgramRequest::Write(mark), Box::pin(async move { set.await.map(wrote) }))
         }
         30..40 => {
             let create = client.create(&format!("{SEQUENCE}/n-"), data, CreateMode::PersistentSequential);
@@ -154,13 +161,13 @@ fn send(
                 let created = create.await?;
                 Ok(Answer::Znode { path: full(&created.path), data: None, stat: created.stat })
             };
-            request(Asked::Write(mark), Box::pin(created))
+            request(ProgramRequest::Write(mark), Box::pin(created))
         }
         40..46 => {
             let mode = random.pick(&[CreateMode::Persistent, CreateMode::Ephemeral]);
             let create = client.create(&name, data, mode);
             request(
-                Asked::Write(mark),
+                ProgramRequest::Write(mark),
                 Box::pin(async move { create.await.map(|created| wrote(created.stat)) }),
             )
         }
@@ -168,7 +175,7 @@ fn send(
             let own = known.numbered.pop_if(|_| random.chance(50));
             let delete = client.delete(own.as_ref().unwrap_or(&name), Version::Any);
             request(
-                Asked::Delete { own: own.as_deref().map(full) },
+                ProgramRequest::Delete { own: own.as_deref().map(full) },
                 Box::pin(async move { delete.await.map(|()| Answer::Done) }),
             )
         }
@@ -183,7 +190,7 @@ fn send(
                     other => unreachable!("a setData gives {other:?}"),
                 }
             };
-            request(Asked::Write(mark), Box::pin(written))
+            request(ProgramRequest::Write(mark), Box::pin(written))
         }
         GET..82 => {
             let get = client.get_data(register);
@@ -191,7 +198,7 @@ fn send(
                 let (data, stat) = get.await?;
                 Ok(Answer::Znode { path: full(register), data: Some(data), stat })
             };
-            request(Asked::Read(mark), Box::pin(got))
+            request(ProgramRequest::Read(mark), Box::pin(got))
         }
         82..90 => {
             let exists = client.exists(&name);
@@ -200,16 +207,16 @@ fn send(
                 let found = |stat| Answer::Znode { path: full(&name), data: None, stat };
                 Ok(stat.map_or(Answer::Done, found))
             };
-            request(Asked::Read(mark), Box::pin(found))
+            request(ProgramRequest::Read(mark), Box::pin(found))
         }
         90..95 => {
             let children = client.get_children(NAMES);
-            request(Asked::Read(mark), Box::pin(async move { children.await.map(|_| Answer::Done) }))
+            request(ProgramRequest::Read(mark), Box::pin(async move { children.await.map(|_| Answer::Done) }))
         }
         _ if random.chance(2) => close(),
         _ => {
             let sync = client.sync("/");
-            request(Asked::Read(mark), Box::pin(async move { sync.await.map(|()| Answer::Done) }))
+            request(ProgramRequest::Read(mark), Box::pin(async move { sync.await.map(|()| Answer::Done) }))
         }
     }
 }

@@ -8,33 +8,33 @@ use ostler_wire::Request;
 
 use super::{NAMES, PAUSE, REGISTERS, full, is_over, is_wanted};
 use crate::Random;
-use crate::program::desk::{Desk, Note, Wait};
+use crate::program::program_log::{Note, ProgramLog, Wait};
 
 /// Timeout for an event, in milliseconds. It does not apply while the program is paused.
-const PATIENCE_MS: u64 = 15_000;
+const TIMEOUT_MS: u64 = 15_000;
 
 /// Sets one-shot watches in a loop, and waits for each.
-pub(super) async fn watch_once(client: Client, desk: Desk) {
-    let mut random = desk.random();
-    while is_wanted(&client, &desk).await {
+pub(super) async fn watch_once(client: Client, program_log: ProgramLog) {
+    let mut random = program_log.random();
+    while is_wanted(&client, &program_log).await {
         let set = {
-            let _busy = desk.busy();
-            set_one(&client, &mut random, desk.shown()).await
+            let _busy = program_log.busy();
+            set_one(&client, &mut random, program_log.shown()).await
         };
         let Ok((wait, path, since, mut watch)) = set else {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        let id = desk.next_watch();
-        desk.note(Note::Watches { id, wait, path: full(&path), since });
-        let patience = Duration::from_millis(random.between(1, PATIENCE_MS));
+        let id = program_log.next_watch();
+        program_log.note(Note::Watches { id, wait, path: full(&path), since });
+        let timeout = Duration::from_millis(random.between(1, TIMEOUT_MS));
         let fired = tokio::select! {
             biased;
             fired = &mut watch => Some(fired),
             // Watches that remain at the end are checked then.
-            () = until_loud(&desk, patience) => None,
+            () = wait_until_resumed(&program_log, timeout) => None,
         };
-        desk.note(match fired {
+        program_log.note(match fired {
             Some(Ok(event)) => Note::Event { id, event },
             Some(Err(end)) => Note::WatchEnded { id, end },
             None => Note::Unwatched { id },
@@ -43,9 +43,9 @@ pub(super) async fn watch_once(client: Client, desk: Desk) {
 }
 
 /// Waits for `at_least`, and further while new requests are paused.
-async fn until_loud(desk: &Desk, at_least: Duration) {
+async fn wait_until_resumed(program_log: &ProgramLog, at_least: Duration) {
     tokio::time::sleep(at_least).await;
-    while desk.is_quiet() {
+    while program_log.is_quiet() {
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -76,38 +76,39 @@ async fn set_one(
 }
 
 /// Watches a subtree with a persistent watch.
-pub(super) async fn watch_all(client: Client, desk: Desk) {
-    let mut random = desk.random();
-    while is_wanted(&client, &desk).await {
+pub(super) async fn watch_all(client: Client, program_log: ProgramLog) {
+    let mut random = program_log.random();
+    while is_wanted(&client, &program_log).await {
         let set = {
-            let _busy = desk.busy();
+            let _busy = program_log.busy();
             client.add_watch(NAMES, AddWatchMode::PersistentRecursive).await
         };
         let Ok(mut watcher) = set else {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        let id = desk.next_watch();
-        desk.note(Note::Watches { id, wait: Wait::Below, path: full(NAMES), since: 0 });
-        catch_up(&client, &desk, id).await;
-        let give_up = until_loud(&desk, Duration::from_millis(random.between(1, 4 * PATIENCE_MS)));
-        tokio::pin!(give_up);
+        let id = program_log.next_watch();
+        program_log.note(Note::Watches { id, wait: Wait::Below, path: full(NAMES), since: 0 });
+        catch_up(&client, &program_log, id).await;
+        let discard_data =
+            wait_until_resumed(&program_log, Duration::from_millis(random.between(1, 4 * TIMEOUT_MS)));
+        tokio::pin!(discard_data);
         loop {
             let told = tokio::select! {
                 biased;
                 told = watcher.next() => told,
-                () = &mut give_up => None,
+                () = &mut discard_data => None,
             };
             match told {
-                Some(Watched::Event(event)) => desk.note(Note::Event { id, event }),
+                Some(Watched::Event(event)) => program_log.note(Note::Event { id, event }),
                 Some(Watched::Missed) => {
-                    desk.note(Note::Missed { id });
-                    catch_up(&client, &desk, id).await;
+                    program_log.note(Note::Missed { id });
+                    catch_up(&client, &program_log, id).await;
                 }
                 None => break,
             }
         }
-        desk.note(match watcher.ended() {
+        program_log.note(match watcher.ended() {
             Some(end) => Note::WatchEnded { id, end: end.clone() },
             None => Note::Unwatched { id },
         });
@@ -115,12 +116,12 @@ pub(super) async fn watch_all(client: Client, desk: Desk) {
 }
 
 /// Rereads enough of the subtree to determine the zxid of the read.
-async fn catch_up(client: &Client, desk: &Desk, id: u64) {
-    let _busy = desk.busy();
+async fn catch_up(client: &Client, program_log: &ProgramLog, id: u64) {
+    let _busy = program_log.busy();
     while !is_over(client) {
         let path = full(NAMES).into();
         if let Ok(reply) = client.call(&Request::Exists { path, watch: false }).await {
-            return desk.note(Note::CaughtUp { id, zxid: reply.zxid.0 });
+            return program_log.note(Note::CaughtUp { id, zxid: reply.zxid.0 });
         }
         tokio::time::sleep(PAUSE).await;
     }

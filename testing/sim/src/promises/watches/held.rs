@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{Kind, Table, Watches};
-use crate::promises::{Verdict, broken};
+use crate::promises::{CheckResult, violation};
 
 impl Watches {
     /// Compares a client's watches with `held`, the kind and path of those on the servers. Nothing may be in flight.
@@ -13,8 +13,8 @@ impl Watches {
         client: usize,
         table: &Table,
         held: &BTreeSet<(String, String)>,
-    ) -> Verdict {
-        self.judged += 1;
+    ) -> CheckResult {
+        self.checks += 1;
         let kinds = [
             (Kind::Data, "data"),
             (Kind::Exist, "data"),
@@ -27,10 +27,10 @@ impl Watches {
             .flat_map(|(kind, name)| table.paths(kind).into_iter().map(move |path| (name.to_owned(), path)));
         let due: BTreeSet<(String, String)> = due.collect();
         if let Some(lost) = due.difference(held).next() {
-            return broken!(Watches, "client {client} has a watch {lost:?}, which no server holds");
+            return violation!(Watches, "client {client} has a watch {lost:?}, which no server holds");
         }
         if let Some(kept) = held.difference(&due).next() {
-            return broken!(Watches, "client {client} has no watch {kept:?}, which a server holds for it");
+            return violation!(Watches, "client {client} has no watch {kept:?}, which a server holds for it");
         }
         Ok(())
     }

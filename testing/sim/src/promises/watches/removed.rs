@@ -3,7 +3,7 @@
 use ostler_types::WatcherKind;
 
 use super::{Kind, Table, Watches};
-use crate::promises::{Verdict, broken};
+use crate::promises::{CheckResult, violation};
 
 const NO_WATCHER: i32 = -121;
 
@@ -55,12 +55,12 @@ impl Watches {
         table: &mut Table,
         (path, asked, is_removal): (&str, WatcherKind, bool),
         answer: Result<(), i32>,
-    ) -> Verdict {
-        self.judged += 1;
+    ) -> CheckResult {
+        self.checks += 1;
         let kinds = table.kinds(path);
         let due = if kinds.iter().any(|&kind| covers(asked, kind)) { Ok(()) } else { Err(NO_WATCHER) };
         if answer != due {
-            return broken!(
+            return violation!(
                 Watches,
                 "client {client} asks for watches of kind {asked:?} on {path} and receives {answer:?}, where it has {kinds:?}"
             );

@@ -7,7 +7,7 @@ use ostler_types::SessionId;
 
 use crate::faults::divergence::has_diverged;
 use crate::promises::at_rest::Held;
-use crate::promises::{Broken, Promises, Verdict, broken};
+use crate::promises::{CheckResult, Checkers, Violation, violation};
 use crate::server::Server;
 use crate::world::World;
 use crate::{Failure, Micros, Outcome, Promise};
@@ -20,13 +20,13 @@ const AFTER_PRESSURE: Micros = 2 * SECOND;
 /// Time limit for the targeted requests that exercise every checker.
 const DRILLS: Micros = 40 * SECOND;
 /// Timeout until every client has a session again and every request has its response.
-const PATIENCE: Micros = 30 * SECOND;
+const SETTLE_TIMEOUT: Micros = 30 * SECOND;
 
 impl World {
     /// Runs all phases: faults, load without faults, no load, and the final checks.
     pub(crate) fn whole_run(mut self) -> Result<Outcome, Box<Failure>> {
         self.begin_faults();
-        self.look_at_sessions();
+        self.poll_sessions();
         self.run_until(self.options.faults_ms * 1_000);
         let faults = self.end_faults();
         let is_pressed = self.options.pressure > 0;
@@ -44,7 +44,8 @@ impl World {
         }
         self.is_quiet = true;
         // A program needs up to a dozen sequential writes to finish its work.
-        let deadline = self.now + (AFTERWARDS - afterwards) + PATIENCE + 6 * self.options.scenario.slack_us();
+        let deadline =
+            self.now + (AFTERWARDS - afterwards) + SETTLE_TIMEOUT + 6 * self.options.scenario.slack_us();
         // The last zxid at a time when no request was pending. Frames in flight arrive afterwards.
         let mut due = None;
         while self.failure.is_none() {
@@ -53,28 +54,28 @@ impl World {
             let is_at_rest = self.promises.at_rest.look(&held);
             if let Some(due) = due.filter(|_| is_at_rest.is_err()) {
                 // Prefer a violation that a client could observe, because it is more informative.
-                let result = self.reckon(due);
+                let result = self.final_checks(due);
                 self.check(result);
             }
             self.check(is_at_rest);
             if is_settled && due.is_some() && held.is_empty() {
                 break;
             }
-            due = is_settled.then_some(self.promises.chronicle.zxid);
+            due = is_settled.then_some(self.promises.model.zxid);
             if self.now >= deadline && !is_settled {
                 let why = self.unsettled();
                 let why =
                     format!("not settled {} s after the last fault: {why}", (self.now - faults) / SECOND);
-                self.fail(Broken::new(Promise::Recovery, why));
+                self.fail(Violation::new(Promise::Recovery, why));
                 break;
             }
             self.run_until(self.now + SECOND / 2);
         }
         if let Some(due) = due.filter(|_| self.failure.is_none()) {
-            let result = self.reckon(due);
+            let result = self.final_checks(due);
             self.check(result);
         }
-        self.outcome.judged = self.promises.judged();
+        self.outcome.checks = self.promises.checks();
         self.outcome.closed = self.promises.connections.closed.clone();
         self.outcome.watch_events = self.promises.watches.events;
         self.outcome.comparisons = self.promises.history.comparisons;
@@ -176,7 +177,7 @@ impl World {
     }
 
     /// Runs the final checks. Every client must have received the events up to zxid `due`.
-    fn reckon(&mut self, due: i64) -> Verdict {
+    fn final_checks(&mut self, due: i64) -> CheckResult {
         let members = self.members();
         let of = |server: &Server| members.contains(&server.id) && server.process.is_some();
         let running: Vec<usize> = (0..self.servers.len()).filter(|&at| of(&self.servers[at])).collect();
@@ -187,15 +188,15 @@ impl World {
                 self.promises.history.digest(server, process.core.applied().0, state.agreement_digest())?;
             }
         }
-        let Some(&one) = running.first() else { return broken!(Recovery, "no member runs at the end") };
+        let Some(&one) = running.first() else { return violation!(Recovery, "no member runs at the end") };
         self.compare_states(one)?;
         for &server in &running {
             let state = self.servers[server].process.as_ref().expect("the process is running").state.read();
-            let Promises { replicas, chronicle, .. } = &mut self.promises;
+            let Checkers { replicas, model, .. } = &mut self.promises;
             if server == one {
-                replicas.judge_all(server, &state, chronicle)?;
+                replicas.check_all(server, &state, model)?;
             } else {
-                replicas.judge(server, &state, chronicle)?;
+                replicas.check(server, &state, model)?;
             }
         }
         let process = self.servers[one].process.as_ref().expect("the process is running");
@@ -203,33 +204,39 @@ impl World {
         for client in 0..self.clients.len() {
             let session = self.clients[client].session().unwrap_or(SessionId::NONE);
             if state.session(session).is_none() {
-                return broken!(Ended, "client {client} still uses session {session}, which does not exist");
+                return violation!(
+                    Ended,
+                    "client {client} still uses session {session}, which does not exist"
+                );
             }
         }
-        let (programs, chronicle) = (self.clients.len(), &self.promises.chronicle);
+        let (programs, model) = (self.clients.len(), &self.promises.model);
         for client in programs..programs + self.programs.len() {
             let session = self.promises.client_expiry.session_of(client).unwrap_or(SessionId::NONE);
             if state.session(session).is_none() {
-                return broken!(Ended, "client {client} still uses session {session}, which does not exist");
+                return violation!(
+                    Ended,
+                    "client {client} still uses session {session}, which does not exist"
+                );
             }
-            self.promises.continuity.finish(client, session, chronicle)?;
+            self.promises.continuity.finish(client, session, model)?;
         }
-        self.promises.client_answers.finish(chronicle)?;
-        self.promises.client_watches.finish(due, chronicle)?;
+        self.promises.client_answers.finish(model)?;
+        self.promises.client_watches.finish(due, model)?;
         drop(state);
         let held = self.held_watches();
-        let judges = &mut self.promises;
+        let checkers = &mut self.promises;
         for (number, client) in self.clients.iter_mut().enumerate() {
             let session = client.session().unwrap_or(SessionId::NONE);
             let table = client.table();
-            judges.watches.shown(number, table, due, &judges.chronicle)?;
+            checkers.watches.shown(number, table, due, &checkers.model)?;
             // An abandoned connection keeps its watches until its unsent bytes are dropped.
             let is_left = self.sockets.iter().any(|socket| socket.client == number && socket.is_left());
             // Otherwise an event may still be in flight.
-            if judges.chronicle.zxid == due && !is_left {
-                judges.watches.are_held(number, table, held.get(&session).unwrap_or(&BTreeSet::new()))?;
+            if checkers.model.zxid == due && !is_left {
+                checkers.watches.are_held(number, table, held.get(&session).unwrap_or(&BTreeSet::new()))?;
             }
         }
-        judges.none_was_idle(&self.options)
+        checkers.none_was_idle(&self.options)
     }
 }

@@ -4,24 +4,24 @@
 use ostler_types::{SessionId, Xid};
 use ostler_wire::{ConnectResponse, Request};
 
-use super::{Link, Mark, connect_request, header_of, next_frame};
+use super::{Link, RequestTag, connect_request, header_of, next_frame};
 use crate::world::World;
 use crate::{Micros, Promise, Random};
 
 const SECOND: Micros = 1_000_000;
 /// Interval between two attempts to exercise a checker that has not checked anything yet.
-const AGAIN_US: Micros = 12 * SECOND;
+const DRILL_INTERVAL_US: Micros = 12 * SECOND;
 /// Time for which the client keeps using the old connection of a moved session.
-const HAUNTS_US: Micros = 4 * SECOND;
+const OLD_CONNECTION_US: Micros = 4 * SECOND;
 
 /// The old connection of a session that its client has moved.
 #[derive(Debug)]
-pub(super) struct Ghost {
+pub(super) struct OldConnection {
     socket: usize,
     session: SessionId,
     /// Number of times the session had been attached.
     attaches: usize,
-    mark: Mark,
+    mark: RequestTag,
     input: Vec<u8>,
     next: Micros,
     until: Micros,
@@ -29,20 +29,20 @@ pub(super) struct Ghost {
 }
 
 #[derive(Debug)]
-pub(super) struct Antics {
+pub(super) struct Misbehaviour {
     next: Micros,
     count: u64,
     /// The client is inactive until this time.
     gone_until: Option<Micros>,
-    ghost: Option<Ghost>,
+    old_connection: Option<OldConnection>,
     /// A connection on which the client has tried a wrong password.
     probe: Option<(usize, SessionId, Vec<u8>)>,
 }
 
-impl Antics {
-    pub(super) fn new(random: &mut Random) -> Antics {
+impl Misbehaviour {
+    pub(super) fn new(random: &mut Random) -> Misbehaviour {
         let next = random.between(3 * SECOND, 7 * SECOND);
-        Antics { next, count: 0, gone_until: None, ghost: None, probe: None }
+        Misbehaviour { next, count: 0, gone_until: None, old_connection: None, probe: None }
     }
 
     /// Returns whether the client is inactive. It reads nothing meanwhile, and drops its connection when it resumes.
@@ -51,32 +51,32 @@ impl Antics {
     }
 
     /// Returns whether an old connection is still in use.
-    pub(super) fn haunts(&self) -> bool {
-        self.ghost.is_some()
+    pub(super) fn has_old_connection(&self) -> bool {
+        self.old_connection.is_some()
     }
 
     /// Records that the session is established on the new connection.
     pub(super) fn taken_over(&mut self) {
-        if let Some(ghost) = &mut self.ghost {
-            ghost.is_over = true;
+        if let Some(old_connection) = &mut self.old_connection {
+            old_connection.is_over = true;
         }
     }
 }
 
 impl World {
     /// Lets the client misbehave. If it goes silent, returns the time at which it resumes.
-    pub(super) fn antics(&mut self, client: usize) -> Option<Micros> {
+    pub(super) fn misbehaviour(&mut self, client: usize) -> Option<Micros> {
         let now = self.now;
-        if let Some(until) = self.clients[client].antics.gone_until {
+        if let Some(until) = self.clients[client].misbehaviour.gone_until {
             if until > now {
                 return Some(until);
             }
-            self.clients[client].antics.gone_until = None;
+            self.clients[client].misbehaviour.gone_until = None;
             if let Link::Up { socket } | Link::Asking { socket, .. } = self.clients[client].link {
                 self.hang_up(client, socket);
             }
         }
-        self.haunt(client);
+        self.write_on_old_connection(client);
         let Link::Up { socket } = self.clients[client].link else { return None };
         if self.clients[client].is_read_only || self.clients[client].idler.is_some() {
             return None;
@@ -84,16 +84,20 @@ impl World {
         if self.is_calm {
             return self.drill(client, socket);
         }
-        if self.clients[client].antics.next > now {
+        if self.clients[client].misbehaviour.next > now {
             return None;
         }
         let pause = self.random.between(3 * SECOND, 6 * SECOND);
         let timeout = self.clients[client].timeout_us();
-        let antics = &mut self.clients[client].antics;
-        antics.next = now + pause;
-        antics.count += 1;
+        let misbehaviour = &mut self.clients[client].misbehaviour;
+        misbehaviour.next = now + pause;
+        misbehaviour.count += 1;
         // The first client goes silent often enough for a session to expire in every run.
-        let which = if client == 0 && antics.count % 2 == 1 { 0 } else { (client as u64 + antics.count) % 4 };
+        let which = if client == 0 && misbehaviour.count % 2 == 1 {
+            0
+        } else {
+            (client as u64 + misbehaviour.count) % 4
+        };
         match which {
             0 if timeout <= 6 * SECOND => {
                 // Some clients resume right at their session timeout.
@@ -105,7 +109,7 @@ impl World {
                 self.start_again(client, socket);
             }
             1 => {
-                self.leave_ghost(client, socket);
+                self.move_and_keep_connection(client, socket);
             }
             2 => self.probe(client),
             3 => self.close_session(client),
@@ -123,7 +127,7 @@ impl World {
             self.drilled.insert(Promise::Expiry, now);
             // Long enough even if the leader is newly elected.
             return Some(self.vanish_for(client, timeout * 5 / 2));
-        } else if self.wants_drill(Promise::Moved) && self.leave_ghost(client, socket) {
+        } else if self.wants_drill(Promise::Moved) && self.move_and_keep_connection(client, socket) {
             // Repeated until a session has moved to a new connection. The old connection may close before that.
         } else if self.wants_drill(Promise::Secrets) {
             // Repeated until a guess gets a response. The server may still be starting.
@@ -142,9 +146,9 @@ impl World {
         None
     }
 
-    /// Returns whether a checker has not checked anything, and no client has tried to exercise it within [`AGAIN_US`].
+    /// Returns whether a checker has not checked anything, and no client has tried to exercise it within [`DRILL_INTERVAL_US`].
     pub(crate) fn wants_drill(&self, promise: Promise) -> bool {
-        let was_tried = self.drilled.get(&promise).is_some_and(|&at| self.now < at + AGAIN_US);
+        let was_tried = self.drilled.get(&promise).is_some_and(|&at| self.now < at + DRILL_INTERVAL_US);
         !was_tried && self.promises.count(promise) == Some(0)
     }
 
@@ -152,45 +156,45 @@ impl World {
     fn vanish_for(&mut self, client: usize, length: Micros) -> Micros {
         self.note(format_args!("c{client} is silent for {} ms", length / 1_000));
         let until = self.now + length;
-        self.clients[client].antics.gone_until = Some(until);
+        self.clients[client].misbehaviour.gone_until = Some(until);
         until
     }
 
     /// Moves the session to a new connection and keeps writing on the old one. Returns whether that was possible.
-    fn leave_ghost(&mut self, client: usize, socket: usize) -> bool {
+    fn move_and_keep_connection(&mut self, client: usize, socket: usize) -> bool {
         let Some(session) = self.clients[client].session() else { return false };
-        if self.clients[client].antics.ghost.is_some() {
+        if self.clients[client].misbehaviour.old_connection.is_some() {
             return false;
         }
         self.note(format_args!("c{client} takes its session elsewhere and stays"));
-        let attaches = self.promises.chronicle.sessions.get(&session).map_or(0, |row| row.attached.len());
+        let attaches = self.promises.model.sessions.get(&session).map_or(0, |row| row.attached.len());
         let state = &mut self.clients[client];
         let (mark, input) = (state.mark, std::mem::take(&mut state.input));
-        let until = self.now + HAUNTS_US;
-        state.antics.ghost =
-            Some(Ghost { socket, session, attaches, mark, input, next: 0, until, is_over: false });
+        let until = self.now + OLD_CONNECTION_US;
+        state.misbehaviour.old_connection =
+            Some(OldConnection { socket, session, attaches, mark, input, next: 0, until, is_over: false });
         self.connection_lost(client);
         self.clients[client].link = Link::Down { retry: self.now };
-        self.haunt(client);
+        self.write_on_old_connection(client);
         true
     }
 
     /// Writes on the old connection.
-    fn haunt(&mut self, client: usize) {
+    fn write_on_old_connection(&mut self, client: usize) {
         let now = self.now;
-        let Some(ghost) = &mut self.clients[client].antics.ghost else { return };
-        if now >= ghost.until {
-            let socket = ghost.socket;
-            self.clients[client].antics.ghost = None;
+        let Some(old_connection) = &mut self.clients[client].misbehaviour.old_connection else { return };
+        if now >= old_connection.until {
+            let socket = old_connection.socket;
+            self.clients[client].misbehaviour.old_connection = None;
             return self.client_closes(socket);
         }
-        if now < ghost.next {
+        if now < old_connection.next {
             return;
         }
-        ghost.next = now + 15_000;
-        ghost.mark.number += 1;
-        let (mark, socket) = (ghost.mark, ghost.socket);
-        if ghost.is_over {
+        old_connection.next = now + 15_000;
+        old_connection.mark.number += 1;
+        let (mark, socket) = (old_connection.mark, old_connection.socket);
+        if old_connection.is_over {
             self.promises.moved.sent_too_late(mark);
         }
         let text = mark.text();
@@ -204,7 +208,7 @@ impl World {
     /// Tries to resume the client's session with a wrong password.
     fn probe(&mut self, client: usize) {
         let Some(session) = self.clients[client].session else { return };
-        if self.clients[client].antics.probe.is_some() {
+        if self.clients[client].misbehaviour.probe.is_some() {
             return;
         }
         let server = self.random.below(self.servers.len() as u64) as usize;
@@ -214,17 +218,17 @@ impl World {
         let (last_zxid, timeout_ms) = (self.clients[client].last_zxid, self.clients[client].timeout_ms);
         let bytes = connect_request(session.id, &password, last_zxid, timeout_ms, false);
         self.client_sends(socket, bytes);
-        self.clients[client].antics.probe = Some((socket, session.id, Vec::new()));
+        self.clients[client].misbehaviour.probe = Some((socket, session.id, Vec::new()));
     }
 
     /// Handles data on a connection other than the current one.
     pub(super) fn other_receives(&mut self, client: usize, socket: usize, bytes: &[u8]) {
         if let Some((_, session, mut input)) =
-            self.clients[client].antics.probe.take_if(|(probe, ..)| *probe == socket)
+            self.clients[client].misbehaviour.probe.take_if(|(probe, ..)| *probe == socket)
         {
             input.extend_from_slice(bytes);
             let Some(payload) = next_frame(&mut input) else {
-                self.clients[client].antics.probe = Some((socket, session, input));
+                self.clients[client].misbehaviour.probe = Some((socket, session, input));
                 return;
             };
             let is_given = ConnectResponse::decode(&payload).is_ok_and(|answer| !answer.is_expired());
@@ -232,17 +236,17 @@ impl World {
             self.check(result);
             return self.client_closes(socket);
         }
-        let chronicle = &self.promises.chronicle;
-        let Some(ghost) = &mut self.clients[client].antics.ghost else { return };
-        if ghost.socket != socket {
+        let model = &self.promises.model;
+        let Some(old_connection) = &mut self.clients[client].misbehaviour.old_connection else { return };
+        if old_connection.socket != socket {
             return;
         }
-        ghost.input.extend_from_slice(bytes);
+        old_connection.input.extend_from_slice(bytes);
         let mut result = Ok(());
-        while let Some(payload) = next_frame(&mut ghost.input) {
+        while let Some(payload) = next_frame(&mut old_connection.input) {
             let Some((header, _)) = header_of(&payload) else { break };
-            let row = chronicle.sessions.get(&ghost.session);
-            let received = self.promises.moved.received(client, header.zxid.0, ghost.attaches, row);
+            let row = model.sessions.get(&old_connection.session);
+            let received = self.promises.moved.received(client, header.zxid.0, old_connection.attaches, row);
             result = result.and(received);
         }
         self.check(result);
@@ -250,11 +254,13 @@ impl World {
 
     /// Handles the close of a connection other than the current one.
     pub(super) fn other_disconnected(&mut self, client: usize, socket: usize) {
-        let antics = &mut self.clients[client].antics;
-        if let Some(ghost) = antics.ghost.take_if(|ghost| ghost.socket == socket) {
-            let row = self.promises.chronicle.sessions.get(&ghost.session);
-            self.promises.moved.closed(ghost.attaches, row);
+        let misbehaviour = &mut self.clients[client].misbehaviour;
+        if let Some(old_connection) =
+            misbehaviour.old_connection.take_if(|old_connection| old_connection.socket == socket)
+        {
+            let row = self.promises.model.sessions.get(&old_connection.session);
+            self.promises.moved.closed(old_connection.attaches, row);
         }
-        antics.probe.take_if(|(probe, ..)| *probe == socket);
+        misbehaviour.probe.take_if(|(probe, ..)| *probe == socket);
     }
 }

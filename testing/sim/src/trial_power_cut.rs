@@ -9,8 +9,8 @@ use ostler_node::{Home, Start};
 use ostler_storage::{Origin, SnapshotStore};
 
 use crate::Random;
-use crate::birth::Starting;
-use crate::promises::{Verdict, broken};
+use crate::bootstrap::SimStartup;
+use crate::promises::{CheckResult, violation};
 use crate::server::{Mirror, known};
 use crate::world::World;
 
@@ -20,31 +20,31 @@ const SMALL_BYTES: u64 = 512 << 10;
 impl World {
     /// With a probability of `per_mille` in 1,000, checks that this server would recover from a power cut now. The run
     /// is not affected.
-    pub(crate) fn may_rehearse(&mut self, server: usize, per_mille: u64) {
+    pub(crate) fn may_try_power_cut(&mut self, server: usize, per_mille: u64) {
         let mut random = Random::new(self.options.seed ^ self.now);
         let machine = &self.servers[server];
         let is_due =
             random.below(1_000) < per_mille && random.below(machine.disk.used().max(1)) < SMALL_BYTES;
         if is_due && machine.damaged.is_none() && !machine.disk.crashed() {
             self.rare("power cuts on trial");
-            let result = self.rehearse(server, &mut random);
+            let result = self.try_power_cut(server, &mut random);
             self.check(result);
         }
     }
 
-    fn rehearse(&self, server: usize, random: &mut Random) -> Verdict {
+    fn try_power_cut(&self, server: usize, random: &mut Random) -> CheckResult {
         let machine = &self.servers[server];
         let copy = machine.disk.fork();
         copy.power_cut(random.number());
         let home = Home { disk: Arc::new(copy.clone()), ..machine.home() };
-        let mut mishap = "a power cut";
+        let mut failure = "a power cut";
         if random.chance(30)
             && let Some(newest) = dispensable(&home, machine.installed)
         {
             copy.lose(&newest);
-            mishap = "a power cut that destroys its newest snapshot";
+            failure = "a power cut that destroys its newest snapshot";
         }
-        let why = match home.start(&mut Starting { home: &home, random, at: self.now }) {
+        let why = match home.start(&mut SimStartup { home: &home, random, at: self.now }) {
             Ok(Start::Data(data)) => {
                 let tail = &data.log_tail;
                 let log: Mirror = tail.entries.iter().map(known).collect();
@@ -54,7 +54,7 @@ impl World {
             Ok(Start::Unborn(unborn)) => format!("{:?}", unborn.past),
             Err(error) => error.to_string(),
         };
-        broken!(Durable, "server {} could not use its data after {mishap}: {why}", server + 1)
+        violation!(Durable, "server {} could not use its data after {failure}: {why}", server + 1)
     }
 }
 

@@ -8,32 +8,33 @@ use std::time::{Duration, Instant};
 use ostler_sim::{Failure, Options, Plant, Planted, RARE, Scenario, Search, run};
 
 use crate::Arguments;
-use crate::work::each;
+use crate::parallel::each;
 
 /// Default processor time of a round.
-const PATIENCE: Duration = Duration::from_secs(60);
+const DEFAULT_ROUND: Duration = Duration::from_secs(60);
 
 /// Prints when each bug was found in each round.
-pub(crate) fn look(rounds: u64, arguments: &Arguments) -> ExitCode {
-    let patience = arguments.run_for.unwrap_or(PATIENCE);
+pub(crate) fn report(rounds: u64, arguments: &Arguments) -> ExitCode {
+    let timeout = arguments.run_for.unwrap_or(DEFAULT_ROUND);
     let first = arguments.search.unwrap_or(1);
     let rounds: Vec<u64> = (0..rounds).map(|round| first.wrapping_add(round)).collect();
-    let all = each(arguments.jobs, &rounds, |&round| find(round, arguments.search.is_some(), patience));
+    let all = each(arguments.jobs, &rounds, |&round| find(round, arguments.search.is_some(), timeout));
     println!("| bug | seconds in each round |\n|---|---|");
     for bug in RARE {
-        let time =
-            |found: &Found| found.bugs.iter().find(|(it, _)| it == bug).map(|(_, took)| took.as_secs_f64());
+        let time = |found: &RoundResult| {
+            found.bugs.iter().find(|(it, _)| it == bug).map(|(_, took)| took.as_secs_f64())
+        };
         let times =
             all.iter().map(|found| time(found).map_or_else(|| "-".to_owned(), |it| format!("{it:.1}")));
         println!("| {bug:?} | {} |", times.collect::<Vec<_>>().join(", "));
     }
     let counts: Vec<String> = all.iter().map(|found| found.bugs.len().to_string()).collect();
-    println!("found in {} s, of {}: {}", patience.as_secs(), RARE.len(), counts.join(", "));
+    println!("found in {} s, of {}: {}", timeout.as_secs(), RARE.len(), counts.join(", "));
     if all.iter().any(|found| found.has_clean_failure) { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
 #[derive(Default)]
-struct Found {
+struct RoundResult {
     /// Each bug with the processor time until it was found.
     bugs: Vec<(Planted, Duration)>,
     has_clean_failure: bool,
@@ -43,12 +44,12 @@ fn planted(options: &Options, bugs: &[Planted]) -> Options {
     Options { plant: Some(Plant::Several(bugs.iter().copied().collect())), ..options.clone() }
 }
 
-fn find(round: u64, is_search: bool, patience: Duration) -> Found {
+fn find(round: u64, is_search: bool, timeout: Duration) -> RoundResult {
     let mut search =
         is_search.then(|| Search::new(round, |seed| Options::pressed(Scenario::pressed(seed), seed)));
     let (mut seed, mut took) = (round << 32, Duration::ZERO);
-    let (mut left, mut found) = (RARE.to_vec(), Found::default());
-    while took < patience && !left.is_empty() {
+    let (mut left, mut found) = (RARE.to_vec(), RoundResult::default());
+    while took < timeout && !left.is_empty() {
         let options = search.as_mut().map_or_else(|| Options::of(Scenario::of(seed), seed), Search::next_run);
         seed += 1;
         let result = run(planted(&options, &left), false);
@@ -64,7 +65,7 @@ fn find(round: u64, is_search: bool, patience: Duration) -> Found {
                 eprintln!("clean code fails with {options}: {}", failure.why);
                 found.has_clean_failure = true;
             }
-            [bug] if took < patience => {
+            [bug] if took < timeout => {
                 eprintln!(
                     "{bug:?} after {:.1} s, with {}: {}",
                     took.as_secs_f64(),

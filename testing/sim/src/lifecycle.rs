@@ -5,21 +5,21 @@ use ostler_node::{Recovered, Rejoin};
 use ostler_tree::Settings;
 
 use crate::Scenario;
-use crate::faults::{Fault, Kind, Moment};
-use crate::promises::Verdict;
+use crate::faults::{Fault, Kind, Trigger};
+use crate::promises::CheckResult;
 use crate::world::{Event, World};
 
 impl World {
     /// Starts a server's process, which has only its disk.
     pub(crate) fn begin_server(&mut self, server: usize) {
         let machine = &mut self.servers[server];
-        machine.life += 1;
+        machine.incarnation += 1;
         machine.started = self.now;
         // In this scenario the surviving servers must keep their clients, and installing a snapshot would disconnect
         // them.
         machine.remembers_log = self.options.scenario == Scenario::LeaderChanges;
         (machine.paused_until, machine.dies_after, machine.is_powered) = (0, None, true);
-        self.promises.expiry.goes_on(server, self.now);
+        self.promises.expiry.resumes(server, self.now);
         self.links_of_past(server);
     }
 
@@ -44,38 +44,38 @@ impl World {
         let bytes = (self.max_frame, self.links.queue_bytes);
         let sizes = (frontends, self.options.servers);
         let machine = &mut self.servers[server];
-        let life = machine.life;
+        let incarnation = machine.incarnation;
         machine.damaged = machine.damaged.filter(|&node| node == machine.node);
         let started = machine.run(data, sizes, replicated, bytes, &mut self.random, now);
         if let Err(why) = started {
             return self.does_not_start(server, &why);
         }
-        let result = self.judge_start(server);
+        let result = self.check_recovered_data(server);
         self.check(result);
-        self.servers[server].is_rotten = false;
+        self.servers[server].has_corrupt_snapshot = false;
         let process = self.servers[server].process.as_mut().expect("just started");
         process.next_turn.plan(now);
-        self.at(0, Event::CoreTurn { server, life });
+        self.at(0, Event::CoreTurn { server, incarnation });
         for frontend in 0..frontends {
             self.wake_frontend(server, frontend);
         }
         self.dial_all(server);
-        self.moment(server, Moment::Start);
+        self.trigger(server, Trigger::Start);
     }
 
     /// Checks at a start that the disk holds everything the server has acknowledged, unless the disk was replaced.
-    fn judge_start(&mut self, server: usize) -> Verdict {
+    fn check_recovered_data(&mut self, server: usize) -> CheckResult {
         let machine = &self.servers[server];
-        let judges = &mut self.promises;
-        judges.lease.restarted(server);
+        let checkers = &mut self.promises;
+        checkers.lease.restarted(server);
         if machine.is_suspect {
-            judges.votes.forget(machine.node);
-            judges.durable.forget(machine.node);
+            checkers.votes.forget(machine.node);
+            checkers.durable.forget(machine.node);
         }
         let process = machine.process.as_ref().expect("just started");
         let (term, vote, snapshot) = process.started_on;
-        judges.votes.restarted(machine.node, term, vote)?;
-        judges.durable.restarted(machine.node, snapshot, &process.mirror)
+        checkers.votes.restarted(machine.node, term, vote)?;
+        checkers.durable.restarted(machine.node, snapshot, &process.mirror)
     }
 
     pub(crate) fn does_not_start(&mut self, server: usize, why: &str) {
@@ -84,7 +84,7 @@ impl World {
         if machine.disk.crashed() {
             self.rare("starts that were interrupted");
             self.crash(server);
-        } else if machine.is_suspect || machine.is_rotten {
+        } else if machine.is_suspect || machine.has_corrupt_snapshot {
             self.rare("damaged disks refused at start");
             self.plan_wipe(server);
         } else if machine.may_fail {
@@ -97,7 +97,7 @@ impl World {
 
     /// Schedules the replacement of the server's disk by an operator.
     pub(crate) fn plan_wipe(&mut self, server: usize) {
-        self.faults.delicate = None;
+        self.faults.unverified_disk = None;
         let soon = self.random.between(200_000, 4_000_000);
         self.trouble(self.now + soon);
         let node = self.servers[server].node;
@@ -105,7 +105,7 @@ impl World {
     }
 
     /// Checks that only one ensemble ever has a leader that writes.
-    pub(crate) fn judge_writing(&mut self, server: usize) {
+    pub(crate) fn check_single_cluster(&mut self, server: usize) {
         let cluster = self.servers[server].cluster;
         if *self.writing.get_or_insert(cluster) != cluster {
             self.fail("two ensembles accept writes".to_owned());
@@ -120,7 +120,7 @@ impl World {
         }
         self.rare("lost logs noticed");
         if let Some(why) = Rejoin::stopped(error) {
-            return self.give_up(server, &why);
+            return self.discard_data(server, &why);
         }
         self.note(format_args!("s{} stops: {error}", server + 1));
         self.die(server, false);
@@ -166,15 +166,15 @@ impl World {
     pub(crate) fn die(&mut self, server: usize, loses_power: bool) {
         let machine = &mut self.servers[server];
         machine.is_powered &= !loses_power;
-        machine.newborn = None;
+        machine.discovering = None;
         let process = machine.process.take();
         let has_run = process.is_some();
         if let Some(mut process) = process {
-            machine.life += 1;
+            machine.incarnation += 1;
             self.outcome.crashes += 1;
             let power = if loses_power { ", and its machine loses power" } else { "" };
             self.note(format_args!("s{} dies{power}", server + 1));
-            self.reaches(Some(server), "dies");
+            self.record_step(Some(server), "dies");
             self.rare_of(&process.core.status());
             // The disk may have been in the middle of an operation.
             if process.is_writing && self.random.chance(60) {

@@ -6,16 +6,16 @@ use ostler_engine::{Admission, Millis};
 use ostler_storage::Space;
 
 #[derive(Debug)]
-pub(crate) struct Gate {
+pub(crate) struct AdmissionGate {
     /// A [`Space`].
     log: AtomicU8,
     has_memory: AtomicBool,
     is_quorum_full: AtomicBool,
 }
 
-impl Default for Gate {
+impl Default for AdmissionGate {
     fn default() -> Self {
-        Gate {
+        AdmissionGate {
             log: AtomicU8::new(Space::Ok as u8),
             has_memory: AtomicBool::new(true),
             is_quorum_full: AtomicBool::new(false),
@@ -23,14 +23,14 @@ impl Default for Gate {
     }
 }
 
-impl Gate {
+impl AdmissionGate {
     /// Sets the state of the log's disk. Returns whether ordinary writes had space before.
     pub(crate) fn set_space(&self, space: Space) -> bool {
         self.log.swap(space as u8, Ordering::Relaxed) == Space::Ok as u8
     }
 
     /// Returns whether there is disk space for ordinary writes.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.log.load(Ordering::Relaxed) == Space::Ok as u8
     }
 
@@ -45,13 +45,13 @@ impl Gate {
     }
 }
 
-impl Admission for Gate {
+impl Admission for AdmissionGate {
     fn writes_allowed(&self) -> bool {
-        self.has_room() && !self.is_quorum_full.load(Ordering::Relaxed)
+        self.has_capacity() && !self.is_quorum_full.load(Ordering::Relaxed)
     }
 
     fn deletes_allowed(&self) -> bool {
-        self.has_room() || self.log.load(Ordering::Relaxed) == Space::Scarce as u8
+        self.has_capacity() || self.log.load(Ordering::Relaxed) == Space::Scarce as u8
     }
 
     fn growth_allowed(&self) -> bool {

@@ -40,14 +40,14 @@ impl World {
     pub(crate) fn advance_core(
         &mut self,
         server: usize,
-        is_visitor: bool,
+        is_inline: bool,
         now: Millis,
         wall_ms: i64,
     ) -> Result<(), CoreError> {
         let mut core = self.core_slot(server).take().expect("turns do not nest");
         let world = RefCell::new(&mut *self);
         let between_steps = || world.borrow_mut().run_frontends(server, now);
-        let result = CoreTurns::advance_with(&mut core, is_visitor, now, wall_ms, Some(&between_steps));
+        let result = CoreTurns::advance_with(&mut core, is_inline, now, wall_ms, Some(&between_steps));
         *self.core_slot(server) = Some(core);
         result
     }

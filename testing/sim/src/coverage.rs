@@ -11,7 +11,7 @@ use crate::trace::hashed;
 use crate::world::World;
 
 /// Time for which a process counts as newly started, and a step as recent.
-const LATELY: Micros = 1_000_000;
+const RECENT_US: Micros = 1_000_000;
 
 /// A step and its circumstances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +38,7 @@ impl Situation {
 
 /// The situations of a run since its last reseed, each with the time when it was first reached.
 #[derive(Debug, Default)]
-pub(crate) struct Reach {
+pub(crate) struct Coverage {
     /// The last step of each server.
     last: BTreeMap<usize, (&'static str, Micros)>,
     pub(crate) situations: BTreeMap<Situation, Micros>,
@@ -49,7 +49,7 @@ const FACTS: usize = 18;
 
 impl World {
     /// Records a step of a server, or an event that belongs to no server.
-    pub(crate) fn reaches(&mut self, server: Option<usize>, step: &'static str) {
+    pub(crate) fn record_step(&mut self, server: Option<usize>, step: &'static str) {
         if self.options.pressure == 0 || self.is_calm || self.is_between_steps() {
             return;
         }
@@ -61,7 +61,7 @@ impl World {
             facts |= holding.map(|(bit, _)| 1_u64 << (FACTS * place + bit)).sum::<u64>();
         }
         let before = server.and_then(|server| self.reach.last.insert(server, (step, now)));
-        let before = before.filter(|&(last, at)| last != step && at + LATELY > now).map_or("", |it| it.0);
+        let before = before.filter(|&(last, at)| last != step && at + RECENT_US > now).map_or("", |it| it.0);
         self.reach.situations.entry(Situation { step, before, facts }).or_insert(now);
         self.may_follow(server, step);
     }
@@ -70,7 +70,7 @@ impl World {
         let now = self.now;
         let mut facts = [false; FACTS];
         let Some(process) = &machine.process else {
-            facts[usize::from(machine.is_unborn)] = true;
+            facts[usize::from(machine.is_uninitialized)] = true;
             return facts;
         };
         let status = process.core.status();
@@ -80,10 +80,10 @@ impl World {
             false,
             status.is_leader,
             status.leader.is_none(),
-            machine.started + LATELY > now,
+            machine.started + RECENT_US > now,
             machine.paused_until > now,
             machine.slow_disk.0.max(machine.stalled_until) > now,
-            !process.gate.has_room(),
+            !process.gate.has_capacity(),
             !machine.clock.is_right(now),
             status.pending.1 > 0,
             status.last > status.committed,

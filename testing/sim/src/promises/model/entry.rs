@@ -2,7 +2,7 @@
 
 use ostler_types::{AuthId, SessionId};
 
-use super::Rules;
+use super::ModelSettings;
 
 /// A command, with the fields that change the state or that the checkers need.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(crate) enum Command {
         mzxid: i64,
         path: String,
     },
-    Configure(Rules),
+    Configure(ModelSettings),
     /// Sets the zxid that the next transaction follows.
     Bootstrap {
         zxid: i64,
@@ -182,10 +182,10 @@ impl<'a> Reader<'a> {
         Some(Position { session: self.session()?, generation: self.u64()?, sequence: self.u64()? })
     }
 
-    fn rules(&mut self) -> Option<Rules> {
+    fn rules(&mut self) -> Option<ModelSettings> {
         let switches = self.u8()?;
         let has = |bit: u8| switches & (1 << bit) != 0;
-        Some(Rules {
+        Some(ModelSettings {
             skips_acl: has(0),
             enforces_quota: has(1),
             has_extended_types: has(2),
@@ -406,7 +406,7 @@ mod tests {
         let attach = |secret| Command::Attach { session: SESSION, seen: 2, timeout_ms: 4, server: 1, secret };
         let end =
             |condition| Command::End { session: SESSION, condition, cause: 2, last_heard_ms: 8, owner: 1 };
-        let rules = Rules {
+        let rules = ModelSettings {
             skips_acl: false,
             enforces_quota: true,
             has_extended_types: false,

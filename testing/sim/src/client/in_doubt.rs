@@ -4,9 +4,9 @@
 use ostler_types::{SessionId, Stat, Xid, Zxid};
 use ostler_wire::{ReplyHeader, Request, Response, WritesInDoubt};
 
-use super::workload::What;
+use super::workload::Purpose;
 use super::{Client, Sent};
-use crate::promises::Verdict;
+use crate::promises::CheckResult;
 use crate::world::World;
 
 const PATH: &str = "/zookeeper/ostler/writes";
@@ -33,23 +33,27 @@ impl Client {
         let (Some(generation), Some(session)) = (self.doubts.generation.take(), self.session()) else {
             return;
         };
-        let writes = sent.into_iter().filter(|sent| matches!(sent.what, What::Write(_)));
+        let writes = sent.into_iter().filter(|sent| matches!(sent.what, Purpose::Write(_)));
         self.doubts.writes.extend(writes.map(|sent| (session, generation, sent)));
     }
 }
 
 impl World {
     /// Queries the outcomes of writes from earlier connections. Nothing else is sent until the response arrives.
-    pub(super) fn ask_of_doubts(&mut self, client: usize) {
+    pub(super) fn query_writes_in_doubt(&mut self, client: usize) {
         if self.clients[client].doubts.is_asking {
             let get = Request::GetData { path: PATH.into(), watch: false };
-            self.request(client, What::Doubts, &get);
+            self.request(client, Purpose::Doubts, &get);
         }
     }
 
     /// Checks the outcomes that a server reports. A known outcome is checked like a response. A write without an
     /// outcome must never take effect.
-    pub(super) fn told_of_doubts(&mut self, client: usize, answer: &Result<Response, i32>) -> Verdict {
+    pub(super) fn check_writes_in_doubt(
+        &mut self,
+        client: usize,
+        answer: &Result<Response, i32>,
+    ) -> CheckResult {
         let Ok(Response::DataAndStat { data: Some(data), stat: Stat { czxid: Zxid(0), .. } }) = answer else {
             return Err(format!("client {client} failed to query its writes in doubt: {answer:?}").into());
         };
@@ -71,9 +75,9 @@ impl World {
                     let err = if reply.is_empty() { end.error } else { 0 };
                     self.answered(client, &sent, ReplyHeader { xid: end.xid, zxid: end.zxid, err }, reply)?;
                 }
-                (None, What::Write(Some(mark))) => {
+                (None, Purpose::Write(Some(mark))) => {
                     self.rare("writes in doubt that were not applied");
-                    self.promises.exactly_once.told_void(*mark)?;
+                    self.promises.exactly_once.reported_void(*mark)?;
                 }
                 (None, _) => {}
             }

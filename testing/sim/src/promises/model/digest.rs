@@ -1,6 +1,6 @@
 //! ZooKeeper's digest of the tree (`docs/reference/semantics.md`, "Tree digest").
 
-use super::znodes::{Lasts, Znode, Znodes};
+use super::znodes::{Lifetime, Znode, Znodes};
 
 /// CRC-32 lookup table, as in zlib.
 const TABLE: [u32; 256] = {
@@ -26,9 +26,9 @@ fn crc32(parts: &[&[u8]]) -> u32 {
 fn of(path: &str, znode: &Znode) -> u64 {
     let stat = &znode.stat;
     let owner = match znode.lasts {
-        Lasts::Plain => stat.ephemeral_owner.0,
-        Lasts::Container => i64::MIN,
-        Lasts::Ttl(ttl_ms) => (0xff << 56) | ttl_ms,
+        Lifetime::Plain => stat.ephemeral_owner.0,
+        Lifetime::Container => i64::MIN,
+        Lifetime::Ttl(ttl_ms) => (0xff << 56) | ttl_ms,
     };
     let longs = [stat.czxid.0, stat.mzxid.0, stat.pzxid.0, stat.ctime, stat.mtime].map(i64::to_be_bytes);
     let ints = [stat.version, znode.created, stat.aversion].map(i32::to_be_bytes);

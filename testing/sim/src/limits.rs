@@ -10,7 +10,7 @@ use crate::{Micros, Options, Random};
 
 /// Limits shared by all servers of a run.
 #[derive(Clone, Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct ServerLimits {
     /// Limits per frontend: requests in flight, their bytes, and unsent bytes in addition to one large response.
     pub(crate) outstanding: usize,
     pub(crate) held_bytes: usize,
@@ -22,9 +22,9 @@ pub(crate) struct Bounds {
     pub(crate) recorder: RecorderSettings,
 }
 
-impl Bounds {
-    pub(crate) fn of(options: &Options) -> Bounds {
-        let usual = Bounds {
+impl ServerLimits {
+    pub(crate) fn of(options: &Options) -> ServerLimits {
+        let usual = ServerLimits {
             outstanding: 1_000,
             held_bytes: 32 << 20,
             unsent_bytes: 64 << 20,
@@ -37,7 +37,7 @@ impl Bounds {
             return usual;
         }
         let mut random = Random::new(options.seed ^ 0x716b);
-        Bounds {
+        ServerLimits {
             outstanding: random.pick(&[1, 4, usual.outstanding]),
             held_bytes: random.pick(&[200, 4 << 10, usual.held_bytes]),
             unsent_bytes: random.pick(&[16 << 10, usual.unsent_bytes]),

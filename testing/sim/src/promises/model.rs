@@ -25,14 +25,14 @@ pub(crate) use entry::{Command, Condition, Position, Stamp};
 pub(crate) use members::{Goal, Member, Members, Pending};
 pub(crate) use sessions::{End, Session};
 pub(crate) use writes::{Answer, NO_AUTH};
-pub(crate) use znodes::{Change, Lasts, Told, Znode, Znodes};
+pub(crate) use znodes::{Change, Lifetime, VisibleChange, Znode, Znodes};
 
-use super::{Verdict, broken};
+use super::{CheckResult, violation};
 use crate::Micros;
 use entry::{Form, NodeChange};
 use members::Ended;
 use writes::Writer;
-use znodes::Moment;
+use znodes::TransactionTime;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Transaction {
@@ -57,7 +57,7 @@ struct Write {
 
 /// Replicated settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Rules {
+pub(crate) struct ModelSettings {
     pub(crate) skips_acl: bool,
     pub(crate) enforces_quota: bool,
     pub(crate) has_extended_types: bool,
@@ -70,9 +70,9 @@ pub(crate) struct Rules {
     pub(crate) level: u32,
 }
 
-impl Default for Rules {
+impl Default for ModelSettings {
     fn default() -> Self {
-        Rules {
+        ModelSettings {
             skips_acl: false,
             enforces_quota: false,
             has_extended_types: false,
@@ -100,7 +100,7 @@ pub(crate) enum Void {
 
 /// An effect of the log, for the checkers.
 #[derive(Clone, Debug)]
-pub(crate) enum Found {
+pub(crate) enum LogEffect {
     /// A transaction of a client.
     Write { zxid: i64, at: Position },
     /// A command without effect.
@@ -136,7 +136,7 @@ impl Content {
 
 /// The initial state of an ensemble, which is in no log.
 #[derive(Clone, Debug)]
-pub(crate) struct Founding {
+pub(crate) struct InitialState {
     pub(crate) members: Members,
     pub(crate) time_ms: i64,
 }
@@ -146,9 +146,9 @@ pub(crate) struct Founding {
 type Written = BTreeMap<(u64, u64), (Option<Content>, Micros)>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Chronicle {
+pub(crate) struct Model {
     /// The bootstrapped ensembles, until one of them writes.
-    foundings: BTreeMap<u64, Founding>,
+    initial_states: BTreeMap<u64, InitialState>,
     /// The entries that servers have handed to their disks, by index, and then by term and hash.
     written: BTreeMap<u64, Written>,
     /// Entries that a server has applied and that are not replayed yet.
@@ -173,8 +173,8 @@ pub(crate) struct Chronicle {
     pub(crate) znodes: Znodes,
     pub(crate) transactions: BTreeMap<i64, Transaction>,
     /// Changes by zxid, in the order of their watch events.
-    pub(crate) changes: BTreeMap<i64, Vec<Told>>,
-    pub(crate) rules: Rules,
+    pub(crate) changes: BTreeMap<i64, Vec<VisibleChange>>,
+    pub(crate) rules: ModelSettings,
     pub(crate) members: Members,
     /// The newest transactions after which servers keep a digest.
     pub(crate) digested: VecDeque<i64>,
@@ -185,11 +185,11 @@ const DIGEST_EACH: i64 = 128;
 /// Number of such digests that servers keep.
 const DIGESTS: usize = 1_024;
 
-impl Chronicle {
+impl Model {
     /// Records the bootstrap of an ensemble. The first entry of its log has index 2.
-    pub(crate) fn founded(&mut self, cluster: u64, founding: impl FnOnce() -> Founding) {
+    pub(crate) fn founded(&mut self, cluster: u64, initial_state: impl FnOnce() -> InitialState) {
         if self.index == 0 {
-            self.foundings.entry(cluster).or_insert_with(founding);
+            self.initial_states.entry(cluster).or_insert_with(initial_state);
         }
     }
 
@@ -238,16 +238,16 @@ impl Chronicle {
     }
 
     /// Replays the entries that servers of an ensemble have applied since the last call.
-    pub(crate) fn read(&mut self, cluster: u64) -> Result<Vec<Found>, super::Broken> {
+    pub(crate) fn read(&mut self, cluster: u64) -> Result<Vec<LogEffect>, super::Violation> {
         let mut found = Vec::new();
         if self.waiting.is_empty() {
             return Ok(found);
         }
         if self.index == 0 {
-            let Some(founding) = self.foundings.remove(&cluster) else {
-                return broken!(History, "there are entries of an ensemble that was never bootstrapped");
+            let Some(initial_state) = self.initial_states.remove(&cluster) else {
+                return violation!(History, "there are entries of an ensemble that was never bootstrapped");
             };
-            (self.members, self.time_ms) = (founding.members, founding.time_ms);
+            (self.members, self.time_ms) = (initial_state.members, initial_state.time_ms);
             self.show_members(0);
             drop(self.znodes.take_changes());
         }
@@ -273,7 +273,7 @@ impl Chronicle {
                     }
                 }
                 Content::Nodes(change) => self.members.change(change),
-                Content::Unreadable => return broken!(History, "entry {index} cannot be read"),
+                Content::Unreadable => return violation!(History, "entry {index} cannot be read"),
             }
             self.reached.insert(index, self.zxid);
             self.proposed.entry(self.zxid).or_insert(proposed);
@@ -299,8 +299,8 @@ impl Chronicle {
         }
     }
 
-    fn now(&self) -> Moment {
-        Moment { zxid: self.zxid, time_ms: self.time_ms, age_clock_ms: self.age_clock_ms }
+    fn now(&self) -> TransactionTime {
+        TransactionTime { zxid: self.zxid, time_ms: self.time_ms, age_clock_ms: self.age_clock_ms }
     }
 
     /// Assigns the next zxid.
@@ -317,7 +317,7 @@ impl Chronicle {
     /// Publishes the new membership as of transaction `version`.
     fn show_members(&mut self, version: i64) {
         self.members.version = version;
-        let at = Moment { zxid: version, ..self.now() };
+        let at = TransactionTime { zxid: version, ..self.now() };
         self.znodes.set_config(self.members.text(), at);
     }
 
@@ -331,7 +331,7 @@ impl Chronicle {
         self.proposed.range(zxid..).next().map_or(0, |(_, &at)| at)
     }
 
-    fn command(&mut self, command: Command, proposed: Micros, found: &mut Vec<Found>) {
+    fn command(&mut self, command: Command, proposed: Micros, found: &mut Vec<LogEffect>) {
         match command {
             Command::RegisterBoot { server, boot } => {
                 let last = self.boots.get(&server).map_or(0, |&(boot, _)| boot);
@@ -358,7 +358,7 @@ impl Chronicle {
             }
             Command::End { session, condition, cause, last_heard_ms, owner } => {
                 if let Err(void) = self.may_end(session, condition) {
-                    return found.push(Found::Void(void));
+                    return found.push(LogEffect::Void(void));
                 }
                 self.begin_transaction();
                 let (owned, now) = (self.znodes.owned_by(session), self.now());
@@ -368,14 +368,14 @@ impl Chronicle {
                 let silent_ms = self.time_ms - last_heard_ms;
                 let end = End { zxid: self.zxid, cause, owner, silent_ms, by_client };
                 self.sessions.get_mut(&session).expect("it may end").end = Some(end);
-                found.push(Found::Ended { session, end, owned });
+                found.push(LogEffect::Ended { session, end, owned });
             }
-            Command::Write { at, xid, who, form, op, body } => match self.judge(at) {
-                Err(void) => found.push(Found::Void(void)),
+            Command::Write { at, xid, who, form, op, body } => match self.check(at) {
+                Err(void) => found.push(LogEffect::Void(void)),
                 Ok(()) => self.write(Write { at, xid, who, form, op, body }, found),
             },
-            Command::Refused { at, error } => match self.judge(at) {
-                Err(void) => found.push(Found::Void(void)),
+            Command::Refused { at, error } => match self.check(at) {
+                Err(void) => found.push(LogEffect::Void(void)),
                 Ok(()) => {
                     self.begin_transaction();
                     let (who, body) = (Vec::new(), Vec::new());
@@ -386,7 +386,7 @@ impl Chronicle {
             Command::Clean { czxid, mzxid, path } => {
                 let never_used_ms = self.rules.never_used_ms;
                 if !self.znodes.may_clean(&path, (czxid, mzxid), self.age_clock_ms, never_used_ms) {
-                    return found.push(Found::Void(Void::NotDue));
+                    return found.push(LogEffect::Void(Void::NotDue));
                 }
                 let lasts_ms = self.znodes.now(&path).and_then(|znode| znode.lasts_ms(never_used_ms));
                 // A znode that this entry has written is not in the list yet.
@@ -395,7 +395,7 @@ impl Chronicle {
                 let now = self.now();
                 self.znodes.remove(&path, now);
                 self.note_changes();
-                found.push(Found::Cleaned { lasts_ms, written, removed: proposed });
+                found.push(LogEffect::Cleaned { lasts_ms, written, removed: proposed });
             }
             Command::Configure(rules) => self.rules = rules,
             Command::Bootstrap { zxid } => self.zxid = self.zxid.max(zxid),
@@ -431,7 +431,7 @@ impl Chronicle {
         self.note_changes();
     }
 
-    fn write(&mut self, write: Write, found: &mut Vec<Found>) {
+    fn write(&mut self, write: Write, found: &mut Vec<LogEffect>) {
         let (at, form, op) = (write.at, write.form, write.op);
         if op == OpCode::Reconfig.code() {
             match self.reconfigure(&write) {
@@ -457,7 +457,7 @@ impl Chronicle {
         self.note_changes();
         let path = OpCode::from_code(op).and_then(|op| Request::path_of(op, &write.body));
         if let (Form::OfProgram, Ok(_), Some(path)) = (form, &answer, path) {
-            self.sessions.get_mut(&at.session).expect("judged").program = Some(path.into_owned());
+            self.sessions.get_mut(&at.session).expect("validated above").program = Some(path.into_owned());
         }
         self.done(write, answer, found);
     }
@@ -488,16 +488,16 @@ impl Chronicle {
         }
     }
 
-    fn done(&mut self, write: Write, answer: Answer, found: &mut Vec<Found>) {
+    fn done(&mut self, write: Write, answer: Answer, found: &mut Vec<LogEffect>) {
         let Write { at, xid, who, op, body, .. } = write;
         let Position { session, sequence, .. } = at;
-        let row = self.sessions.get_mut(&session).expect("judged");
+        let row = self.sessions.get_mut(&session).expect("validated above");
         row.sequence = sequence;
         if let Some(xid) = xid {
             row.keep(xid, self.zxid);
         }
         self.transactions.insert(self.zxid, Transaction { session, who, op, body, answer });
-        found.push(Found::Write { zxid: self.zxid, at });
+        found.push(LogEffect::Write { zxid: self.zxid, at });
     }
 
     fn alive(&mut self, session: SessionId) -> Option<&mut Session> {
@@ -505,7 +505,7 @@ impl Chronicle {
     }
 
     /// Accepts only the next sequence number of the session's newest generation.
-    fn judge(&mut self, at: Position) -> Result<(), Void> {
+    fn check(&mut self, at: Position) -> Result<(), Void> {
         let row = self.alive(at.session).ok_or(Void::NoSession)?;
         match (at.generation.cmp(&row.generation), at.sequence.cmp(&(row.sequence + 1))) {
             (std::cmp::Ordering::Less, _) => Err(Void::Moved),
@@ -518,7 +518,7 @@ impl Chronicle {
     fn may_end(&mut self, session: SessionId, condition: Condition) -> Result<(), Void> {
         match condition {
             Condition::InSequence(generation, sequence) => {
-                self.judge(Position { session, generation, sequence })
+                self.check(Position { session, generation, sequence })
             }
             Condition::Always => self.alive(session).map(|_| ()).ok_or(Void::NoSession),
             Condition::Generation(generation) => {
@@ -606,7 +606,7 @@ impl Chronicle {
 
     /// Compares a server's zxid with the model's. If they differ, the server has applied a void command, and `voids`
     /// determines which promise that violates.
-    pub(crate) fn compare_zxid(&self, server: usize, zxid: i64, voids: &BTreeSet<Void>) -> Verdict {
+    pub(crate) fn compare_zxid(&self, server: usize, zxid: i64, voids: &BTreeSet<Void>) -> CheckResult {
         let expected = self.zxid;
         if zxid == expected {
             return Ok(());
@@ -617,17 +617,17 @@ impl Chronicle {
             server + 1
         );
         if voids.contains(&Void::Duplicate) || voids.contains(&Void::Gap) {
-            broken!(ExactlyOnce, "a write out of its session's order was applied: {text}")
+            violation!(ExactlyOnce, "a write out of its session's order was applied: {text}")
         } else if voids.contains(&Void::Moved) {
-            broken!(Moved, "a write of a connection that had lost its session was applied: {text}")
+            violation!(Moved, "a write of a connection that had lost its session was applied: {text}")
         } else if voids.contains(&Void::NoSession) {
-            broken!(Ended, "a write of a session that was over was applied: {text}")
+            violation!(Ended, "a write of a session that was over was applied: {text}")
         } else if voids.contains(&Void::Attached) {
-            broken!(Expiry, "a session that was attached again was ended: {text}")
+            violation!(Expiry, "a session that was attached again was ended: {text}")
         } else if voids.contains(&Void::NotDue) {
-            broken!(Cleaner, "a znode was removed that was not due: {text}")
+            violation!(Cleaner, "a znode was removed that was not due: {text}")
         } else {
-            broken!(Answers, "{text}")
+            violation!(Answers, "{text}")
         }
     }
 }

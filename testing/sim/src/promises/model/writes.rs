@@ -10,9 +10,9 @@ use ostler_wire::multi::{OpResult, WriteOp};
 use ostler_wire::put_back::{self, Act, Step};
 use ostler_wire::{AclEntry, Create, CreateForm, Limits, OpCode, Request, Response};
 
-use super::Rules;
+use super::ModelSettings;
 use super::access::{ADMIN, CREATE, DELETE, READ, WRITE, allows, stored, stored_before};
-use super::znodes::{CONFIG, Lasts, Moment, New, Znode, Znodes};
+use super::znodes::{CONFIG, Lifetime, New, TransactionTime, Znode, Znodes};
 
 pub(super) const MARSHALLING_ERROR: i32 = -5;
 const UNIMPLEMENTED: i32 = -6;
@@ -38,8 +38,8 @@ pub(crate) type Answer = Result<Response, i32>;
 pub(super) struct Writer<'a> {
     pub(super) session: SessionId,
     pub(super) who: &'a [AuthId],
-    pub(super) at: Moment,
-    pub(super) rules: Rules,
+    pub(super) at: TransactionTime,
+    pub(super) rules: ModelSettings,
 }
 
 /// A write that is being applied.
@@ -259,8 +259,8 @@ impl Transaction<'_> {
                     return Err(UNIMPLEMENTED);
                 }
                 let lasts = match *kind {
-                    NodeKind::Plain => Lasts::Plain,
-                    NodeKind::Container => Lasts::Container,
+                    NodeKind::Plain => Lifetime::Plain,
+                    NodeKind::Container => Lifetime::Container,
                     NodeKind::Ttl(ttl_ms) => ttl(ttl_ms)?,
                 };
                 let acl = stored_before(acl)?;
@@ -272,13 +272,13 @@ impl Transaction<'_> {
                 if parent.stat.ephemeral_owner != SessionId::NONE {
                     return Err(NO_CHILDREN_FOR_EPHEMERALS);
                 }
-                self.has_room(path, 1, data.map_or(0, <[u8]>::len) as i64)?;
+                self.has_capacity(path, 1, data.map_or(0, <[u8]>::len) as i64)?;
                 self.znodes.create(path, New { data: *data, acl, lasts, owner: SessionId::NONE }, at);
                 self.znodes.edit(path, at, |znode| {
                     (znode.stat.version, znode.stat.aversion) = (*version, *aversion);
                     znode.stat.ctime = *ctime;
                     // Containers and TTL znodes count as written now.
-                    if lasts == Lasts::Plain {
+                    if lasts == Lifetime::Plain {
                         znode.stat.mtime = *mtime;
                     }
                 });
@@ -331,7 +331,7 @@ impl Transaction<'_> {
         if self.by.rules.skips_acl || allows(&znode.acl, wanted, self.by.who) { Ok(()) } else { Err(NO_AUTH) }
     }
 
-    fn has_room(&self, path: &str, count: i64, bytes: i64) -> Result<(), i32> {
+    fn has_capacity(&self, path: &str, count: i64, bytes: i64) -> Result<(), i32> {
         let is_over = self.by.rules.enforces_quota && self.znodes.is_over_quota(path, count, bytes);
         if is_over { Err(QUOTA_EXCEEDED) } else { Ok(()) }
     }
@@ -358,11 +358,11 @@ impl Transaction<'_> {
             CreateForm::Ttl(ttl_ms) if has_ttl => (ttl(ttl_ms)?, SessionId::NONE),
             CreateForm::Ttl(_) => return Err(BAD_ARGUMENTS),
             _ if has_ttl => return Err(BAD_ARGUMENTS),
-            CreateForm::Container => (Lasts::Container, SessionId::NONE),
+            CreateForm::Container => (Lifetime::Container, SessionId::NONE),
             CreateForm::Create | CreateForm::Create2 if EPHEMERAL.contains(&flags) => {
-                (Lasts::Plain, self.by.session)
+                (Lifetime::Plain, self.by.session)
             }
-            CreateForm::Create | CreateForm::Create2 => (Lasts::Plain, SessionId::NONE),
+            CreateForm::Create | CreateForm::Create2 => (Lifetime::Plain, SessionId::NONE),
         };
         let parent_path = before_slash(&create.path)?;
         let acl = stored(create.acl.as_deref(), self.by.who, self.by.rules.level)?;
@@ -380,7 +380,7 @@ impl Transaction<'_> {
         if parent.stat.ephemeral_owner != SessionId::NONE {
             return Err(NO_CHILDREN_FOR_EPHEMERALS);
         }
-        self.has_room(&path, 1, create.data.map_or(0, <[u8]>::len) as i64)?;
+        self.has_capacity(&path, 1, create.data.map_or(0, <[u8]>::len) as i64)?;
         let stat = self.znodes.create(&path, New { data: create.data, acl, lasts, owner }, self.by.at);
         Ok((path, stat))
     }
@@ -441,7 +441,7 @@ impl Transaction<'_> {
         let znode = self.there(path)?;
         self.permit(znode, WRITE)?;
         let growth = data.map_or(0, <[u8]>::len) as i64 - znode.bytes().len() as i64;
-        self.has_room(path, 0, growth)?;
+        self.has_capacity(path, 0, growth)?;
         has_version(version, znode.stat.version)?;
         Ok(self.znodes.set(path, data, self.by.at))
     }
@@ -459,8 +459,8 @@ impl Transaction<'_> {
     }
 }
 
-fn ttl(ttl_ms: i64) -> Result<Lasts, i32> {
-    if (1..=LONGEST_TTL_MS).contains(&ttl_ms) { Ok(Lasts::Ttl(ttl_ms)) } else { Err(BAD_ARGUMENTS) }
+fn ttl(ttl_ms: i64) -> Result<Lifetime, i32> {
+    if (1..=LONGEST_TTL_MS).contains(&ttl_ms) { Ok(Lifetime::Ttl(ttl_ms)) } else { Err(BAD_ARGUMENTS) }
 }
 
 /// Returns whether a path is a system znode.

@@ -8,9 +8,9 @@ use ostler_node::{CoreTurns, Durable};
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
 use ostler_types::{NodeId, SessionId};
 
-use crate::faults::{Kind, Moment};
-use crate::promises::Verdict;
-use crate::server::{Mail, Server, known, lease_us};
+use crate::faults::{Kind, Trigger};
+use crate::promises::CheckResult;
+use crate::server::{CoreMessage, Server, known, lease_us};
 use crate::world::{Event, World};
 use crate::{Micros, Plant, Scenario};
 
@@ -23,21 +23,21 @@ const SETTLED_US: Micros = 5_000_000;
 const SLACK_US: Micros = 20_000;
 /// Time that a server needs to learn the other clocks after a pause, a start, a partition or a change of voters
 /// (invariant 14).
-const DEAF_US: Micros = 2_000_000;
+const CLOCK_SYNC_US: Micros = 2_000_000;
 /// Percentage of the core's iterations that run inline on another thread.
-const VISITORS: u64 = 30;
+const INLINE_PERCENT: u64 = 30;
 /// Interval for rechecking a full disk.
 const FULL_US: Micros = 500_000;
 
 impl World {
     /// Sends a message to a core's channel.
-    pub(crate) fn mail(&mut self, server: usize, mail: Mail) {
+    pub(crate) fn send_to_core(&mut self, server: usize, message: CoreMessage) {
         let at = self.now + self.random.below(60) + self.faults.lateness();
-        let life = self.servers[server].life;
+        let incarnation = self.servers[server].incarnation;
         let Some(process) = &mut self.servers[server].process else { return };
-        process.mail.push_back(mail);
+        process.messages.push_back(message);
         if let Some(at) = process.next_turn.plan(at) {
-            self.at_time(at, Event::CoreTurn { server, life });
+            self.at_time(at, Event::CoreTurn { server, incarnation });
         }
     }
 
@@ -54,10 +54,10 @@ impl World {
         }
         self.promises.lease.turn(server, now, at);
         // The thread that produces an event may run the core inline.
-        let is_visitor = !process.mail.is_empty() && self.random.chance(VISITORS);
-        let first = CoreTurns::events(is_visitor).min(process.mail.len());
-        for mail in process.mail.drain(..first).collect::<Vec<_>>() {
-            if let Err(error) = self.open_mail(server, mail, now) {
+        let is_inline = !process.messages.is_empty() && self.random.chance(INLINE_PERCENT);
+        let first = CoreTurns::events(is_inline).min(process.messages.len());
+        for message in process.messages.drain(..first).collect::<Vec<_>>() {
+            if let Err(error) = self.handle_message(server, message, now) {
                 return self.core_stopped(server, &error);
             }
             if self.servers[server].process.is_none() {
@@ -65,14 +65,14 @@ impl World {
             }
         }
         let process = self.servers[server].process.as_mut().expect("the process is running");
-        let is_tick = process.turns.tick(&mut process.core, is_visitor, now);
+        let is_tick = process.turns.tick(&mut process.core, is_inline, now);
         if is_tick {
             process.core.judge_memory(is_short, now);
             process.gate.set_memory(!is_short && process.core.short_of_memory().is_none());
-            process.core.judge_disk(!process.gate.has_room(), now);
+            process.core.judge_disk(!process.gate.has_capacity(), now);
             process.gate.set_quorum_full(process.core.full_voter_in_quorum().is_some());
         }
-        if let Err(error) = self.advance_core(server, is_visitor, now, wall_ms) {
+        if let Err(error) = self.advance_core(server, is_inline, now, wall_ms) {
             return self.core_stopped(server, &error);
         }
         let process = self.servers[server].process.as_mut().expect("the process is running");
@@ -91,11 +91,11 @@ impl World {
         if is_tick {
             self.watch_membership(server);
         }
-        let Server { clock, life, process, .. } = &mut self.servers[server];
-        let (Some(process), life) = (process, *life) else { return };
-        let deadline = if process.mail.is_empty() { process.turns.next(&process.core, now) } else { 0 };
+        let Server { clock, incarnation, process, .. } = &mut self.servers[server];
+        let (Some(process), incarnation) = (process, *incarnation) else { return };
+        let deadline = if process.messages.is_empty() { process.turns.next(&process.core, now) } else { 0 };
         if let Some(next) = process.next_turn.plan_timer(deadline, clock, at) {
-            self.at_time(next, Event::CoreTurn { server, life });
+            self.at_time(next, Event::CoreTurn { server, incarnation });
         }
     }
 
@@ -103,8 +103,8 @@ impl World {
     fn watch_membership(&mut self, server: usize) {
         let Some(process) = &mut self.servers[server].process else { return };
         let pending = process.state.read().membership().pending.as_ref().map(|pending| pending.begun);
-        process.is_roster_stale |= std::mem::replace(&mut process.pending, pending) != pending;
-        if std::mem::take(&mut process.is_roster_stale) {
+        process.is_membership_stale |= std::mem::replace(&mut process.pending, pending) != pending;
+        if std::mem::take(&mut process.is_membership_stale) {
             self.retarget(server);
         }
     }
@@ -120,16 +120,16 @@ impl World {
         is_over
     }
 
-    fn open_mail(&mut self, server: usize, mail: Mail, now: u64) -> Result<(), CoreError> {
+    fn handle_message(&mut self, server: usize, message: CoreMessage, now: u64) -> Result<(), CoreError> {
         let id_of = |world: &World, peer: usize| world.servers[peer].id;
-        let id = if let Mail::LinkUp { peer, .. } = &mail { id_of(self, *peer) } else { 0 };
+        let id = if let CoreMessage::LinkUp { peer, .. } = &message { id_of(self, *peer) } else { 0 };
         let process = self.servers[server].process.as_mut().expect("the process is running");
         let core = &mut process.core;
-        match mail {
-            Mail::Frontend(requests) => core.receive(requests, now),
-            Mail::Persisted(number) => core.persisted(number),
-            Mail::Frame { node, bytes } => core.frame(NodeId(node), bytes, now)?,
-            Mail::LinkUp { peer, node, link, not_member } => {
+        match message {
+            CoreMessage::Frontend(requests) => core.receive(requests, now),
+            CoreMessage::Persisted(number) => core.persisted(number),
+            CoreMessage::Frame { node, bytes } => core.frame(NodeId(node), bytes, now)?,
+            CoreMessage::LinkUp { peer, node, link, not_member } => {
                 process.links.insert(node, (peer, link));
                 process.rejoin.is_here(id.into());
                 core.link_up(NodeId(node), id.into(), PEER_VERSION, now);
@@ -137,29 +137,29 @@ impl World {
                     core.told_not_member(index);
                 }
             }
-            Mail::LinkDown { peer } => {
+            CoreMessage::LinkDown { peer } => {
                 let nodes = process.links.iter().filter(|(_, (to, _))| *to == peer);
                 for node in nodes.map(|(&node, _)| node).collect::<Vec<_>>() {
                     process.links.remove(&node);
                     core.link_down(NodeId(node), false, now);
                 }
             }
-            Mail::Gone { node } => core.link_down(NodeId(node), true, now),
-            Mail::Unborn { server, node } => core.unborn(server.into(), NodeId(node), now),
-            Mail::Elsewhere { server: other, cluster } => {
+            CoreMessage::Gone { node } => core.link_down(NodeId(node), true, now),
+            CoreMessage::Unborn { server, node } => core.unborn(server.into(), NodeId(node), now),
+            CoreMessage::Elsewhere { server: other, cluster } => {
                 if let Some(why) = process.rejoin.is_elsewhere(other.into(), cluster, &core.status()) {
-                    self.give_up(server, &why);
+                    self.discard_data(server, &why);
                 }
             }
-            Mail::Unreachable { node } => core.unreachable(NodeId(node)),
-            Mail::SnapshotWritten(offer) => core.snapshot_written(offer),
-            Mail::SnapshotFailed => core.snapshot_failed(),
-            Mail::Fetched { index, state } => {
+            CoreMessage::Unreachable { node } => core.unreachable(NodeId(node)),
+            CoreMessage::SnapshotWritten(offer) => core.snapshot_written(offer),
+            CoreMessage::SnapshotFailed => core.snapshot_failed(),
+            CoreMessage::Fetched { index, state } => {
                 process.has_installed = true;
                 core.snapshot_fetched(index, state)?;
             }
-            Mail::FetchFailed(index) => core.fetch_failed(index),
-            Mail::HandOver => {
+            CoreMessage::FetchFailed(index) => core.fetch_failed(index),
+            CoreMessage::HandOver => {
                 core.hand_over();
             }
         }
@@ -171,7 +171,7 @@ impl World {
             CoreEffect::Send { node: NodeId(node), frame, must_deliver } => {
                 let process = self.servers[server].process.as_mut().expect("the process is running");
                 if frame.get(1) == Some(&REPORT) && !std::mem::replace(&mut process.has_reported, true) {
-                    self.moment(server, Moment::Report);
+                    self.trigger(server, Trigger::Report);
                 }
                 let is_forward = frame.get(1) == Some(&FORWARD);
                 match self.options.plant {
@@ -204,18 +204,18 @@ impl World {
             News::Leader { leader, .. } => {
                 self.outcome.leader_changes += 1;
                 match leader {
-                    None => self.moment(server, Moment::Orphan),
-                    Some(node) if node.0 == self.servers[server].node => self.moment(server, Moment::Lead),
-                    Some(_) => self.reaches(Some(server), "follows"),
+                    None => self.trigger(server, Trigger::Orphan),
+                    Some(node) if node.0 == self.servers[server].node => self.trigger(server, Trigger::Lead),
+                    Some(_) => self.record_step(Some(server), "follows"),
                 }
             }
             // The checkers read this from the log.
             News::SessionEnded(_) => {}
             News::Diverged { index, .. } => {
-                let verdict = self.judge_verdict(server, index);
+                let verdict = self.check_discard(server, index);
                 self.check(verdict);
                 self.rare("diverged servers stopped");
-                self.give_up(server, "its state differs from that of most servers");
+                self.discard_data(server, "its state differs from that of most servers");
             }
             News::PeerDiverged { .. } if self.faults.divergence.is_some() => {}
             News::PeerDiverged { .. } | News::BadFrame { .. } => {
@@ -224,17 +224,17 @@ impl World {
             News::Installed { .. } => {
                 self.outcome.installs += 1;
                 self.sessions_before_install(server);
-                self.roster_changes(server);
+                self.membership_changed(server);
             }
             News::Nodes(_) => {
                 self.promises.expiry.reports_may_end(self.now);
-                self.roster_changes(server);
-                self.moment(server, Moment::Members);
+                self.membership_changed(server);
+                self.trigger(server, Trigger::Members);
             }
             News::Removed if self.changes_members() => {
                 let process = self.servers[server].process.as_ref().expect("the process is running");
                 if let Some(why) = process.rejoin.removed() {
-                    self.give_up(server, &why);
+                    self.discard_data(server, &why);
                 }
             }
             News::Removed => self.fail(format!("server {} wrongly considers itself removed", server + 1)),
@@ -273,8 +273,8 @@ impl World {
         self.check(result);
     }
 
-    fn roster_changes(&mut self, server: usize) {
-        self.servers[server].process.as_mut().expect("the process is running").is_roster_stale = true;
+    fn membership_changed(&mut self, server: usize) {
+        self.servers[server].process.as_mut().expect("the process is running").is_membership_stale = true;
     }
 
     /// Returns whether servers may be removed from the membership in this run.
@@ -288,19 +288,22 @@ impl World {
     /// were not, the server can reach most voters.
     fn are_most_clocks_right(&mut self, server: usize) -> bool {
         let now = self.now;
-        let is_awake = |machine: &Server| machine.paused_until == 0 || machine.paused_until + DEAF_US < now;
+        let is_awake =
+            |machine: &Server| machine.paused_until == 0 || machine.paused_until + CLOCK_SYNC_US < now;
         if !is_awake(&self.servers[server]) {
             return false;
         }
         if self.servers.iter().all(|machine| machine.clock.is_right(now)) {
             return true;
         }
-        let settled = self.servers[server].process.as_ref().filter(|it| it.voters_since + DEAF_US < now);
+        let settled =
+            self.servers[server].process.as_ref().filter(|it| it.voters_since + CLOCK_SYNC_US < now);
         let voters = settled.map_or(&[][..], |process| &process.voters);
         let right = (0..self.servers.len()).filter(|&other| {
-            let is_cut = self.links.way(other, server).is_held_up(now.saturating_sub(DEAF_US));
+            let is_cut = self.links.path(other, server).is_held_up(now.saturating_sub(CLOCK_SYNC_US));
             let machine = &self.servers[other];
-            let is_there = machine.process.is_some() && machine.started + DEAF_US < now && is_awake(machine);
+            let is_there =
+                machine.process.is_some() && machine.started + CLOCK_SYNC_US < now && is_awake(machine);
             voters.contains(&machine.node) && machine.clock.is_right(now) && is_there && !is_cut
         });
         right.count() > voters.len() / 2
@@ -308,7 +311,7 @@ impl World {
 
     fn persist(&mut self, server: usize, mut round: Persist) {
         if !round.entries.is_empty() {
-            self.judge_writing(server);
+            self.check_single_cluster(server);
         }
         let node = self.servers[server].node;
         let entries: Vec<_> = round.entries.iter().map(known).collect();
@@ -323,13 +326,13 @@ impl World {
         self.check(written);
         for (entry, &(index, known)) in round.entries.iter().zip(&entries) {
             if let Some((stamp, expired)) =
-                self.promises.chronicle.written(index, known, (entry.kind, &entry.data[..]), self.now)
+                self.promises.model.written(index, known, (entry.kind, &entry.data[..]), self.now)
             {
                 let are_right = self.are_most_clocks_right(server);
                 let dated = self.promises.dates.proposed(stamp, are_right, self.now);
                 self.check(dated);
                 if !expired.is_empty() {
-                    self.moment(server, Moment::Expiry);
+                    self.trigger(server, Trigger::Expiry);
                 }
                 for session in expired {
                     self.promises.expiry.proposed(session, self.now);
@@ -339,7 +342,7 @@ impl World {
         if let Some(vote) = round.hard_state.map(|state| (state.term, state.vote.0)) {
             let process = self.servers[server].process.as_mut().expect("the process is running");
             if std::mem::replace(&mut process.voted, vote) != vote {
-                self.moment(server, Moment::Vote);
+                self.trigger(server, Trigger::Vote);
             }
         }
         let number = round.number;
@@ -350,14 +353,14 @@ impl World {
             self.send_late_frame(server, node, frame);
         }
         if self.options.plant == Some(Plant::AnsweredBeforeDurable) {
-            self.mail(server, Mail::Persisted(number));
+            self.send_to_core(server, CoreMessage::Persisted(number));
         }
         self.run_log(server);
     }
 
     /// Starts the log thread on all pending rounds.
     fn run_log(&mut self, server: usize) {
-        let Server { life, slow_disk: slow, stalled_until, .. } = self.servers[server];
+        let Server { incarnation, slow_disk: slow, stalled_until, .. } = self.servers[server];
         let process = self.servers[server].process.as_mut().expect("the process is running");
         if process.is_writing || process.rounds.are_written() {
             return;
@@ -369,14 +372,14 @@ impl World {
         if slow.0 > self.now {
             delay += slow.1;
         }
-        self.at_time((self.now + delay).max(stalled_until), Event::LogDone { server, life });
+        self.at_time((self.now + delay).max(stalled_until), Event::LogDone { server, incarnation });
     }
 
     pub(crate) fn log_done(&mut self, server: usize) {
-        let life = self.servers[server].life;
+        let incarnation = self.servers[server].incarnation;
         let stalled_until = self.servers[server].stalled_until;
         if stalled_until > self.now {
-            return self.at_time(stalled_until, Event::LogDone { server, life });
+            return self.at_time(stalled_until, Event::LogDone { server, incarnation });
         }
         let Server { disk, process, .. } = &mut self.servers[server];
         let process = process.as_mut().expect("the process is running");
@@ -394,7 +397,7 @@ impl World {
                     self.rare("full logs");
                     self.note(format_args!("s{} has no room for its log", server + 1));
                 }
-                return self.at(FULL_US, Event::LogDone { server, life });
+                return self.at(FULL_US, Event::LogDone { server, incarnation });
             }
             Err(error) => return self.disk_failed(server, &error.to_string()),
         };
@@ -407,28 +410,28 @@ impl World {
         if self.servers[server].process.is_none() {
             return;
         }
-        self.tell_durable(server, durable);
-        if self.lives(server, life) {
-            self.may_rehearse(server, if is_special { 500 } else { 1 });
+        self.notify_durable(server, durable);
+        if self.is_current_process(server, incarnation) {
+            self.may_try_power_cut(server, if is_special { 500 } else { 1 });
             self.run_log(server);
         }
     }
 
     /// Notifies the core and the other servers that rounds are durable. The process may crash in between.
-    fn tell_durable(&mut self, server: usize, durable: Durable) {
-        let life = self.servers[server].life;
+    fn notify_durable(&mut self, server: usize, durable: Durable) {
+        let incarnation = self.servers[server].incarnation;
         let world = RefCell::new(self);
         durable.tell(
             |number| {
                 let mut world = world.borrow_mut();
-                world.judge_disk(server, number);
+                world.check_disk(server, number);
                 if world.options.plant != Some(Plant::AnsweredBeforeDurable) {
-                    world.mail(server, Mail::Persisted(number));
+                    world.send_to_core(server, CoreMessage::Persisted(number));
                 }
             },
             |NodeId(node), frame| {
                 let mut world = world.borrow_mut();
-                if world.lives(server, life) && !world.ends_here(server) {
+                if world.is_current_process(server, incarnation) && !world.ends_here(server) {
                     world.send_late_frame(server, node, frame);
                 }
             },
@@ -436,7 +439,7 @@ impl World {
     }
 
     /// Reports the rounds up to `number` to the checkers as durable, if they would survive a power cut now.
-    fn judge_disk(&mut self, server: usize, number: u64) {
+    fn check_disk(&mut self, server: usize, number: u64) {
         let machine = &mut self.servers[server];
         let node = machine.node;
         // Quarantined data contains segments too.
@@ -457,32 +460,32 @@ impl World {
 
     /// Lets the log thread check the free disk space.
     pub(crate) fn watch_space(&mut self, server: usize) {
-        let life = self.servers[server].life;
+        let incarnation = self.servers[server].incarnation;
         let process = self.servers[server].process.as_mut().expect("the process is running");
-        let had_room = process.gate.has_room();
-        let has_room = process.watch_space();
+        let had_capacity = process.gate.has_capacity();
+        let has_capacity = process.watch_space();
         if self.servers[server].disk.crashed() {
             return self.disk_failed(server, "preparing a segment");
         }
-        if had_room != has_room {
-            let word = if has_room { "again" } else { "no" };
-            self.note(format_args!("s{} has {word} room: writes are let in: {has_room}", server + 1));
-            if !has_room {
-                self.moment(server, Moment::Full);
+        if had_capacity != has_capacity {
+            let word = if has_capacity { "again" } else { "no" };
+            self.note(format_args!("s{} has {word} room: writes are let in: {has_capacity}", server + 1));
+            if !has_capacity {
+                self.trigger(server, Trigger::Full);
                 self.rare("writes refused for want of room");
-                self.at(FULL_US, Event::SpaceLook { server, life });
+                self.at(FULL_US, Event::PollDiskSpace { server, incarnation });
             }
-        } else if !has_room {
-            self.at(FULL_US, Event::SpaceLook { server, life });
+        } else if !has_capacity {
+            self.at(FULL_US, Event::PollDiskSpace { server, incarnation });
         }
     }
 
     pub(crate) fn wake_frontend(&mut self, server: usize, frontend: usize) {
         let at = self.now + self.random.below(40) + self.faults.lateness();
-        let life = self.servers[server].life;
+        let incarnation = self.servers[server].incarnation;
         let Some(process) = &mut self.servers[server].process else { return };
         if let Some(at) = process.workers[frontend].next_turn.plan(at) {
-            self.at_time(at, Event::FrontendTurn { server, life, frontend });
+            self.at_time(at, Event::FrontendTurn { server, incarnation, frontend });
         }
     }
 
@@ -532,27 +535,29 @@ impl World {
             if self.options.plant == Some(Plant::ForgottenTouches) {
                 requests.touches.clear();
             }
-            self.mail(server, Mail::Frontend(requests));
+            self.send_to_core(server, CoreMessage::Frontend(requests));
         }
-        let Server { clock, life, process, .. } = &mut self.servers[server];
-        let (turn, life) =
-            (&mut process.as_mut().expect("the process is running").workers[frontend].next_turn, *life);
+        let Server { clock, incarnation, process, .. } = &mut self.servers[server];
+        let (turn, incarnation) = (
+            &mut process.as_mut().expect("the process is running").workers[frontend].next_turn,
+            *incarnation,
+        );
         let next =
             if is_busy { turn.plan(at + 20) } else { turn.plan_timer(deadline.max(now + 1), clock, at) };
         if let Some(next) = next {
-            self.at_time(next, Event::FrontendTurn { server, life, frontend });
+            self.at_time(next, Event::FrontendTurn { server, incarnation, frontend });
         }
     }
 
     /// Checks that an ended session is served only for as long as its server may be unaware of the end.
-    fn judge_service(&mut self, socket: usize) -> Verdict {
+    fn check_session_service(&mut self, socket: usize) -> CheckResult {
         let session = self.sockets[socket].session;
-        let judges = &mut self.promises;
+        let checkers = &mut self.promises;
         // Data that waited for the window may be of any age.
-        match judges.chronicle.sessions.get(&session) {
+        match checkers.model.sessions.get(&session) {
             Some(row) if !self.sockets[socket].was_choked => {
                 let lease = lease_us(row.timeout_ms, self.slowness);
-                judges.expiry.served(session, self.now, lease + SLACK_US)
+                checkers.expiry.served(session, self.now, lease + SLACK_US)
             }
             _ => Ok(()),
         }
@@ -584,7 +589,7 @@ impl World {
             // freshness checker covers reads.
             let has_paused = self.servers[server].paused_until + SLACK_US > self.now;
             if !has_paused || closed.is_none() {
-                let result = self.judge_service(socket);
+                let result = self.check_session_service(socket);
                 self.check(result);
             }
             self.server_sends(socket, bytes);
@@ -593,7 +598,7 @@ impl World {
             let client = self.sockets[socket].client;
             self.note(format_args!("s{} closes c{client}: {:?}", server + 1, closed.end));
             self.server_closes(socket);
-            self.reaches(Some(server), "closes");
+            self.record_step(Some(server), "closes");
             let steady_since = (!self.changes_members()).then(|| self.steady_since());
             let is_rude = closed.end == ConnectionEnd::NotReading && self.sockets[socket].is_choked;
             // A server with a full disk refuses new sessions.
@@ -602,7 +607,7 @@ impl World {
                 let result = self.promises.connections.closed(closed.end, self.now, steady_since);
                 self.check(result);
             }
-            let session = closed.session.and_then(|session| self.promises.chronicle.sessions.get(&session));
+            let session = closed.session.and_then(|session| self.promises.model.sessions.get(&session));
             let process = self.servers[server].process.as_ref().expect("the process is running");
             let has_installed = process.has_installed;
             // The session's end may be in a partly applied entry, which the checkers have not seen yet.

@@ -19,7 +19,7 @@ pub(crate) struct Znode {
     pub(crate) data: Option<Bytes>,
     pub(crate) stat: Stat,
     pub(crate) acl: Rc<[Acl]>,
-    pub(crate) lasts: Lasts,
+    pub(crate) lasts: Lifetime,
     /// Number of children ever created: the counter for sequential names.
     pub(crate) created: i32,
     /// The transaction that restored the child counter of a znode that never had children. The Stat does not show it.
@@ -31,7 +31,7 @@ pub(crate) struct Znode {
 
 /// The lifetime of a znode that no client deletes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lasts {
+pub(crate) enum Lifetime {
     /// Persistent, or as long as its session.
     Plain,
     /// As long as it has children, if it has had any.
@@ -42,7 +42,7 @@ pub(crate) enum Lasts {
 
 /// The time of a transaction.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct TransactionTime {
     pub(crate) zxid: i64,
     /// Wall time.
     pub(crate) time_ms: i64,
@@ -54,7 +54,7 @@ pub(crate) struct Moment {
 pub(super) struct New<'a> {
     pub(super) data: Option<&'a [u8]>,
     pub(super) acl: Vec<Acl>,
-    pub(super) lasts: Lasts,
+    pub(super) lasts: Lifetime,
     /// The owning session of an ephemeral.
     pub(super) owner: SessionId,
 }
@@ -71,20 +71,20 @@ impl Znode {
             return None;
         }
         match self.lasts {
-            Lasts::Container if self.created != 0 => Some(self.emptied_ms),
-            Lasts::Container if never_used_ms > 0 => Some(self.written_ms + never_used_ms + 1),
-            Lasts::Ttl(ttl) => Some(self.emptied_ms.max(self.written_ms + ttl + 1)),
-            Lasts::Container | Lasts::Plain => None,
+            Lifetime::Container if self.created != 0 => Some(self.emptied_ms),
+            Lifetime::Container if never_used_ms > 0 => Some(self.written_ms + never_used_ms + 1),
+            Lifetime::Ttl(ttl) => Some(self.emptied_ms.max(self.written_ms + ttl + 1)),
+            Lifetime::Container | Lifetime::Plain => None,
         }
     }
 
     /// Returns the lifetime after the last write, if the znode has no children and a limited lifetime.
     pub(crate) fn lasts_ms(&self, never_used_ms: i64) -> Option<i64> {
         match self.lasts {
-            Lasts::Ttl(ttl_ms) => Some(ttl_ms),
-            Lasts::Container if self.created != 0 => Some(0),
-            Lasts::Container if never_used_ms > 0 => Some(never_used_ms),
-            Lasts::Container | Lasts::Plain => None,
+            Lifetime::Ttl(ttl_ms) => Some(ttl_ms),
+            Lifetime::Container if self.created != 0 => Some(0),
+            Lifetime::Container if never_used_ms > 0 => Some(never_used_ms),
+            Lifetime::Container | Lifetime::Plain => None,
         }
     }
 
@@ -101,7 +101,7 @@ pub(crate) type Change = (EventType, String);
 
 /// A change, and the ACL that decides which clients get the event.
 #[derive(Clone, Debug)]
-pub(crate) struct Told {
+pub(crate) struct VisibleChange {
     pub(crate) change: Change,
     pub(crate) acl: Rc<[Acl]>,
 }
@@ -112,7 +112,7 @@ pub(crate) struct Znodes {
     paths: BTreeMap<String, BTreeMap<i64, Option<Znode>>>,
     /// The earlier state of all paths that the present transaction has touched.
     undo: Vec<(String, Option<Option<Znode>>)>,
-    changes: Vec<Told>,
+    changes: Vec<VisibleChange>,
 }
 
 pub(super) fn parent_of(path: &str) -> Option<&str> {
@@ -139,7 +139,7 @@ impl Default for Znodes {
                 data: Some(Bytes::new()),
                 stat: Stat { aversion, ..Stat::default() },
                 acl: acl.clone(),
-                lasts: Lasts::Plain,
+                lasts: Lifetime::Plain,
                 created: 0,
                 written_ms: 0,
                 emptied_ms: 0,
@@ -189,7 +189,7 @@ impl Znodes {
         owned.map(|(path, _)| path.to_owned()).collect()
     }
 
-    pub(crate) fn take_changes(&mut self) -> Vec<Told> {
+    pub(crate) fn take_changes(&mut self) -> Vec<VisibleChange> {
         self.undo.clear();
         std::mem::take(&mut self.changes)
     }
@@ -222,7 +222,7 @@ impl Znodes {
     }
 
     /// Creates a znode whose parent exists. Returns its Stat.
-    pub(super) fn create(&mut self, path: &str, new: New<'_>, at: Moment) -> Stat {
+    pub(super) fn create(&mut self, path: &str, new: New<'_>, at: TransactionTime) -> Stat {
         let parent_path = parent_of(path).expect("it is not the root").to_owned();
         let mut parent = self.now(&parent_path).expect("a child has a parent").clone();
         let (zxid, acl): (_, Rc<[Acl]>) = (Zxid(at.zxid), new.acl.into());
@@ -260,14 +260,14 @@ impl Znodes {
     }
 
     /// Deletes an existing, childless znode other than the root.
-    pub(crate) fn remove(&mut self, path: &str, at: Moment) {
+    pub(crate) fn remove(&mut self, path: &str, at: TransactionTime) {
         let parent_path = self.remove_quietly(path, at);
         let parents = self.now(&parent_path).expect("a child has a parent").acl.clone();
         self.tell(EventType::NodeChildrenChanged, &parent_path, parents);
     }
 
     /// Like `remove`, without an event for the parent. Returns the parent's path.
-    pub(super) fn remove_quietly(&mut self, path: &str, at: Moment) -> String {
+    pub(super) fn remove_quietly(&mut self, path: &str, at: TransactionTime) -> String {
         let parent_path = parent_of(path).expect("it is not the root").to_owned();
         let gone = self.now(path).expect("the znode exists");
         let (acl, length) = (gone.acl.clone(), gone.bytes().len() as i64);
@@ -283,7 +283,7 @@ impl Znodes {
     }
 
     /// Replaces the data of an existing znode. Returns its Stat.
-    pub(super) fn set(&mut self, path: &str, data: Option<&[u8]>, at: Moment) -> Stat {
+    pub(super) fn set(&mut self, path: &str, data: Option<&[u8]>, at: TransactionTime) -> Stat {
         let mut znode = self.now(path).expect("the znode exists").clone();
         let growth = data.map_or(0, <[u8]>::len) as i64 - znode.bytes().len() as i64;
         znode.data = data.map(Bytes::copy_from_slice);
@@ -300,7 +300,7 @@ impl Znodes {
     }
 
     /// Changes an existing znode without a watch event. Returns its Stat.
-    pub(super) fn edit(&mut self, path: &str, at: Moment, change: impl FnOnce(&mut Znode)) -> Stat {
+    pub(super) fn edit(&mut self, path: &str, at: TransactionTime, change: impl FnOnce(&mut Znode)) -> Stat {
         let mut znode = self.now(path).expect("the znode exists").clone();
         change(&mut znode);
         let stat = znode.stat;
@@ -309,7 +309,7 @@ impl Znodes {
     }
 
     /// Writes the config znode. Its version never changes.
-    pub(super) fn set_config(&mut self, text: String, at: Moment) {
+    pub(super) fn set_config(&mut self, text: String, at: TransactionTime) {
         let mut znode = self.now(CONFIG).expect("it cannot be deleted").clone();
         znode.stat.data_length = text.len() as i32;
         znode.data = Some(text.into());
@@ -320,7 +320,7 @@ impl Znodes {
     }
 
     fn tell(&mut self, event: EventType, path: &str, acl: Rc<[Acl]>) {
-        self.changes.push(Told { change: (event, path.to_owned()), acl });
+        self.changes.push(VisibleChange { change: (event, path.to_owned()), acl });
     }
 
     /// Returns whether the cleaner may remove a znode that was created and last written at these zxids.
@@ -333,7 +333,7 @@ impl Znodes {
     ) -> bool {
         self.now(path).is_some_and(|znode| {
             let is_due = |since| {
-                matches!(znode.lasts, Lasts::Container if znode.created != 0) || since <= age_clock_ms
+                matches!(znode.lasts, Lifetime::Container if znode.created != 0) || since <= age_clock_ms
             };
             (znode.stat.czxid.0, znode.stat.mzxid.0) == (czxid, mzxid)
                 && znode.due_since(never_used_ms).is_some_and(is_due)

@@ -11,7 +11,7 @@ use crate::{Micros, Random};
 
 named! {
     /// A server event that can trigger a fault.
-    Moment {
+    Trigger {
         /// The process has restarted with existing data.
         Start = "start",
         /// A link to another server is established.
@@ -47,39 +47,39 @@ named! {
 
 /// A fault that waits for a trigger. `Display` gives its command-line form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Aim {
+pub struct TriggeredFault {
     pub kind: Kind,
-    pub moment: Moment,
+    pub trigger: Trigger,
     /// Occurrences of the trigger to skip, on any server.
     pub passed: u32,
     /// Delay between the trigger and the fault.
     pub delay: Micros,
 }
 
-impl fmt::Display for Aim {
+impl fmt::Display for TriggeredFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Aim { kind, moment, passed, delay } = self;
-        write!(f, "{kind}@{moment}.{passed}+{delay}")
+        let TriggeredFault { kind, trigger, passed, delay } = self;
+        write!(f, "{kind}@{trigger}.{passed}+{delay}")
     }
 }
 
-impl FromStr for Aim {
+impl FromStr for TriggeredFault {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Aim, String> {
+    fn from_str(text: &str) -> Result<TriggeredFault, String> {
         let form = || {
             "expected FAULT@TRIGGER.N+US; crash@vote.0+150 is a crash 150 us after the first vote".to_owned()
         };
         let (kind, rest) = text.split_once('@').ok_or_else(form)?;
-        let (moment, rest) = rest.split_once('.').ok_or_else(form)?;
+        let (trigger, rest) = rest.split_once('.').ok_or_else(form)?;
         let (passed, delay) = rest.split_once('+').ok_or_else(form)?;
         let kind: Kind = kind.parse().map_err(|others| format!("unknown fault {kind}; {others}"))?;
         if !kind.may_wait() {
             return Err(format!("{kind} cannot wait for a trigger"));
         }
-        Ok(Aim {
+        Ok(TriggeredFault {
             kind,
-            moment: moment.parse().map_err(|others| format!("unknown trigger {moment}; {others}"))?,
+            trigger: trigger.parse().map_err(|others| format!("unknown trigger {trigger}; {others}"))?,
             passed: passed.parse().map_err(|_| form())?,
             delay: delay.parse().map_err(|_| form())?,
         })
@@ -118,25 +118,25 @@ impl Kind {
 /// Upper bounds for the delay after a trigger. An fsync takes 0.2 to 3 ms, and a message half of that.
 pub(super) const DELAYS: [Micros; 4] = [200, 3_000, 50_000, 1_000_000];
 
-impl Aim {
+impl TriggeredFault {
     /// Draws a trigger and a delay for a fault of this kind.
-    pub(crate) fn draw(kind: Kind, random: &mut Random) -> Aim {
-        let moment = random.pick(Moment::ALL);
+    pub(crate) fn draw(kind: Kind, random: &mut Random) -> TriggeredFault {
+        let trigger = random.pick(Trigger::ALL);
         let longest = random.pick(&DELAYS);
-        Aim { kind, moment, passed: random.below(4) as u32, delay: random.below(longest) }
+        TriggeredFault { kind, trigger, passed: random.below(4) as u32, delay: random.below(longest) }
     }
 }
 
 impl World {
     /// Fires a trigger on a server, and schedules the faults that waited for it.
-    pub(crate) fn moment(&mut self, server: usize, moment: Moment) {
-        self.reaches(Some(server), moment.name());
+    pub(crate) fn trigger(&mut self, server: usize, trigger: Trigger) {
+        self.record_step(Some(server), trigger.name());
         let mut due = Vec::new();
         self.faults.waiting.retain_mut(|(aim, left)| {
-            let is_due = aim.moment == moment && *left == 0;
+            let is_due = aim.trigger == trigger && *left == 0;
             if is_due {
                 due.push(*aim);
-            } else if aim.moment == moment {
+            } else if aim.trigger == trigger {
                 *left -= 1;
             }
             !is_due
@@ -147,11 +147,11 @@ impl World {
     }
 
     /// Injects a triggered fault, if it is still possible.
-    pub(super) fn aimed(&mut self, aim: Aim, server: usize) {
-        if self.is_calm || !self.is_delicate_over() {
+    pub(super) fn aimed(&mut self, aim: TriggeredFault, server: usize) {
+        if self.is_calm || !self.is_disk_verified() {
             return;
         }
-        if self.strike(aim.kind, Some(server)) {
+        if self.inject_on(aim.kind, Some(server)) {
             self.note(format_args!("that was {aim}"));
         }
     }
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_fault_that_waits_is_read_back() {
-        let aim = Aim { kind: Kind::Crash, moment: Moment::Vote, passed: 2, delay: 150 };
+        let aim = TriggeredFault { kind: Kind::Crash, trigger: Trigger::Vote, passed: 2, delay: 150 };
         assert_eq!(aim.to_string(), "crash@vote.2+150");
         assert_eq!("crash@vote.2+150".parse(), Ok(aim));
         for (text, why) in [
@@ -174,7 +174,7 @@ mod tests {
             ("crash@noon.0+1", "valid values: start"),
             ("storm@vote.0+1", "cannot wait"),
         ] {
-            let refusal = text.parse::<Aim>().unwrap_err();
+            let refusal = text.parse::<TriggeredFault>().unwrap_err();
             assert!(refusal.contains(why), "{text}: {refusal}");
         }
     }

@@ -13,21 +13,21 @@ use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
 
 use crate::Promise;
-use crate::faults::Moment;
-use crate::promises::Broken;
-use crate::server::{FOUNDED_MS, Mail, Server};
+use crate::faults::Trigger;
+use crate::promises::Violation;
+use crate::server::{BOOTSTRAP_MS, CoreMessage, Server};
 use crate::world::{Event, World};
 use crate::{Micros, Random};
 
 /// Interval between the discovery messages of an uninitialized server.
-const INTRODUCE_US: Micros = 100_000;
+const DISCOVERY_US: Micros = 100_000;
 /// Percentage of starts and of bootstraps in which the process crashes during one of its first disk operations.
-const ENDS_AT_START: u64 = 10;
-const ENDS_AT_BIRTH: u64 = 40;
+const CRASH_AT_START_PERCENT: u64 = 10;
+const CRASH_AT_BOOTSTRAP_PERCENT: u64 = 40;
 const OPERATIONS: u64 = 60;
 
 /// A running server that has not joined a cluster yet.
-pub(crate) struct Newborn {
+pub(crate) struct Discovering {
     unborn: Unborn,
     nursery: Nursery,
     /// The state that it reports to other servers.
@@ -35,13 +35,13 @@ pub(crate) struct Newborn {
 }
 
 /// Startup hooks of a server that has only its disk so far.
-pub(crate) struct Starting<'a> {
+pub(crate) struct SimStartup<'a> {
     pub(crate) home: &'a Home,
     pub(crate) random: &'a mut Random,
     pub(crate) at: Micros,
 }
 
-impl Host for Starting<'_> {
+impl Host for SimStartup<'_> {
     type Data = Recovered;
     type Error = DataError;
 
@@ -72,23 +72,23 @@ impl Server {
     /// Recovers the data on this server's disk, if there is any.
     fn look(&self, random: &mut Random, at: Micros) -> Result<Start<Recovered>, DataError> {
         let home = self.home();
-        home.start(&mut Starting { home: &home, random, at })
+        home.start(&mut SimStartup { home: &home, random, at })
     }
 
     fn caller(&self) -> Caller {
-        let newborn = self.newborn.as_ref();
+        let discovering = self.discovering.as_ref();
         Caller {
             server: self.id.into(),
             node: self.node,
-            cluster_id: newborn.is_none().then_some(self.cluster),
-            says: newborn.map(|newborn| newborn.says.clone()).unwrap_or_default(),
+            cluster_id: discovering.is_none().then_some(self.cluster),
+            says: discovering.map(|discovering| discovering.says.clone()).unwrap_or_default(),
         }
     }
 
     /// Handles a discovery message from another server while this one is uninitialized.
-    fn hears(&mut self, caller: Caller, standing: Option<Standing>, at: Micros) -> Option<Birth> {
+    fn handle_discovery(&mut self, caller: Caller, standing: Option<Standing>, at: Micros) -> Option<Birth> {
         let now = self.clock.now(at);
-        self.newborn.as_mut()?.nursery.heard(caller, standing, now)
+        self.discovering.as_mut()?.nursery.heard(caller, standing, now)
     }
 }
 
@@ -99,7 +99,7 @@ impl World {
             return;
         }
         self.begin_server(server);
-        let ends = self.may_end_at(server, ENDS_AT_START);
+        let ends = self.may_end_at(server, CRASH_AT_START_PERCENT);
         let machine = &mut self.servers[server];
         let found = machine.look(&mut self.random, self.now);
         if ends && !machine.disk.crashed() {
@@ -113,13 +113,13 @@ impl World {
                         .fail(format!("server {} starts as {is}, and was node {was:016x}", server + 1));
                 }
                 machine.cluster = is.cluster_id;
-                if std::mem::take(&mut machine.is_unborn) && data.log_tail.snapshot.0 == 1 {
+                if std::mem::take(&mut machine.is_uninitialized) && data.log_tail.snapshot.0 == 1 {
                     // The process had crashed in the last step of its bootstrap.
-                    self.has_founded(is.cluster_id, &[]);
+                    self.record_bootstrap(is.cluster_id, &[]);
                 }
                 self.run(server, data);
             }
-            Ok(Start::Unborn(unborn)) => self.begin_to_introduce(server, unborn),
+            Ok(Start::Unborn(unborn)) => self.start_discovery(server, unborn),
             Err(error) => self.does_not_start(server, &error.to_string()),
         }
     }
@@ -134,18 +134,18 @@ impl World {
         ends
     }
 
-    fn begin_to_introduce(&mut self, server: usize, unborn: Unborn) {
+    fn start_discovery(&mut self, server: usize, unborn: Unborn) {
         match &unborn.past {
             Past::Lost(why) if self.servers[server].damaged.is_none() => {
                 let why =
                     format!("server {} cannot use its data, although it is not corrupt: {why}", server + 1);
-                return self.fail(Broken::new(Promise::Durable, why));
+                return self.fail(Violation::new(Promise::Durable, why));
             }
             Past::Lost(why) => {
                 self.note(format_args!("s{} cannot use its data: {why}", server + 1));
                 self.rare("servers that began again after a loss");
-                if self.faults.delicate == Some(server) {
-                    self.faults.delicate = None;
+                if self.faults.unverified_disk == Some(server) {
+                    self.faults.unverified_disk = None;
                 }
                 // The ensemble continues without the old node.
                 self.trouble(self.now);
@@ -153,79 +153,79 @@ impl World {
             _ => self.note(format_args!("s{} starts with an empty disk", server + 1)),
         }
         let machine = &mut self.servers[server];
-        (machine.node, machine.is_unborn) = (unborn.node, true);
-        (machine.is_suspect, machine.is_rotten) = (false, false);
+        (machine.node, machine.is_uninitialized) = (unborn.node, true);
+        (machine.is_suspect, machine.has_corrupt_snapshot) = (false, false);
         let me: ServerId = machine.id.into();
         let servers: BTreeMap<ServerId, ServerSpec> =
             (1..=self.options.servers).chain([machine.id]).map(|id| (id.into(), line(id))).collect();
         let says = introduction(&servers, me, &unborn.past);
         let now = machine.clock.now(self.now);
         let nursery = Nursery::new((me, unborn.node), servers, unborn.past.clone(), now);
-        machine.newborn = Some(Newborn { unborn, nursery, says });
-        let life = machine.life;
-        self.at(0, Event::Introduce { server, life });
+        machine.discovering = Some(Discovering { unborn, nursery, says });
+        let incarnation = machine.incarnation;
+        self.at(0, Event::Discovery { server, incarnation });
     }
 
     /// Sends an uninitialized server's discovery messages, until it bootstraps or joins.
     pub(crate) fn introduce(&mut self, server: usize) {
         let machine = &mut self.servers[server];
-        let (id, node, life) = (machine.id, machine.node, machine.life);
+        let (id, node, incarnation) = (machine.id, machine.node, machine.incarnation);
         let (now, has_word) = (machine.clock.now(self.now), machine.home().has_word());
-        let newborn = machine.newborn.as_mut().expect("the server is uninitialized");
-        newborn.nursery.look(now, has_word);
-        newborn.says = newborn.nursery.introduction();
+        let discovering = machine.discovering.as_mut().expect("the server is uninitialized");
+        discovering.nursery.look(now, has_word);
+        discovering.says = discovering.nursery.introduction();
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
             if self.servers[peer].paused_until > self.now || self.is_blocked(server, peer) {
                 continue;
             }
             let (caller, at) = (self.servers[peer].caller(), self.now);
-            if self.servers[peer].newborn.is_some() {
+            if self.servers[peer].discovering.is_some() {
                 // Both sides exchange their state.
                 let own = self.servers[server].caller();
-                self.servers[peer].hears(own, None, at);
-                self.servers[server].hears(caller, None, at);
+                self.servers[peer].handle_discovery(own, None, at);
+                self.servers[server].handle_discovery(caller, None, at);
                 continue;
             }
             // A server refuses a second disk with the same server id.
-            let is_taken = self.links.way(server, peer).is_another(node);
+            let is_taken = self.links.path(server, peer).is_another(node);
             if self.servers[peer].process.is_none() || is_taken {
                 continue;
             }
-            self.mail(peer, Mail::Unborn { server: id, node });
+            self.send_to_core(peer, CoreMessage::Unborn { server: id, node });
             let standing = self.standing(peer, id, node, false);
-            if let Some(birth) = self.servers[server].hears(caller, Some(standing), at) {
-                return self.be_born(server, birth);
+            if let Some(birth) = self.servers[server].handle_discovery(caller, Some(standing), at) {
+                return self.initialize(server, birth);
             }
         }
-        let newborn = self.servers[server].newborn.as_ref().expect("the server is uninitialized");
-        let founded = newborn.nursery.found(&mut || self.random.number() | 1);
+        let discovering = self.servers[server].discovering.as_ref().expect("the server is uninitialized");
+        let founded = discovering.nursery.found(&mut || self.random.number() | 1);
         match founded {
-            Some(birth) => self.be_born(server, birth),
-            None => self.at(INTRODUCE_US, Event::Introduce { server, life }),
+            Some(birth) => self.initialize(server, birth),
+            None => self.at(DISCOVERY_US, Event::Discovery { server, incarnation }),
         }
     }
 
     /// Returns the membership status that the running server `there` reports for this server id and node.
-    pub(crate) fn standing(&self, there: usize, id: u8, node: u64, is_born: bool) -> Standing {
+    pub(crate) fn standing(&self, there: usize, id: u8, node: u64, is_initialized: bool) -> Standing {
         let process = self.servers[there].process.as_ref().expect("the process is running");
-        Standing::of(id.into(), NodeId(node), is_born, &process.state.read())
+        Standing::of(id.into(), NodeId(node), is_initialized, &process.state.read())
     }
 
     /// Initializes the data of a server that bootstraps or joins an ensemble. The process may crash midway.
-    fn be_born(&mut self, server: usize, birth: Birth) {
+    fn initialize(&mut self, server: usize, birth: Birth) {
         let (identity, members) = match birth {
             Birth::Founded(identity, members) => (identity, Some(members)),
             Birth::Joined(identity) => (identity, None),
         };
         let what = if members.is_some() { "founds an ensemble" } else { "joins" };
         let nodes: Vec<NodeId> = members.iter().flatten().filter_map(|(_, member)| member.node).collect();
-        let state = members.map(|members| Box::new(ostler_node::founded(members, 7, FOUNDED_MS)));
-        let has_founded = state.is_some();
-        let ends = self.may_end_at(server, ENDS_AT_BIRTH);
-        let Newborn { unborn, .. } =
-            self.servers[server].newborn.take().expect("the server is uninitialized");
+        let state = members.map(|members| Box::new(ostler_node::founded(members, 7, BOOTSTRAP_MS)));
+        let record_bootstrap = state.is_some();
+        let ends = self.may_end_at(server, CRASH_AT_BOOTSTRAP_PERCENT);
+        let Discovering { unborn, .. } =
+            self.servers[server].discovering.take().expect("the server is uninitialized");
         let home = self.servers[server].home();
-        let mut host = Starting { home: &home, random: &mut self.random, at: self.now };
+        let mut host = SimStartup { home: &home, random: &mut self.random, at: self.now };
         let born = home.begin_life(&mut host, unborn, identity, state);
         let machine = &mut self.servers[server];
         if machine.disk.crashed() {
@@ -240,21 +240,21 @@ impl World {
             Ok(data) => data,
             Err(error) => return self.does_not_start(server, &error.to_string()),
         };
-        (machine.cluster, machine.is_unborn) = (identity.cluster_id, false);
+        (machine.cluster, machine.is_uninitialized) = (identity.cluster_id, false);
         self.note(format_args!("s{} {what}", server + 1));
-        self.moment(server, Moment::Join);
-        if has_founded {
-            self.has_founded(identity.cluster_id, &nodes);
+        self.trigger(server, Trigger::Join);
+        if record_bootstrap {
+            self.record_bootstrap(identity.cluster_id, &nodes);
         } else {
             self.rare("servers that joined with an empty disk");
         }
         self.run(server, data);
-        if !self.is_calm && self.random.chance(ENDS_AT_START) {
+        if !self.is_calm && self.random.chance(CRASH_AT_START_PERCENT) {
             self.crash(server);
         }
     }
 
-    fn has_founded(&mut self, cluster: u64, members: &[NodeId]) {
+    fn record_bootstrap(&mut self, cluster: u64, members: &[NodeId]) {
         self.rare("ensembles founded by empty servers");
         if members.iter().any(|node| self.servers.iter().all(|server| server.node != node.0)) {
             self.rare("ensembles founded by a majority");
@@ -271,7 +271,7 @@ impl World {
     }
 
     /// Makes a running member discard its data. Its next start fetches everything from the other servers.
-    pub(crate) fn give_up(&mut self, server: usize, why: &str) {
+    pub(crate) fn discard_data(&mut self, server: usize, why: &str) {
         self.note(format_args!("s{} gives its data up: {why}", server + 1));
         self.rare("members that gave their data up");
         self.servers[server].damaged = Some(self.servers[server].node);
@@ -286,7 +286,7 @@ impl World {
 }
 
 /// Writes the marker file by which an operator declares that no server of the ensemble has ever had data.
-pub(crate) fn say_new(server: &Server) {
+pub(crate) fn declare_new_ensemble(server: &Server) {
     let home = server.home();
     let dir: &Path = &home.data_dir;
     home.disk.create_dir_all(dir).expect("a new disk can be used");

@@ -2,13 +2,13 @@
 
 use crate::faults::{Fault, Kind};
 use crate::promises::available::Loss;
-use crate::server::Mail;
+use crate::server::CoreMessage;
 use crate::world::{Event, World};
 use crate::{Micros, Scenario};
 
 const SECOND: Micros = 1_000_000;
 /// Interval for polling whether writes are accepted.
-const LOOK: Micros = 5_000;
+const POLL_US: Micros = 5_000;
 /// Downtime of the failed server.
 const AWAY: Micros = 3 * SECOND;
 
@@ -33,11 +33,11 @@ impl World {
         }
         let (mut gap, mut longest, end) = (0, 0, self.now + AWAY);
         while self.failure.is_none() && self.now < end {
-            gap = if self.takes_writes(lost, loss) { 0 } else { gap + LOOK };
+            gap = if self.takes_writes(lost, loss) { 0 } else { gap + POLL_US };
             longest = gap.max(longest);
-            self.run_until(self.now + LOOK);
+            self.run_until(self.now + POLL_US);
         }
-        let result = self.promises.available.judge(loss, self.options.servers, longest);
+        let result = self.promises.available.check(loss, self.options.servers, longest);
         self.check(result);
     }
 
@@ -96,7 +96,7 @@ impl World {
             }
             Loss::Disk => self.servers[leader].stalled_until = until,
             Loss::Stop => {
-                self.mail(leader, Mail::HandOver);
+                self.send_to_core(leader, CoreMessage::HandOver);
                 return None;
             }
         }

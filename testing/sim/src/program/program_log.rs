@@ -7,32 +7,32 @@ use ostler_client::{Error, Metrics, SessionId, Stat, State, Status, Succession, 
 use parking_lot::Mutex;
 
 use crate::Random;
-use crate::client::Mark;
+use crate::client::RequestTag;
 
 /// Range of connection numbers that each process of a program uses in its request tags.
 const CLIENTS_OF_A_PROCESS: u32 = 10_000;
 
 /// A request of a program.
 #[derive(Debug)]
-pub(crate) enum Asked {
+pub(crate) enum ProgramRequest {
     /// A write with this tag.
-    Write(Mark),
+    Write(RequestTag),
     /// A write with this tag, fenced by the lock.
-    FencedWrite(Mark),
+    FencedWrite(RequestTag),
     /// A delete. `own` is the path if no other client deletes or recreates the znode.
     Delete { own: Option<String> },
     /// A read. The tag gives its position among the writes.
-    Read(Mark),
+    Read(RequestTag),
     /// A close of the current or last session, if there is one.
     Close { session: Option<SessionId> },
 }
 
-impl Asked {
+impl ProgramRequest {
     /// Returns the tag that the request writes.
-    pub(crate) fn mark(&self) -> Option<Mark> {
+    pub(crate) fn mark(&self) -> Option<RequestTag> {
         match self {
-            Asked::Write(mark) | Asked::FencedWrite(mark) => Some(*mark),
-            Asked::Delete { .. } | Asked::Read(_) | Asked::Close { .. } => None,
+            ProgramRequest::Write(mark) | ProgramRequest::FencedWrite(mark) => Some(*mark),
+            ProgramRequest::Delete { .. } | ProgramRequest::Read(_) | ProgramRequest::Close { .. } => None,
         }
     }
 }
@@ -76,7 +76,7 @@ pub(crate) enum Note {
     Closes,
     /// The response to a request. `overtakes` is set if an earlier request is still pending, and `losses` counts the
     /// connections lost since the request was submitted.
-    Answered { asked: Asked, answer: Result<Answer, Error>, overtakes: bool, losses: u64 },
+    Answered { asked: ProgramRequest, answer: Result<Answer, Error>, overtakes: bool, losses: u64 },
     /// A watch is set. Transactions up to `since` do not fire it.
     Watches { id: u64, wait: Wait, path: String, since: i64 },
     /// A watch reports an event.
@@ -96,10 +96,10 @@ pub(crate) enum Note {
 }
 
 #[derive(Debug)]
-struct Papers {
+struct LogState {
     notes: Vec<Note>,
     seed: u64,
-    mark: Mark,
+    mark: RequestTag,
     watches: u64,
     /// The highest zxid in any response.
     shown: i64,
@@ -111,11 +111,11 @@ struct Papers {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Desk(Arc<Mutex<Papers>>);
+pub(crate) struct ProgramLog(Arc<Mutex<LogState>>);
 
 /// Guard that keeps the program from counting as idle.
 #[derive(Debug)]
-pub(super) struct Busy(Desk);
+pub(super) struct Busy(ProgramLog);
 
 impl Drop for Busy {
     fn drop(&mut self) {
@@ -123,11 +123,11 @@ impl Drop for Busy {
     }
 }
 
-impl Desk {
+impl ProgramLog {
     /// Creates the shared state for this process of `client`.
-    pub(super) fn new(client: usize, process: u32, seed: u64) -> Desk {
-        let mark = Mark { client, connection: process * CLIENTS_OF_A_PROCESS, number: 0 };
-        let papers = Papers {
+    pub(super) fn new(client: usize, process: u32, seed: u64) -> ProgramLog {
+        let mark = RequestTag { client, connection: process * CLIENTS_OF_A_PROCESS, number: 0 };
+        let papers = LogState {
             notes: Vec::new(),
             seed,
             mark,
@@ -138,7 +138,7 @@ impl Desk {
             busy: 0,
             is_quiet: false,
         };
-        Desk(Arc::new(Mutex::new(papers)))
+        ProgramLog(Arc::new(Mutex::new(papers)))
     }
 
     pub(super) fn note(&self, note: Note) {
@@ -166,12 +166,12 @@ impl Desk {
     /// Records that the program starts a new client.
     pub(super) fn next_client(&self, asks: bool) {
         let mut papers = self.0.lock();
-        papers.mark = Mark { connection: papers.mark.connection + 1, number: 0, ..papers.mark };
+        papers.mark = RequestTag { connection: papers.mark.connection + 1, number: 0, ..papers.mark };
         papers.notes.push(Note::Begins { asks });
     }
 
     /// Returns the tag for the next request.
-    pub(super) fn next_mark(&self) -> Mark {
+    pub(super) fn next_mark(&self) -> RequestTag {
         let mut papers = self.0.lock();
         papers.mark.number += 1;
         papers.mark
@@ -210,7 +210,7 @@ impl Desk {
     }
 }
 
-impl Metrics for Desk {
+impl Metrics for ProgramLog {
     fn status(&self, status: &Status) {
         // The status is published again after each failed attempt.
         let is_lost = status.state == State::Disconnected;

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::znodes::{Moment, Znodes};
+use super::znodes::{TransactionTime, Znodes};
 
 const TOP: &str = "/zookeeper/quota";
 
@@ -99,7 +99,7 @@ impl Znodes {
     }
 
     /// Adds a write to the usage.
-    pub(super) fn charge(&mut self, path: &str, count: i64, bytes: i64, at: Moment) {
+    pub(super) fn charge(&mut self, path: &str, count: i64, bytes: i64, at: TransactionTime) {
         let Some(stats) = self.governing(path).map(stats_of) else { return };
         let Some(mut used) = self.quota_in(&stats) else { return };
         used.count = used.count.saturating_add(count);
@@ -108,7 +108,7 @@ impl Znodes {
     }
 
     /// Computes a subtree's usage if the new znode `path` is its stats znode.
-    pub(super) fn count_subtree(&mut self, path: &str, at: Moment) {
+    pub(super) fn count_subtree(&mut self, path: &str, at: TransactionTime) {
         let Some(subtree) = subtree_of(path, "zookeeper_stats") else { return };
         let top = self.now(subtree).map(|top| (subtree, top));
         let (mut count, mut bytes) = (0, 0);
@@ -119,7 +119,7 @@ impl Znodes {
     }
 
     /// Updates a stats znode without a transaction of its own.
-    fn rewrite(&mut self, path: &str, used: Quota, at: Moment) {
+    fn rewrite(&mut self, path: &str, used: Quota, at: TransactionTime) {
         let mut znode = self.now(path).expect("checked above").clone();
         let text = Bytes::from(used.text());
         znode.stat.data_length = text.len() as i32;

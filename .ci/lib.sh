@@ -1,0 +1,30 @@
+# Functions shared by the scripts in this directory. Source it from the root of the repository.
+
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+
+# need PROGRAM PACKAGE...: installs the Debian packages if the program is missing.
+need() {
+    local program=$1
+    shift
+    command -v "$program" >/dev/null && return
+    if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
+        echo "$program not found: install $*" >&2
+        exit 1
+    fi
+    echo "installing $*"
+    apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "$@" >/dev/null
+}
+
+# from_conda DIRECTORY PACKAGE...: installs conda-forge packages in the directory, unless they are installed already, and puts their
+# programs first on PATH.
+from_conda() {
+    local directory=$1
+    shift
+    if [ "$(cat "$directory/packages" 2>/dev/null)" != "$*" ]; then
+        echo "installing $* from conda-forge"
+        rm -rf "$directory"
+        micromamba create --quiet --yes --prefix "$directory" --override-channels --channel conda-forge "$@" || return
+        echo "$*" >"$directory/packages"
+    fi
+    PATH=$directory/bin:$PATH
+}

@@ -1,6 +1,7 @@
 """Tests of what needs no server: `python3 benches/lib/self_test.py`."""
 
 import sys
+import tempfile
 import unittest
 from pathlib import Path
 
@@ -77,6 +78,18 @@ class Tables(unittest.TestCase):
         with self.assertRaises(ValueError):
             tables.put("<!-- compare:x -->", {"x": "new"})
 
+    def test_each_table_goes_to_the_page_with_its_markers(self):
+        def block(name, text):
+            return f"<!-- compare:{name} -->\n{text}\n<!-- /compare:{name} -->\n"
+
+        with tempfile.TemporaryDirectory() as directory:
+            first, last = Path(directory, "first.md"), Path(directory, "last.md")
+            first.write_text(block("x", "old"))
+            last.write_text(block("y", "old"))
+            tables.write({"x": "1", "y": "2", "z": "3"}, (first, last))
+            self.assertEqual(first.read_text(), block("x", "1"))
+            self.assertEqual(last.read_text(), block("y", "2") + "\n" + block("z", "3"))
+
 
 class WriteAlone(unittest.TestCase):
     def test_goals_are_judged_by_the_ratio_of_the_same_round(self):
@@ -98,7 +111,7 @@ class WriteAlone(unittest.TestCase):
 
 class Workloads(unittest.TestCase):
     def test_names_are_unique_and_every_table_has_its_place(self):
-        document = (HERE.parent.parent / "docs" / "manual" / "performance.md").read_text()
+        document = "".join(page.read_text() for page in tables.PAGES)
         for quick in (True, False):
             every = workloads.all_workloads(quick, 1)
             names = [workload.name for workload in every]

@@ -1,10 +1,14 @@
-"""The tables of docs/manual/performance.md, made from results."""
+"""The tables of docs/manual/performance.md and benches/results/README.md, made from results."""
 
 import re
 import statistics
+from pathlib import Path
 
 import rigs
 
+_BENCHES = Path(__file__).resolve().parent.parent
+# Pages with generated tables. The last one also gets the tables that have no markers yet.
+PAGES = (_BENCHES.parent / "docs" / "manual" / "performance.md", _BENCHES / "results" / "README.md")
 NOTES = {
     "†": "the load generator was the bottleneck in at least one round: the server may be better than that.",
     "‡": "other processes used more than a tenth of the machine in at least one round.",
@@ -136,8 +140,8 @@ PLOTS = {
 
 
 def plots(directory):
-    """Links to the plots that there are, by the name of their place."""
-    return {f"plot-{name}": f"![{title}]({directory.name}/{name}.svg)" for name, title in PLOTS.items()
+    """Links to the existing plots, by marker name, for the page in the same directory."""
+    return {f"plot-{name}": f"![{title}]({name}.svg)" for name, title in PLOTS.items()
             if (directory / f"{name}.svg").is_file()}
 
 
@@ -154,3 +158,10 @@ def put(document, made):
         else:
             document = f"{document.rstrip()}\n\n{block}\n"
     return document
+
+
+def write(made, pages=PAGES):
+    """Writes each table to the page that has its markers, or else appends it to the last page."""
+    for name, text in made.items():
+        page = next((page for page in pages if f"<!-- compare:{name} -->" in page.read_text()), pages[-1])
+        page.write_text(put(page.read_text(), {name: text}))

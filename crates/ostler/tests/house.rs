@@ -1,14 +1,19 @@
-//! The rules of the house that a program can check: dependencies between crates and on libraries, the purity of some
-//! crates, the size of files, and the references in documents and comments.
+//! Checks the conventions of the repository: dependencies between crates, modules and libraries, the purity of some crates, sizes,
+//! the style of comments, and the references in documents and comments.
+
+#[path = "house/modules.rs"]
+mod modules;
+#[path = "house/prose.rs"]
+mod prose;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use toml::Table;
 
-/// Crates that decide and do not act: no clock, no randomness, no I/O, no order that a seed decides.
+/// Deterministic crates: no clock, no randomness, no I/O, and no iteration order that depends on a random seed.
 const PURE: [&str; 7] = ["types", "wire", "tree", "engine", "replication", "node", "sim"];
-/// The part of another crate that decides and does not act. Where its order of servers comes from, a seed says.
+/// The deterministic part of the client. It shuffles its servers with a seed that the caller provides.
 const PURE_PART: &str = "crates/client/src/machine";
 /// Crates that the tests of any crate may use.
 const FOR_TESTS: [&str; 2] = ["client", "testkit"];
@@ -27,7 +32,7 @@ const MAY_ACT: [&str; 6] = [
 /// Features of tokio that the simulator may use: a scheduler, and timers whose clock it moves. No sockets, files or
 /// signals.
 const SIMULATED_TOKIO: [&str; 4] = ["macros", "rt", "test-util", "time"];
-/// Most lines of a source file.
+/// Maximum number of lines in a source file.
 const MAX_LINES: usize = 1_200;
 
 fn root() -> PathBuf {
@@ -39,19 +44,22 @@ fn read(path: &Path) -> String {
 }
 
 /// The product's crates, and the crates for tests and measurements.
-fn rooms() -> [PathBuf; 2] {
-    ["crates", "testing"].map(|room| root().join(room))
+fn crate_groups() -> [PathBuf; 2] {
+    ["crates", "testing"].map(|group| root().join(group))
 }
 
 /// The Rust files of all crates.
 fn sources() -> Vec<PathBuf> {
-    rooms().iter().flat_map(|room| files(room, "rs")).collect()
+    crate_groups().iter().flat_map(|group| files(group, "rs")).collect()
 }
 
 /// The directory of the crate with this name.
 fn crate_directory(name: &str) -> PathBuf {
-    let places = rooms().map(|room| room.join(name));
-    places.into_iter().find(|place| place.exists()).unwrap_or_else(|| panic!("there is no crate {name}"))
+    let directories = crate_groups().map(|group| group.join(name));
+    directories
+        .into_iter()
+        .find(|directory| directory.exists())
+        .unwrap_or_else(|| panic!("there is no crate {name}"))
 }
 
 /// Every file below `directory` whose name ends in `.extension`.
@@ -78,24 +86,26 @@ fn shown(path: &Path) -> String {
 }
 
 /// The features that a crate asks of a dependency.
-fn features_asked(dependency: &toml::Value) -> Vec<&str> {
+fn enabled_features(dependency: &toml::Value) -> Vec<&str> {
     let features = dependency.get("features").and_then(toml::Value::as_array);
     features.into_iter().flatten().filter_map(toml::Value::as_str).collect()
 }
 
 /// Lists the ways in which a manifest could enable the feature `simulation` outside tests, the fuzz targets and the
-/// simulator.
+/// simulator. A feature `testing` may enable it, and is subject to the same rules.
 fn simulation_leaks(name: &str, manifest: &Table) -> Vec<String> {
     let table = |key: &str| manifest.get(key).and_then(toml::Value::as_table).into_iter().flatten();
     let mut leaks = Vec::new();
     for (key, dependency) in table("dependencies").filter(|_| !["sim", "fuzz"].contains(&name)) {
-        if key == "ostler-sim" || features_asked(dependency).contains(&"simulation") {
+        let features = enabled_features(dependency);
+        if key == "ostler-sim" || features.contains(&"simulation") || features.contains(&"testing") {
             leaks.push(format!("{name} enables `simulation` through its dependency {key}"));
         }
     }
     for (feature, enabled) in table("features") {
         let mut enabled = enabled.as_array().into_iter().flatten().filter_map(toml::Value::as_str);
-        if enabled.any(|other| other == "simulation" || other.ends_with("/simulation")) {
+        let is_for_tests = |other: &str| matches!(other.rsplit('/').next(), Some("simulation" | "testing"));
+        if feature != "testing" && enabled.any(is_for_tests) {
             leaks.push(format!("{name} enables `simulation` through its feature {feature}"));
         } else if feature == "simulation" && !WITH_SIMULATION.contains(&name) {
             leaks.push(format!("{name} has an unexpected feature `simulation`"));
@@ -106,14 +116,19 @@ fn simulation_leaks(name: &str, manifest: &Table) -> Vec<String> {
 
 #[test]
 fn the_binary_cannot_get_the_simulation_feature() {
-    let parse = |directory: &Path| read(&directory.join("Cargo.toml")).parse::<Table>().unwrap();
     for Manifest { name, .. } in manifests() {
-        assert_eq!(simulation_leaks(&name, &parse(&crate_directory(&name))), [""; 0]);
+        assert_eq!(simulation_leaks(&name, &read_manifest(&crate_directory(&name))), [""; 0]);
     }
     // The crates inherit the features of `[workspace.dependencies]`.
-    assert_eq!(simulation_leaks("workspace", parse(&root())["workspace"].as_table().unwrap()), [""; 0]);
+    assert_eq!(
+        simulation_leaks("workspace", read_manifest(&root())["workspace"].as_table().unwrap()),
+        [""; 0]
+    );
     // Under another name the simulator's manifest fails, so the check sees real manifests.
-    assert_eq!(simulation_leaks("ostler", &parse(&crate_directory("sim"))).len(), WITH_SIMULATION.len());
+    assert_eq!(
+        simulation_leaks("ostler", &read_manifest(&crate_directory("sim"))).len(),
+        WITH_SIMULATION.len()
+    );
 }
 
 #[test]
@@ -131,6 +146,9 @@ fn leaks_of_the_simulation_feature_are_detected() {
         ("engine", "[features]\nmore = [\"ostler-types/simulation\"]", false),
         ("engine", "[features]\nmore = [\"ostler-types?/simulation\"]", false),
         ("server", "[features]\nsimulation = []", false),
+        ("datadir", "[features]\ntesting = [\"ostler-storage/simulation\"]", true),
+        ("datadir", "[features]\ndefault = [\"testing\"]", false),
+        ("server", "[dependencies]\nostler-datadir = { features = [\"testing\"] }", false),
     ] {
         let leaks = simulation_leaks(name, &manifest.parse().unwrap());
         assert_eq!(leaks.is_empty(), is_allowed, "{name}: {manifest}: {leaks:?}");
@@ -144,15 +162,27 @@ struct Manifest {
     dev_dependencies: Table,
 }
 
+/// Reads a manifest, and merges its platform-specific dependencies into the general ones.
+fn read_manifest(directory: &Path) -> Table {
+    let mut manifest: Table = read(&directory.join("Cargo.toml")).parse().unwrap();
+    let targets = manifest.remove("target").map_or_else(Table::new, |targets| targets.try_into().unwrap());
+    for (kind, dependencies) in targets.values().flat_map(|target| target.as_table().unwrap()) {
+        let general = manifest.entry(kind).or_insert_with(|| Table::new().into());
+        general.as_table_mut().unwrap().extend(dependencies.as_table().unwrap().clone());
+    }
+    manifest
+}
+
 fn manifests() -> Vec<Manifest> {
     let mut manifests = Vec::new();
-    for entry in rooms().iter().flat_map(|room| std::fs::read_dir(room).unwrap()) {
+    for entry in crate_groups().iter().flat_map(|group| std::fs::read_dir(group).unwrap()) {
         let directory = entry.unwrap().path();
         let name = directory.file_name().unwrap().to_str().unwrap().to_owned();
-        let mut manifest: Table = read(&directory.join("Cargo.toml")).parse().unwrap();
-        for other in ["build-dependencies", "target"] {
-            assert!(!manifest.contains_key(other), "{name}: this test does not know [{other}] yet");
-        }
+        let mut manifest = read_manifest(&directory);
+        assert!(
+            !manifest.contains_key("build-dependencies"),
+            "{name}: [build-dependencies] is not checked yet"
+        );
         let mut table = |key: &str| match manifest.remove(key) {
             Some(toml::Value::Table(table)) => table,
             Some(_) => panic!("{name}: [{key}] is no table"),
@@ -185,25 +215,21 @@ fn quoted(cell: &str) -> BTreeSet<String> {
 }
 
 /// The crates that each crate may name, from a column of the table in ARCHITECTURE.md.
-fn arrows(column: usize) -> BTreeMap<String, BTreeSet<String>> {
+fn edges(column: usize) -> BTreeMap<String, BTreeSet<String>> {
     let row = |row: Vec<String>| (row[0].trim_matches('`').to_owned(), quoted(&row[column]));
     table_in("ARCHITECTURE.md", "arrows").into_iter().map(row).collect()
 }
 
 #[test]
-fn the_arrows_between_crates_are_those_of_architecture_md() {
-    let (arrows, for_tests) = (arrows(1), arrows(2));
+fn dependencies_between_crates_match_architecture_md() {
+    let (edges, for_tests) = (edges(1), edges(2));
     let manifests = manifests();
     let crates: BTreeSet<&String> = manifests.iter().map(|manifest| &manifest.name).collect();
-    assert_eq!(
-        arrows.keys().collect::<BTreeSet<_>>(),
-        crates,
-        "crates in ARCHITECTURE.md, crates that exist"
-    );
+    assert_eq!(edges.keys().collect::<BTreeSet<_>>(), crates, "crates in ARCHITECTURE.md, crates that exist");
     for Manifest { name, dependencies, dev_dependencies } in &manifests {
         let named: BTreeSet<String> =
             dependencies.keys().filter_map(|key| own_crate(key)).map(str::to_owned).collect();
-        assert_eq!(named, arrows[name], "what `{name}` names, what ARCHITECTURE.md lets it name");
+        assert_eq!(named, edges[name], "dependencies of `{name}`: manifest, ARCHITECTURE.md");
         let mut reached = named.clone();
         // A crate depends on itself to enable a feature for its integration tests.
         reached.insert(name.clone());
@@ -211,7 +237,7 @@ fn the_arrows_between_crates_are_those_of_architecture_md() {
         reached.extend(for_tests[name].iter().cloned());
         let mut waiting: Vec<String> = reached.iter().cloned().collect();
         while let Some(next) = waiting.pop() {
-            waiting.extend(arrows[&next].iter().filter(|&far| reached.insert(far.clone())).cloned());
+            waiting.extend(edges[&next].iter().filter(|&far| reached.insert(far.clone())).cloned());
         }
         for dependency in dev_dependencies.keys().filter_map(|key| own_crate(key)) {
             assert!(reached.contains(dependency), "the tests of `{name}` must not use `{dependency}`");
@@ -237,7 +263,7 @@ fn every_dependency_has_its_line_in_dependencies_md() {
 }
 
 #[test]
-fn pure_crates_depend_on_nothing_that_acts() {
+fn pure_crates_depend_on_no_io_library() {
     const ACTING: [&str; 12] = [
         "async-std",
         "chrono",
@@ -254,8 +280,9 @@ fn pure_crates_depend_on_nothing_that_acts() {
     ];
     for manifest in manifests().iter().filter(|manifest| PURE.contains(&manifest.name.as_str())) {
         for (dependency, details) in &manifest.dependencies {
-            let is_simulated =
-                manifest.name == "sim" && dependency == "tokio" && features_asked(details) == SIMULATED_TOKIO;
+            let is_simulated = manifest.name == "sim"
+                && dependency == "tokio"
+                && enabled_features(details) == SIMULATED_TOKIO;
             let acts = ACTING.contains(&dependency.as_str()) && !is_simulated;
             assert!(!acts, "`{}` uses {dependency}", manifest.name);
             // Their default hashers draw a seed.
@@ -269,10 +296,10 @@ fn pure_crates_depend_on_nothing_that_acts() {
 
 /// The lines of a file that are neither comments nor tests, with their numbers. Tests stand last.
 fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let lines = text.lines().enumerate().map(|(at, line)| (at + 1, line));
-    lines
-        .take_while(|(_, line)| line.trim() != "#[cfg(test)]")
-        .filter(|(_, line)| !line.trim_start().starts_with("//"))
+    let is_test_module = |rest: &str| rest.lines().nth(1).is_some_and(|line| line.ends_with("mod tests {"));
+    let tests = text.match_indices("#[cfg(test)]").map(|(at, _)| at).find(|&at| is_test_module(&text[at..]));
+    let lines = text[..tests.unwrap_or(text.len())].lines().enumerate().map(|(at, line)| (at + 1, line));
+    lines.filter(|(_, line)| !line.trim_start().starts_with("//"))
 }
 
 /// Whether `line` has `word` between characters that cannot be part of a name.
@@ -296,17 +323,17 @@ fn pure_crates_have_no_clock_no_randomness_and_no_seeded_map() {
         "std::thread",
         "std::env",
     ];
-    let mut looked_at = 0;
-    let places = PURE.iter().map(|name| crate_directory(name).join("src"));
-    for place in places.chain([root().join(PURE_PART)]) {
-        for path in files(&place, "rs") {
+    let mut checked = 0;
+    let directories = PURE.iter().map(|name| crate_directory(name).join("src"));
+    for directory in directories.chain([root().join(PURE_PART)]) {
+        for path in files(&directory, "rs") {
             if MAY_ACT.contains(&shown(&path).as_ref()) {
                 continue;
             }
             let text = read(&path);
             let hashbrown = text.contains("use hashbrown::");
             for (at, line) in code(&text) {
-                looked_at += 1;
+                checked += 1;
                 if let Some(word) = FORBIDDEN.iter().find(|word| has_word(line, word)) {
                     panic!("{}:{at} has {word}: {line}", shown(&path));
                 }
@@ -317,12 +344,12 @@ fn pure_crates_have_no_clock_no_randomness_and_no_seeded_map() {
             }
         }
     }
-    assert!(looked_at > 5_000, "only {looked_at} lines: is this looking in the right place?");
+    assert!(checked > 5_000, "only {checked} lines found");
 }
 
 #[test]
 fn crates_for_users_can_be_published_and_others_cannot() {
-    let [published, kept] = rooms();
+    let [published, kept] = crate_groups();
     for directory in std::fs::read_dir(published).unwrap().map(|entry| entry.unwrap().path()) {
         for file in ["README.md", "LICENSE-APACHE", "LICENSE-MIT"] {
             assert!(directory.join(file).exists(), "{} has no {file}", shown(&directory));
@@ -351,7 +378,7 @@ fn only_replication_names_the_raft_library() {
 
 #[test]
 fn no_file_is_a_giant() {
-    let [crates, testing] = rooms();
+    let [crates, testing] = crate_groups();
     let all = [crates, testing, root().join("compat")];
     let of = |extension| all.iter().flat_map(move |directory| files(directory, extension));
     for path in of("rs").chain(of("py")).chain(of("java")).chain(of("go")).chain(of("c")) {
@@ -365,10 +392,10 @@ fn no_file_is_a_giant() {
     }
 }
 
-// --- what documents and comments refer to ---
+// --- references in documents and comments ---
 
 /// The headings of a document, to which references lead.
-fn landmarks(document: &str) -> String {
+fn headings(document: &str) -> String {
     let text = read(&root().join(document));
     let is_heading = |line: &&str| line.starts_with('#');
     text.lines()
@@ -393,7 +420,7 @@ fn sections_that_comments_name_exist() {
     ];
     let mut found = 0;
     for (word, document) in documents {
-        let landmarks = landmarks(document);
+        let headings = headings(document);
         for path in sources() {
             let comments = comments(&read(&path));
             let by_path = document.starts_with("docs/").then(|| format!("`{document}`, \""));
@@ -403,7 +430,7 @@ fn sections_that_comments_name_exist() {
                     let section = rest.split('"').next().unwrap_or_default();
                     found += 1;
                     assert!(
-                        landmarks.lines().any(|heading| heading.starts_with(section)),
+                        headings.lines().any(|heading| heading.starts_with(section)),
                         "{} refers to \"{section}\", which {document} has not",
                         shown(&path)
                     );
@@ -411,7 +438,7 @@ fn sections_that_comments_name_exist() {
             }
         }
     }
-    assert!(found > 20, "only {found} references: is this looking in the right place?");
+    assert!(found > 20, "only {found} references found");
 }
 
 #[test]
@@ -433,11 +460,11 @@ fn invariants_that_comments_name_exist() {
             }
         }
     }
-    assert!(found > 10, "only {found} references: is this looking in the right place?");
+    assert!(found > 10, "only {found} references found");
 }
 
 #[test]
-fn links_between_documents_lead_somewhere() {
+fn links_between_documents_resolve() {
     let mut documents = files(&root().join("docs"), "md");
     for name in ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"] {
         documents.push(root().join(name));
@@ -450,7 +477,7 @@ fn links_between_documents_lead_somewhere() {
                 continue;
             }
             let path = document.parent().unwrap().join(target);
-            assert!(path.exists(), "{} links to {target}, which is not there", shown(&document));
+            assert!(path.exists(), "{} links to {target}, which does not exist", shown(&document));
         }
     }
 }
@@ -465,7 +492,7 @@ fn documents_that_the_code_names_exist() {
             let rest = &text[at + opening.len() + name.len()..];
             if rest.starts_with(".md") {
                 let file = root().join("docs").join(format!("{name}.md"));
-                assert!(file.exists(), "{} names docs/{name}.md, which is not there", shown(&path));
+                assert!(file.exists(), "{} names docs/{name}.md, which does not exist", shown(&path));
             }
         }
     }

@@ -194,7 +194,10 @@ fn every_command_supports_tls() {
     }
     // No server is mistaken for another.
     let (status, members) = ask(&ours, &["members", &one, patient[0], patient[1]]);
-    assert!(status == Some(1) && members.contains("add them to the server list: 2, 3"), "{status:?}: {members}");
+    assert!(
+        status == Some(1) && members.contains("add them to the server list: 2, 3"),
+        "{status:?}: {members}"
+    );
     let list = ["session", "list", "--server", &one, "--auth-file", auth];
     let (_, sessions) = ask(&ours, &list);
     assert!(sessions.contains("server 2: client address unknown"), "{sessions}");

@@ -1,5 +1,5 @@
 //! Deletes containers that have lost their last child, and expired TTL znodes (semantics, "Special znode kinds";
-//! design, invariant 14).
+//! invariant 14).
 
 use std::collections::VecDeque;
 

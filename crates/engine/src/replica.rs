@@ -41,7 +41,7 @@ use crate::{CommandError, ConnToken, FrontendId, Millis, SharedState};
 const SLICE: usize = long::STEP;
 /// Maximum number of sessions per boot. The number takes 32 bits of a session id.
 const LANE_NUMBERS: u64 = u32::MAX as u64;
-/// A ConnectRequest that has waited longer than this, or a third of its timeout, is discarded (design, 5a).
+/// A ConnectRequest that has waited longer than this, or a third of its timeout, is discarded (invariant 5a).
 const STALE_HANDSHAKE_MS: Millis = 5_000;
 /// Servers compare their digests after entries whose index is a multiple of this.
 const CHECKPOINT_ENTRIES: u64 = 64;

@@ -1,4 +1,4 @@
-//! Bootstrapping a cluster, and joining an existing cluster (design, 4c).
+//! Bootstrapping a cluster, and joining an existing cluster (invariant 4c).
 //!
 //! A server with an empty data directory is *uninitialized*: it has only a node id. It announces itself to the
 //! configured servers until one of these conditions holds:

@@ -66,7 +66,7 @@ fn print_config_shows_the_settings_in_use() {
     assert_eq!(
         shown["notes"][0],
         format!(
-            "{path}:3: maxBatchSize has no effect: group commit is automatic: every write waiting when the disk is free goes into one fsync"
+            "{path}:3: maxBatchSize has no effect: group commit is automatic: all writes that are queued when the disk becomes idle share one fsync"
         )
     );
 
@@ -111,7 +111,7 @@ fn a_bad_file_is_a_usage_error_that_names_every_mistake() {
         text(&output.stderr),
         format!(
             "ostler: {path}: 2 problems\n  {path}:2: datadir: unknown setting; did you mean dataDir, which is missing?\n  \
-             {path}:3: electionAlg=0 is refused: ZooKeeper itself no longer has another election algorithm; remove it\n"
+             {path}:3: electionAlg=0 is refused: ZooKeeper itself no longer supports another election algorithm; remove it\n"
         )
     );
     assert_eq!(ostler(&["serve", "/nonexistent/zoo.cfg"]).status.code(), Some(2));

@@ -24,9 +24,9 @@ const WITH_SIMULATION: [&str; 3] = ["types", "storage", "engine"];
 const MAY_ACT: [&str; 6] = [
     "crates/engine/src/replica/tests/slices.rs",
     "testing/sim/src/main.rs",
-    "testing/sim/src/race.rs",
-    "testing/sim/src/work.rs",
-    "testing/sim/src/effort.rs",
+    "testing/sim/src/rare_bugs.rs",
+    "testing/sim/src/parallel.rs",
+    "testing/sim/src/cpu_time.rs",
     "testing/sim/src/panics.rs",
 ];
 /// Features of tokio that the simulator may use: a scheduler, and timers whose clock it moves. No sockets, files or
@@ -91,7 +91,7 @@ fn enabled_features(dependency: &toml::Value) -> Vec<&str> {
     features.into_iter().flatten().filter_map(toml::Value::as_str).collect()
 }
 
-/// Lists the ways in which a manifest could enable the feature `simulation` outside tests, the fuzz targets and the
+/// Returns whether a feature, with or without its crate, is `simulation`, or `testing`, which may enable it.\nfn is_test_only(feature: &str) -> bool {\n    matches!(feature.rsplit('/').next(), Some("simulation" | "testing"))\n}\n\n/// Lists the ways in which a manifest could enable the feature `simulation` outside tests, the fuzz targets and the
 /// simulator. A feature `testing` may enable it, and is subject to the same rules.
 fn simulation_leaks(name: &str, manifest: &Table) -> Vec<String> {
     let table = |key: &str| manifest.get(key).and_then(toml::Value::as_table).into_iter().flatten();

@@ -2,7 +2,7 @@
 //!
 //! Session rules interact: a write is forwarded again while its duplicate is still on an old link, an expiry is decided
 //! just before the client reconnects, a server restarts while its earlier messages are in flight. Each model is small
-//! enough to explore *every* interleaving. The rules of the design (`ARCHITECTURE.md`, "Invariants") are switches: with
+//! enough to explore *every* interleaving. The rules of the design (`docs/internals/invariants.md`) are switches: with
 //! all of them every property holds; without one, [`search()`] finds the shortest counterexample. To learn the purpose
 //! of a rule, switch it off and read the trace:
 //!

@@ -69,7 +69,7 @@ macro_rules! promises {
                 match self { $(Promise::$variant => $name),* }
             }
 
-            /// The source of the promise: an invariant of ARCHITECTURE.md, or ZooKeeper's documentation.
+            /// The source of the promise: an invariant of docs/internals/invariants.md, or ZooKeeper's documentation.
             pub fn source(self) -> &'static str {
                 match self { $(Promise::$variant => $source),* }
             }

@@ -33,7 +33,7 @@ const TICK_MS: Millis = 50;
 /// Longest election timeout, as in a real server with 8 ticks of 50 ms.
 pub(crate) const ELECTION_MS: Millis = 800;
 
-/// Returns the serving lease H of a session when elections are slowed by the factor `slowness` (design, 8b).
+/// Returns the serving lease H of a session when elections are slowed by the factor `slowness` (invariant 8b).
 pub(crate) fn lease_us(timeout_ms: u32, slowness: u64) -> Micros {
     (u64::from(timeout_ms) / 3).clamp(ELECTION_MS, 3 * ELECTION_MS * slowness) * 1_000
 }

@@ -100,9 +100,7 @@ mod tests {
         assert_eq!(full, "zk:1: writes are refused: the disk is full. Free some space.\n");
         let closed = summary(&[""], Scope::Some);
         assert!(
-            closed.starts_with(
-                "The server did not report its status: connection closed without a response"
-            ),
+            closed.starts_with("The server did not report its status: connection closed without a response"),
             "{closed}"
         );
     }

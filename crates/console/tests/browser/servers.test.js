@@ -98,7 +98,7 @@ test("hot spots and members are shown, and the super user may change the members
   await page.getByRole("heading", { name: "Largest subtrees" }).waitFor();
   await page.getByRole("link", { name: "Members" }).click();
   await page.getByText("3 participants: quorum is 2, so the ensemble tolerates 1 failure.").waitFor();
-  await page.getByText("Only the super user and those who may write /zookeeper/config").waitFor();
+  await page.getByText("changing the membership needs the super user or write access to /zookeeper/config").waitFor();
   const [user = "", password = ""] = readFileSync(`${ensemble?.dir}/super.txt`, "utf8").trim().split(":");
   await page.getByRole("button", { name: "Log in" }).click();
   await page.getByLabel("User").fill(user);

@@ -115,10 +115,10 @@ fn a_gap_after_a_long_store_outage_is_detected_and_covered_by_a_snapshot() {
             client.create(&path, &data, &open_acl(), CreateMode::Persistent).await.unwrap();
         }
     });
-    server.wait_for_log("the log cannot be archived");
+    server.wait_for_log("failed to archive the log");
     std::fs::remove_file(&path).unwrap();
     std::fs::rename(&aside, &path).unwrap();
-    server.wait_for_log("entries of the log are missing");
+    server.wait_for_log("the archived log has a gap");
     let is_made_up_for = |contents: Contents| contents.snapshots.len() == 2 && contents.is_whole();
     wait_for("another snapshot", || contents(&store).is_some_and(is_made_up_for));
     block_on(async {
@@ -189,7 +189,7 @@ fn a_failing_bucket_delays_backups_but_no_client() {
             wait_for("an attempt", || s3.asked() > asked);
         }
     });
-    server.wait_for_log("the log cannot be archived");
+    server.wait_for_log("failed to archive the log");
     s3.set_behaviour(Behaviour::Well);
     let all: BTreeSet<u32> = (0..300).collect();
     wait_for("all writes", || archived(&store, &contents(&store).unwrap(), first.index) == all);
@@ -244,7 +244,7 @@ fn an_invalid_variable_stops_backups_and_not_the_server() {
     let (dir, s3) = (tempfile::tempdir().unwrap(), S3::start());
     let server = serve_with(dir.path(), &s3, "", &[("AWS_ENDPOINT_URL", &s3.address.to_string())]);
     server.wait_for_log("backups will fail: AWS_ENDPOINT_URL is not a valid URL");
-    server.wait_for_log("the log cannot be archived");
+    server.wait_for_log("failed to archive the log");
     block_on(async { write(&server.client().await, 0..1).await });
     assert!(!server.stop().contains("panicked"));
 }
@@ -269,7 +269,7 @@ fn backups_are_reported_to_work_again_only_when_the_failed_step_succeeds() {
         let client = server.client().await;
         for number in 0.. {
             write(&client, number..number + 1).await;
-            if server.log().contains("backups fail") {
+            if server.log().contains("backup failed") {
                 break;
             }
             assert!(number < 1_000_000, "no removal was attempted");

@@ -126,7 +126,7 @@ fn identities() {
         assert_eq!(other.get_data("/mine").await.unwrap_err().code(), Some(ErrorCode::NoAuth));
         // An unknown scheme is a fatal error.
         let refused = Options::new().identity("none", b"").connect(&fixture.address).await;
-        assert!(refused.unwrap_err().to_string().contains("refused"));
+        assert!(refused.unwrap_err().to_string().contains("authentication failed"));
         let ended = other.add_auth("none", b"").await;
         assert!(matches!(ended, Err(Error::SessionEnded(_))), "{ended:?}");
         assert_eq!(other.status().borrow().state, State::AuthFailed);

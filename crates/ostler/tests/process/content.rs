@@ -107,7 +107,7 @@ fn a_corrupt_snapshot_falls_back_to_the_previous_one() {
         bytes[middle] ^= 1;
         std::fs::write(&newest, bytes).unwrap();
         server = Server::start(dir.path(), &settings);
-        server.wait_for_log("a snapshot is damaged");
+        server.wait_for_log("a snapshot is corrupt");
         assert_eq!(block_on(async { dump(&server.client().await).await }), before);
         server.stop();
     }

@@ -102,7 +102,7 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
         }
         // New sessions are refused, to keep the reserve for existing sessions that reconnect.
         assert!(Client::connect(server.address, &ConnectOptions::default()).await.is_err());
-        server.wait_for_log("the log has no room and only sessions that return are taken");
+        server.wait_for_log("the log is out of disk space and only existing sessions");
         let (back, _) = server.connect(4_000, Some(other)).await;
         assert!(back.exists("/never", false).await.unwrap().is_none());
         assert_eq!(back.exists("/kept", false).await.unwrap().unwrap().version, version);
@@ -198,7 +198,7 @@ fn an_admitted_write_waits_for_space_and_blocks_neither_reads_nor_shutdown() {
         server.signal(rustix::process::Signal::TERM);
         let (status, log) = server.wait();
         assert_eq!(status.code(), Some(0), "{log}");
-        assert!(log.contains("none of them acknowledged, are given up"), "{log}");
+        assert!(log.contains("dropping the last writes"), "{log}");
         assert!(matches!(waiting.await, Err(Error::OutcomeUnknown(_))));
     });
 }

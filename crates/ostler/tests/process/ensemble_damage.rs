@@ -148,7 +148,7 @@ fn a_member_with_a_corrupt_snapshot_starts_from_the_previous_one() {
     flip(&newest, newest.metadata().unwrap().len() as usize / 2);
     ensemble.servers[down].start();
     ensemble.wait_until_all_serve();
-    ensemble.servers[down].wait_for_log("a snapshot is damaged");
+    ensemble.servers[down].wait_for_log("a snapshot is corrupt");
     assert!(ensemble.servers[down].log().contains(newest.to_str().unwrap()));
     block_on(async {
         write(&ensemble.servers[down].client().await, "after", 10).await;

@@ -61,7 +61,7 @@ fn a_leader_without_space_hands_over_without_affecting_other_clients() {
         let client = ensemble.servers[other].client().await;
         client.create("/kept", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
         fill(&ensemble.servers[full].ballast());
-        let hands_over = || ensemble.servers[full].log().contains("another one takes over");
+        let hands_over = || ensemble.servers[full].log().contains("transferring leadership");
         let version = write_until(&client, hands_over).await;
         ensemble.servers[full].wait_for_log("the disk of dataLogDir is full: writes are refused");
 

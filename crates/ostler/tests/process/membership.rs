@@ -149,7 +149,7 @@ fn a_server_that_bootstrapped_alone_joins_the_ensemble_of_the_others() {
         assert_ne!(ensemble.wait_for_exit(id), Some(0));
         std::fs::remove_dir(obstacle(&ensemble, id)).unwrap();
     }
-    assert!(ensemble.log(1).contains("founded a cluster"));
+    assert!(ensemble.log(1).contains("bootstrapped a cluster"));
     ensemble.kill(1);
 
     std::fs::write(ensemble.server_dir(2).join("data/new-ensemble"), "").unwrap();

@@ -131,7 +131,7 @@ fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_
         }
         client.close().await.unwrap();
         ensemble.start(3);
-        ensemble.wait_for_log(3, "starting again with the snapshot");
+        ensemble.wait_for_log(3, "restarting from the snapshot");
         ensemble.wait_for_mode(3, &["follower", "leader"]);
         let (client, _events) = Client::connect(ensemble.address(3), &Default::default()).await.unwrap();
         for number in [0, ZNODES - 1] {

@@ -198,5 +198,5 @@ fn a_single_snapshot_restores_changes_and_reports_conflicts() {
     assert!(text(&missing.stderr).contains("not found in the backup"), "{}", text(&missing.stderr));
     let at = put_back(&ensemble, 1, &file, &["--at", "2026-12-20T02:10Z"]);
     assert_eq!(at.status.code(), Some(3));
-    assert!(text(&at.stderr).contains("has one moment"), "{}", text(&at.stderr));
+    assert!(text(&at.stderr).contains("holds only one state"), "{}", text(&at.stderr));
 }

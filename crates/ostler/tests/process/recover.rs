@@ -32,7 +32,7 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
 
     let asked = recover(&data, &[]);
     assert_eq!(asked.status.code(), Some(1), "the confirmation was not given");
-    assert!(text(&asked.stdout).contains("LOST is every write"), "{}", text(&asked.stdout));
+    assert!(text(&asked.stdout).contains("LOST: every write"), "{}", text(&asked.stdout));
     let done = recover(&data, &["--yes-i-know", "--json"]);
     assert_eq!(done.status.code(), Some(0), "{}", text(&done.stderr));
     let lines: Vec<Value> =

@@ -220,7 +220,7 @@ fn only_the_super_user_saves_and_only_a_good_file_is_restored() {
             .map(str::to_owned);
     assert_eq!(json(&run(&check.each_ref().map(String::as_str)))["good"], true);
     let again = restore(&good, &path("new"), &[]);
-    assert!(text(&again.stderr).contains("nothing is ever overwritten"), "{}", text(&again.stderr));
+    assert!(text(&again.stderr).contains("is never overwritten"), "{}", text(&again.stderr));
 }
 
 /// The steps of README.md, on an unconfigured server.

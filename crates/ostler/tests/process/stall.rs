@@ -72,7 +72,7 @@ fn a_paused_server_expires_no_waiting_session() {
             }
         }
         let log = server.stop();
-        assert!(log.matches("this server stood still").count() >= 2, "{log}");
+        assert!(log.matches("this server stalled").count() >= 2, "{log}");
     });
 }
 

@@ -123,7 +123,7 @@ fn a_signal_while_the_data_is_read_stops_at_once() {
     });
     let log = text(&child.wait_with_output().unwrap().stderr);
     assert_eq!(ended.unwrap().code(), Some(0), "{log}");
-    assert!(log.contains("before it served"), "{log}");
+    assert!(log.contains("stopped during startup"), "{log}");
 }
 
 #[test]

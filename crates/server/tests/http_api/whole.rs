@@ -91,7 +91,7 @@ fn a_server_alone_is_an_ensemble_of_one() {
     assert_eq!(overview["members"][0]["mode"], json!("standalone"));
     let members = world.get("members", &[SUPER]);
     assert_eq!(members["may_change"], json!(false));
-    assert!(members["why_not"].as_str().unwrap().starts_with("The server runs alone"), "{members}");
+    assert!(members["why_not"].as_str().unwrap().starts_with("The server is standalone"), "{members}");
     let hot = world.get("hot", &[SUPER]);
     assert_eq!(hot["largest_subtrees"]["subtrees"][0]["path"], json!("/"), "{hot}");
     for (target, status) in [("nothing", 404), ("overview/x", 404), ("overview?x=1", 400), ("login", 405)] {

@@ -1,4 +1,4 @@
-//! Connections are closed only for the documented reasons (design, 6c). A server that stays in contact with the others
+//! Connections are closed only for the documented reasons (invariant 6c). A server that stays in contact with the others
 //! keeps its clients through every leader change.
 
 use std::collections::BTreeMap;

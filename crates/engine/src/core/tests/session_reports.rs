@@ -1,4 +1,4 @@
-//! The contact time is the start of a confirmed round, never its end (design, 8b). The server has every entry committed
+//! The contact time is the start of a confirmed round, never its end (invariant 8b). The server has every entry committed
 //! by then, but possibly none that was committed during the round.
 
 use bytes::Bytes;

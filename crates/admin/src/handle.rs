@@ -12,11 +12,9 @@ use ostler_config::ServerConfig;
 use ostler_engine::{ConnectionFacts, Millis, Recorder, SharedState, WatchFacts};
 use ostler_peers::Peers;
 use ostler_platform::clock;
-use ostler_runtime::client_io::worker::{WorkerHandle, WorkerMessage};
-use ostler_runtime::core::combiner::CoreSender;
-use ostler_runtime::core::core_thread::CoreEvent;
-use ostler_runtime::disk::snapshot_download::ArchiveEvent;
-use ostler_runtime::limits::admission::Gate;
+use ostler_runtime::combiner::CoreSender;
+use ostler_runtime::limits::admission::ResourceLimits;
+use ostler_runtime::messages::{CoreEvent, DownloadEvent, WorkerHandle, WorkerMessage};
 use ostler_runtime::stats::Mode;
 use ostler_storage::{SnapshotInfo, SnapshotStore};
 use ostler_types::SessionId;
@@ -44,12 +42,12 @@ pub struct ServerHandle {
     pub core: CoreSender,
     pub metrics: Arc<Metrics>,
     /// Connection limits, and the disk and memory capacity checks.
-    pub gate: Arc<Gate>,
+    pub gate: Arc<ResourceLimits>,
     pub recorder: Arc<Recorder>,
     /// The links to the other servers. Unset on a server that cannot have peers.
     pub peers: OnceLock<Weak<Peers>>,
     /// Channel to the thread that requests snapshots and reads their files.
-    pub archive: Sender<ArchiveEvent>,
+    pub archive: Sender<DownloadEvent>,
     pub snapshots: SnapshotStore,
     /// Read and written by `gtmk` and `stmk` for compatibility. It has no effect.
     pub trace_mask: AtomicI64,

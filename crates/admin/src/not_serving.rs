@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 use ostler_config::{Whitelist, Word};
 use ostler_platform::side_task::{self, SideThread};
 use ostler_platform::startup::WaitsFor;
-use ostler_runtime::client_io::tls::{Encryption, Keys, Reading};
+use ostler_runtime::client_io::tls::Keys;
+use ostler_runtime::tls_stream::{ReadOutcome, TlsStream};
 
 use crate::four_letter::{self, Environment, Memory};
 
@@ -35,7 +36,7 @@ pub struct TurnAway {
 struct EarlyConnection {
     stream: TcpStream,
     /// `None` unless the peer has started a TLS handshake.
-    encryption: Option<Encryption>,
+    encryption: Option<TlsStream>,
     /// Whether the connection arrived on the TLS-only port.
     must_encrypt: bool,
     input: Vec<u8>,
@@ -125,10 +126,10 @@ impl EarlyConnection {
             let reading = encryption.read(&mut self.stream, scratch, &mut self.input).ok()?;
             encryption.flush(&mut self.stream).ok()?;
             return match reading {
-                Reading::Nothing => Some(false),
-                Reading::All | Reading::Part => Some(true),
+                ReadOutcome::Nothing => Some(false),
+                ReadOutcome::All | ReadOutcome::Part => Some(true),
                 // A client that half-closes after a four-letter word still expects a response.
-                Reading::End => (!self.is_answered && self.input.len() >= 4).then_some(true),
+                ReadOutcome::End => (!self.is_answered && self.input.len() >= 4).then_some(true),
             };
         }
         let length = match self.stream.read(scratch) {
@@ -140,7 +141,7 @@ impl EarlyConnection {
         };
         let bytes = &mut scratch[..length];
         if self.input.is_empty() && bytes[0] == ostler_platform::tls::FIRST_BYTE {
-            let mut encryption = Encryption::new(keys?.current()).ok()?;
+            let mut encryption = TlsStream::new(keys?.current()).ok()?;
             encryption.open(bytes, &mut self.input).ok()?;
             encryption.flush(&mut self.stream).ok()?;
             self.encryption = Some(encryption);

@@ -7,7 +7,7 @@ use std::sync::mpsc::Receiver;
 
 use ostler_config::{Effect, Word};
 use ostler_engine::{Modes, WatchFacts};
-use ostler_runtime::client_io::worker::{Question, WorkerMessage};
+use ostler_runtime::messages::{FourLetterRequest, WorkerMessage};
 use ostler_types::SessionId;
 
 use crate::four_letter::{self, Environment, Memory};
@@ -19,7 +19,7 @@ pub struct Reporter {
 
 impl Reporter {
     /// Answers requests until all workers have exited.
-    pub fn run(&self, questions: &Receiver<Question>) {
+    pub fn run(&self, questions: &Receiver<FourLetterRequest>) {
         for question in questions {
             let text = self.answer(&question.bytes);
             let worker = &self.server.workers[question.frontend.0 as usize];

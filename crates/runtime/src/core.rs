@@ -3,5 +3,3 @@
 pub mod core_thread;
 pub mod peer_addresses;
 pub mod rejoin;
-
-pub use crate::combiner; // TEMPORARY

@@ -47,14 +47,14 @@ use ostler_runtime::audit::{AuditError, AuditLog, AuditThread};
 use ostler_runtime::backups;
 use ostler_runtime::bootstrap::ensemble::{self, BootstrapError, Opened};
 use ostler_runtime::bootstrap::quorum_logins::QuorumLoginsError;
-use ostler_runtime::client_io::acceptor::{Acceptor, AcceptorHandle, SecureDoor};
+use ostler_runtime::client_io::acceptor::{Acceptor, AcceptorHandle, SecurePort};
 use ostler_runtime::client_io::logins::{self, LoginsError, SlowLogins};
 use ostler_runtime::client_io::tls::{Handshakes, NameLookup};
-use ostler_runtime::client_io::worker::{self, Dealer, StandIn, Worker, WorkerHandle, WorkerMessage};
-use ostler_runtime::core::combiner::CoreSender;
-use ostler_runtime::core::core_thread::CoreEvent;
-use ostler_runtime::disk::snapshot_download::{Archive, ArchiveEvent};
+use ostler_runtime::client_io::worker::{self, ConnectionDispatcher, StandbySlot, Worker};
+use ostler_runtime::combiner::CoreSender;
+use ostler_runtime::disk::snapshot_download::SnapshotDownloads;
 use ostler_runtime::limits::memory::{MemoryWatch, Sizes};
+use ostler_runtime::messages::{CoreEvent, DownloadEvent, WorkerHandle, WorkerMessage};
 use ostler_runtime::session_log::ReplayProgress;
 use ostler_storage::{Identity, Obstacle};
 use parking_lot::Mutex;
@@ -166,7 +166,7 @@ struct Parts {
     memory: Option<MemoryWatch>,
     consensus: Consensus,
     workers: Workers,
-    archive: (Archive, Receiver<ArchiveEvent>),
+    archive: (SnapshotDownloads, Receiver<DownloadEvent>),
     reporting: Reporting,
     secure: Option<TlsParts>,
     acceptor: Acceptor,
@@ -268,7 +268,7 @@ impl Server {
         let reached = (&archive_sender, &log.sharer());
         let workers = Workers::new(&config, &shared, worker_count, reached, unified)?;
         let pace = Pace::new(config.snapshot_bytes_per_second);
-        let archive = Archive::new(store.clone(), workers.handles.clone(), core.clone(), pace);
+        let archive = SnapshotDownloads::new(store.clone(), workers.handles.clone(), core.clone(), pace);
         let backups = (archive_sender.clone(), store.clone());
         let recovered = RecoveredState { identity, log_tail, snapshot, membership, store };
         let channels = Channels { events, log, snapshots, archive: archive_sender, peers };
@@ -292,11 +292,11 @@ impl Server {
             api::join(peers, &reporting.context);
         }
         let drops_early = secure.as_ref().is_some_and(|secure| secure.drops_early);
-        let door = SecureDoor {
+        let door = SecurePort {
             handshakes: handshakes.clone(),
             only_while_serving: drops_early.then(|| reporting.metrics.clone() as _),
         };
-        let dealer = Dealer::new(workers.handles.clone());
+        let dealer = ConnectionDispatcher::new(workers.handles.clone());
         let (acceptor, acceptor_handle) = Acceptor::new(ports.clients, shared.gate.clone(), dealer, door)?;
         let server = Server {
             addresses,
@@ -387,7 +387,7 @@ impl Server {
 
     /// Starts one thread per worker, plus a standby thread.
     fn launch_workers(&mut self, workers: Vec<Worker>) -> std::io::Result<()> {
-        let stand_in = Arc::new(StandIn::new(workers.len()));
+        let stand_in = Arc::new(StandbySlot::new(workers.len()));
         let names = (0..workers.len()).map(|index| format!("io-{index}")).chain(["stand-in".to_owned()]);
         let workers = workers.into_iter().map(Box::new).map(Some).chain([None]);
         for (name, worker) in names.zip(workers) {
@@ -401,13 +401,13 @@ impl Server {
     fn launch_secure(&mut self, mut secure: TlsParts) -> std::io::Result<()> {
         for (index, mut thread) in secure.threads.into_iter().enumerate() {
             let workers = self.workers.clone();
-            let run = move || thread.run(Dealer::new(workers.clone()));
+            let run = move || thread.run(ConnectionDispatcher::new(workers.clone()));
             self.handshake_threads.push(side_task::spawn(&format!("tls-{index}"), run)?);
         }
         if let Some(lookup) = secure.lookup {
             for index in 0..NameLookup::THREADS {
                 let (lookup, workers) = (lookup.clone(), self.workers.clone());
-                let run = move || lookup.run(Dealer::new(workers.clone()));
+                let run = move || lookup.run(ConnectionDispatcher::new(workers.clone()));
                 // Detached, so that a stop does not wait for DNS.
                 drop(side_task::spawn(&format!("names-{index}"), run)?);
             }

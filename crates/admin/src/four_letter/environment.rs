@@ -2,7 +2,7 @@
 
 use std::{env, fs};
 
-use ostler_runtime::limits::memory::{self, Room};
+use ostler_runtime::limits::memory::{self, MemoryUsage};
 
 use super::server::VERSION;
 
@@ -68,11 +68,11 @@ impl Memory {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         let machine = read("/proc/meminfo");
         let container = memory::of_container();
-        let figure = |of: fn(&Room) -> u64, name| {
+        let figure = |of: fn(&MemoryUsage) -> u64, name| {
             container.as_ref().map_or_else(|| field_kib(&machine, name) >> 10, |room| of(room) >> 20)
         };
         Memory {
-            free_mib: figure(Room::left, "MemAvailable:"),
+            free_mib: figure(MemoryUsage::left, "MemAvailable:"),
             max_mib: figure(|room| room.limit, "MemTotal:"),
             total_mib: field_kib(&read("/proc/self/status"), "VmRSS:") >> 10,
         }

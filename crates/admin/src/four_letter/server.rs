@@ -4,7 +4,7 @@ use std::fmt::{self, Write};
 
 use ostler_diagnosis::health::{GROWTH_REFUSED, Notes, WRITES_REFUSED};
 use ostler_engine::ProposalSizes;
-use ostler_runtime::limits::memory::Room;
+use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_runtime::stats::Mode;
 use ostler_storage::Obstacle;
 use ostler_types::{ServerId, Zxid};
@@ -51,7 +51,7 @@ pub enum Trouble {
     /// Writes are refused: the log of another server cannot grow, and there is no quorum without that server.
     LogElsewhere(ServerId),
     /// Creates are refused: this server is low on memory.
-    Memory(Room),
+    Memory(MemoryUsage),
     /// Creates are refused: another server is low on memory.
     MemoryElsewhere(ServerId),
     /// Snapshots are failing, so the log grows without bound.
@@ -163,7 +163,7 @@ fn write_statistics(out: &mut String, server: &ServerReport) {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use ostler_runtime::limits::memory::Whose;
+    use ostler_runtime::limits::memory::LimitSource;
 
     use super::*;
     use crate::four_letter::connections::tests::{fresh, working};
@@ -207,7 +207,7 @@ pub(super) mod tests {
         let notes = Notes { trouble: trouble(Trouble::Log(Obstacle::Full)), ..Notes::default() };
         let expected = "Trouble: writes are refused: the disk of dataLogDir is full; free some space\n";
         assert!(srvr(&ServerReport { notes, ..report() }).ends_with(&format!("{STATISTICS}{expected}")));
-        let room = Room { limit: 64 << 20, used: 57 << 20, whose: Whose::Container };
+        let room = MemoryUsage { limit: 64 << 20, used: 57 << 20, whose: LimitSource::Container };
         let memory = trouble(Trouble::Memory(room)).unwrap();
         let expected = "creates are refused: 57 of 64 MiB of memory are in use; delete znodes, or raise the limit of the container";
         assert_eq!(memory, expected);

@@ -9,8 +9,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::time::{Duration, Instant};
 
 use hyper::{Method, StatusCode};
-use ostler_runtime::client_io::worker::WorkerMessage;
-use ostler_runtime::core::core_thread::CoreEvent;
+use ostler_runtime::messages::{CoreEvent, WorkerMessage};
 use ostler_runtime::stats::Mode;
 use parking_lot::Mutex;
 use serde::{Serialize, Serializer};

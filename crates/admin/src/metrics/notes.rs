@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use ostler_diagnosis::health::{MEMBERS_CHANGE, Notes, about_to_expire, lost};
 use ostler_platform::clock;
-use ostler_runtime::limits::memory::Supply;
+use ostler_runtime::limits::memory::MemoryPressure;
 
 use super::Metrics;
 use super::table::Sources;
@@ -95,7 +95,7 @@ impl Metrics {
 
     fn low_memory(&self) -> Option<String> {
         let memory = self.sources.gate.memory();
-        let room = memory.room().filter(|_| memory.supply() == Supply::Low)?;
+        let room = memory.room().filter(|_| memory.supply() == MemoryPressure::Low)?;
         let threshold = room.limit.saturating_sub(room.reserve()) >> 20;
         Some(format!(
             "{room} of memory are in use, and creates will be refused at {threshold} MiB; delete znodes, or \

@@ -15,8 +15,8 @@ use ostler_runtime::backups::BackupStats;
 use ostler_runtime::client_io::tls::TlsStats;
 use ostler_runtime::disk::log_writer::LogStats;
 use ostler_runtime::disk::snapshots::SnapshotStats;
-use ostler_runtime::limits::admission::Gate;
-use ostler_runtime::limits::memory::Room;
+use ostler_runtime::limits::admission::ResourceLimits;
+use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_runtime::stats::{CoreStats, DiskSpace, Metric, Mode, Series, ServerStatus, Value, top_level};
 use ostler_tree::{Quota, State};
 use ostler_types::LogIndex;
@@ -29,7 +29,7 @@ use crate::four_letter::{ServerReport, Summary, VERSION};
 pub struct Sources {
     pub state: SharedState,
     pub frontends: Vec<Arc<FrontendStats>>,
-    pub gate: Arc<Gate>,
+    pub gate: Arc<ResourceLimits>,
     /// All zeros without TLS.
     pub tls: Arc<TlsStats>,
     /// Empty without TLS.
@@ -492,7 +492,7 @@ impl Metrics {
                 u64::from(gate.memory().growth_allowed()),
             ),
         ];
-        if let Some(Room { limit, used, .. }) = gate.memory().room() {
+        if let Some(MemoryUsage { limit, used, .. }) = gate.memory().room() {
             let limit_help =
                 "Memory limit of the server, set by its container, the machine or ostler.memoryLimit, bytes";
             let used_help = "Memory used towards the limit, excluding reclaimable page cache, bytes";
@@ -606,7 +606,7 @@ pub(super) mod tests {
         let sources = Sources {
             state: Arc::new(parking_lot::RwLock::new(State::with_index_seed(1))),
             frontends: vec![Arc::default(), Arc::default()],
-            gate: Arc::new(Gate::new(&config.listen, None, 0)),
+            gate: Arc::new(ResourceLimits::new(&config.listen, None, 0)),
             tls: Arc::default(),
             audit: Arc::default(),
             certificates: Arc::default(),

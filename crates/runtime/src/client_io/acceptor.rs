@@ -19,8 +19,6 @@ use crate::limits::admission::{PortKind, ResourceLimits};
 use crate::messages::AcceptedConnection;
 use crate::stats::ServerStatus;
 
-pub use self::SecurePort as SecureDoor; // TEMPORARY
-
 const WAKE: Token = Token(0);
 /// The first listener; the others follow.
 const LISTENER: usize = 1;

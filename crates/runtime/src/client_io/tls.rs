@@ -23,9 +23,6 @@ pub use keys::{KeyWatch, Keys};
 pub use lookup::NameLookup;
 pub use verifier::identities_of;
 
-pub use crate::tls_stream::ReadOutcome as Reading; // TEMPORARY
-pub use crate::tls_stream::TlsStream as Encryption; // TEMPORARY
-
 /// Handshake counters, for the metrics.
 #[derive(Debug, Default)]
 pub struct TlsStats {

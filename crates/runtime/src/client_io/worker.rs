@@ -27,8 +27,7 @@ use crate::client_io::tls::Handshakes;
 use crate::combiner::{CoreSender, FollowUp};
 use crate::disk::log_writer::InlineLogWriter;
 use crate::limits::admission::ConnectionPermit;
-use crate::messages::{AcceptedConnection, FourLetterRequest};
-use crate::messages::{CoreEvent, DownloadEvent, SnapshotRequester};
+use crate::messages::{AcceptedConnection, CoreEvent, DownloadEvent, FourLetterRequest, SnapshotRequester};
 use crate::session_log;
 use crate::tls_stream::TlsStream;
 
@@ -44,6 +43,7 @@ mod standby_thread;
 mod tests;
 mod thread;
 
+use crate::messages::{WorkerHandle, WorkerMessage};
 use close_pacing::ClosePacer;
 pub use dispatcher::ConnectionDispatcher;
 use fair_queue::FairQueue;
@@ -53,12 +53,6 @@ use sole_client::SoleClientDetector;
 pub use standby_thread::StandbySlot;
 pub use thread::serve;
 use thread::{Buffers, Next};
-
-pub use crate::messages::AcceptedConnection as Arrival; // TEMPORARY
-pub use crate::messages::FourLetterRequest as Question; // TEMPORARY
-pub use crate::messages::{WorkerHandle, WorkerMessage}; // TEMPORARY
-pub use dispatcher::ConnectionDispatcher as Dealer; // TEMPORARY
-pub use standby_thread::StandbySlot as StandIn; // TEMPORARY
 
 const WAKE: Token = Token(usize::MAX);
 /// Maximum bytes read from one socket per iteration.

@@ -28,11 +28,9 @@ use crate::disk::log_writer::LogWriterHandle;
 use crate::disk::membership_writer::MembershipWatch;
 use crate::disk::snapshots::SnapshotJob;
 use crate::limits::admission::ResourceLimits;
-use crate::messages::{DownloadEvent, SnapshotRequester, WorkerHandle};
+use crate::messages::{CoreEvent, DownloadEvent, SnapshotRequester, WorkerHandle};
 use crate::session_log::{self, QuotaLog};
 use crate::stats::CoreStats;
-
-pub use crate::messages::CoreEvent; // TEMPORARY
 
 /// Timeout for the leadership transfer of a stopping leader.
 const HAND_OVER_MS: Millis = 1_500;

@@ -16,8 +16,6 @@ use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
 use parking_lot::Mutex;
 
-pub use self::PeerAddressBook as Roster; // TEMPORARY
-
 /// Maximum number of addresses tried for one server.
 const MAX_ADDRESSES: usize = 8;
 

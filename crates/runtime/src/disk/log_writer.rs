@@ -22,8 +22,6 @@ use crate::limits::admission::ResourceLimits;
 use crate::messages::CoreEvent;
 use crate::stats::Series;
 
-pub use self::InlineLogWriter as LogSharer; // TEMPORARY
-
 /// Interval between retries on a full disk, and between checks of the free space.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Workers write inline only while a write takes less than this, in microseconds.

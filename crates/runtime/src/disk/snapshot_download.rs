@@ -11,12 +11,7 @@ use ostler_types::{ErrorCode, LogIndex, Zxid};
 use serde_json::json;
 
 use crate::combiner::CoreSender;
-use crate::messages::{CoreEvent, WorkerHandle, WorkerMessage};
-use crate::messages::{DownloadEvent, SnapshotRequester};
-
-pub use self::SnapshotDownloads as Archive; // TEMPORARY
-pub use crate::messages::DownloadEvent as ArchiveEvent; // TEMPORARY
-pub use crate::messages::SnapshotRequester as Asker; // TEMPORARY
+use crate::messages::{CoreEvent, DownloadEvent, SnapshotRequester, WorkerHandle, WorkerMessage};
 
 /// Size of one part of a download, well below the limit of stock clients (jute.maxbuffer, 1 MiB). Clients resume by
 /// part number after a restart, so this must be the same on every server and in every release.

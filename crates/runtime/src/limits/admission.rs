@@ -13,9 +13,6 @@ use ostler_types::ServerId;
 
 use crate::limits::memory::Memory;
 
-pub use self::PortKind as Door; // TEMPORARY
-pub use self::ResourceLimits as Gate; // TEMPORARY
-
 /// Server-wide limits on connections and handshakes, and the disk and memory state that decides whether writes are
 /// accepted.
 #[derive(Debug)]

@@ -32,10 +32,6 @@ pub(crate) use pressure::tree_bytes;
 pub use sizes::Sizes;
 pub use sizes::allocator_environment;
 
-pub use bounds::LimitSource as Whose; // TEMPORARY
-pub use bounds::MemoryUsage as Room; // TEMPORARY
-pub use pressure::MemoryPressure as Supply; // TEMPORARY
-
 /// Assumed maximum growth of memory usage, in bytes per millisecond. The next poll comes before the spare memory could
 /// be used up.
 const MAX_GROWTH_PER_MS: i64 = 200_000;

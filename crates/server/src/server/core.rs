@@ -9,14 +9,14 @@ use ostler_engine::{Core, CoreStatus, Replica};
 use ostler_peers::Peers;
 use ostler_platform::clock;
 use ostler_replication::{Nodes, Recovered as LogTail, Replicator, Settings as ConsensusSettings};
-use ostler_runtime::core::core_thread::{CoreEvent, CoreParts, CoreThread};
-use ostler_runtime::core::peer_addresses::Roster;
+use ostler_runtime::core::core_thread::{CoreParts, CoreThread};
+use ostler_runtime::core::peer_addresses::PeerAddressBook;
 use ostler_runtime::core::rejoin::Rejoin;
 use ostler_runtime::disk::log_writer::LogWriterHandle;
 use ostler_runtime::disk::membership_writer::{self, MembershipWriter};
-use ostler_runtime::disk::snapshot_download::ArchiveEvent;
 use ostler_runtime::disk::snapshots::SnapshotJob;
 use ostler_runtime::limits::memory::Sizes;
+use ostler_runtime::messages::{CoreEvent, DownloadEvent};
 use ostler_runtime::stats::CoreStats;
 use ostler_storage::{Identity, SnapshotInfo, SnapshotStore};
 use ostler_types::NodeId;
@@ -51,8 +51,8 @@ pub(super) struct Channels {
     pub(super) events: Receiver<CoreEvent>,
     pub(super) log: LogWriterHandle,
     pub(super) snapshots: Sender<SnapshotJob>,
-    pub(super) archive: Sender<ArchiveEvent>,
-    pub(super) peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    pub(super) archive: Sender<DownloadEvent>,
+    pub(super) peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
 }
 
 impl Consensus {

@@ -15,7 +15,7 @@ use ostler_datadir::lost_data;
 use ostler_engine::{AuthSettings, Millis};
 use ostler_runtime::backups::BackupStats;
 use ostler_runtime::client_io::tls::TlsStats;
-use ostler_runtime::disk::snapshot_download::ArchiveEvent;
+use ostler_runtime::messages::DownloadEvent;
 use ostler_storage::SnapshotStore;
 
 use super::core::Consensus;
@@ -40,7 +40,7 @@ impl Reporting {
         (workers, disk, core): (&Workers, &DiskWriters, &Consensus),
         (tls, snapshots_sent): (Arc<TlsStats>, Arc<AtomicU64>),
         (addresses, policy): (Addresses, Policy),
-        (archive, snapshots): (Sender<ArchiveEvent>, SnapshotStore),
+        (archive, snapshots): (Sender<DownloadEvent>, SnapshotStore),
         started: Millis,
     ) -> Reporting {
         let sources = Sources {

@@ -7,8 +7,8 @@ use ostler_engine::{Audit, Lease, ReadMemory, Recorder, SaslSettings, SharedStat
 use ostler_platform::clock;
 use ostler_platform::tls::CertificateEnds;
 use ostler_runtime::audit::AuditLog;
-use ostler_runtime::core::combiner::CoreSender;
-use ostler_runtime::limits::admission::Gate;
+use ostler_runtime::combiner::CoreSender;
+use ostler_runtime::limits::admission::ResourceLimits;
 use ostler_runtime::limits::memory::Sizes;
 use ostler_tree::State;
 use parking_lot::RwLock;
@@ -27,7 +27,7 @@ pub(super) struct Access {
 
 pub(super) struct Shared {
     pub(super) state: SharedState,
-    pub(super) gate: Arc<Gate>,
+    pub(super) gate: Arc<ResourceLimits>,
     pub(super) lease: Arc<Lease>,
     pub(super) read_memory: Arc<ReadMemory>,
     pub(super) recorder: Arc<Recorder>,
@@ -47,7 +47,7 @@ impl Shared {
         let Sizes { long_reads, pinned, .. } = Sizes::new(config);
         Shared {
             state: Arc::new(RwLock::new(state)),
-            gate: Arc::new(Gate::new(&config.listen, places, clock::now()).answering(config.words)),
+            gate: Arc::new(ResourceLimits::new(&config.listen, places, clock::now()).answering(config.words)),
             lease: Arc::new(Lease::new(config.elections.longest_election().as_millis() as u64)),
             read_memory: ReadMemory::new(long_reads, pinned),
             recorder: Arc::new(Recorder::new(settings::recorder_settings(config))),

@@ -7,10 +7,10 @@ use ostler_config::ServerConfig;
 use ostler_engine::{Frontend, FrontendId, FrontendStats, Inbox};
 use ostler_runtime::client_io::logins::SlowLogins;
 use ostler_runtime::client_io::tls::Handshakes;
-use ostler_runtime::client_io::worker::{Question, Worker, WorkerHandle};
-use ostler_runtime::disk::log_writer::LogSharer;
-use ostler_runtime::disk::snapshot_download::ArchiveEvent;
+use ostler_runtime::client_io::worker::Worker;
+use ostler_runtime::disk::log_writer::InlineLogWriter;
 use ostler_runtime::limits::memory::Sizes;
+use ostler_runtime::messages::{DownloadEvent, FourLetterRequest, WorkerHandle};
 
 use super::settings::frontend_settings;
 use super::shared::Shared;
@@ -26,7 +26,7 @@ pub(super) struct Workers {
     pub(super) inboxes: Vec<Arc<Inbox>>,
     pub(super) stats: Vec<Arc<FrontendStats>>,
     /// Four-letter words, for the reporter.
-    pub(super) questions: Receiver<Question>,
+    pub(super) questions: Receiver<FourLetterRequest>,
     /// Handles logins that may block on files or the network, if the mechanism has any.
     pub(super) logins: Option<SlowLogins>,
 }
@@ -44,7 +44,7 @@ impl Workers {
         config: &ServerConfig,
         shared: &Shared,
         count: usize,
-        (archive, log): (&Sender<ArchiveEvent>, &LogSharer),
+        (archive, log): (&Sender<DownloadEvent>, &InlineLogWriter),
         handshakes: Option<Arc<Handshakes>>,
     ) -> std::io::Result<Workers> {
         let (question_sender, questions) = channel();

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use ostler_engine::{ConnectionFacts, PathFacts};
 use ostler_platform::clock;
-use ostler_runtime::client_io::worker::WorkerMessage;
+use ostler_runtime::messages::WorkerMessage;
 use ostler_types::SessionId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

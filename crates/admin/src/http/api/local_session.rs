@@ -6,8 +6,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use ostler_runtime::client_io::worker::{Arrival, Dealer};
-use ostler_runtime::limits::admission::Door;
+use ostler_runtime::client_io::worker::ConnectionDispatcher;
+use ostler_runtime::limits::admission::PortKind;
+use ostler_runtime::messages::AcceptedConnection;
 use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Response};
 
@@ -42,10 +43,10 @@ impl Session {
         ours.set_write_timeout(Some(WRITE_TIMEOUT)).map_err(system)?;
         let place = server
             .gate
-            .admit(Door::Http, caller.address().ip())
+            .admit(PortKind::Http, caller.address().ip())
             .map_err(|_| refused("it has too many connections"))?;
-        let mut dealer = Dealer::new(server.workers.clone());
-        dealer.give(Arrival {
+        let mut dealer = ConnectionDispatcher::new(server.workers.clone());
+        dealer.give(AcceptedConnection {
             stream: OwnedFd::from(theirs).into(),
             peer: caller.address(),
             place,

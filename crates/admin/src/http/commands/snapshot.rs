@@ -10,7 +10,7 @@ use hyper::body::Bytes;
 use hyper::header::{CONTENT_LENGTH, HeaderValue, RETRY_AFTER};
 use ostler_config::AdminConfig;
 use ostler_engine::{AuditEntry, SnapshotName, SnapshotRead};
-use ostler_runtime::disk::snapshot_download::{ArchiveEvent, Asker};
+use ostler_runtime::messages::{DownloadEvent, SnapshotRequester};
 use ostler_types::{AuthId, ErrorCode, LogIndex};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -99,13 +99,13 @@ impl Snapshots {
 }
 
 /// Requests a new snapshot and returns its metadata.
-async fn describe(archive: &Sender<ArchiveEvent>) -> Option<Description> {
+async fn describe(archive: &Sender<DownloadEvent>) -> Option<Description> {
     serde_json::from_slice(&ask(archive, SnapshotRead::New).await.ok()?).ok()
 }
 
 fn respond(
     command: &str,
-    archive: &Sender<ArchiveEvent>,
+    archive: &Sender<DownloadEvent>,
     description: &Description,
     is_streamed: bool,
 ) -> Response {
@@ -143,10 +143,10 @@ fn respond(
     response
 }
 
-async fn ask(archive: &Sender<ArchiveEvent>, read: SnapshotRead) -> Result<Vec<u8>, ErrorCode> {
+async fn ask(archive: &Sender<DownloadEvent>, read: SnapshotRead) -> Result<Vec<u8>, ErrorCode> {
     let (sender, answer) = oneshot::channel();
     // Sending fails only during shutdown, and the dropped sender then yields an error below.
-    let _ = archive.send(ArchiveEvent::Asked(Asker::Operator(sender), read));
+    let _ = archive.send(DownloadEvent::Asked(SnapshotRequester::Operator(sender), read));
     answer.await.unwrap_or(Err(ErrorCode::ThrottledOp))
 }
 

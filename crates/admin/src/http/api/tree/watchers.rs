@@ -1,7 +1,7 @@
 //! The clients that watch a znode.
 
 use ostler_engine::WatchFacts;
-use ostler_runtime::client_io::worker::WorkerMessage;
+use ostler_runtime::messages::WorkerMessage;
 use serde::{Deserialize, Serialize};
 
 use super::super::error::Result;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ostler_tree::long::{Hold, STEP};
+use ostler_tree::incremental_apply::{Hold, STEP};
 use ostler_tree::{Change, State};
 use ostler_types::threshold::scaled;
 use ostler_wire::Request;

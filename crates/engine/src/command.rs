@@ -47,7 +47,7 @@ mod kind {
     pub(super) const STARTED_PROGRAM_PREFIX: u8 = 20;
     pub(super) const RUNNING_PROGRAM_PREFIX: u8 = 21;
     /// Prefix for a write that restores a subtree.
-    pub(super) const PUT_BACK: u8 = 22;
+    pub(super) const RESTORE_SUBTREE: u8 = 22;
 }
 
 /// A log entry has a valid checksum but cannot be decoded. The cause is a newer release or a bug.
@@ -136,7 +136,7 @@ impl CommandBuffer {
 
     /// Appends the setData request that restores a subtree.
     pub(crate) fn push_put_back(&mut self, write: &NumberedWrite<'_>, body: &[u8]) {
-        self.push_prefixed_write(Some(kind::PUT_BACK), write, OpCode::SetData.code(), body);
+        self.push_prefixed_write(Some(kind::RESTORE_SUBTREE), write, OpCode::SetData.code(), body);
     }
 
     fn push_coded_write(&mut self, write: &NumberedWrite<'_>, code: i32, body: &[u8]) {
@@ -504,7 +504,7 @@ fn decode_write<'a>(
     let length = f.u32("identities")?;
     let auth = auth.get(f.take(length as usize, "identities")?)?;
     let mut request = LoggedRequest::decode(f.u32("opcode")? as i32, f.0)?;
-    if prefix == Some(kind::PUT_BACK) {
+    if prefix == Some(kind::RESTORE_SUBTREE) {
         let LoggedRequest::ZooKeeper(Request::SetData { data: Some(begin), .. }) = request else {
             return Err(CommandError::Malformed("operation"));
         };
@@ -649,7 +649,7 @@ impl<'a> Fields<'a> {
             prefix @ (kind::WITH_ANY_ID
             | kind::STARTED_PROGRAM_PREFIX
             | kind::RUNNING_PROGRAM_PREFIX
-            | kind::PUT_BACK) => match self.u8("command kind")? {
+            | kind::RESTORE_SUBTREE) => match self.u8("command kind")? {
                 kind @ (kind::WRITE | kind::REMEMBERED_WRITE) => Ok((kind, Some(prefix))),
                 other => Err(CommandError::Unknown { what: "write kind", value: other.into() }),
             },

@@ -90,7 +90,7 @@ fn to_list<'r>(acl: &'r [ostler_wire::AclEntry<'_>]) -> Vec<ostler_tree::AclEntr
 }
 
 /// Returns the operation for one step of a subtree restore.
-pub(crate) fn to_put_back<'r>(Step { path, act }: &'r Step<'_>) -> Operation<'r> {
+pub(crate) fn to_restore_operation<'r>(Step { path, act }: &'r Step<'_>) -> Operation<'r> {
     Operation::PutBack(match act {
         Act::Create { data, acl, kind, version, aversion, ctime, mtime } => PutBack::Create {
             path,

@@ -7,7 +7,6 @@ mod audited;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 pub(crate) mod restore_subtree;
-pub(crate) use restore_subtree as put_back;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,10 +14,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use ostler_tree::long::Hold as _;
+use ostler_tree::incremental_apply::Hold as _;
 use ostler_tree::{
     Change, Command, EndCause, EndCondition, Moment, Outcome, QuotaExceeded, SecretChange, Session,
-    SessionEnded, State, Verdict, Void, long,
+    SessionEnded, State, Verdict, Void, incremental_apply,
 };
 use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, Generation, LogIndex, ServerId, SessionId, Slot, Term, WriteId, Zxid};
@@ -38,7 +37,7 @@ use crate::{CommandError, ConnToken, FrontendId, Millis, SharedState};
 /// Commands that are applied under one hold of the state's write lock; each operation of a multi and each ephemeral of
 /// an ending session counts as one. They take one to three microseconds each, so readers wait a fraction of a
 /// millisecond.
-const SLICE: usize = long::STEP;
+const SLICE: usize = incremental_apply::STEP;
 /// Maximum number of sessions per boot. The number takes 32 bits of a session id.
 const LANE_NUMBERS: u64 = u32::MAX as u64;
 /// A ConnectRequest that has waited longer than this, or a third of its timeout, is discarded (invariant 5a).
@@ -563,7 +562,9 @@ impl Replica {
         command: &DecodedCommand<'_>,
     ) -> Result<Outcome, CommandError> {
         let (id, auth, xid, any_id, introduction, request) = match command {
-            DecodedCommand::Plain(command) => return Ok(long::apply(guard, command, &mut self.changes)),
+            DecodedCommand::Plain(command) => {
+                return Ok(incremental_apply::apply(guard, command, &mut self.changes));
+            }
             DecodedCommand::Write { id, auth, xid, any_id, introduction, request } => {
                 (*id, auth, *xid, *any_id, *introduction, request)
             }
@@ -575,7 +576,8 @@ impl Replica {
         let to_operation = || request.to_operation(any_id);
         let operation = if is_long { guard.released(to_operation) } else { to_operation() };
         let operation = operation.ok_or(CommandError::Malformed("operation kind"))?;
-        let outcome = long::apply(guard, &Command::Write { id, auth, operation }, &mut self.changes);
+        let outcome =
+            incremental_apply::apply(guard, &Command::Write { id, auth, operation }, &mut self.changes);
         if let (Some(xid), Outcome::Write(Verdict::Applied { zxid, result, .. })) = (xid, &outcome) {
             guard.state.remember(id, reply::outcome(xid, *zxid, result));
         }

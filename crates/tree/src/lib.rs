@@ -67,7 +67,6 @@ pub use digest::TREE_DIGEST_VERSION;
 pub use import::{ImportError, Imported, Importer, NewZnode, Stamp, StoredZnode};
 pub use in_doubt::{InDoubt, WriteOutcome};
 #[doc(hidden)]
-pub use incremental_apply as long;
 pub use keeper::{KeeperOperation, KeeperResult, MOST_REMOVED};
 pub use listing::{Listed, ListingCursor};
 pub use membership::{

@@ -18,7 +18,7 @@ use super::records::RecordsWrite;
 use super::{Frontend, acl_entries};
 use crate::command::NumberedWrite;
 use crate::operation::to_operation;
-use crate::replica::put_back;
+use crate::replica::restore_subtree;
 use crate::{ConnId, Millis};
 
 /// The `addauth` scheme that selects the read consistency. It grants no identity.
@@ -335,7 +335,7 @@ impl Frontend {
     /// and again at each restart.
     fn check_restore_memory(&self, begin: &[u8], state: &State) -> Option<ErrorCode> {
         // An invalid path is rejected when the command is applied.
-        let bytes = std::str::from_utf8(begin).map_or(0, |begin| put_back::memory_for(state, begin));
+        let bytes = std::str::from_utf8(begin).map_or(0, |begin| restore_subtree::memory_for(state, begin));
         let admission = &self.settings.admission;
         if admission.growth_allowed() && bytes <= admission.memory_left() {
             return None;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ostler_tree::long::Hold as _;
+use ostler_tree::incremental_apply::Hold as _;
 use ostler_tree::{Change, Command, Outcome, Verdict};
 use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, EventType, SessionId, WriteId};

@@ -1,13 +1,13 @@
 //! Restores a subtree from steps that a client has staged in znodes (`ostler_wire::put_back`).
 
-use ostler_tree::long::Hold as _;
-use ostler_tree::{Command, Operation, Outcome, State, Verdict, long};
+use ostler_tree::incremental_apply::Hold as _;
+use ostler_tree::{Command, Operation, Outcome, State, Verdict, incremental_apply};
 use ostler_types::{AuthId, ErrorCode, WriteId, Xid};
 use ostler_wire::put_back;
 
 use super::Replica;
 use crate::apply_guard::ApplyGuard;
-use crate::operation::to_put_back;
+use crate::operation::to_restore_operation;
 use crate::reply;
 
 /// Memory overhead per step during a restore, in bytes: its decoded form, its undo record and its events. Excludes the
@@ -58,8 +58,8 @@ impl Replica {
         let steps = guard.released(|| put_back::decode(&bytes));
         let outcome = match &steps {
             Ok(steps) => {
-                let operation = Operation::Multi(steps.iter().map(to_put_back).collect());
-                long::apply(guard, &Command::Write { id, auth, operation }, &mut self.changes)
+                let operation = Operation::Multi(steps.iter().map(to_restore_operation).collect());
+                incremental_apply::apply(guard, &Command::Write { id, auth, operation }, &mut self.changes)
             }
             Err(_) => guard.state.apply(&Command::Refused { id, error: ErrorCode::MarshallingError }, None),
         };

@@ -5,7 +5,7 @@ mod keeper;
 use std::sync::Arc;
 
 use ostler_engine::{ConnId, ConnectionEnd, Frontend, Inbox, Lease, Publication, Published, SharedState};
-use ostler_tree::long::{self, Hold};
+use ostler_tree::incremental_apply::{self, Hold};
 use ostler_tree::{AclEntry, Change, Command, Operation, State};
 use ostler_types::{Generation, NodeKind, Sequence, SessionId, WatcherKind, WriteId, Xid};
 use ostler_wire::multi::ReadOp;
@@ -108,7 +108,7 @@ fn a_long_multi_blocks_only_reads_of_znodes_that_it_changes() {
     };
     let mut changes: Vec<Change> = Vec::new();
     let mut between = Between { lock: &state, held: Some(state.write()), turn };
-    long::apply(&mut between, &command, &mut changes);
+    incremental_apply::apply(&mut between, &command, &mut changes);
     drop(between);
     assert!(pauses > 10);
 

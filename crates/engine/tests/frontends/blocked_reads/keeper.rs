@@ -1,7 +1,7 @@
 //! Blocked reads of Keeper clients, long replies and long requests.
 
 use ostler_engine::{Publication, Published};
-use ostler_tree::{Operation, long};
+use ostler_tree::{Operation, incremental_apply};
 use ostler_wire::OpCode;
 
 use super::Between;
@@ -15,7 +15,11 @@ fn long_multi(server: &mut Server, [first, last]: [Operation<'_>; 2], mut turn: 
     let command = server.command(Operation::Multi(operations.collect()));
     let lock = server.state.clone();
     let turn = || turn(server);
-    long::apply(&mut Between { lock: &lock, held: Some(lock.write()), turn }, &command, &mut Vec::new());
+    incremental_apply::apply(
+        &mut Between { lock: &lock, held: Some(lock.write()), turn },
+        &command,
+        &mut Vec::new(),
+    );
     server.inbox.push(Publication { zxid: lock.read().last_zxid(), items: vec![Published::Settled] });
     server.frontend.process_inbox(NOW);
     (0..1_000).for_each(|_| server.frontend.tick(NOW));

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ostler_config::ServerConfig;
-use ostler_engine::{ConnectionFacts, Millis, Recorder, SharedState, WatchFacts};
+use ostler_engine::{ConnectionInfo, Millis, Recorder, SharedState, WatchInfo};
 use ostler_peers::Peers;
 use ostler_platform::clock;
 use ostler_runtime::combiner::CoreSender;
@@ -42,7 +42,7 @@ pub struct ServerHandle {
     pub core: CoreSender,
     pub metrics: Arc<Metrics>,
     /// Connection limits, and the disk and memory capacity checks.
-    pub gate: Arc<ResourceLimits>,
+    pub resources: Arc<ResourceLimits>,
     pub recorder: Arc<Recorder>,
     /// The links to the other servers. Unset on a server that cannot have peers.
     pub peers: OnceLock<Weak<Peers>>,
@@ -101,11 +101,11 @@ impl ServerHandle {
         self.recorder.server().get()
     }
 
-    fn connection_facts(&self) -> Vec<ConnectionFacts> {
+    fn connection_facts(&self) -> Vec<ConnectionInfo> {
         self.query_workers(WorkerMessage::Connections).into_iter().flatten().collect()
     }
 
-    pub(crate) fn watches(&self) -> impl Iterator<Item = WatchFacts> {
+    pub(crate) fn watches(&self) -> impl Iterator<Item = WatchInfo> {
         self.query_workers(WorkerMessage::Watches).into_iter().flatten()
     }
 
@@ -216,12 +216,12 @@ impl ServerHandle {
 }
 
 /// Returns the Unix time in milliseconds at which a silent connection is closed: when its session times out.
-fn connection_deadline(facts: &ConnectionFacts, now: Millis, wall_ms: u64) -> u64 {
+fn connection_deadline(facts: &ConnectionInfo, now: Millis, wall_ms: u64) -> u64 {
     let heard_ago = now.saturating_sub(facts.last_heard);
     wall_ms + u64::from(facts.timeout_ms).saturating_sub(heard_ago)
 }
 
-fn connection_report(facts: &ConnectionFacts, now: Millis, wall_ms: i64) -> ConnectionReport {
+fn connection_report(facts: &ConnectionInfo, now: Millis, wall_ms: i64) -> ConnectionReport {
     let session = (facts.session != SessionId::NONE).then(|| SessionReport {
         id: facts.session,
         last_operation: facts.last_op.map_or(LastOperation::CreateSession, last_operation),
@@ -244,7 +244,7 @@ fn connection_report(facts: &ConnectionFacts, now: Millis, wall_ms: i64) -> Conn
     }
 }
 
-fn latency_ms(facts: &ConnectionFacts) -> Summary {
+fn latency_ms(facts: &ConnectionInfo) -> Summary {
     Summary {
         count: facts.answered,
         sum: facts.total_latency_ms,

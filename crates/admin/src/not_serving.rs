@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use ostler_config::{Whitelist, Word};
 use ostler_platform::side_task::{self, SideThread};
-use ostler_platform::startup::WaitsFor;
+use ostler_platform::startup::StartupStatus;
 use ostler_runtime::client_io::tls::Keys;
 use ostler_runtime::tls_stream::{ReadOutcome, TlsStream};
 
@@ -26,8 +26,8 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(1);
 const SCRATCH_BYTES: usize = 128 << 10;
 
 /// Answers four-letter words and disconnects clients until it is dropped.
-pub struct TurnAway {
-    waits_for: WaitsFor,
+pub struct NotServingResponder {
+    waits_for: StartupStatus,
     stop: Arc<AtomicBool>,
     thread: Option<SideThread>,
 }
@@ -44,15 +44,15 @@ struct EarlyConnection {
     deadline: Instant,
 }
 
-impl TurnAway {
+impl NotServingResponder {
     /// Serves `ports` on a new thread. Each listener must be non-blocking and is paired with a TLS-only flag. Without
     /// `keys`, TLS connections are closed.
-    pub fn begin(
+    pub fn start(
         ports: Vec<(TcpListener, bool)>,
         whitelist: Whitelist,
         keys: Option<Arc<Keys>>,
-    ) -> std::io::Result<TurnAway> {
-        let (waits_for, stop) = (WaitsFor::default(), Arc::new(AtomicBool::new(false)));
+    ) -> std::io::Result<NotServingResponder> {
+        let (waits_for, stop) = (StartupStatus::default(), Arc::new(AtomicBool::new(false)));
         // Connections beyond this limit are closed immediately.
         let max_connections = connection_limit();
         let thread = side_task::spawn("turn-away", {
@@ -76,16 +76,16 @@ impl TurnAway {
                 }
             }
         })?;
-        Ok(TurnAway { waits_for, stop, thread: Some(thread) })
+        Ok(NotServingResponder { waits_for, stop, thread: Some(thread) })
     }
 
     /// Returns the shared slot for the reason why the server is not ready, which `srvr` reports.
-    pub fn waits_for(&self) -> WaitsFor {
+    pub fn waits_for(&self) -> StartupStatus {
         self.waits_for.clone()
     }
 }
 
-impl Drop for TurnAway {
+impl Drop for NotServingResponder {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -173,7 +173,7 @@ impl EarlyConnection {
     fn send(&mut self, text: &[u8]) -> std::io::Result<()> {
         match &mut self.encryption {
             Some(encryption) => {
-                encryption.say(&mut self.stream, text)?;
+                encryption.write_text(&mut self.stream, text)?;
                 encryption.end(&mut self.stream);
             }
             None => self.stream.write_all(text)?,
@@ -238,7 +238,7 @@ mod tests {
         let port = TcpListener::bind("127.0.0.1:0").unwrap();
         port.set_nonblocking(true).unwrap();
         let address = port.local_addr().unwrap();
-        let turned_away = TurnAway::begin(
+        let turned_away = NotServingResponder::start(
             vec![(port, false)],
             [Word::Srvr, Word::Ruok, Word::Stat].into_iter().collect(),
             None,

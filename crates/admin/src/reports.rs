@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 
 use ostler_config::{Effect, Word};
-use ostler_engine::{Modes, WatchFacts};
+use ostler_engine::{Modes, WatchInfo};
 use ostler_runtime::messages::{FourLetterRequest, WorkerMessage};
 use ostler_types::SessionId;
 
@@ -74,7 +74,7 @@ impl Reporter {
             Word::Stat => four_letter::stat(&server.metrics.server(), &server.connections()),
             Word::Wcha => {
                 let mut by_path: BTreeMap<String, BTreeMap<SessionId, Modes>> = BTreeMap::new();
-                for WatchFacts { path, session, modes } in server.watches() {
+                for WatchInfo { path, session, modes } in server.watches() {
                     by_path.entry(path).or_default().insert(session, modes);
                 }
                 four_letter::wcha(by_path)

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ostler_platform::random::random_id;
 
 use crate::PlaceError;
-use crate::place::{FileInfo, Place, Result};
+use crate::backend::{FileInfo, Result, StorageBackend};
 
 /// Suffix of files being written. Their name is a random number.
 const TEMP_SUFFIX: &str = ".tmp";
@@ -78,7 +78,7 @@ impl Directory {
     }
 }
 
-impl Place for Directory {
+impl StorageBackend for Directory {
     fn folders(&self) -> Result<Vec<String>> {
         let mut names: Vec<String> = self
             .entries("")?
@@ -125,7 +125,7 @@ impl Place for Directory {
         }
     }
 
-    fn tidy(&self, folder: &str) {
+    fn remove_incomplete(&self, folder: &str) {
         for entry in self.entries(folder).into_iter().flatten() {
             let is_unfinished = entry.file_name().to_string_lossy().ends_with(TEMP_SUFFIX);
             let is_old = |at: SystemTime| at.elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
@@ -184,7 +184,7 @@ mod tests {
                 file.set_modified(old).unwrap();
             }
         }
-        directory.tidy("");
+        directory.remove_incomplete("");
         let mut left: Vec<_> =
             fs::read_dir(root.path()).unwrap().map(|file| file.unwrap().file_name()).collect();
         left.sort_unstable();

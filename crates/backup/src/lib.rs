@@ -4,19 +4,19 @@
 //! ones. `docs/reference/log-and-snapshot.md` describes the layout.
 
 mod address;
+pub mod backend;
 mod contents;
 pub mod directory;
 mod listing;
 mod names;
-pub mod place;
 pub mod retention;
 mod s3;
 mod store;
 
 pub use address::StoreAddress;
+pub use backend::PlaceError;
 pub use contents::{Contents, Hole};
 pub use listing::{ClusterListing, Listing, SnapshotListing};
 pub use names::{SavedLog, SavedSnapshot};
-pub use place::PlaceError;
 pub use s3::StoreSettings;
 pub use store::{Entries, Store, StoreError};

@@ -21,7 +21,7 @@ use tokio::runtime::Runtime;
 use self::http::Connector;
 use self::proxy::Proxies;
 pub use self::settings::StoreSettings;
-use crate::place::{FileInfo, Place, PlaceError, Result};
+use crate::backend::{FileInfo, PlaceError, Result, StorageBackend};
 
 /// Part size of a multipart upload. S3 allows 10,000 parts, each at least 5 MiB except the last. A part is held in
 /// memory, so the minimum is used.
@@ -126,7 +126,7 @@ fn missing_credentials(settings: &StoreSettings) -> Option<&'static str> {
     }
 }
 
-impl Place for S3 {
+impl StorageBackend for S3 {
     fn folders(&self) -> Result<Vec<String>> {
         let root = Path::from(&*self.prefix);
         let listed = self.wait("", self.store.list_with_delimiter(Some(&root)))?;

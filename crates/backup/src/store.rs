@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use ostler_storage::{ArchivedLog, ArchivedLogError, Entry};
 
+use crate::backend::StorageBackend;
 use crate::directory::Directory;
-use crate::place::Place;
 use crate::s3::S3;
 use crate::{Contents, PlaceError, SavedLog, SavedSnapshot, StoreAddress, StoreSettings, names};
 
@@ -57,7 +57,7 @@ pub enum StoreError {
 /// A backup store. Its methods block on I/O and must not be called from a tokio task.
 #[derive(Clone)]
 pub struct Store {
-    place: Arc<dyn Place>,
+    place: Arc<dyn StorageBackend>,
 }
 
 impl Store {
@@ -85,11 +85,11 @@ impl Store {
         }))
     }
 
-    pub fn new(place: Arc<dyn Place>) -> Store {
+    pub fn new(place: Arc<dyn StorageBackend>) -> Store {
         Store { place }
     }
 
-    pub fn place(&self) -> &Arc<dyn Place> {
+    pub fn backend(&self) -> &Arc<dyn StorageBackend> {
         &self.place
     }
 
@@ -182,9 +182,9 @@ impl Store {
     }
 
     /// Removes incomplete files left by crashed servers.
-    pub fn tidy(&self, cluster_id: u64) {
+    pub fn remove_incomplete(&self, cluster_id: u64) {
         for folder in [names::SNAPSHOTS, names::LOG] {
-            self.place.tidy(&format!("{}/{folder}", names::cluster(cluster_id)));
+            self.place.remove_incomplete(&format!("{}/{folder}", names::cluster(cluster_id)));
         }
     }
 

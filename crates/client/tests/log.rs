@@ -31,7 +31,7 @@ fn log_lines_name_the_session_and_the_server() {
         let first = client.status().borrow().session.unwrap().id;
         trouble.cut();
         client.exists("/").await?;
-        trouble.oversleep();
+        trouble.simulate_suspend();
         let is_next = |id: SessionId| id != first && id != SessionId::NONE;
         let mut status = client.status();
         let status =

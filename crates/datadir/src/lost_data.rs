@@ -12,7 +12,7 @@ use ostler_platform::random::random_id;
 use ostler_storage::{DiskError, RealDisk};
 use time::OffsetDateTime;
 
-use crate::recovery::{RecoveryError, home};
+use crate::recovery::{RecoveryError, data_paths};
 
 /// Data that was set aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,14 +43,14 @@ pub fn mark(data_dir: &Path, is_void: bool, why: &str) -> Result<LostData, DiskE
 }
 
 /// Removes the marker once the server has usable data.
-pub fn forget(data_dir: &Path) -> Result<(), DiskError> {
+pub fn clear(data_dir: &Path) -> Result<(), DiskError> {
     LostData::forget(&RealDisk, data_dir)
 }
 
-/// Describes the error if it makes the data permanently unusable, like [`Home::fault`](ostler_node::Home::fault).
+/// Describes the error if it makes the data permanently unusable, like [`DataPaths::permanent_failure`](ostler_node::DataPaths::permanent_failure).
 pub fn fault(error: &RecoveryError, config: &DataConfig) -> Option<String> {
     match error {
-        RecoveryError::Data(error) => home(config).fault(error),
+        RecoveryError::Data(error) => data_paths(config).permanent_failure(error),
         RecoveryError::Unfinished(dir) => Some(format!(
             "the import or restore into {} was interrupted, and can be run again",
             dir.display()
@@ -81,7 +81,7 @@ pub(crate) fn keep_secret(from: &Path, to: &Path) {
 }
 
 /// Returns the time and location of the data that was last set aside.
-pub fn last_aside(data_dir: &Path) -> Option<SetAside> {
+pub fn last_set_aside(data_dir: &Path) -> Option<SetAside> {
     let dir = ostler_node::SetAside::last(&RealDisk, data_dir).ok()??;
     Some(SetAside { at: read_stamp(ostler_node::SetAside::stamp(&dir)?)?, dir })
 }
@@ -117,10 +117,10 @@ mod tests {
     #[test]
     fn data_that_was_set_aside_has_its_time() {
         let root = tempfile::tempdir().unwrap();
-        assert_eq!(last_aside(root.path()), None);
+        assert_eq!(last_set_aside(root.path()), None);
         let dir = root.path().join(format!("ostler.damaged-{}", stamp()));
         fs::create_dir(&dir).unwrap();
-        let last = last_aside(root.path()).unwrap();
+        let last = last_set_aside(root.path()).unwrap();
         assert!(last.dir == dir && last.age() < Duration::from_secs(60), "{last:?}");
     }
 
@@ -135,7 +135,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         mark(dir.path(), false, "a bit flipped").unwrap();
         assert!(find(dir.path()).unwrap().is_some());
-        forget(dir.path()).unwrap();
+        clear(dir.path()).unwrap();
         assert!(find(dir.path()).unwrap().is_none());
     }
 

@@ -1,28 +1,28 @@
-//! Startup of an ensemble member's data directories. [`ostler_node::Home`] has the rules; this module adds ZooKeeper
+//! Startup of an ensemble member's data directories. [`ostler_node::DataPaths`] has the rules; this module adds ZooKeeper
 //! data and interrupted imports.
 
 use std::fs::File;
 use std::path::Path;
 
 use ostler_config::DataConfig;
-use ostler_node::{Home, Host, Past, Place, SetAside, Start, Unborn};
+use ostler_node::{DataDirState, DataPaths, PriorData, SetAside, StartupHooks, StartupState, Uninitialized};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
-use ostler_platform::startup::WaitsFor;
+use ostler_platform::startup::StartupStatus;
 use ostler_storage::{DataDir, Identity};
 use ostler_tree::State;
 use ostler_types::ServerId;
 
 use crate::offline::{NewDataError, new_data};
 use crate::recovery::{self, Recovered, RecoveryError};
-use crate::take_over::{self, Volume, Zookeepers};
+use crate::take_over::{self, Volume, ZooKeeperData};
 use crate::{IMPORT_WORK_DIR, lost_data};
 
 /// Startup state of a server that is configured as an ensemble member.
 pub struct Member<'a> {
     config: &'a DataConfig,
     server: ServerId,
-    waits_for: &'a WaitsFor,
+    waits_for: &'a StartupStatus,
     /// Cluster id of the data on disk, if the data belongs to another server.
     foreign_data: Option<u64>,
     /// ZooKeeper data to bootstrap a cluster with, instead of an empty tree.
@@ -30,31 +30,31 @@ pub struct Member<'a> {
 }
 
 impl<'a> Member<'a> {
-    pub fn new(config: &'a DataConfig, server: ServerId, waits_for: &'a WaitsFor) -> Member<'a> {
+    pub fn new(config: &'a DataConfig, server: ServerId, waits_for: &'a StartupStatus) -> Member<'a> {
         Member { config, server, waits_for, foreign_data: None, volume: None }
     }
 
     /// Inspects the data directories and recovers any usable data.
-    pub fn start(&mut self) -> Result<Start<Recovered>, RecoveryError> {
-        recovery::home(self.config).start(self)
+    pub fn start(&mut self) -> Result<StartupState<Recovered>, RecoveryError> {
+        recovery::data_paths(self.config).start(self)
     }
 
     /// Initializes the data of a node that has bootstrapped a cluster with `state`, or has joined one.
-    pub fn begin_life(
+    pub fn initialize(
         &mut self,
-        unborn: Unborn,
+        unborn: Uninitialized,
         identity: Identity,
         state: Option<Box<State>>,
     ) -> Result<Recovered, RecoveryError> {
         if let Some(cluster_id) = self.foreign_data.filter(|&cluster_id| cluster_id != identity.cluster_id) {
             return Err(RecoveryError::OtherEnsemble { dir: self.config.data_dir.clone(), cluster_id });
         }
-        let _no_import = remove_interrupted_import(self.config, &unborn.place)?;
-        recovery::home(self.config).begin_life(self, unborn, identity, state)
+        let _no_import = remove_interrupted_import(self.config, &unborn.dir_state)?;
+        recovery::data_paths(self.config).initialize(self, unborn, identity, state)
     }
 }
 
-impl Host for Member<'_> {
+impl StartupHooks for Member<'_> {
     type Data = Recovered;
     type Error = RecoveryError;
 
@@ -66,7 +66,7 @@ impl Host for Member<'_> {
         (clock::wall_ms() as u64, lost_data::stamp())
     }
 
-    fn open(&mut self, _home: &Home, is_lost: bool) -> Result<DataDir, RecoveryError> {
+    fn open(&mut self, _home: &DataPaths, is_lost: bool) -> Result<DataDir, RecoveryError> {
         if is_lost || self.config.take_over_zookeeper {
             recovery::open_beside_zookeeper(self.config)
         } else {
@@ -74,26 +74,26 @@ impl Host for Member<'_> {
         }
     }
 
-    fn past(&mut self) -> Result<Past, RecoveryError> {
-        Ok(match take_over::look(self.config, self.waits_for)? {
-            Zookeepers::None => Past::New,
-            Zookeepers::Volume(volume) => {
-                let past = Past::ZooKeeper(volume.age);
+    fn prior_data(&mut self) -> Result<PriorData, RecoveryError> {
+        Ok(match take_over::inspect(self.config, self.waits_for)? {
+            ZooKeeperData::None => PriorData::New,
+            ZooKeeperData::Volume(volume) => {
+                let past = PriorData::ZooKeeper(volume.age);
                 self.volume = Some(volume);
                 past
             }
-            Zookeepers::Unreadable(error) => {
+            ZooKeeperData::Unreadable(error) => {
                 tracing::error!("the data of ZooKeeper cannot be read: {error}");
-                Past::Unreadable(error.to_string().replace('\n', " "))
+                PriorData::Unreadable(error.to_string().replace('\n', " "))
             }
-            Zookeepers::TakenBefore(_) => {
+            ZooKeeperData::TakenBefore(_) => {
                 let why = "the data written since the take-over from ZooKeeper is missing";
-                Past::Lost(lost_data::mark(&self.config.data_dir, false, why)?.why)
+                PriorData::Lost(lost_data::mark(&self.config.data_dir, false, why)?.why)
             }
         })
     }
 
-    fn may_go_on(&mut self) -> Result<(), RecoveryError> {
+    fn check_may_start(&mut self) -> Result<(), RecoveryError> {
         take_over::check_unchanged(self.config)
     }
 
@@ -104,7 +104,7 @@ impl Host for Member<'_> {
         Ok(recovered)
     }
 
-    fn fault(&mut self, error: &RecoveryError) -> Option<String> {
+    fn permanent_failure(&mut self, error: &RecoveryError) -> Option<String> {
         let why = lost_data::fault(error, self.config)?;
         tracing::error!(
             "the data of this server cannot be used: {why}. It stays in place until this server has \
@@ -120,8 +120,11 @@ impl Host for Member<'_> {
 }
 
 /// Removes an interrupted import from the data directories. The returned lock prevents new imports.
-fn remove_interrupted_import(config: &DataConfig, place: &Place) -> Result<Option<File>, RecoveryError> {
-    let Place::Taken(_) = place else { return Ok(None) };
+fn remove_interrupted_import(
+    config: &DataConfig,
+    place: &DataDirState,
+) -> Result<Option<File>, RecoveryError> {
+    let DataDirState::Occupied(_) = place else { return Ok(None) };
     let no_import = lock_out_imports(&config.data_dir)?;
     for dir in [&config.data_log_dir, &config.data_dir] {
         new_data::remove(&dir.join(IMPORT_WORK_DIR))?;
@@ -154,24 +157,25 @@ mod tests {
         DataConfig { segment_bytes: std::num::NonZeroU64::new(64 << 10).unwrap(), ..config }
     }
 
-    fn start(config: &DataConfig) -> Start<Recovered> {
-        Member::new(config, 1.into(), &WaitsFor::default()).start().unwrap()
+    fn start(config: &DataConfig) -> StartupState<Recovered> {
+        Member::new(config, 1.into(), &StartupStatus::default()).start().unwrap()
     }
 
-    fn unborn(config: &DataConfig) -> Unborn {
-        let Start::Unborn(unborn) = start(config) else { panic!("there is data") };
+    fn unborn(config: &DataConfig) -> Uninitialized {
+        let StartupState::Uninitialized(unborn) = start(config) else { panic!("there is data") };
         unborn
     }
 
     fn data(config: &DataConfig) -> ostler_node::Recovered {
-        let Start::Data(read) = start(config) else { panic!("there is no data") };
+        let StartupState::Data(read) = start(config) else { panic!("there is no data") };
         read.data
     }
 
     /// Joins a cluster.
-    fn begin_life(config: &DataConfig, unborn: Unborn) -> Result<Identity, RecoveryError> {
+    fn begin_life(config: &DataConfig, unborn: Uninitialized) -> Result<Identity, RecoveryError> {
         let identity = Identity { cluster_id: 7, node_id: unborn.node };
-        let read = Member::new(config, 1.into(), &WaitsFor::default()).begin_life(unborn, identity, None)?;
+        let read =
+            Member::new(config, 1.into(), &StartupStatus::default()).initialize(unborn, identity, None)?;
         assert_eq!(read.data.identity, identity);
         Ok(identity)
     }
@@ -180,18 +184,20 @@ mod tests {
     fn another_servers_data_is_set_aside_only_if_it_is_of_the_same_ensemble() {
         for (cluster_id, is_set_aside) in [(7, true), (9, false)] {
             let root = tempfile::tempdir().unwrap();
-            let (config, waits_for) = (config(&root), WaitsFor::default());
+            let (config, waits_for) = (config(&root), StartupStatus::default());
             let spec = ostler_types::member::ServerSpec::parse("a:1:2").unwrap();
             let owner = ostler_tree::Member { node: Some(ostler_types::NodeId(8)), spec };
-            let mut state = ostler_node::founded([(2.into(), owner)].into(), 7, 1);
+            let mut state = ostler_node::initial_state([(2.into(), owner)].into(), 7, 1);
             let data_dir = recovery::open(&config).unwrap();
             recovery::write_founding(&data_dir, Identity { cluster_id, node_id: 8 }, &mut state, &config)
                 .unwrap();
             drop(data_dir);
             let mut member = Member::new(&config, 1.into(), &waits_for);
-            let Start::Unborn(unborn) = member.start().unwrap() else { panic!("the data is server 2's") };
+            let StartupState::Uninitialized(unborn) = member.start().unwrap() else {
+                panic!("the data is server 2's")
+            };
             let identity = Identity { cluster_id: 7, node_id: unborn.node };
-            assert_eq!(member.begin_life(unborn, identity, None).is_ok(), is_set_aside);
+            assert_eq!(member.initialize(unborn, identity, None).is_ok(), is_set_aside);
             let now = recovery::open(&config).unwrap().identity().unwrap().unwrap();
             assert_eq!(now.node_id == 8, !is_set_aside);
         }
@@ -201,7 +207,7 @@ mod tests {
     fn damaged(config: &DataConfig) -> Identity {
         let identity = Identity { cluster_id: 7, node_id: 8 };
         let data_dir = recovery::open(config).unwrap();
-        let mut state = ostler_node::founded(BTreeMap::new(), 7, 1);
+        let mut state = ostler_node::initial_state(BTreeMap::new(), 7, 1);
         recovery::write_founding(&data_dir, identity, &mut state, config).unwrap();
         let ostler_node::Recovered { mut log, .. } =
             recovery::recover(data_dir, identity, config).unwrap().data;
@@ -232,7 +238,7 @@ mod tests {
         let config = config(&root);
         let old = damaged(&config);
         let first = unborn(&config);
-        assert!(matches!(&first.past, Past::Lost(why) if why.contains("is corrupt at offset")));
+        assert!(matches!(&first.prior_data, PriorData::Lost(why) if why.contains("is corrupt at offset")));
         assert_ne!(first.node, old.node_id, "its votes are forgotten");
         let node = first.node;
         drop(first);
@@ -246,7 +252,7 @@ mod tests {
         let identity = begin_life(&config, again).unwrap();
         assert_eq!(log.count("is set aside: remove it"), 1);
         assert_eq!(std::fs::read(ours.join(SECRET_FILE)).unwrap(), b"of the ensemble");
-        assert!(lost_data::last_aside(&config.data_dir).unwrap().dir.join("identity").exists());
+        assert!(lost_data::last_set_aside(&config.data_dir).unwrap().dir.join("identity").exists());
         assert_eq!(data(&config).identity, identity);
     }
 
@@ -260,7 +266,7 @@ mod tests {
         assert_eq!(data(&config).identity, identity, "the damage is gone");
         lost_data::mark(&config.data_dir, true, "it is old").unwrap();
         let old = unborn(&config);
-        assert_eq!((old.node, old.past), (node, Past::Lost("it is old".to_owned())));
+        assert_eq!((old.node, old.prior_data), (node, PriorData::Lost("it is old".to_owned())));
     }
 
     #[test]
@@ -269,7 +275,7 @@ mod tests {
         let config = config(&root);
         std::fs::create_dir(config.data_dir.join(IMPORT_WORK_DIR)).unwrap();
         let lost = unborn(&config);
-        assert!(matches!(lost.past, Past::Lost(_)));
+        assert!(matches!(lost.prior_data, PriorData::Lost(_)));
         assert!(!config.data_dir.join(SUBDIRECTORY).exists(), "the import can be made again");
         let importing = new_data::lock(&config.data_dir).unwrap();
         assert!(matches!(begin_life(&config, lost), Err(RecoveryError::Unfinished(_))));
@@ -282,23 +288,25 @@ mod tests {
     fn an_empty_disk_is_new_and_one_that_was_emptied_after_a_loss_is_not() {
         let root = tempfile::tempdir().unwrap();
         let config = config(&root);
-        let Unborn { node: other, past, .. } = unborn(&config);
-        assert_eq!(past, Past::New);
+        let Uninitialized { node: other, prior_data: past, .. } = unborn(&config);
+        assert_eq!(past, PriorData::New);
         let root = tempfile::tempdir().unwrap();
         let config = self::config(&root);
         damaged(&config);
         let node = unborn(&config).node;
         std::fs::remove_dir_all(config.data_dir.join(SUBDIRECTORY)).unwrap();
         let emptied = unborn(&config);
-        assert!(emptied.node == node && node != other && matches!(emptied.past, Past::Lost(_)));
+        assert!(emptied.node == node && node != other && matches!(emptied.prior_data, PriorData::Lost(_)));
     }
 
     #[test]
     fn a_member_takes_over_zookeeper_data_and_stops_if_zookeeper_wrote_since() {
-        let ((root, config), waits_for) = (take_over::tests::volume("stopped"), WaitsFor::default());
+        let ((root, config), waits_for) = (take_over::tests::volume("stopped"), StartupStatus::default());
         let mut member = Member::new(&config, 1.into(), &waits_for);
-        let Ok(Start::Unborn(unborn)) = member.start() else { panic!("there is no data of ours") };
-        assert_eq!(unborn.past, Past::ZooKeeper(member.volume.unwrap().age));
+        let Ok(StartupState::Uninitialized(unborn)) = member.start() else {
+            panic!("there is no data of ours")
+        };
+        assert_eq!(unborn.prior_data, PriorData::ZooKeeper(member.volume.unwrap().age));
         begin_life(&config, unborn).unwrap();
         data(&config);
         std::fs::write(root.path().join("version-2/log.ffff"), "").unwrap();

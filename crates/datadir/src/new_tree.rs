@@ -14,7 +14,7 @@ const OPEN: [&str; 3] = ["/", "/zookeeper", "/zookeeper/quota"];
 /// An empty tree with these members. `ostler.rootOwners` is part of the first snapshot, so the tree is never open.
 pub fn state(members: BTreeMap<ServerId, Member>, config: &DataConfig) -> State {
     if config.root_owners.is_empty() {
-        return ostler_node::founded(members, random_id(), clock::wall_ms());
+        return ostler_node::initial_state(members, random_id(), clock::wall_ms());
     }
     let acl: Vec<Acl> = config.root_owners.iter().map(|user| Acl::new(Perms::ALL, "sasl", user)).collect();
     let mut importer = Importer::of_new_server(random_id());
@@ -23,6 +23,6 @@ pub fn state(members: BTreeMap<ServerId, Member>, config: &DataConfig) -> State 
     }
     let stamp = Stamp { zxid: Zxid::ZERO, time_ms: clock::wall_ms() };
     let mut state = importer.finish(stamp).expect("the built-in znodes make a tree").state;
-    state.refound(members);
+    state.reset_membership(members);
     state
 }

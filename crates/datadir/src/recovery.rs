@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ostler_config::DataConfig;
 use ostler_engine::Millis;
-use ostler_node::{DataError, Home};
+use ostler_node::{DataError, DataPaths};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_storage::{
@@ -27,8 +27,8 @@ pub struct Recovered {
 }
 
 /// Returns the data paths on the local disks.
-pub fn home(config: &DataConfig) -> Home {
-    Home {
+pub fn data_paths(config: &DataConfig) -> DataPaths {
+    DataPaths {
         disk: Arc::new(RealDisk),
         data_dir: config.data_dir.clone(),
         data_log_dir: config.data_log_dir.clone(),
@@ -45,13 +45,13 @@ pub fn directories(config: &DataConfig) -> (PathBuf, PathBuf) {
 /// Locks the data directories, creating missing ones if the configuration allows it.
 pub fn open(config: &DataConfig) -> Result<DataDir, RecoveryError> {
     may_open(config)?;
-    Ok(home(config).open()?)
+    Ok(data_paths(config).open()?)
 }
 
 /// Like [`open`], but allows ZooKeeper's data in the directories.
 pub(crate) fn open_beside_zookeeper(config: &DataConfig) -> Result<DataDir, RecoveryError> {
     may_open(config)?;
-    Ok(home(config).open_beside_zookeeper()?)
+    Ok(data_paths(config).open_beside_zookeeper()?)
 }
 
 fn may_open(config: &DataConfig) -> Result<(), RecoveryError> {
@@ -68,7 +68,7 @@ fn may_open(config: &DataConfig) -> Result<(), RecoveryError> {
 
 /// Generates the identity of a new node in a new cluster.
 pub fn new_identity() -> Identity {
-    Identity::founding(random_id(), random_id())
+    Identity::for_new_cluster(random_id(), random_id())
 }
 
 /// Writes `state`, at its current index, as the initial data.
@@ -79,21 +79,21 @@ pub fn write_founding(
     config: &DataConfig,
 ) -> Result<(), RecoveryError> {
     let now = clock::wall_ms() as u64;
-    Ok(ostler_node::write_founding(data_dir, identity, state, log_options(config), now)?)
+    Ok(ostler_node::write_initial_state(data_dir, identity, state, log_options(config), now)?)
 }
 
 /// Bootstraps a standalone server from `state`. `unborn` is the node id of an interrupted earlier attempt.
-pub fn found_alone(
+pub fn bootstrap_standalone(
     data_dir: &DataDir,
     unborn: Option<u64>,
     mut state: Box<State>,
     config: &DataConfig,
 ) -> Result<(), RecoveryError> {
-    let (home, node_id) = (home(config), unborn.unwrap_or_else(random_id));
+    let (home, node_id) = (data_paths(config), unborn.unwrap_or_else(random_id));
     // Until the data is complete, the next start removes it and retries.
-    home.begin_birth(data_dir, node_id)?;
-    write_founding(data_dir, Identity::founding(random_id(), node_id), &mut state, config)?;
-    Ok(home.end_birth(data_dir.snapshot_dir())?)
+    home.mark_uninitialized(data_dir, node_id)?;
+    write_founding(data_dir, Identity::for_new_cluster(random_id(), node_id), &mut state, config)?;
+    Ok(home.mark_initialized(data_dir.snapshot_dir())?)
 }
 
 fn log_options(config: &DataConfig) -> LogOptions {
@@ -215,7 +215,7 @@ pub(crate) fn read_snapshot(info: &SnapshotInfo) -> Result<State, DataError> {
 #[cfg(test)]
 mod tests {
     use ostler_config::{Overrides, standalone_default};
-    use ostler_platform::testing::FAILED;
+    use ostler_platform::testing::TEST_TIMEOUT;
 
     use super::*;
     use crate::testing::{store_on, write_snapshot};
@@ -282,7 +282,7 @@ mod tests {
             read();
             reported.try_iter().for_each(drop);
             // The first may have been counted earlier.
-            [(); 2].map(|()| reported.recv_timeout(FAILED).unwrap())[1]
+            [(); 2].map(|()| reported.recv_timeout(TEST_TIMEOUT).unwrap())[1]
         });
         // Other tests read too.
         assert!((2..=(RealDisk::bytes_read() - before) >> 20).contains(&read_mib), "{read_mib}");
@@ -296,7 +296,7 @@ mod tests {
         let mut config = standalone_default(&overrides).unwrap().config.data;
         config.segment_bytes = std::num::NonZero::new(64 << 10).unwrap();
         let (data_dir, identity) = (open(&config).unwrap(), new_identity());
-        let mut state = ostler_node::founded(BTreeMap::new(), 7, 1);
+        let mut state = ostler_node::initial_state(BTreeMap::new(), 7, 1);
         write_founding(&data_dir, identity, &mut state, &config).unwrap();
         let running = recover(data_dir, identity, &config).unwrap().data;
         let read = read_snapshot(running.snapshot.as_ref().unwrap()).unwrap();

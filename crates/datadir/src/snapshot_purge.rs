@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use ostler_config::DataConfig;
-use ostler_storage::{DiskError, Obstacle, SnapshotStore};
+use ostler_storage::{DiskError, SnapshotStore, WriteFailureKind};
 
 /// Number of newest snapshots that are kept unless the log would have to refuse writes. Equals the minimum of
 /// `autopurge.snapRetainCount`. Startup needs one, and a second if the first is corrupt.
-pub const USUALLY_KEPT: usize = 3;
+pub const MIN_RETAINED_SNAPSHOTS: usize = 3;
 
 /// Removes old snapshots when disk space is low.
 #[derive(Clone)]
-pub struct RoomMaker {
+pub struct SnapshotPurger {
     store: SnapshotStore,
     /// Space for the log, in case it is on the same disk: the next two segments.
     log_bytes: u64,
@@ -19,16 +19,16 @@ pub struct RoomMaker {
     shares_dir_with_log: bool,
 }
 
-impl RoomMaker {
-    pub fn new(store: SnapshotStore, config: &DataConfig) -> RoomMaker {
+impl SnapshotPurger {
+    pub fn new(store: SnapshotStore, config: &DataConfig) -> SnapshotPurger {
         let shares_dir_with_log = config.data_dir == config.data_log_dir;
-        RoomMaker { store, log_bytes: config.segment_bytes.get() * 2, shares_dir_with_log }
+        SnapshotPurger { store, log_bytes: config.segment_bytes.get() * 2, shares_dir_with_log }
     }
 
     /// Frees space for the log and the next snapshot, which may be twice as large as the last. Returns whether anything
     /// was removed.
     pub fn for_snapshot(&self) -> bool {
-        self.purge(RoomMaker::needed)
+        self.purge(SnapshotPurger::needed)
     }
 
     /// Frees space for an incoming snapshot of this size.
@@ -42,11 +42,11 @@ impl RoomMaker {
     }
 
     /// Frees space after a log write failed. Does not help if the snapshots are on another disk.
-    pub fn for_log(&self, obstacle: Obstacle) {
+    pub fn for_log(&self, obstacle: WriteFailureKind) {
         match obstacle {
-            Obstacle::Full => self.purge(RoomMaker::needed),
+            WriteFailureKind::Full => self.purge(SnapshotPurger::needed),
             // The file system does not report quota usage.
-            Obstacle::Quota if self.shares_dir_with_log => self.purge(|_| Ok(u64::MAX)),
+            WriteFailureKind::Quota if self.shares_dir_with_log => self.purge(|_| Ok(u64::MAX)),
             _ => false,
         };
     }
@@ -67,11 +67,13 @@ impl RoomMaker {
 
     /// Removes the oldest snapshots until so many bytes are free, but none of the newest `keep`.
     pub fn until_free(&self, bytes: u64, keep: usize) {
-        RoomMaker::report(self.store.make_room(bytes, keep));
+        SnapshotPurger::report(self.store.purge_until_free(bytes, keep));
     }
 
-    fn purge(&self, needed: impl Fn(&RoomMaker) -> Result<u64, DiskError>) -> bool {
-        RoomMaker::report(needed(self).and_then(|bytes| self.store.make_room(bytes, USUALLY_KEPT)))
+    fn purge(&self, needed: impl Fn(&SnapshotPurger) -> Result<u64, DiskError>) -> bool {
+        SnapshotPurger::report(
+            needed(self).and_then(|bytes| self.store.purge_until_free(bytes, MIN_RETAINED_SNAPSHOTS)),
+        )
     }
 
     /// Logs a removal, and returns whether anything was removed.
@@ -119,15 +121,17 @@ pub(crate) mod tests {
     #[test]
     fn old_snapshots_give_way_to_the_log_on_a_full_disk_and_under_a_quota_that_they_share() {
         let mut config = ostler_config::standalone_default(&Default::default()).unwrap().config.data;
-        for (obstacle, log_dir, kept) in
-            [(Obstacle::Full, "/log", 6), (Obstacle::Quota, "/d", 3), (Obstacle::Quota, "/log", 9)]
-        {
+        for (obstacle, log_dir, kept) in [
+            (WriteFailureKind::Full, "/log", 6),
+            (WriteFailureKind::Quota, "/d", 3),
+            (WriteFailureKind::Quota, "/log", 9),
+        ] {
             let (disk, store) = nine();
             let one = disk.used() / 9;
             disk.set_capacity(Some(disk.used() + one));
             (config.data_dir, config.data_log_dir) = ("/d".into(), log_dir.into());
             config.segment_bytes = one.try_into().unwrap();
-            RoomMaker::new(store.clone(), &config).for_log(obstacle);
+            SnapshotPurger::new(store.clone(), &config).for_log(obstacle);
             assert_eq!(indexes(&store).len(), kept, "{obstacle:?} at {log_dir}");
         }
     }
@@ -136,15 +140,15 @@ pub(crate) mod tests {
     fn old_snapshots_are_purged_for_space_except_the_newest_three() {
         let (disk, store) = nine();
         let one = disk.used() / 9;
-        let purger = RoomMaker { store: store.clone(), log_bytes: one, shares_dir_with_log: false };
+        let purger = SnapshotPurger { store: store.clone(), log_bytes: one, shares_dir_with_log: false };
         assert!(!purger.for_snapshot(), "there is no end of space");
         disk.set_capacity(Some(disk.used() + one));
         assert!(!purger.has_enough());
         assert!(purger.for_snapshot());
         assert_eq!(indexes(&store), [9, 8, 7, 6, 5, 4, 3], "room for one of twice the size, and for the log");
         assert!(purger.has_enough() && !purger.for_snapshot());
-        purger.for_log(Obstacle::Quota);
-        purger.for_log(Obstacle::ProcessDescriptors);
+        purger.for_log(WriteFailureKind::Quota);
+        purger.for_log(WriteFailureKind::ProcessDescriptors);
         assert_eq!(indexes(&store).len(), 7, "removing them would not help");
         assert!(purger.after_failed_snapshot());
         assert_eq!(indexes(&store), [9, 8, 7]);

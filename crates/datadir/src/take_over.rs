@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ostler_config::DataConfig;
-use ostler_node::Age;
-use ostler_platform::startup::WaitsFor;
+use ostler_node::ZooKeeperPosition;
+use ostler_platform::startup::StartupStatus;
 use ostler_storage::{DataDir, DiskError};
 use ostler_tree::{Member, State};
 use ostler_types::ServerId;
@@ -27,7 +27,7 @@ use crate::recovery::{self, PROGRESS_MS, RecoveryError};
 const MARKER_FILE: &str = "ostler.took-over";
 
 /// The result of searching for ZooKeeper's data.
-pub enum Zookeepers {
+pub enum ZooKeeperData {
     None,
     Volume(Box<Volume>),
     Unreadable(Box<MigrationError>),
@@ -37,47 +37,49 @@ pub enum Zookeepers {
 
 /// The data read from a ZooKeeper server's volume.
 pub struct Volume {
-    pub age: Age,
+    pub age: ZooKeeperPosition,
     imported: ImportedState,
 }
 
 /// Opens the directories of a standalone server, and takes over ZooKeeper's data if that is enabled and the server has
 /// none.
-pub fn open_alone(config: &DataConfig, waits_for: &WaitsFor) -> Result<DataDir, RecoveryError> {
+pub fn open_standalone(config: &DataConfig, waits_for: &StartupStatus) -> Result<DataDir, RecoveryError> {
     if !config.take_over_zookeeper {
         return recovery::open(config);
     }
     let data_dir = recovery::open_beside_zookeeper(config)?;
-    let home = recovery::home(config);
-    let unborn = home.unborn_node(&data_dir)?;
+    let home = recovery::data_paths(config);
+    let unborn = home.uninitialized_node(&data_dir)?;
     if unborn.is_none() && !data_dir.is_fresh()? {
         check_unchanged(config)?;
         return Ok(data_dir);
     }
-    let volume = match look(config, waits_for)? {
-        Zookeepers::None => return Ok(data_dir),
-        Zookeepers::Volume(volume) => volume,
-        Zookeepers::Unreadable(error) => return Err(RecoveryError::TakeOver(error)),
-        Zookeepers::TakenBefore(note) => return Err(RecoveryError::TakenOverAndLost(note)),
+    let volume = match inspect(config, waits_for)? {
+        ZooKeeperData::None => return Ok(data_dir),
+        ZooKeeperData::Volume(volume) => volume,
+        ZooKeeperData::Unreadable(error) => return Err(RecoveryError::TakeOver(error)),
+        ZooKeeperData::TakenBefore(note) => return Err(RecoveryError::TakenOverAndLost(note)),
     };
-    volume.found(BTreeMap::new(), |state| recovery::found_alone(&data_dir, unborn, state, config))?;
-    note(config)?;
+    volume.bootstrap(BTreeMap::new(), |state| {
+        recovery::bootstrap_standalone(&data_dir, unborn, state, config)
+    })?;
+    fence_and_record(config)?;
     Ok(data_dir)
 }
 
 /// Reads the files of ZooKeeper, if there are any and they are to be taken over.
-pub fn look(config: &DataConfig, waits_for: &WaitsFor) -> Result<Zookeepers, RecoveryError> {
+pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeeperData, RecoveryError> {
     if !config.take_over_zookeeper || files(config)?.is_empty() {
-        return Ok(Zookeepers::None);
+        return Ok(ZooKeeperData::None);
     }
     let note = config.data_dir.join(MARKER_FILE);
     if note.try_exists().map_err(io_error("access", &note))? {
-        return Ok(Zookeepers::TakenBefore(note));
+        return Ok(ZooKeeperData::TakenBefore(note));
     }
     // The marker file is lost with dataDir. The log alone may still be a complete, outdated history.
     let fence = log_dir(config).join(VERSION_2).join(FENCE);
     if fence.exists() && !config.data_dir.join(VERSION_2).exists() {
-        return Ok(Zookeepers::TakenBefore(fence));
+        return Ok(ZooKeeperData::TakenBefore(fence));
     }
     let mut logged_at = Instant::now();
     let read = read_in_place(&config.data_dir, log_dir(config), &mut |progress| {
@@ -91,24 +93,24 @@ pub fn look(config: &DataConfig, waits_for: &WaitsFor) -> Result<Zookeepers, Rec
         Ok(Some(imported)) => {
             let zxid = imported.state.last_zxid();
             let epoch = current_epoch(&config.data_dir).max(zxid.0 >> 32);
-            Zookeepers::Volume(Box::new(Volume { age: Age { epoch, zxid }, imported }))
+            ZooKeeperData::Volume(Box::new(Volume { age: ZooKeeperPosition { epoch, zxid }, imported }))
         }
-        Ok(None) => Zookeepers::None,
+        Ok(None) => ZooKeeperData::None,
         // A transient error: the next start reads the files again.
         Err(error @ MigrationError::Running(_)) => return Err(RecoveryError::TakeOver(Box::new(error))),
-        Err(error) => Zookeepers::Unreadable(Box::new(error)),
+        Err(error) => ZooKeeperData::Unreadable(Box::new(error)),
     })
 }
 
 impl Volume {
     /// Passes the data to `write` as the initial state of a cluster with these members.
-    pub fn found<R>(
+    pub fn bootstrap<R>(
         self,
         members: BTreeMap<ServerId, Member>,
         write: impl FnOnce(Box<State>) -> Result<R, RecoveryError>,
     ) -> Result<R, RecoveryError> {
         let ImportedState { mut state, report } = self.imported;
-        state.refound(members);
+        state.reset_membership(members);
         let written = write(Box::new(state))?;
         tracing::info!(
             zxid = %report.zxid,
@@ -127,7 +129,7 @@ impl Volume {
 }
 
 /// Fences ZooKeeper's files, if there are any, and records their names. Must be done before the first write is acknowledged.
-pub fn note(config: &DataConfig) -> Result<(), RecoveryError> {
+pub fn fence_and_record(config: &DataConfig) -> Result<(), RecoveryError> {
     if !config.take_over_zookeeper {
         return Ok(());
     }
@@ -151,7 +153,7 @@ pub(crate) fn check_unchanged(config: &DataConfig) -> Result<(), RecoveryError> 
             // Files that are older than the server's own data were read by an import, or by a start that was interrupted.
             return match newer_than_own_data(config)? {
                 Some(file) => Err(RecoveryError::ZooKeeperDataAppeared(file)),
-                None => note(config),
+                None => fence_and_record(config),
             };
         }
         Err(error) => return Err(io_error("read", &path)(error).into()),
@@ -272,7 +274,7 @@ pub(crate) mod tests {
     }
 
     fn start(config: &DataConfig) -> Result<Zxid, RecoveryError> {
-        let data_dir = open_alone(config, &WaitsFor::default())?;
+        let data_dir = open_standalone(config, &StartupStatus::default())?;
         let data = recovery::recover(data_dir, recovery::new_identity(), config)?.data;
         assert!(data.identity.restricts_http(), "a take-over founds a new cluster");
         Ok(data.state.last_zxid())
@@ -299,14 +301,14 @@ pub(crate) mod tests {
         let (_root, config) = volume("killed");
         let data_dir = recovery::open_beside_zookeeper(&config).unwrap();
         let identity = Identity { cluster_id: 1, node_id: 7 };
-        recovery::home(&config).begin_birth(&data_dir, identity.node_id).unwrap();
-        let Zookeepers::Volume(half) = look(&config, &WaitsFor::default()).unwrap() else {
+        recovery::data_paths(&config).mark_uninitialized(&data_dir, identity.node_id).unwrap();
+        let ZooKeeperData::Volume(half) = inspect(&config, &StartupStatus::default()).unwrap() else {
             panic!("it is there")
         };
         let age = half.age;
         let write =
             |mut state: Box<State>| recovery::write_founding(&data_dir, identity, &mut state, &config);
-        half.found(BTreeMap::new(), write).unwrap();
+        half.bootstrap(BTreeMap::new(), write).unwrap();
         drop(data_dir);
         assert_eq!(start(&config).unwrap(), age.zxid);
     }

@@ -123,7 +123,7 @@ impl Server {
             audit: None,
             children_at_once: CHILDREN_AT_ONCE,
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
-            draw_secret: Box::new(|| [7; 16]),
+            generate_secret: Box::new(|| [7; 16]),
         };
         let stats = Arc::new(FrontendStats::default());
         let mut frontend = Frontend::new(FrontendId(0), settings, state.clone(), inbox.clone(), stats, NOW);
@@ -206,7 +206,7 @@ impl Server {
         for effect in effects {
             match effect {
                 CoreEffect::Persist(round) => self.core.persisted(round.number),
-                CoreEffect::News(_) | CoreEffect::Wake(_) => {}
+                CoreEffect::Notice(_) | CoreEffect::Wake(_) => {}
                 _ => panic!("this server is alone and takes no snapshots"),
             }
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ostler_tree::incremental_apply::{Hold, STEP};
+use ostler_tree::incremental_apply::{STEP, StateLock};
 use ostler_tree::{Change, State};
 use ostler_types::threshold::scaled;
 use ostler_wire::Request;
@@ -64,7 +64,7 @@ impl<'l> ApplyGuard<'l> {
                 LoggedRequest::ZooKeeper(Request::Multi(operations)) => operations.len().max(1),
                 LoggedRequest::ZooKeeper(_) => 1,
                 // Always a long command, because the number of steps is not known yet.
-                LoggedRequest::PutBack(_) => STEP + 1,
+                LoggedRequest::RestoreSubtree(_) => STEP + 1,
                 LoggedRequest::Keeper(writes) => {
                     self.state.work_of_operation(&to_keeper_operation(writes)).max(1)
                 }
@@ -83,7 +83,7 @@ impl<'l> ApplyGuard<'l> {
     }
 }
 
-impl Hold for ApplyGuard<'_> {
+impl StateLock for ApplyGuard<'_> {
     fn state(&mut self) -> &mut State {
         &mut self.state
     }

@@ -88,7 +88,7 @@ impl AuditEntry {
     }
 
     /// A failed login of a client that has no session yet.
-    pub fn of_stranger(peer: IpAddr, reason: impl fmt::Display) -> AuditEntry {
+    pub fn sessionless_login(peer: IpAddr, reason: impl fmt::Display) -> AuditEntry {
         AuditEntry::login(None, [peer_id(peer)].into(), reason)
     }
 
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn failed_logins_are_distinguished_from_other_entries() {
-        assert!(AuditEntry::of_stranger([10, 0, 0, 7].into(), "no certificate").is_login());
+        assert!(AuditEntry::sessionless_login([10, 0, 0, 7].into(), "no certificate").is_login());
         assert!(!AuditEntry::of_server("serverStart", AuditResult::Success).is_login());
     }
 }

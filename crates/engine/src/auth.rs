@@ -54,7 +54,7 @@ pub struct SaslSettings {
     /// SASL users with super user rights (`superUser`).
     pub super_users: Vec<String>,
     /// Whether a connection whose login fails is served without a user (`allowSaslFailedClients`).
-    pub keeps_failed: bool,
+    pub allows_failed_clients: bool,
 }
 
 impl Default for AuthSettings {

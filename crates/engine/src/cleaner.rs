@@ -71,7 +71,7 @@ impl Cleaner {
             self.next_scan = now + self.settings.interval_ms;
             self.cursor = Some(CleanerCursor::default());
             let logged_ms = state.witnessed_ms().unwrap_or(time.witnessed_ms);
-            if time.witnessed_ms - logged_ms >= MAX_UNLOGGED_MS && state.may_have_ageing() {
+            if time.witnessed_ms - logged_ms >= MAX_UNLOGGED_MS && state.may_have_expiring_znodes() {
                 // A no-op command. Its entry logs the witnessed time while no client writes.
                 out.push_command(&Command::Clean { path: "/", czxid: Zxid(-1), mzxid: Zxid(-1) });
             }

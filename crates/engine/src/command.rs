@@ -135,14 +135,14 @@ impl CommandBuffer {
     }
 
     /// Appends the setData request that restores a subtree.
-    pub(crate) fn push_put_back(&mut self, write: &NumberedWrite<'_>, body: &[u8]) {
+    pub(crate) fn push_restore_subtree(&mut self, write: &NumberedWrite<'_>, body: &[u8]) {
         self.push_prefixed_write(Some(kind::RESTORE_SUBTREE), write, OpCode::SetData.code(), body);
     }
 
     fn push_coded_write(&mut self, write: &NumberedWrite<'_>, code: i32, body: &[u8]) {
         let prefix = match write.introduction {
-            Some(Introduction::Started) => Some(kind::STARTED_PROGRAM_PREFIX),
-            Some(Introduction::Running) => Some(kind::RUNNING_PROGRAM_PREFIX),
+            Some(ProgramAnnouncement::Started) => Some(kind::STARTED_PROGRAM_PREFIX),
+            Some(ProgramAnnouncement::Running) => Some(kind::RUNNING_PROGRAM_PREFIX),
             None => write.any_id.then_some(kind::WITH_ANY_ID),
         };
         self.push_prefixed_write(prefix, write, code, body);
@@ -253,12 +253,12 @@ pub struct NumberedWrite<'a> {
     /// Whether it is a reconfig that may name any server ([`ReconfigRequest::any_id`](ostler_tree::ReconfigRequest)).
     pub any_id: bool,
     /// Set if the write announces the session's program. The program's name is the path of the write.
-    pub introduction: Option<Introduction>,
+    pub introduction: Option<ProgramAnnouncement>,
 }
 
 /// State of a client program at the time when it announces its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Introduction {
+pub enum ProgramAnnouncement {
     /// The program has just started, so its earlier sessions are obsolete.
     Started,
     /// The program may have had other sessions since it started.
@@ -279,7 +279,7 @@ pub enum DecodedCommand<'a> {
         /// Whether a reconfig may name any server id.
         any_id: bool,
         /// Set if the write announces the session's program.
-        introduction: Option<Introduction>,
+        introduction: Option<ProgramAnnouncement>,
         /// The decoded request.
         request: LoggedRequest<'a>,
     },
@@ -293,7 +293,7 @@ pub enum LoggedRequest<'a> {
     /// A request with operations that exist only in ClickHouse Keeper.
     Keeper(Writes<'a>),
     /// Restores a subtree from the steps stored in the znodes with this path prefix.
-    PutBack(&'a str),
+    RestoreSubtree(&'a str),
 }
 
 impl<'a> LoggedRequest<'a> {
@@ -329,7 +329,7 @@ impl<'a> LoggedRequest<'a> {
             LoggedRequest::ZooKeeper(request) => to_operation(request, any_id),
             LoggedRequest::Keeper(writes) => Some(to_keeper_operation(writes)),
             // Its operations are stored in the tree.
-            LoggedRequest::PutBack(_) => None,
+            LoggedRequest::RestoreSubtree(_) => None,
         }
     }
 }
@@ -509,11 +509,11 @@ fn decode_write<'a>(
             return Err(CommandError::Malformed("operation"));
         };
         // The client controls these bytes. Invalid UTF-8 becomes the empty prefix, which matches no steps.
-        request = LoggedRequest::PutBack(std::str::from_utf8(begin).unwrap_or_default());
+        request = LoggedRequest::RestoreSubtree(std::str::from_utf8(begin).unwrap_or_default());
     }
     let introduction = match prefix {
-        Some(kind::STARTED_PROGRAM_PREFIX) => Some(Introduction::Started),
-        Some(kind::RUNNING_PROGRAM_PREFIX) => Some(Introduction::Running),
+        Some(kind::STARTED_PROGRAM_PREFIX) => Some(ProgramAnnouncement::Started),
+        Some(kind::RUNNING_PROGRAM_PREFIX) => Some(ProgramAnnouncement::Running),
         _ => None,
     };
     let any_id = prefix == Some(kind::WITH_ANY_ID);
@@ -904,7 +904,7 @@ mod tests {
         for xid in [None, Some(Xid(7))] {
             let write = NumberedWrite { id, auth: &auth, xid, any_id: false, introduction: None };
             let mut buffer = CommandBuffer::default();
-            buffer.push_put_back(&write, &body[12..]);
+            buffer.push_restore_subtree(&write, &body[12..]);
             let bytes = buffer.take_bytes();
             assert_eq!(key_in_log(&bytes), Some((Key::Write(id), bytes.len())));
             assert_eq!(bytes[4..6], [22, if xid.is_some() { 15 } else { 5 }]);
@@ -913,7 +913,7 @@ mod tests {
                 panic!()
             };
             assert_eq!(read, xid);
-            assert!(matches!(request, LoggedRequest::PutBack("/steps-")), "{request:?}");
+            assert!(matches!(request, LoggedRequest::RestoreSubtree("/steps-")), "{request:?}");
         }
     }
 
@@ -947,8 +947,8 @@ mod tests {
             (Some(Xid(-7)), false, None),
             (None, true, None),
             (Some(Xid(-7)), true, None),
-            (None, false, Some(Introduction::Started)),
-            (Some(Xid(-7)), false, Some(Introduction::Running)),
+            (None, false, Some(ProgramAnnouncement::Started)),
+            (Some(Xid(-7)), false, Some(ProgramAnnouncement::Running)),
         ];
         for (number, (xid, any_id, introduction)) in (1..).zip(forms) {
             let write = NumberedWrite { id: id(number), auth: &auth, xid, any_id, introduction };

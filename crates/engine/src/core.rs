@@ -111,7 +111,7 @@ pub enum CoreEffect {
     /// Drop the old state, which a snapshot has replaced. This may take long.
     Discard(Box<State>),
     /// Log an event.
-    News(News),
+    Notice(CoreNotice),
 }
 
 /// One round of Raft output to write to the log.
@@ -133,7 +133,7 @@ pub struct Persist {
 
 /// An event in the core that the server logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum News {
+pub enum CoreNotice {
     /// The leader has changed or is no longer known.
     Leader {
         /// The leader's node id, if known.
@@ -185,7 +185,7 @@ pub enum News {
     /// This server has been removed from the ensemble and no longer serves clients.
     Removed,
     /// This server is the leader and its disk has stalled, so it is transferring leadership.
-    DiskStuck {
+    DiskStalled {
         /// Duration of the stall in milliseconds.
         for_ms: Millis,
     },
@@ -242,7 +242,7 @@ pub struct CoreStatus {
     /// Changes of leader seen since the start.
     pub leader_changes: u64,
     /// Number of times that pending commands were forwarded again.
-    pub passed_on_again: u64,
+    pub forwarded_again: u64,
     /// Total time credited to sessions for stalls while leading, milliseconds.
     pub stalled_ms: u64,
     /// On the leader: sessions that may expire.
@@ -388,7 +388,7 @@ impl Core {
         // another leader would do no better.
         let stuck = self.rounds.oldest().map_or(0, |since| now.saturating_sub(since));
         if stuck > self.lease.longest_election() && self.has_faster_voter() && self.hand_over() {
-            self.effects.push(CoreEffect::News(News::DiskStuck { for_ms: stuck }));
+            self.effects.push(CoreEffect::Notice(CoreNotice::DiskStalled { for_ms: stuck }));
         }
         self.retry_silent_fetchers(now);
     }
@@ -418,7 +418,7 @@ impl Core {
         self.repeat_failure(node);
         // Send a heartbeat before the missing entries, so that a node that has lost acknowledged entries detects the
         // loss and stops.
-        self.replicator.greet();
+        self.replicator.send_heartbeats();
     }
 
     /// Handles the loss of the link to `node`. `is_gone` means that its port refuses connections, so its process has
@@ -436,14 +436,14 @@ impl Core {
 
     /// Handles the announcement of an uninitialized server. The leader lets it join as a member that has no node yet,
     /// or as the replacement for its own old disk.
-    pub fn unborn(&mut self, server: ServerId, node: NodeId, now: Millis) {
+    pub fn uninitialized_peer(&mut self, server: ServerId, node: NodeId, now: Millis) {
         self.unborn.insert(server, (node, now));
         self.replace(server, node, now);
     }
 
     /// Records that an unauthenticated peer claims to be `server`, uninitialized. A reconfig may count the peer as
     /// reachable. The peer receives its credentials once the reconfig has begun, and can join only after that.
-    pub fn stranger(&mut self, server: ServerId, now: Millis) {
+    pub fn unauthenticated_peer(&mut self, server: ServerId, now: Millis) {
         const MAX_UNAUTHENTICATED: usize = 254;
         self.unauthenticated.retain(|_, heard| now.saturating_sub(*heard) < leadership::ANNOUNCEMENT_TTL_MS);
         if self.unauthenticated.len() < MAX_UNAUTHENTICATED {
@@ -481,7 +481,7 @@ impl Core {
         let frame = match PeerFrame::decode(bytes) {
             Ok(frame) => frame,
             Err(error) => {
-                self.effects.push(CoreEffect::News(News::BadFrame { node, error }));
+                self.effects.push(CoreEffect::Notice(CoreNotice::BadFrame { node, error }));
                 return Ok(());
             }
         };
@@ -508,7 +508,7 @@ impl Core {
             }
             PeerFrame::SnapshotFailed { .. } => self.handle_fetch_failure(node),
             PeerFrame::Diverged { index, expected } => self.check_own_digest(index, expected),
-            PeerFrame::NotMember { index } => self.told_not_member(index),
+            PeerFrame::NotMember { index } => self.handle_not_member(index),
             PeerFrame::Time { wall_ms } => self.handle_clock_report(node, wall_ms, now),
             PeerFrame::Memory { is_short } => self.shortage.record_report(node, is_short, now),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
@@ -542,11 +542,11 @@ impl Core {
 
     /// Like [`advance`](Self::advance), but applies at most `slices` slices of work, each a fraction of a millisecond.
     /// [`has_backlog`](Self::has_backlog) returns whether more work is left.
-    pub fn advance_briefly(&mut self, now: Millis, wall_ms: i64, slices: usize) -> Result<(), CoreError> {
+    pub fn advance_bounded(&mut self, now: Millis, wall_ms: i64, slices: usize) -> Result<(), CoreError> {
         self.advance_with(now, wall_ms, Some(slices), None)
     }
 
-    /// Like [`advance`](Self::advance), or [`advance_briefly`](Self::advance_briefly) if `slices` is set, for a caller
+    /// Like [`advance`](Self::advance), or [`advance_bounded`](Self::advance_bounded) if `slices` is set, for a caller
     /// that runs the frontends on the same thread.
     pub fn advance_with(
         &mut self,
@@ -583,7 +583,7 @@ impl Core {
         let wakes = std::mem::take(&mut self.woken).into_iter().map(CoreEffect::Wake);
         self.effects.splice(0..0, wakes);
         for end in self.replica.take_ended() {
-            self.effects.push(CoreEffect::News(News::SessionEnded(end)));
+            self.effects.push(CoreEffect::Notice(CoreNotice::SessionEnded(end)));
         }
         self.start_snapshot_if_due(now);
         Ok(())
@@ -687,8 +687,8 @@ impl Core {
                 self.status.leader_changes += u64::from(known.0.is_some());
                 let slot = known.0.and_then(|node| self.slot_of(node));
                 let server = slot.map(|slot| self.replica.state().read().membership().id_of(slot));
-                let news = News::Leader { leader: known.0, server, term: known.1 };
-                self.effects.push(CoreEffect::News(news));
+                let news = CoreNotice::Leader { leader: known.0, server, term: known.1 };
+                self.effects.push(CoreEffect::Notice(news));
             }
         }
         // A server counts as alone only after the first entry of its term is applied. Until then the log may be ahead
@@ -700,7 +700,7 @@ impl Core {
 
     fn forward_again(&mut self) {
         if !self.replica.is_settled() {
-            self.status.passed_on_again += 1;
+            self.status.forwarded_again += 1;
         }
         self.replica.forward_again();
         self.contact.restart();
@@ -854,7 +854,7 @@ impl Core {
         self.note_membership();
         self.compare_software();
         self.has_leader_work = true;
-        self.effects.push(CoreEffect::News(News::Nodes(self.membership.clone())));
+        self.effects.push(CoreEffect::Notice(CoreNotice::Nodes(self.membership.clone())));
         Ok(())
     }
 

@@ -66,7 +66,7 @@ pub struct ExpiryStatus {
     /// Overdue sessions that are queued for expiry.
     pub held_back: usize,
     /// Whether the mass expiry alarm is raised.
-    pub is_alarm_up: bool,
+    pub is_alarm_raised: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -389,7 +389,7 @@ impl Expiry {
         ExpiryStatus {
             about_to_expire: self.late,
             held_back: self.over.len(),
-            is_alarm_up: self.alarm.is_up(),
+            is_alarm_raised: self.alarm.is_up(),
         }
     }
 

@@ -62,13 +62,13 @@ use connections::Connections;
 use flow_control::{FlowControl, Ready};
 pub use handshake::hash_secret;
 use heartbeats::Heartbeats;
-pub use histogram::{Spread, Tally};
+pub use histogram::{Histogram, HistogramSnapshot};
 pub use login::{LoginAnswer, LoginStep};
 pub use long_reply::{CHILDREN_AT_ONCE, ReadMemory};
-pub use path_stats::PathFacts;
 use path_stats::PathSampler;
+pub use path_stats::PathStats;
 pub use snapshots::{SnapshotName, SnapshotRead};
-pub use stats::{ConnectionFacts, FrontendStats, Gauge, WatchFacts};
+pub use stats::{ConnectionInfo, FrontendStats, Gauge, WatchInfo};
 
 /// Interval of the lease check while the lease does not hold for all connections.
 const LEASE_CHECK_INTERVAL_MS: Millis = 10;
@@ -124,7 +124,7 @@ pub struct FrontendSettings {
     /// The memory for long reads, shared by all frontends.
     pub read_memory: Arc<ReadMemory>,
     /// Generates a random session secret or login nonce.
-    pub draw_secret: Box<dyn FnMut() -> [u8; 16] + Send>,
+    pub generate_secret: Box<dyn FnMut() -> [u8; 16] + Send>,
 }
 
 /// The server's admission control, shared by all frontends.
@@ -490,7 +490,7 @@ impl Frontend {
     }
 
     /// Returns the statistics of every connection, for `cons` and `stat`.
-    pub fn connection_facts(&self, now: Millis) -> Vec<ConnectionFacts> {
+    pub fn connection_info(&self, now: Millis) -> Vec<ConnectionInfo> {
         self.connections.iter().map(|c| c.facts(now)).collect()
     }
 
@@ -502,33 +502,33 @@ impl Frontend {
     }
 
     /// Returns all watches with their sessions.
-    pub fn watch_facts(&self) -> Vec<WatchFacts> {
+    pub fn watch_info(&self) -> Vec<WatchInfo> {
         self.watches
             .watches()
             .filter_map(|(id, path, modes)| {
-                Some(WatchFacts { path, session: self.connections.get(id)?.session, modes })
+                Some(WatchInfo { path, session: self.connections.get(id)?.session, modes })
             })
             .collect()
     }
 
     /// Returns the watches that fire when the znode at `path` changes.
-    pub fn watchers_of(&self, path: &str) -> Vec<WatchFacts> {
+    pub fn watchers_of(&self, path: &str) -> Vec<WatchInfo> {
         let watchers = self.watches.watchers_of(path).into_iter();
         let facts = |(id, path, modes): (ConnId, &str, Modes)| {
             let session = self.connections.get(id)?.session;
-            Some(WatchFacts { path: path.to_owned(), session, modes })
+            Some(WatchInfo { path: path.to_owned(), session, modes })
         };
         watchers.filter_map(facts).collect()
     }
 
     /// Returns one page of the paths with at least `least` watchers, and the cursor of the next page, if any. The first
     /// cursor is 0.
-    pub fn watched_most(&self, cursor: u32, least: usize) -> (Vec<(String, usize)>, Option<u32>) {
+    pub fn most_watched(&self, cursor: u32, least: usize) -> (Vec<(String, usize)>, Option<u32>) {
         self.watches.most_watched(cursor, WATCH_SCAN_BATCH, least)
     }
 
     /// Returns sampled statistics of recent requests, by path.
-    pub fn path_facts(&mut self, now: Millis) -> Vec<PathFacts> {
+    pub fn path_stats(&mut self, now: Millis) -> Vec<PathStats> {
         self.path_sampler.facts(now)
     }
 

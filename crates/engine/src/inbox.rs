@@ -51,7 +51,7 @@ pub enum Published {
     /// applied here.
     BarrierPassed(u64),
     /// An incrementally applied command is complete. The znodes that it changed can be read again.
-    Settled,
+    CommandCompleted,
     /// A snapshot is about to replace the state. All clients that have or await a session must be disconnected.
     SnapshotInstalled,
     /// The snapshot has replaced the state. Read-only sessions opened since

@@ -86,7 +86,7 @@ impl Lease {
 
     /// Whether every session may be served now, whatever its timeout.
     pub fn holds_for_all(&self, now: Millis) -> bool {
-        !self.is_draining() && self.is_in_touch(now)
+        !self.is_draining() && self.has_recent_contact(now)
     }
 
     /// Whether the lease is suspended so that clients move to servers that can accept their writes.
@@ -100,7 +100,7 @@ impl Lease {
     }
 
     /// Whether the last contact is recent enough for every session.
-    pub fn is_in_touch(&self, now: Millis) -> bool {
+    pub fn has_recent_contact(&self, now: Millis) -> bool {
         let contact = self.contact();
         contact == ALONE || (contact > ENDED && now + MARGIN_MS < contact.saturating_add(self.election_ms))
     }

@@ -43,16 +43,18 @@ pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, pe
 pub use batch::{ProposalSizes, Proposals};
 pub use cleaner::CleanerSettings;
 pub use command::{CommandError, membership_context, parse_membership_context};
-pub use core::{Core, CoreEffect, CoreError, CoreSettings, CoreStatus, News, Persist};
+pub use core::{Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Persist};
 pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use frontend::{
-    Admission, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionFacts, Effect, Frontend,
-    FrontendSettings, FrontendStats, Gauge, LoginAnswer, LoginStep, Output, PathFacts, ReadMemory,
-    SnapshotName, SnapshotRead, Spread, Tally, WatchFacts, hash_secret,
+    Admission, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo, Effect, Frontend,
+    FrontendSettings, FrontendStats, Gauge, Histogram, HistogramSnapshot, LoginAnswer, LoginStep, Output,
+    PathStats, ReadMemory, SnapshotName, SnapshotRead, WatchInfo, hash_secret,
 };
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
-pub use peer::{FrameError, KNOWS_LARGE_REMOVALS, PeerFrame, Report, TELLS_TIME, VERSION as PEER_VERSION};
+pub use peer::{
+    FrameError, LARGE_REMOVALS_VERSION, PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION,
+};
 pub use recorder::{ListedSession, Recorder, RecorderSettings, parse_session};
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};

@@ -1,6 +1,6 @@
 //! Converts a client's request into an operation of the tree.
 
-use ostler_tree::{KeeperOperation, Operation, PutBack, ReconfigRequest};
+use ostler_tree::{KeeperOperation, Operation, ReconfigRequest, RestoreStep};
 use ostler_wire::keeper::{AnyWrite, Write, Writes};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::put_back::{Act, Step};
@@ -91,8 +91,8 @@ fn to_list<'r>(acl: &'r [ostler_wire::AclEntry<'_>]) -> Vec<ostler_tree::AclEntr
 
 /// Returns the operation for one step of a subtree restore.
 pub(crate) fn to_restore_operation<'r>(Step { path, act }: &'r Step<'_>) -> Operation<'r> {
-    Operation::PutBack(match act {
-        Act::Create { data, acl, kind, version, aversion, ctime, mtime } => PutBack::Create {
+    Operation::RestoreStep(match act {
+        Act::Create { data, acl, kind, version, aversion, ctime, mtime } => RestoreStep::Create {
             path,
             data: *data,
             acl: to_list(acl),
@@ -103,13 +103,17 @@ pub(crate) fn to_restore_operation<'r>(Step { path, act }: &'r Step<'_>) -> Oper
             mtime: *mtime,
         },
         Act::SetData { data, seen, version } => {
-            PutBack::SetData { path, data: *data, seen: *seen, version: *version }
+            RestoreStep::SetData { path, data: *data, seen: *seen, version: *version }
         }
-        Act::SetAcl { acl, created, seen, aversion } => {
-            PutBack::SetAcl { path, acl: to_list(acl), created: *created, seen: *seen, aversion: *aversion }
-        }
-        Act::Delete { seen } => PutBack::Delete { path, seen: *seen },
-        Act::Count { next } => PutBack::Count { path, next: *next },
+        Act::SetAcl { acl, created, seen, aversion } => RestoreStep::SetAcl {
+            path,
+            acl: to_list(acl),
+            created: *created,
+            seen: *seen,
+            aversion: *aversion,
+        },
+        Act::Delete { seen } => RestoreStep::Delete { path, seen: *seen },
+        Act::Count { next } => RestoreStep::Count { path, next: *next },
     })
 }
 

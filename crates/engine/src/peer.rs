@@ -16,7 +16,7 @@ pub(crate) const NOT_MEMBER_VERSION: u16 = 3;
 /// First version in which commands may name server ids outside 1 to 254.
 pub(crate) const ANY_ID_VERSION: u16 = 4;
 /// First version in which servers report their wall clock and can read entries with witnessed time.
-pub const TELLS_TIME: u16 = 4;
+pub const TIME_REPORT_VERSION: u16 = 4;
 
 /// First version in which servers report memory shortages.
 pub(crate) const MEMORY_REPORT_VERSION: u16 = 4;
@@ -26,7 +26,7 @@ pub(crate) const DISK_REPORT_VERSION: u16 = 5;
 /// First version that supports the feature level [`Settings::CERTIFICATES`](ostler_tree::Settings::CERTIFICATES).
 pub(crate) const CERTIFICATES_VERSION: u16 = 4;
 /// First version that supports the feature level [`Settings::LARGE_REMOVALS`](ostler_tree::Settings::LARGE_REMOVALS).
-pub const KNOWS_LARGE_REMOVALS: u16 = 5;
+pub const LARGE_REMOVALS_VERSION: u16 = 5;
 
 /// Layout versions of frames. Only `Report` has more than one.
 mod layout {

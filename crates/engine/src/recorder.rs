@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 
 use crate::{ConnectionEnd, Millis};
 use connection::{Connection, ConnectionHistory};
-pub(crate) use connection::{ENDS, SERVER_ENDED, place_of};
+pub(crate) use connection::{ENDS, SERVER_ENDED, end_index};
 pub(crate) use ended::Ended;
 use identities::IdentityTable;
 pub(crate) use report::Part;
@@ -182,7 +182,7 @@ impl Recorder {
 
     /// Records that a reconnecting client was disconnected because it has seen a newer state than this server. This
     /// reason supersedes the end of the session's previous connection.
-    pub(crate) fn came_ahead(
+    pub(crate) fn client_ahead(
         &self,
         session: SessionId,
         generation: Generation,
@@ -264,7 +264,7 @@ impl Recorder {
     }
 
     /// Records a client's attempt to reconnect to a session that has ended.
-    pub(crate) fn asked_again(&self, session: SessionId, now: Millis) {
+    pub(crate) fn late_reconnect(&self, session: SessionId, now: Millis) {
         let at_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
         if let Some(ended) = records.ended.get_mut(&session) {

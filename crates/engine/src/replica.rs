@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use ostler_tree::incremental_apply::Hold as _;
+use ostler_tree::incremental_apply::StateLock as _;
 use ostler_tree::{
     Change, Command, EndCause, EndCondition, Moment, Outcome, QuotaExceeded, SecretChange, Session,
     SessionEnded, State, Verdict, Void, incremental_apply,
@@ -25,7 +25,7 @@ use ostler_types::{AuthId, Generation, LogIndex, ServerId, SessionId, Slot, Term
 use crate::apply_guard::{ApplyGuard, BetweenSteps};
 use crate::audit::Audit;
 use crate::batch::Batch;
-use crate::command::{AuthCache, CommandBuffer, DecodedCommand, Introduction, LoggedRequest};
+use crate::command::{AuthCache, CommandBuffer, DecodedCommand, LoggedRequest, ProgramAnnouncement};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
 use crate::packed::PackedChanges;
@@ -532,7 +532,7 @@ impl Replica {
         let packed = (!guard.packed.is_empty()).then(|| Arc::new(std::mem::take(&mut guard.packed)));
         self.audit(audited, &outcome, packed.as_ref());
         if guard.take_has_paused() {
-            self.published.iter_mut().for_each(|items| items.push(Published::Settled));
+            self.published.iter_mut().for_each(|items| items.push(Published::CommandCompleted));
         }
         let state = &*guard.state;
         self.since_snapshot += u64::from(state.last_zxid() != zxid_before);
@@ -569,7 +569,7 @@ impl Replica {
                 (*id, auth, *xid, *any_id, *introduction, request)
             }
         };
-        if let LoggedRequest::PutBack(begin) = request {
+        if let LoggedRequest::RestoreSubtree(begin) = request {
             return Ok(self.restore_subtree(guard, id, auth, xid, begin));
         }
         let is_long = guard.work_of(command) > scaled(SLICE);
@@ -585,8 +585,8 @@ impl Replica {
             && let Outcome::Write(Verdict::Applied { result: Ok(_), .. }) = outcome
             && let Some(program) = request.written_path()
         {
-            guard.state.introduce(id.session, program);
-            if introduction == Introduction::Started {
+            guard.state.set_program(id.session, program);
+            if introduction == ProgramAnnouncement::Started {
                 self.program_started(id.session, program, &guard.state);
             }
         }

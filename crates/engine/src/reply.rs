@@ -59,7 +59,10 @@ pub(crate) fn encode_result(
 
 /// Converts the result of a subtree restore into the result of the setData that requested it: the error, or a Stat that
 /// contains only the zxid.
-pub(crate) fn of_put_back(result: Result<OpResult, ErrorCode>, zxid: Zxid) -> Result<OpResult, ErrorCode> {
+pub(crate) fn to_restore_result(
+    result: Result<OpResult, ErrorCode>,
+    zxid: Zxid,
+) -> Result<OpResult, ErrorCode> {
     let results = match result? {
         OpResult::Multi(results) => results,
         other => return Ok(other),

@@ -13,7 +13,7 @@ const MAX_APPEND_BYTES: usize = 8 << 20;
 
 /// Queue of rounds that are not durable yet. All queued rounds share one write and one fsync.
 #[derive(Default)]
-pub struct Rounds {
+pub struct AppendQueue {
     /// Oldest first.
     waiting: VecDeque<Persist>,
     /// The rounds of the next write. They remain here while the disk is full.
@@ -22,33 +22,35 @@ pub struct Rounds {
 
 struct PendingWrite {
     batches: Vec<Batch>,
-    durable: Durable,
+    durable: DurableRounds,
 }
 
 /// Proof that rounds are durable, with the frames that may now be sent.
 #[must_use = "the core must be notified"]
-pub struct Durable {
+pub struct DurableRounds {
     number: u64,
     frames: Vec<(NodeId, Bytes)>,
 }
 
-impl Rounds {
+impl AppendQueue {
     /// Queues a round. Rounds must be pushed in order.
     pub fn push(&mut self, round: Persist) {
         self.waiting.push_back(round);
     }
 
     /// Whether nothing is left to write.
-    pub fn are_written(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         self.waiting.is_empty() && self.next.is_none()
     }
 
     /// Selects the batches of the next write, unless already selected, and returns them. Later rounds wait for the
     /// following write.
-    pub fn gather(&mut self) -> &[Batch] {
+    pub fn next_batches(&mut self) -> &[Batch] {
         if self.next.is_none() && !self.waiting.is_empty() {
-            let mut next =
-                PendingWrite { batches: Vec::new(), durable: Durable { number: 0, frames: Vec::new() } };
+            let mut next = PendingWrite {
+                batches: Vec::new(),
+                durable: DurableRounds { number: 0, frames: Vec::new() },
+            };
             let mut bytes = 0;
             while bytes < scaled(MAX_APPEND_BYTES)
                 && let Some(mut round) = self.waiting.pop_front()
@@ -63,13 +65,13 @@ impl Rounds {
         self.next.as_ref().map_or(&[], |next| &next.batches)
     }
 
-    /// Writes the batches selected by [`gather`](Self::gather), with at most one fsync. Returns `None` if the queue was
+    /// Writes the batches selected by [`next_batches`](Self::next_batches), with at most one fsync. Returns `None` if the queue was
     /// empty.
     ///
     /// # Errors
     /// See [`Log::append`]. After [`AppendError::Full`] nothing has changed, and the write can be retried.
-    pub fn write(&mut self, log: &mut Log) -> Result<Option<Durable>, AppendError> {
-        self.gather();
+    pub fn write(&mut self, log: &mut Log) -> Result<Option<DurableRounds>, AppendError> {
+        self.next_batches();
         if let Some(next) = &self.next {
             log.append(&next.batches)?;
         }
@@ -77,10 +79,10 @@ impl Rounds {
     }
 }
 
-impl Durable {
+impl DurableRounds {
     /// Reports the number of the last round to the core, then sends the deferred frames. The order matters: a
     /// candidate's log must be reported durable before its votes arrive.
-    pub fn tell(self, core: impl FnOnce(u64), mut send: impl FnMut(NodeId, Bytes)) {
+    pub fn notify(self, core: impl FnOnce(u64), mut send: impl FnMut(NodeId, Bytes)) {
         core(self.number);
         self.frames.into_iter().for_each(|(node, frame)| send(node, frame));
     }
@@ -138,9 +140,9 @@ mod tests {
     }
 
     /// Returns the notifications in order.
-    fn notifications(durable: Durable) -> Vec<String> {
+    fn notifications(durable: DurableRounds) -> Vec<String> {
         let notifications = std::cell::RefCell::new(Vec::new());
-        durable.tell(
+        durable.notify(
             |number| notifications.borrow_mut().push(format!("core {number}")),
             |node, _| notifications.borrow_mut().push(format!("node {}", node.0)),
         );
@@ -150,16 +152,16 @@ mod tests {
     #[test]
     fn one_write_takes_all_rounds_and_the_core_is_notified_first() {
         let mut log = log(&SimDisk::new(1));
-        let mut rounds = Rounds::default();
+        let mut rounds = AppendQueue::default();
         assert!(rounds.write(&mut log).unwrap().is_none());
         rounds.push(round(1, 100));
         rounds.push(round(2, 100));
-        assert_eq!(rounds.gather().len(), 2);
+        assert_eq!(rounds.next_batches().len(), 2);
         rounds.push(round(3, 100));
         assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap()), ["core 2", "node 1", "node 2"]);
-        assert!(!rounds.are_written());
+        assert!(!rounds.is_drained());
         assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap()), ["core 3", "node 3"]);
-        assert!(rounds.are_written());
+        assert!(rounds.is_drained());
         assert_eq!((log.last_index(), log.syncs()), (3, 2));
     }
 
@@ -167,7 +169,7 @@ mod tests {
     fn rounds_are_not_reported_while_the_disk_is_full() {
         let disk = SimDisk::new(1);
         let mut log = log(&disk);
-        let mut rounds = Rounds::default();
+        let mut rounds = AppendQueue::default();
         disk.set_capacity(Some(disk.used()));
         // More than a segment.
         rounds.push(round(1, 100 << 10));
@@ -183,7 +185,7 @@ mod tests {
     fn everything_a_round_asks_for_is_in_the_log() {
         let disk = SimDisk::new(1);
         let mut log = log(&disk);
-        let mut rounds = Rounds::default();
+        let mut rounds = AppendQueue::default();
         for (number, vote) in [(11, 7), (12, 9)] {
             // The first round installs a snapshot.
             let install = (number == 11).then_some((LogIndex(10), Term(1)));
@@ -205,7 +207,7 @@ mod tests {
     #[test]
     fn rounds_deferred_to_the_next_write_are_not_reported() {
         let mut log = log(&SimDisk::new(1));
-        let mut rounds = Rounds::default();
+        let mut rounds = AppendQueue::default();
         for (number, bytes) in [(1, MAX_APPEND_BYTES - 1), (2, 1), (3, 1)] {
             rounds.push(round(number, bytes));
         }

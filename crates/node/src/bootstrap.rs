@@ -7,13 +7,13 @@
 //!   which the leader fills.
 //! * All configured voters are uninitialized and have the same list of voters. The voter with the lowest server id
 //!   *bootstraps* the cluster. Only that server generates a cluster id, so the id is unique.
-//! * A majority of the voters is uninitialized, and an operator has created the file [`WORD`] on one of them to declare
+//! * A majority of the voters is uninitialized, and an operator has created the file [`NEW_ENSEMBLE_FILE`] on one of them to declare
 //!   the ensemble new. The reachable voter with the lowest server id bootstraps the cluster, and the others join later.
 //! * A majority of the voters has ZooKeeper data. The voter with the newest data bootstraps the cluster from that data.
 //!
 //! `docs/internals/decisions/0011-bootstrap-needs-all-voters.md` explains why a majority alone is not enough, and
 //! `docs/internals/decisions/0015-newest-zookeeper-data-bootstraps.md` why it is enough with ZooKeeper data. No cluster
-//! is bootstrapped while any server reports [lost](Past::Lost) Ostler data.
+//! is bootstrapped while any server reports [lost](PriorData::Lost) Ostler data.
 
 mod discovery;
 mod prior_data;
@@ -28,8 +28,8 @@ use ostler_tree::{Member, State};
 use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
 
-pub use self::discovery::Nursery;
-pub use self::prior_data::{Age, Past};
+pub use self::discovery::Discovery;
+pub use self::prior_data::{PriorData, ZooKeeperPosition};
 
 /// Prefix of each voter's line in an announcement.
 const VOTER_PREFIX: &str = "server.";
@@ -39,7 +39,7 @@ const VOTER_WITH_DATA_PREFIX: &str = "voter.";
 /// Prefix of the server's own line in an announcement.
 const OWN_LINE_PREFIX: &str = "self=";
 /// Marker file in dataDir. An operator creates it to declare that no server of the ensemble has ever had data.
-pub const WORD: &str = "new-ensemble";
+pub const NEW_ENSEMBLE_FILE: &str = "new-ensemble";
 /// Announcement item, next to the `server.N` lines, that reports the marker file to the other servers.
 const NEW_ENSEMBLE_ITEM: &str = "new";
 /// Prefix of the announcement item that names the voter which the sender expects to bootstrap the cluster, possibly
@@ -53,29 +53,29 @@ const UNRESPONSIVE_AFTER_MS: Millis = 2_000;
 
 /// The way in which a server became a member of a cluster.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Birth {
+pub enum BootstrapOutcome {
     /// This server bootstraps a cluster with these members.
-    Founded(Identity, BTreeMap<ServerId, Member>),
+    Bootstrapped(Identity, BTreeMap<ServerId, Member>),
     Joined(Identity),
 }
 
 /// The announcement of another server, with the sender's ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Caller {
+pub struct PeerAnnouncement {
     pub server: ServerId,
     /// Node id, which identifies the server's disk.
     pub node: u64,
     /// `None` while the server is uninitialized.
     pub cluster_id: Option<u64>,
-    /// Text of the announcement; see [`introduction`].
-    pub says: String,
+    /// Text of the announcement; see [`announcement`].
+    pub text: String,
 }
 
 /// Membership status of a connecting server, as determined by the server that accepts the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum PeerStatus {
     /// The accepting server is itself uninitialized.
-    Unborn,
+    Uninitialized,
     /// A member of the cluster, or presumed to be a member because the accepting server has no membership yet.
     Member,
     /// Its server id belongs to a member with a different node id. It may request to replace that member.
@@ -93,26 +93,31 @@ pub enum Standing {
     },
 }
 
-impl Standing {
+impl PeerStatus {
+    /// The name of `Uninitialized` in release 0.2.0.
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub const Unborn: PeerStatus = PeerStatus::Uninitialized;
+
     /// Returns the status of `node`, which claims the id `server`, according to `state`. `has_cluster_id` is set if the node
     /// has this cluster's id.
-    pub fn of(server: ServerId, node: NodeId, has_cluster_id: bool, state: &State) -> Standing {
+    pub fn of(server: ServerId, node: NodeId, has_cluster_id: bool, state: &State) -> PeerStatus {
         let membership = state.membership();
         let is_node = membership.voters.contains(&node) || membership.learners.contains(&node);
         if is_node || membership.members.is_empty() && has_cluster_id || membership.server_of(node).is_some()
         {
-            return Standing::Member;
+            return PeerStatus::Member;
         }
         if has_cluster_id {
             // Either it is a former member or this server is lagging. The connection is accepted, and Raft decides
             // whether to ignore its messages.
-            return Standing::NotMember { index: state.applied_index().0 };
+            return PeerStatus::NotMember { index: state.applied_index().0 };
         }
         let member = membership.slot_of(server).and_then(|slot| membership.members.get(&slot));
         match member.and_then(|member| member.node) {
-            Some(node) => Standing::Replaceable { node_id: node.0 },
+            Some(node) => PeerStatus::Replaceable { node_id: node.0 },
             // This is the server's first disk, so the leader adds the node.
-            None => Standing::Unknown,
+            None => PeerStatus::Unknown,
         }
     }
 }
@@ -135,7 +140,11 @@ pub fn members_text(servers: &BTreeMap<ServerId, ServerSpec>, own: &ServerSpec) 
 }
 
 /// Returns a server's initial announcement, before it has received any from other servers.
-pub fn introduction(servers: &BTreeMap<ServerId, ServerSpec>, server: ServerId, prior_data: &Past) -> String {
+pub fn announcement(
+    servers: &BTreeMap<ServerId, ServerSpec>,
+    server: ServerId,
+    prior_data: &PriorData,
+) -> String {
     let own = &servers[&server];
     match prior_data.item() {
         None => members_text(servers, own),

@@ -13,15 +13,15 @@ const MAX_INLINE_EVENTS: usize = 64;
 const MAX_INLINE_SLICES: usize = 4;
 
 /// Schedules the iterations and ticks of a core.
-pub struct CoreTurns {
+pub struct CoreSchedule {
     tick_ms: Millis,
     next_tick: Millis,
 }
 
-impl CoreTurns {
+impl CoreSchedule {
     /// `tick_ms` is the length of a Raft tick.
-    pub fn new(tick_ms: Millis, now: Millis) -> CoreTurns {
-        CoreTurns { tick_ms, next_tick: now + tick_ms }
+    pub fn new(tick_ms: Millis, now: Millis) -> CoreSchedule {
+        CoreSchedule { tick_ms, next_tick: now + tick_ms }
     }
 
     /// Returns the maximum number of events to handle in one iteration.
@@ -45,7 +45,7 @@ impl CoreTurns {
     /// # Errors
     /// Any error is fatal: continuing would be unsafe.
     pub fn advance(core: &mut Core, is_inline: bool, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
-        CoreTurns::advance_with(core, is_inline, now, wall_ms, None)
+        CoreSchedule::advance_with(core, is_inline, now, wall_ms, None)
     }
 
     /// Like [`advance`](Self::advance), for a caller that runs the frontends on the same thread.
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn only_the_core_thread_ticks_and_missed_ticks_are_skipped() {
-        let (mut core, mut turns) = (core(), CoreTurns::new(50, START_MS));
+        let (mut core, mut turns) = (core(), CoreSchedule::new(50, START_MS));
         assert!(!turns.tick(&mut core, true, START_MS + 50));
         let ticks = [49, 50, 50, 500, 549, 550].map(|after| turns.tick(&mut core, false, START_MS + after));
         assert_eq!(ticks, [false, true, false, true, false, true]);
@@ -123,11 +123,11 @@ mod tests {
 
     #[test]
     fn inline_iteration_handles_fewer_events_and_advances_the_core() {
-        assert!(CoreTurns::events(true) < CoreTurns::events(false));
+        assert!(CoreSchedule::events(true) < CoreSchedule::events(false));
         for is_inline in [false, true] {
             let mut core = core();
             core.take_effects();
-            CoreTurns::advance(&mut core, is_inline, START_MS, 1).unwrap();
+            CoreSchedule::advance(&mut core, is_inline, START_MS, 1).unwrap();
             assert!(!core.take_effects().is_empty());
         }
     }
@@ -136,13 +136,13 @@ mod tests {
     fn expired_deadline_does_not_cause_a_busy_loop() {
         let core = core();
         let late = core.next_deadline().unwrap().max(START_MS) + 10;
-        assert_eq!(CoreTurns::new(50, late).next(&core, late), late + 1);
-        assert_eq!(CoreTurns::new(50, late - 50).next(&core, late), late, "a tick is due");
+        assert_eq!(CoreSchedule::new(50, late).next(&core, late), late + 1);
+        assert_eq!(CoreSchedule::new(50, late - 50).next(&core, late), late, "a tick is due");
     }
 
     #[test]
     fn ticks_trigger_an_election() {
-        let (mut core, mut turns) = (core_with(vec![NodeId(2)]), CoreTurns::new(50, START_MS));
+        let (mut core, mut turns) = (core_with(vec![NodeId(2)]), CoreSchedule::new(50, START_MS));
         assert!(!core.is_leader());
         for tick in 1..=16 {
             turns.tick(&mut core, false, START_MS + 50 * tick);
@@ -152,14 +152,14 @@ mod tests {
 
     #[test]
     fn thread_does_not_sleep_while_committed_entries_are_pending() {
-        let (mut core, turns) = (core(), CoreTurns::new(50, START_MS));
-        CoreTurns::advance(&mut core, false, START_MS, 1).unwrap();
+        let (mut core, turns) = (core(), CoreSchedule::new(50, START_MS));
+        CoreSchedule::advance(&mut core, false, START_MS, 1).unwrap();
         for effect in core.take_effects() {
             if let CoreEffect::Persist(round) = effect {
                 core.persisted(round.number);
             }
         }
-        core.advance_briefly(START_MS, 1, 0).unwrap();
+        core.advance_bounded(START_MS, 1, 0).unwrap();
         assert_eq!(turns.next(&core, START_MS), 0);
     }
 }

@@ -10,17 +10,17 @@ use ostler_types::ServerId;
 use crate::DataError;
 
 /// Returns the state of a new ensemble, which contains only its membership.
-pub fn founded(members: BTreeMap<ServerId, Member>, hash_seed: u64, wall_ms: i64) -> State {
+pub fn initial_state(members: BTreeMap<ServerId, Member>, hash_seed: u64, wall_ms: i64) -> State {
     let voters = members.values().filter(|member| member.spec.votes());
     let voters = voters.filter_map(|member| member.node).collect();
-    State::founded(hash_seed, members, voters, wall_ms)
+    State::bootstrapped(hash_seed, members, voters, wall_ms)
 }
 
 /// Initializes a data directory with a snapshot of `state`, at any index, and an empty log.
 ///
 /// # Errors
 /// Fails if the directory contains other data or a write fails.
-pub fn write_founding(
+pub fn write_initial_state(
     data_dir: &DataDir,
     identity: Identity,
     state: &mut State,
@@ -71,7 +71,7 @@ mod tests {
     fn through_disk(state: &mut State) -> State {
         let data_dir = DataDir::open(Arc::new(SimDisk::new(1)), Path::new("/d"), Path::new("/d")).unwrap();
         let options = LogOptions::with_segment_bytes(4096);
-        write_founding(&data_dir, Identity { cluster_id: 9, node_id: 1 }, state, options, 1).unwrap();
+        write_initial_state(&data_dir, Identity { cluster_id: 9, node_id: 1 }, state, options, 1).unwrap();
         let data = data_dir.recover(ExpectIdentity::Existing, options).unwrap();
         Recovered::read(data_dir, data, 7, &mut |_, _| {}).unwrap().state
     }
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_state_that_is_written_keeps_no_old_records_afterwards() {
-        let [mut state, mut twin] = [(); 2].map(|()| founded(BTreeMap::new(), 7, 1));
+        let [mut state, mut twin] = [(); 2].map(|()| initial_state(BTreeMap::new(), 7, 1));
         through_disk(&mut state);
         // Both states are on their first walk, so their walks are interchangeable.
         let mut walk = twin.begin_snapshot_walk();

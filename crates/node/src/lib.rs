@@ -4,12 +4,12 @@
 //!
 //! The main types, from startup to shutdown:
 //!
-//! * [`Home`] locates the data, and [`Home::start`] inspects it. [`LostData`] handles corrupt or stale data.
-//! * [`Nursery`] decides whether a server without data bootstraps an ensemble or joins one. [`Home::begin_life`] then
+//! * [`DataPaths`] locates the data, and [`DataPaths::start`] inspects it. [`LostData`] handles corrupt or stale data.
+//! * [`Discovery`] decides whether a server without data bootstraps an ensemble or joins one. [`DataPaths::initialize`] then
 //!   creates its data.
 //! * [`Recovered`] holds the newest usable snapshot and the log after it.
-//! * [`CoreTurns`] schedules the events and ticks of the core.
-//! * [`Rounds`] queues the core's log writes, and the frames that must wait for them.
+//! * [`CoreSchedule`] schedules the events and ticks of the core.
+//! * [`AppendQueue`] queues the core's log writes, and the frames that must wait for them.
 //! * [`SnapshotInProgress`] writes a snapshot while the state continues to change.
 //! * [`Rejoin`] decides when a running member must discard its data and rejoin.
 
@@ -24,14 +24,15 @@ mod rejoin;
 mod snapshots;
 mod startup;
 
-pub use append_queue::{Durable, Rounds};
+pub use append_queue::{AppendQueue, DurableRounds};
 pub use bootstrap::{
-    Age, Birth, Caller, Nursery, Past, Standing, WORD, introduction, may_join, members_text, own_line,
+    BootstrapOutcome, Discovery, NEW_ENSEMBLE_FILE, PeerAnnouncement, PeerStatus, PriorData,
+    ZooKeeperPosition, announcement, may_join, members_text, own_line,
 };
-pub use core_schedule::CoreTurns;
-pub use initial_state::{founded, write_founding};
+pub use core_schedule::CoreSchedule;
+pub use initial_state::{initial_state, write_initial_state};
 pub use lost_data::{LostData, SetAside};
 pub use recovery::{DataError, Recovered, log_entries, replicator, restore};
 pub use rejoin::Rejoin;
-pub use snapshots::{SnapshotInProgress, SnapshotRequest, Written, offer, ticket_from};
-pub use startup::{Home, Host, Place, SECRET_FILE, Start, Unborn};
+pub use snapshots::{SnapshotInProgress, SnapshotRequest, SnapshotWriteProgress, offer, ticket_from};
+pub use startup::{DataDirState, DataPaths, SECRET_FILE, StartupHooks, StartupState, Uninitialized};

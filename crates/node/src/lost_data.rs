@@ -20,7 +20,7 @@ use ostler_storage::{
 };
 
 use crate::files::{self, disk_error};
-use crate::{DataError, Home};
+use crate::{DataError, DataPaths};
 
 /// Name of the marker file in dataDir.
 const MARKER_FILE: &str = "ostler.lost";
@@ -133,11 +133,11 @@ impl SetAside {
     }
 }
 
-impl Home {
+impl DataPaths {
     /// Returns the reason if `error` means that the data is permanently unusable. The remedy is stripped, because the
     /// server recovers by itself. Returns `None` if the cause may be transient or requires an operator: an unmounted
     /// disk, a mix of two servers' files, or files of a later release.
-    pub fn fault(&self, error: &DataError) -> Option<String> {
+    pub fn permanent_failure(&self, error: &DataError) -> Option<String> {
         let is_corruption = |error: &OpenError| match error {
             OpenError::Damage(_) | OpenError::MissingSegment { .. } | OpenError::Gap { .. } => true,
             // A separate log disk may just not be mounted.
@@ -236,8 +236,8 @@ mod tests {
 
     use super::*;
 
-    fn paths(disk: &SimDisk, log_dir: &str) -> Home {
-        Home {
+    fn paths(disk: &SimDisk, log_dir: &str) -> DataPaths {
+        DataPaths {
             disk: Arc::new(disk.clone()),
             data_dir: "/data".into(),
             data_log_dir: log_dir.into(),
@@ -339,14 +339,16 @@ mod tests {
         let (together, apart) = (paths(&disk, "/data"), paths(&disk, "/log"));
         let damaged = |error: OpenError| DataError::Damaged(error.into());
         let no_log = || damaged(OpenError::NoLog { dir: "/log".into() });
-        assert!(together.fault(&no_log()).is_some());
-        assert_eq!(apart.fault(&no_log()), None, "its disk may not be mounted");
+        assert!(together.permanent_failure(&no_log()).is_some());
+        assert_eq!(apart.permanent_failure(&no_log()), None, "its disk may not be mounted");
         let newer = OpenError::Newer { file: "/f".into(), offset: 1, what: "x".to_owned() };
-        assert_eq!(together.fault(&damaged(newer)), None);
+        assert_eq!(together.permanent_failure(&damaged(newer)), None);
         let gone = damaged(OpenError::MissingSegment { missing: "/log/2.wal".into() });
         let expected = "log segment /log/2.wal is missing, but later ones exist";
-        assert_eq!(apart.fault(&gone).as_deref(), Some(expected));
-        assert!(apart.fault(&DataError::OtherServer { owner: 2.into(), server: 3.into() }).is_some());
+        assert_eq!(apart.permanent_failure(&gone).as_deref(), Some(expected));
+        assert!(
+            apart.permanent_failure(&DataError::OtherServer { owner: 2.into(), server: 3.into() }).is_some()
+        );
     }
 
     #[test]
@@ -354,15 +356,16 @@ mod tests {
         let paths = paths(&SimDisk::new(1), "/data");
         let damage = || SnapshotError::Damage(Damage { file: "/f".into(), offset: 1, found: "x".to_owned() });
         let newer = || SnapshotError::Newer { file: "/f".into(), version: 9 };
-        let is_lost =
-            |log, unusable| paths.fault(&RecoverError::NoUsableSnapshot { log, unusable }.into()).is_some();
+        let is_lost = |log, unusable| {
+            paths.permanent_failure(&RecoverError::NoUsableSnapshot { log, unusable }.into()).is_some()
+        };
         let gap = || OpenError::Gap { dir: "/data".into(), first: 9, needed: 1 };
         assert!(is_lost(gap(), vec![damage(), damage()]));
         assert!(!is_lost(gap(), vec![damage(), newer()]));
         let later = OpenError::Newer { file: "/f".into(), offset: 1, what: "x".to_owned() };
         assert!(!is_lost(later, vec![damage()]));
-        assert!(paths.fault(&damage().into()).is_some());
-        assert_eq!(paths.fault(&newer().into()), None);
+        assert!(paths.permanent_failure(&damage().into()).is_some());
+        assert_eq!(paths.permanent_failure(&newer().into()), None);
     }
 
     #[test]

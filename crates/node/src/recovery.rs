@@ -280,8 +280,8 @@ mod tests {
         for (ids, others) in [(1..=1, false), (1..=3, true)] {
             let disk = SimDisk::new(1);
             let members: BTreeMap<ServerId, Member> = ids.clone().map(member).collect();
-            let mut state = crate::founded(members, 7, 1);
-            crate::write_founding(&open(&disk), ME, &mut state, options(), 1).unwrap();
+            let mut state = crate::initial_state(members, 7, 1);
+            crate::write_initial_state(&open(&disk), ME, &mut state, options(), 1).unwrap();
             let founded = start(&disk);
             assert_eq!(founded.has_others().unwrap(), others);
             let voters: Vec<NodeId> = ids.map(|id| NodeId(id.into())).collect();
@@ -300,8 +300,8 @@ mod tests {
     fn bootstrapped(disk: &SimDisk, others: &[u8]) -> Recovered {
         let spec = ServerSpec::parse("a:1:2").unwrap();
         let member = |&id: &u8| (id.into(), Member { node: Some(NodeId(id.into())), spec: spec.clone() });
-        let mut state = crate::founded([1].iter().chain(others).map(member).collect(), 7, 1);
-        crate::write_founding(&open(disk), ME, &mut state, options(), 1).unwrap();
+        let mut state = crate::initial_state([1].iter().chain(others).map(member).collect(), 7, 1);
+        crate::write_initial_state(&open(disk), ME, &mut state, options(), 1).unwrap();
         start(disk)
     }
 

@@ -39,14 +39,19 @@ impl Rejoin {
     }
 
     /// Records that a voter belongs to this server's cluster.
-    pub fn is_here(&mut self, server: ServerId) {
+    pub fn peer_in_same_cluster(&mut self, server: ServerId) {
         self.other_clusters.remove(&server);
     }
 
     /// Records that a server belongs to another cluster. If a majority of the voters belongs to that cluster and this
     /// server's cluster has never had a leader, the majority has bootstrapped without this server, whose own cluster
     /// never formed.
-    pub fn is_elsewhere(&mut self, server: ServerId, cluster_id: u64, status: &CoreStatus) -> Option<String> {
+    pub fn peer_in_other_cluster(
+        &mut self,
+        server: ServerId,
+        cluster_id: u64,
+        status: &CoreStatus,
+    ) -> Option<String> {
         if self.voters.contains(&server) {
             self.other_clusters.insert(server, cluster_id);
         }
@@ -86,7 +91,7 @@ mod tests {
         assert!(!is_leftover(2, 7), "that one may be the one that is alone");
         assert!(!is_leftover(3, 8));
         assert!(is_leftover(3, 7));
-        rejoin.is_here(2.into());
+        rejoin.peer_in_same_cluster(2.into());
         assert!(!rejoin.is_majority_in(7));
     }
 
@@ -103,7 +108,7 @@ mod tests {
 
     /// Reports that `servers` belong to cluster 7, and returns the resulting reason to rejoin.
     fn report_other_cluster(mut rejoin: Rejoin, servers: &[u8], status: &CoreStatus) -> Option<String> {
-        servers.iter().fold(None, |_, &server| rejoin.is_elsewhere(server.into(), 7, status))
+        servers.iter().fold(None, |_, &server| rejoin.peer_in_other_cluster(server.into(), 7, status))
     }
 
     #[test]

@@ -66,12 +66,12 @@ pub struct SnapshotInProgress {
 
 /// Progress of a snapshot after writing a slice.
 #[derive(Debug)]
-pub enum Written {
+pub enum SnapshotWriteProgress {
     More,
     /// The snapshot is durable and can be offered to other servers.
-    Whole(SnapshotOffer),
+    Complete(SnapshotOffer),
     /// The snapshot was aborted because the state was replaced or the stash of old records overflowed.
-    GivenUp,
+    Aborted,
 }
 
 impl SnapshotInProgress {
@@ -90,7 +90,7 @@ impl SnapshotInProgress {
         SnapshotInProgress { meta, membership, walk, writer: None, slice: Vec::new() }
     }
 
-    /// Whether the snapshot was [aborted](Written::GivenUp) for lack of memory and should be retried.
+    /// Whether the snapshot was [aborted](SnapshotWriteProgress::GivenUp) for lack of memory and should be retried.
     pub fn has_overflowed(&self) -> bool {
         self.walk.has_overflowed()
     }
@@ -105,9 +105,9 @@ impl SnapshotInProgress {
         store: &SnapshotStore,
         state: &SharedState,
         slots: u32,
-    ) -> Result<Written, SnapshotError> {
+    ) -> Result<SnapshotWriteProgress, SnapshotError> {
         let written = self.write_slice(store, state, slots);
-        if !matches!(written, Ok(Written::More)) {
+        if !matches!(written, Ok(SnapshotWriteProgress::More)) {
             // Only detaching the walk needs the lock. Its memory is freed after the lock is released.
             let remains = state.write().end_snapshot_walk();
             drop(remains);
@@ -120,7 +120,7 @@ impl SnapshotInProgress {
         store: &SnapshotStore,
         state: &SharedState,
         slots: u32,
-    ) -> Result<Written, SnapshotError> {
+    ) -> Result<SnapshotWriteProgress, SnapshotError> {
         let mut writer = match self.writer.take() {
             Some(writer) => writer,
             None => store.create(&self.meta)?,
@@ -131,13 +131,16 @@ impl SnapshotInProgress {
         match progress {
             Progress::More => {
                 self.writer = Some(writer);
-                Ok(Written::More)
+                Ok(SnapshotWriteProgress::More)
             }
             Progress::Done => {
                 let info = writer.finish(self.walk.znodes(), self.walk.agreement_digest().into())?;
-                Ok(Written::Whole(offer(&info.ticket(), std::mem::take(&mut self.membership))))
+                Ok(SnapshotWriteProgress::Complete(offer(
+                    &info.ticket(),
+                    std::mem::take(&mut self.membership),
+                )))
             }
-            Progress::Ended => Ok(Written::GivenUp),
+            Progress::Ended => Ok(SnapshotWriteProgress::Aborted),
         }
     }
 }
@@ -167,7 +170,7 @@ mod tests {
 
     /// Returns a state at index 5 and term 2, and a snapshot of it in progress.
     fn begun() -> (SharedState, SnapshotInProgress) {
-        let mut state = crate::founded(BTreeMap::new(), 7, 1);
+        let mut state = crate::initial_state(BTreeMap::new(), 7, 1);
         state.begin_entry(Term(2), LogIndex(5), 1);
         let request = SnapshotRequest::begin(&mut state, (LogIndex(5), Term(2)), nodes());
         (Arc::new(state.into()), SnapshotInProgress::new(request, ME, 1))
@@ -178,10 +181,10 @@ mod tests {
         snapshot: &mut SnapshotInProgress,
         store: &SnapshotStore,
         state: &SharedState,
-    ) -> Result<Written, SnapshotError> {
+    ) -> Result<SnapshotWriteProgress, SnapshotError> {
         loop {
             match snapshot.write(store, state, 1) {
-                Ok(Written::More) => assert!(is_held(snapshot, state)),
+                Ok(SnapshotWriteProgress::More) => assert!(is_held(snapshot, state)),
                 end => return end,
             }
         }
@@ -196,8 +199,10 @@ mod tests {
     fn complete_snapshot_is_offered_and_releases_the_state() {
         let store = recover(&SimDisk::new(1)).unwrap();
         let (state, mut snapshot) = begun();
-        assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::More)));
-        let Ok(Written::Whole(offer)) = write_all(&mut snapshot, &store, &state) else { panic!("not whole") };
+        assert!(matches!(snapshot.write(&store, &state, 1), Ok(SnapshotWriteProgress::More)));
+        let Ok(SnapshotWriteProgress::Complete(offer)) = write_all(&mut snapshot, &store, &state) else {
+            panic!("not whole")
+        };
         assert!(!is_held(&mut snapshot, &state));
 
         let info = store.newest().unwrap().usable.unwrap();
@@ -222,9 +227,9 @@ mod tests {
     fn snapshot_is_aborted_when_the_state_is_replaced() {
         let store = recover(&SimDisk::new(1)).unwrap();
         let (state, mut snapshot) = begun();
-        assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::More)));
+        assert!(matches!(snapshot.write(&store, &state, 1), Ok(SnapshotWriteProgress::More)));
         *state.write() = State::new();
-        assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::GivenUp)));
+        assert!(matches!(snapshot.write(&store, &state, 1), Ok(SnapshotWriteProgress::Aborted)));
         assert!(store.list().unwrap().is_empty() && !snapshot.has_overflowed());
     }
 
@@ -237,7 +242,7 @@ mod tests {
         let spec = ostler_types::member::ServerSpec::parse("a:1:2").unwrap();
         let members = [(1.into(), ostler_tree::Member { node: Some(NodeId(1)), spec })].into();
         state.write().apply(&ostler_tree::Command::AdoptMembers { members }, None);
-        assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::GivenUp)));
+        assert!(matches!(snapshot.write(&store, &state, 1), Ok(SnapshotWriteProgress::Aborted)));
         assert!(snapshot.has_overflowed());
     }
 

@@ -14,7 +14,7 @@ use ostler_storage::{
 use ostler_tree::State;
 
 use crate::files;
-use crate::{DataError, LostData, Past, SetAside, WORD, write_founding};
+use crate::{DataError, LostData, NEW_ENSEMBLE_FILE, PriorData, SetAside, write_initial_state};
 
 /// Marker file of an uninitialized directory.
 const UNINITIALIZED_FILE: &str = "unborn";
@@ -24,7 +24,7 @@ pub const SECRET_FILE: &str = "quorum-secret";
 
 /// A server's data directories and log options.
 #[derive(Clone)]
-pub struct Home {
+pub struct DataPaths {
     pub disk: Arc<dyn Disk>,
     pub data_dir: PathBuf,
     /// Often the same as `data_dir`.
@@ -32,8 +32,8 @@ pub struct Home {
     pub log: LogOptions,
 }
 
-/// The server-specific steps of startup. [`Home`] calls them in the correct order.
-pub trait Host {
+/// The server-specific steps of startup. [`DataPaths`] calls them in the correct order.
+pub trait StartupHooks {
     /// The data that the server loads at startup.
     type Data;
     type Error: From<DataError>;
@@ -46,53 +46,53 @@ pub trait Host {
 
     /// Opens and locks the directories. ZooKeeper data in them is an error unless `is_lost` is set, which means that
     /// the server has had Ostler data.
-    fn open(&mut self, paths: &Home, is_lost: bool) -> Result<DataDir, Self::Error> {
+    fn open(&mut self, paths: &DataPaths, is_lost: bool) -> Result<DataDir, Self::Error> {
         let opened = if is_lost { paths.open_beside_zookeeper() } else { paths.open() };
         Ok(opened.map_err(DataError::from)?)
     }
 
     /// Returns the prior data of a server whose Ostler directories are empty.
-    fn past(&mut self) -> Result<Past, Self::Error> {
-        Ok(Past::New)
+    fn prior_data(&mut self) -> Result<PriorData, Self::Error> {
+        Ok(PriorData::New)
     }
 
     /// Checks that the server may start from the existing data.
-    fn may_go_on(&mut self) -> Result<(), Self::Error> {
+    fn check_may_start(&mut self) -> Result<(), Self::Error> {
         Ok(())
     }
 
     /// Verifies and loads the data, or creates new data with the identity `fresh`.
     fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Self::Data, Self::Error>;
 
-    /// Returns the reason if `error` means that the data is permanently unusable; see [`Home::fault`].
-    fn fault(&mut self, error: &Self::Error) -> Option<String>;
+    /// Returns the reason if `error` means that the data is permanently unusable; see [`DataPaths::permanent_failure`].
+    fn permanent_failure(&mut self, error: &Self::Error) -> Option<String>;
 
     /// Called after the old data of one directory was set aside. The new data will be in `snapshot_dir`.
     fn has_set_aside(&mut self, _aside: SetAside, _snapshot_dir: &Path) {}
 }
 
 /// Result of inspecting the data directories at startup.
-pub enum Start<D> {
+pub enum StartupState<D> {
     Data(D),
-    Unborn(Unborn),
+    Uninitialized(Uninitialized),
 }
 
 /// A server that belongs to no cluster, or whose data is unusable.
-pub struct Unborn {
+pub struct Uninitialized {
     pub node: u64,
-    pub past: Past,
-    pub place: Place,
+    pub prior_data: PriorData,
+    pub dir_state: DataDirState,
 }
 
 /// State of the directories that will hold the new data.
-pub enum Place {
+pub enum DataDirState {
     Empty(DataDir),
     /// The old data is still in place. `None` after an interrupted import: no lock is held, so that the import can be
     /// repeated.
-    Taken(Option<DataDir>),
+    Occupied(Option<DataDir>),
 }
 
-impl Home {
+impl DataPaths {
     /// Opens and locks the directories.
     ///
     /// # Errors
@@ -113,15 +113,18 @@ impl Home {
     ///
     /// # Errors
     /// Fails if the cause may be transient or requires an operator.
-    pub fn start<H: Host>(&self, hooks: &mut H) -> Result<Start<H::Data>, H::Error> {
+    pub fn start<H: StartupHooks>(&self, hooks: &mut H) -> Result<StartupState<H::Data>, H::Error> {
         let mut lost = self.lost(hooks)?;
         let data_dir = match hooks.open(self, lost.is_some()) {
             Ok(data_dir) => data_dir,
             Err(error) => {
-                return Ok(Start::Unborn(rejoining(self.mark_lost_if_permanent(hooks, error)?, None)));
+                return Ok(StartupState::Uninitialized(rejoining(
+                    self.mark_lost_if_permanent(hooks, error)?,
+                    None,
+                )));
             }
         };
-        let node = self.unborn_node(&data_dir)?;
+        let node = self.uninitialized_node(&data_dir)?;
         let identity = data_dir.identity().ok().flatten();
         if node.is_none()
             && lost.as_ref().is_some_and(|lost| identity.is_some_and(|data| data.node_id == lost.node))
@@ -132,43 +135,51 @@ impl Home {
         }
         if node.is_some() || data_dir.is_fresh().map_err(DataError::from)? {
             let past = match lost {
-                Some(lost) => Past::Lost(lost.why),
-                None => hooks.past()?,
+                Some(lost) => PriorData::Lost(lost.why),
+                None => hooks.prior_data()?,
             };
             let node = match node {
                 Some(node) => node,
                 None => self.restart_bootstrap(hooks, &data_dir, &past)?,
             };
-            return Ok(Start::Unborn(Unborn { node, past, place: Place::Empty(data_dir) }));
+            return Ok(StartupState::Uninitialized(Uninitialized {
+                node,
+                prior_data: past,
+                dir_state: DataDirState::Empty(data_dir),
+            }));
         }
         if let Some(lost) = lost.filter(|lost| lost.is_void) {
-            return Ok(Start::Unborn(rejoining(lost, Some(data_dir))));
+            return Ok(StartupState::Uninitialized(rejoining(lost, Some(data_dir))));
         }
-        hooks.may_go_on()?;
-        let fresh = Identity::founding(hooks.random_id(), hooks.random_id());
+        hooks.check_may_start()?;
+        let fresh = Identity::for_new_cluster(hooks.random_id(), hooks.random_id());
         match hooks.read(data_dir, fresh) {
             Ok(data) => {
-                self.withdraw_word()?;
-                Ok(Start::Data(data))
+                self.remove_new_ensemble_file()?;
+                Ok(StartupState::Data(data))
             }
             Err(error) => {
                 let lost = self.mark_lost_if_permanent(hooks, error)?;
-                Ok(Start::Unborn(rejoining(lost, Some(hooks.open(self, true)?))))
+                Ok(StartupState::Uninitialized(rejoining(lost, Some(hooks.open(self, true)?))))
             }
         }
     }
 
-    fn lost<H: Host>(&self, hooks: &mut H) -> Result<Option<LostData>, DataError> {
+    fn lost<H: StartupHooks>(&self, hooks: &mut H) -> Result<Option<LostData>, DataError> {
         Ok(LostData::find(&*self.disk, &self.data_dir, &mut || hooks.random_id())?)
     }
 
     /// Marks the data as lost if the error is permanent, and otherwise returns the error.
-    fn mark_lost_if_permanent<H: Host>(&self, hooks: &mut H, error: H::Error) -> Result<LostData, H::Error> {
-        let Some(why) = hooks.fault(&error) else { return Err(error) };
+    fn mark_lost_if_permanent<H: StartupHooks>(
+        &self,
+        hooks: &mut H,
+        error: H::Error,
+    ) -> Result<LostData, H::Error> {
+        let Some(why) = hooks.permanent_failure(&error) else { return Err(error) };
         Ok(self.mark(hooks, false, &why)?)
     }
 
-    fn mark<H: Host>(&self, hooks: &mut H, is_void: bool, why: &str) -> Result<LostData, DataError> {
+    fn mark<H: StartupHooks>(&self, hooks: &mut H, is_void: bool, why: &str) -> Result<LostData, DataError> {
         Ok(LostData::mark(&*self.disk, &self.data_dir, (is_void, why), &mut || hooks.random_id())?)
     }
 
@@ -182,15 +193,15 @@ impl Home {
 
     /// Marks the directory as uninitialized. After a data loss, reuses the node id that may already have been
     /// announced.
-    fn restart_bootstrap<H: Host>(
+    fn restart_bootstrap<H: StartupHooks>(
         &self,
         hooks: &mut H,
         data_dir: &DataDir,
-        past: &Past,
+        past: &PriorData,
     ) -> Result<u64, DataError> {
-        let lost = if matches!(past, Past::Lost(_)) { self.lost(hooks)? } else { None };
+        let lost = if matches!(past, PriorData::Lost(_)) { self.lost(hooks)? } else { None };
         let node = lost.map_or_else(|| hooks.random_id(), |lost| lost.node);
-        self.begin_birth(data_dir, node)?;
+        self.mark_uninitialized(data_dir, node)?;
         Ok(node)
     }
 
@@ -199,7 +210,7 @@ impl Home {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn unborn_node(&self, data_dir: &DataDir) -> Result<Option<u64>, DataError> {
+    pub fn uninitialized_node(&self, data_dir: &DataDir) -> Result<Option<u64>, DataError> {
         let text = files::read(&*self.disk, &data_dir.snapshot_dir().join(UNINITIALIZED_FILE))?;
         // A partially written node id was never announced.
         let node = text.and_then(|text| u64::from_str_radix(text.trim(), 16).ok()).filter(|&node| node != 0);
@@ -210,7 +221,7 @@ impl Home {
             None => false,
         };
         if is_used {
-            self.end_birth(data_dir.snapshot_dir())?;
+            self.mark_initialized(data_dir.snapshot_dir())?;
             return Ok(None);
         }
         self.clear([data_dir.snapshot_dir(), data_dir.log_dir()])?;
@@ -244,7 +255,7 @@ impl Home {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn begin_birth(&self, data_dir: &DataDir, node: u64) -> Result<(), DataError> {
+    pub fn mark_uninitialized(&self, data_dir: &DataDir, node: u64) -> Result<(), DataError> {
         let file = data_dir.snapshot_dir().join(UNINITIALIZED_FILE);
         Ok(files::write(&*self.disk, &file, &format!("{node:016x}\n"))?)
     }
@@ -253,7 +264,7 @@ impl Home {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn end_birth(&self, snapshot_dir: &Path) -> Result<(), DataError> {
+    pub fn mark_initialized(&self, snapshot_dir: &Path) -> Result<(), DataError> {
         Ok(files::remove(&*self.disk, &snapshot_dir.join(UNINITIALIZED_FILE))?)
     }
 
@@ -262,39 +273,39 @@ impl Home {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn begin_life<H: Host>(
+    pub fn initialize<H: StartupHooks>(
         &self,
         hooks: &mut H,
-        unborn: Unborn,
+        unborn: Uninitialized,
         identity: Identity,
         state: Option<Box<State>>,
     ) -> Result<H::Data, H::Error> {
         let data_dir = self.prepare_empty_dir(hooks, unborn)?;
         let snapshot_dir = data_dir.snapshot_dir().to_owned();
         if let Some(mut state) = state {
-            write_founding(&data_dir, identity, &mut state, self.log, hooks.now().0)?;
+            write_initial_state(&data_dir, identity, &mut state, self.log, hooks.now().0)?;
         }
         // The data is durable before the marker is removed. After a crash in between, bootstrap restarts with the same
         // node id.
         let data = hooks.read(data_dir, identity)?;
-        self.end_birth(&snapshot_dir)?;
+        self.mark_initialized(&snapshot_dir)?;
         // These markers are removed last, because a restarted bootstrap still needs them.
-        self.withdraw_word()?;
+        self.remove_new_ensemble_file()?;
         self.clear_lost_marker()?;
         Ok(data)
     }
 
     /// Sets any old data aside and returns an empty directory for a node that has become a member.
-    fn prepare_empty_dir<H: Host>(
+    fn prepare_empty_dir<H: StartupHooks>(
         &self,
         hooks: &mut H,
-        Unborn { node, past, place }: Unborn,
+        Uninitialized { node, prior_data: past, dir_state: place }: Uninitialized,
     ) -> Result<DataDir, H::Error> {
         let held = match place {
-            Place::Empty(data_dir) => return Ok(data_dir),
-            Place::Taken(held) => held,
+            DataDirState::Empty(data_dir) => return Ok(data_dir),
+            DataDirState::Occupied(held) => held,
         };
-        let why = if let Past::Lost(why) = &past { why } else { "" };
+        let why = if let PriorData::Lost(why) = &past { why } else { "" };
         // From here on, a restart ignores the old data, even if some of it is still in place.
         self.mark(hooks, true, why)?;
         drop(held);
@@ -303,29 +314,30 @@ impl Home {
         for aside in aside {
             hooks.has_set_aside(aside, data_dir.snapshot_dir());
         }
-        self.begin_birth(&data_dir, node)?;
+        self.mark_uninitialized(&data_dir, node)?;
         Ok(data_dir)
     }
 
-    /// Whether the marker file [`WORD`] exists, which declares that no server of the ensemble has ever had data.
-    pub fn has_word(&self) -> bool {
-        files::list(&*self.disk, &self.data_dir).is_ok_and(|names| names.iter().any(|name| name == WORD))
+    /// Whether the marker file [`NEW_ENSEMBLE_FILE`] exists, which declares that no server of the ensemble has ever had data.
+    pub fn has_new_ensemble_file(&self) -> bool {
+        files::list(&*self.disk, &self.data_dir)
+            .is_ok_and(|names| names.iter().any(|name| name == NEW_ENSEMBLE_FILE))
     }
 
-    /// Removes the marker file [`WORD`]. It is valid for one bootstrap only, so that a server that later loses its disk
+    /// Removes the marker file [`NEW_ENSEMBLE_FILE`]. It is valid for one bootstrap only, so that a server that later loses its disk
     /// is not mistaken for a new server.
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn withdraw_word(&self) -> Result<(), DataError> {
-        Ok(files::remove(&*self.disk, &self.data_dir.join(WORD))?)
+    pub fn remove_new_ensemble_file(&self) -> Result<(), DataError> {
+        Ok(files::remove(&*self.disk, &self.data_dir.join(NEW_ENSEMBLE_FILE))?)
     }
 }
 
 /// Returns the state of a server whose unusable data is still in place.
-fn rejoining(lost: LostData, held: Option<DataDir>) -> Unborn {
+fn rejoining(lost: LostData, held: Option<DataDir>) -> Uninitialized {
     let LostData { node, why, .. } = lost;
-    Unborn { node, past: Past::Lost(why), place: Place::Taken(held) }
+    Uninitialized { node, prior_data: PriorData::Lost(why), dir_state: DataDirState::Occupied(held) }
 }
 
 #[cfg(test)]
@@ -335,18 +347,18 @@ mod tests {
     use ostler_storage::{Batch, Entry, Fault, SUBDIRECTORY, SimDisk};
 
     use super::*;
-    use crate::{Recovered, founded};
+    use crate::{Recovered, initial_state};
 
     const OLD: Identity = Identity { cluster_id: 7, node_id: 8 };
 
     struct Server {
-        paths: Home,
+        paths: DataPaths,
         last_id: u64,
         aside: Vec<SetAside>,
         may_go_on: bool,
     }
 
-    impl Host for Server {
+    impl StartupHooks for Server {
         type Data = Recovered;
         type Error = DataError;
 
@@ -359,7 +371,7 @@ mod tests {
             (1, "20261220T021000Z".to_owned())
         }
 
-        fn may_go_on(&mut self) -> Result<(), DataError> {
+        fn check_may_start(&mut self) -> Result<(), DataError> {
             if self.may_go_on {
                 Ok(())
             } else {
@@ -372,8 +384,8 @@ mod tests {
             Recovered::read(data_dir, data, 7, &mut |_, _| {})
         }
 
-        fn fault(&mut self, error: &DataError) -> Option<String> {
-            self.paths.fault(error)
+        fn permanent_failure(&mut self, error: &DataError) -> Option<String> {
+            self.paths.permanent_failure(error)
         }
 
         fn has_set_aside(&mut self, aside: SetAside, _snapshot_dir: &Path) {
@@ -382,7 +394,7 @@ mod tests {
     }
 
     fn server(disk: &SimDisk, data_log_dir: &str, last_id: u64) -> Server {
-        let paths = Home {
+        let paths = DataPaths {
             disk: Arc::new(disk.clone()),
             data_dir: "/data".into(),
             data_log_dir: data_log_dir.into(),
@@ -392,25 +404,25 @@ mod tests {
     }
 
     impl Server {
-        fn start(&mut self) -> Start<Recovered> {
+        fn start(&mut self) -> StartupState<Recovered> {
             self.paths.clone().start(self).unwrap()
         }
 
-        fn unborn(&mut self) -> Unborn {
-            let Start::Unborn(unborn) = self.start() else { panic!("there is data") };
+        fn unborn(&mut self) -> Uninitialized {
+            let StartupState::Uninitialized(unborn) = self.start() else { panic!("there is data") };
             unborn
         }
 
         fn data(&mut self) -> Recovered {
-            let Start::Data(data) = self.start() else { panic!("there is no data") };
+            let StartupState::Data(data) = self.start() else { panic!("there is no data") };
             data
         }
 
         /// Bootstraps a cluster with this node, or joins one.
-        fn begin_life(&mut self, unborn: Unborn, bootstraps: bool) -> Result<Recovered, DataError> {
+        fn begin_life(&mut self, unborn: Uninitialized, bootstraps: bool) -> Result<Recovered, DataError> {
             let identity = Identity { cluster_id: 9, node_id: unborn.node };
-            let state = bootstraps.then(|| Box::new(founded(BTreeMap::new(), 7, 1)));
-            self.paths.clone().begin_life(self, unborn, identity, state)
+            let state = bootstraps.then(|| Box::new(initial_state(BTreeMap::new(), 7, 1)));
+            self.paths.clone().initialize(self, unborn, identity, state)
         }
 
         fn write_entries(&mut self) {
@@ -464,15 +476,15 @@ mod tests {
                 let mut next = server(&disk, log_dir, 200);
                 let what = format!("operation {operation}, seed {seed}, {log_dir}, lost: {has_lost}");
                 match next.start() {
-                    Start::Data(data) => {
+                    StartupState::Data(data) => {
                         assert_eq!(data.identity, Identity { cluster_id: 9, node_id: node }, "{what}");
                         assert_eq!(data.log_tail.snapshot.0, u64::from(bootstraps), "{what}");
                         outcomes.insert("initialized");
                     }
-                    Start::Unborn(unborn) => {
+                    StartupState::Uninitialized(unborn) => {
                         assert!(has_crashed, "{what}: already initialized");
                         assert_eq!(unborn.node, node, "{what}");
-                        assert_eq!(matches!(unborn.past, Past::Lost(_)), has_lost, "{what}");
+                        assert_eq!(matches!(unborn.prior_data, PriorData::Lost(_)), has_lost, "{what}");
                         let data = next.begin_life(unborn, bootstraps).unwrap();
                         assert_eq!(data.identity.node_id, node, "{what}");
                         drop(data);
@@ -497,9 +509,9 @@ mod tests {
         server.flip_bit(&disk);
         let first = server.unborn();
         assert!(
-            matches!(&first.past, Past::Lost(why) if why.contains("is corrupt at offset")),
+            matches!(&first.prior_data, PriorData::Lost(why) if why.contains("is corrupt at offset")),
             "{:?}",
-            first.past
+            first.prior_data
         );
         let node = first.node;
         drop(first);
@@ -527,8 +539,10 @@ mod tests {
             }
             disk.kill();
             match server.start() {
-                Start::Unborn(unborn) => assert_eq!((unborn.node, is_marked()), (node, true), "{operation}"),
-                Start::Data(data) => {
+                StartupState::Uninitialized(unborn) => {
+                    assert_eq!((unborn.node, is_marked()), (node, true), "{operation}")
+                }
+                StartupState::Data(data) => {
                     let found = (data.identity.node_id, data.last(), is_marked());
                     assert_eq!(found, (node, (1, 1), false), "{operation}");
                 }
@@ -555,12 +569,12 @@ mod tests {
         let paths = server.paths.clone();
         drop(server.read(paths.open().unwrap(), Identity { cluster_id: 9, node_id }).unwrap());
         let data_dir = paths.open().unwrap();
-        assert_eq!(paths.unborn_node(&data_dir).unwrap(), Some(node_id));
+        assert_eq!(paths.uninitialized_node(&data_dir).unwrap(), Some(node_id));
         assert!(data_dir.is_fresh().unwrap(), "its own beginnings are removed");
         drop(server.read(data_dir, OLD).unwrap());
         for _ in 0..2 {
             let data_dir = paths.open().unwrap();
-            assert_eq!(paths.unborn_node(&data_dir).unwrap(), None);
+            assert_eq!(paths.uninitialized_node(&data_dir).unwrap(), None);
             assert!(!data_dir.is_fresh().unwrap());
         }
     }
@@ -623,7 +637,7 @@ mod tests {
 
     #[test]
     fn the_first_entry_of_a_cluster_is_no_history() {
-        assert!(matches!(interrupted(&SimDisk::new(1), 1).unborn().past, Past::New));
+        assert!(matches!(interrupted(&SimDisk::new(1), 1).unborn().prior_data, PriorData::New));
     }
 
     #[test]
@@ -649,7 +663,7 @@ mod tests {
         let mut server = server(&disk, "/data", 100);
         server.lose_data();
         let unborn = server.unborn();
-        assert_eq!(unborn.past, Past::Lost("it is old".to_owned()));
+        assert_eq!(unborn.prior_data, PriorData::Lost("it is old".to_owned()));
         assert_ne!(unborn.node, OLD.node_id);
         assert_eq!(server.aside, []);
         server.begin_life(unborn, false).unwrap();
@@ -678,17 +692,17 @@ mod tests {
     fn new_ensemble_file_is_removed_once_the_server_has_data() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
-        let say = || files::write(&disk, &Path::new("/data").join(WORD), "").unwrap();
+        let say = || files::write(&disk, &Path::new("/data").join(NEW_ENSEMBLE_FILE), "").unwrap();
         drop(server.unborn());
-        assert!(!server.paths.has_word());
+        assert!(!server.paths.has_new_ensemble_file());
         say();
         let unborn = server.unborn();
-        assert!(server.paths.has_word());
+        assert!(server.paths.has_new_ensemble_file());
         server.begin_life(unborn, true).unwrap();
-        assert!(!server.paths.has_word());
+        assert!(!server.paths.has_new_ensemble_file());
         // A marker created on an initialized server must be removed, or it would take effect after a later data loss.
         say();
         server.data();
-        assert!(!server.paths.has_word());
+        assert!(!server.paths.has_new_ensemble_file());
     }
 }

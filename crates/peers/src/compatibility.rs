@@ -12,7 +12,7 @@ pub fn check_compatibility(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
     let version = check_release(me, them)?;
     if them.purpose != Purpose::Link && (me.from.cluster_id.is_none() || them.from.cluster_id.is_none()) {
         return refuse(
-            RefusalCode::Unborn,
+            RefusalCode::Uninitialized,
             format!(
                 "snapshots and requests are exchanged only between members of a cluster, not between \
                  server {} and server {}",
@@ -193,7 +193,7 @@ mod tests {
                  its own myid",
             ),
             (
-                RefusalCode::Unborn,
+                RefusalCode::Uninitialized,
                 checked(|them| {
                     them.from.cluster_id = None;
                     them.purpose = Purpose::Snapshot;

@@ -20,7 +20,7 @@ use crate::log_throttle::Subject;
 use crate::proof::{self, Mac, Transcript};
 use crate::shared::Shared;
 use crate::socket::{self, Stream};
-use crate::{PeerEvent, PeerTarget, Standing, certificate, tls};
+use crate::{PeerEvent, PeerStatus, PeerTarget, certificate, tls};
 
 /// The backoff starts at zero, continues with this value, and doubles up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
@@ -62,7 +62,7 @@ pub(crate) struct OutboundConnection {
     pub frames: FrameReader,
     pub hello: Hello,
     pub version: u16,
-    pub standing: Standing,
+    pub standing: PeerStatus,
     /// The third handshake message, if the peer's release expects one.
     confirmation: Option<Vec<u8>>,
     macs: Option<[Mac; 2]>,

@@ -5,7 +5,7 @@ use ostler_storage::{DiskError, IncomingSnapshot, SnapshotTicket};
 use ostler_types::ServerId;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::Standing;
+use crate::PeerStatus;
 use crate::hello::Hello;
 
 /// An event reported by the transport.
@@ -18,7 +18,7 @@ pub enum PeerEvent {
         /// The negotiated protocol version. Exceeds [`PROTOCOL`](crate::PROTOCOL) only if [`PeerSettings::versions`](crate::PeerSettings::versions) does.
         version: u16,
         /// This server's membership status, as seen by the peer.
-        standing: Standing,
+        standing: PeerStatus,
         /// For [`Peers::send_on`](crate::Peers::send_on).
         link: u64,
     },
@@ -40,7 +40,7 @@ pub enum PeerEvent {
         /// The peer's Hello.
         hello: Hello,
         /// This server's membership status as seen by the peer; `None` if the peer dialed.
-        standing: Option<Standing>,
+        standing: Option<PeerStatus>,
         /// False if this server requires a proof and received none. The Hello must then not be trusted.
         is_trusted: bool,
     },

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ostler_node::Standing;
+use ostler_node::PeerStatus;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -80,7 +80,7 @@ pub(crate) struct HandshakeMessage<T> {
 /// The accepting server's reply to a Hello.
 #[derive(Debug)]
 pub enum Answer {
-    Yes { hello: Hello, version: u16, standing: Standing },
+    Yes { hello: Hello, version: u16, standing: PeerStatus },
     No(Refusal),
 }
 

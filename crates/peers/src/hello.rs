@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use ostler_node::Standing;
+use ostler_node::PeerStatus;
 use ostler_types::ServerId;
 
 /// The first bytes in each direction of every connection between servers.
@@ -130,7 +130,7 @@ pub enum RefusalCode {
     /// A reason given by the caller, such as a log that has lost entries.
     Data,
     /// A snapshot transfer or request involves an uninitialized server.
-    Unborn,
+    Uninitialized,
     /// One server has not proven that it belongs to the other's ensemble.
     Unproven,
     /// The connection should be encrypted, or has the certificate of another server.
@@ -161,7 +161,7 @@ pub enum Greeting {
         /// The version of the peer protocol chosen.
         version: u16,
         /// Membership status of the dialing server, as seen by the accepting one.
-        standing: Standing,
+        standing: PeerStatus,
     },
     /// Sent instead of an answer.
     Refusal(Refusal),
@@ -173,6 +173,11 @@ pub enum Greeting {
 pub struct BadGreeting(pub(crate) &'static str);
 
 impl RefusalCode {
+    /// The name of `Uninitialized` in release 0.2.0.
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub const Unborn: RefusalCode = RefusalCode::Uninitialized;
+
     fn to_byte(self) -> u8 {
         match self {
             RefusalCode::OtherCluster => 1,
@@ -185,7 +190,7 @@ impl RefusalCode {
             RefusalCode::Copied => 8,
             RefusalCode::SameServerId => 9,
             RefusalCode::Data => 10,
-            RefusalCode::Unborn => 11,
+            RefusalCode::Uninitialized => 11,
             RefusalCode::Unproven => 12,
             RefusalCode::Tls => 13,
             RefusalCode::Other(byte) => byte,
@@ -204,7 +209,7 @@ impl RefusalCode {
             8 => RefusalCode::Copied,
             9 => RefusalCode::SameServerId,
             10 => RefusalCode::Data,
-            11 => RefusalCode::Unborn,
+            11 => RefusalCode::Uninitialized,
             12 => RefusalCode::Unproven,
             13 => RefusalCode::Tls,
             other => RefusalCode::Other(other),
@@ -252,7 +257,7 @@ impl Greeting {
     }
 }
 
-fn encode_hello(kind: u8, hello: &Hello, version: u16, standing: Option<&Standing>) -> Vec<u8> {
+fn encode_hello(kind: u8, hello: &Hello, version: u16, standing: Option<&PeerStatus>) -> Vec<u8> {
     let Hello { from, versions, to_server_id, purpose, software } = hello;
     let (software, members) = (cut(software, MAX_SOFTWARE_BYTES), from.members.as_str());
     assert!(members.len() <= MAX_MEMBERS_BYTES, "the configuration has at most 254 servers");
@@ -263,11 +268,11 @@ fn encode_hello(kind: u8, hello: &Hello, version: u16, standing: Option<&Standin
     };
     let (standing, about) = match standing {
         None => (0, 0),
-        Some(Standing::Unborn) => (1, 0),
-        Some(Standing::Member) => (2, 0),
-        Some(Standing::Replaceable { node_id }) => (3, *node_id),
-        Some(Standing::Unknown) => (4, 0),
-        Some(Standing::NotMember { index }) => (5, *index),
+        Some(PeerStatus::Uninitialized) => (1, 0),
+        Some(PeerStatus::Member) => (2, 0),
+        Some(PeerStatus::Replaceable { node_id }) => (3, *node_id),
+        Some(PeerStatus::Unknown) => (4, 0),
+        Some(PeerStatus::NotMember { index }) => (5, *index),
     };
     let mut out = Vec::with_capacity(FIXED + software.len() + members.len());
     let ids = [from.server_id, *to_server_id];
@@ -362,18 +367,18 @@ fn decode_hello(answer: bool, bytes: &[u8]) -> Result<(Greeting, usize), BadGree
 }
 
 /// Decodes the status with this number, taking its argument from `rest`.
-fn standing(number: u8, rest: &mut &[u8]) -> Result<Standing, BadGreeting> {
+fn standing(number: u8, rest: &mut &[u8]) -> Result<PeerStatus, BadGreeting> {
     let mut about = |missing| {
         let (about, behind) = rest.split_first_chunk().ok_or(BadGreeting(missing))?;
         *rest = behind;
         Ok(u64::from_le_bytes(*about))
     };
     Ok(match number {
-        1 => Standing::Unborn,
-        2 => Standing::Member,
-        3 => Standing::Replaceable { node_id: about("the node id to replace is missing")? },
-        4 => Standing::Unknown,
-        5 => Standing::NotMember { index: about("the index is missing")? },
+        1 => PeerStatus::Uninitialized,
+        2 => PeerStatus::Member,
+        3 => PeerStatus::Replaceable { node_id: about("the node id to replace is missing")? },
+        4 => PeerStatus::Unknown,
+        5 => PeerStatus::NotMember { index: about("the index is missing")? },
         _ => return Err(BadGreeting("an answer has an unknown membership status")),
     })
 }
@@ -429,7 +434,7 @@ pub(crate) mod tests {
         answer[4] = 3;
         answer[6] = 2;
         answer.extend_from_slice(b"\xaa\0\0\0\0\0\0\0");
-        let standing = Standing::Replaceable { node_id: 0xaa };
+        let standing = PeerStatus::Replaceable { node_id: 0xaa };
         assert_eq!(Greeting::Answer { hello: hello(), version: 2, standing }.encode(), answer);
         let refusal = Refusal { code: RefusalCode::OtherDisk, reason: "no".to_owned() };
         assert_eq!(Greeting::Refusal(refusal).encode(), b"\x03\x04\x02\0no");
@@ -442,11 +447,11 @@ pub(crate) mod tests {
             Greeting::Hello(hello()),
             Greeting::Hello(Hello { purpose: Purpose::Snapshot, ..hello() }),
             Greeting::Hello(Hello { purpose: Purpose::Question, ..hello() }),
-            Greeting::Answer { hello: unborn, version: 1, standing: Standing::Unborn },
-            Greeting::Answer { hello: hello(), version: 1, standing: Standing::Member },
-            Greeting::Answer { hello: hello(), version: 1, standing: Standing::Unknown },
-            Greeting::Answer { hello: hello(), version: 1, standing: Standing::Replaceable { node_id: 9 } },
-            Greeting::Answer { hello: hello(), version: 1, standing: Standing::NotMember { index: 7 } },
+            Greeting::Answer { hello: unborn, version: 1, standing: PeerStatus::Uninitialized },
+            Greeting::Answer { hello: hello(), version: 1, standing: PeerStatus::Member },
+            Greeting::Answer { hello: hello(), version: 1, standing: PeerStatus::Unknown },
+            Greeting::Answer { hello: hello(), version: 1, standing: PeerStatus::Replaceable { node_id: 9 } },
+            Greeting::Answer { hello: hello(), version: 1, standing: PeerStatus::NotMember { index: 7 } },
             Greeting::Refusal(Refusal { code: RefusalCode::Other(200), reason: String::new() }),
         ] {
             assert_eq!(Greeting::decode(&greeting.encode()), Ok(greeting));
@@ -460,7 +465,7 @@ pub(crate) mod tests {
         let [one, other] = [1001, -5].map(|id| ServerId::new(id).unwrap());
         for (from, to) in [(one, other), (one, 3.into()), (3.into(), other), (0.into(), 255.into())] {
             let hello = Hello { from: Myself { server_id: from, ..myself(3) }, to_server_id: to, ..hello() };
-            let standing = Standing::NotMember { index: 7 };
+            let standing = PeerStatus::NotMember { index: 7 };
             let answer = Greeting::Answer { hello: hello.clone(), version: 1, standing };
             for greeting in [Greeting::Hello(hello), answer] {
                 let bytes = greeting.encode();

@@ -22,7 +22,7 @@ use crate::log_throttle::Subject;
 use crate::proof::{self, Mac, Transcript};
 use crate::shared::Shared;
 use crate::socket::{self, Stream};
-use crate::{Credit, PeerEvent, Standing, certificate, request, snapshot_transfer, tls};
+use crate::{Credit, PeerEvent, PeerStatus, certificate, request, snapshot_transfer, tls};
 
 /// Maximum number of connections that have not completed the handshake; one more closes the oldest. An ensemble needs
 /// only a few, during startup.
@@ -207,7 +207,7 @@ async fn accept_handshake(
         }
     };
     let we_are_initialized = mine.from.cluster_id.is_some();
-    let (identity, is_member) = (mine.from.identity(), standing == Standing::Member);
+    let (identity, is_member) = (mine.from.identity(), standing == PeerStatus::Member);
     if !is_trusted {
         // Only members learn addresses and the length of the log.
         mine.from = Myself { members: String::new(), last_index: 0, last_term: 0, ..mine.from };
@@ -238,7 +238,7 @@ async fn accept_handshake(
     }
     // A change of identity or membership closes the registered links, but this one was not registered yet. The peer
     // reconnects and receives the new status.
-    let has_left = is_member && !matches!(shared.standing(&hello), Ok(Standing::Member));
+    let has_left = is_member && !matches!(shared.standing(&hello), Ok(PeerStatus::Member));
     if has_left || shared.identity() != identity {
         return Ok(None);
     }
@@ -428,7 +428,7 @@ mod tests {
         };
         let test = async {
             let [early, late] = [Duration::from_secs(3_600), Duration::from_millis(1)].map(agree);
-            let ended = tokio::time::timeout(ostler_platform::testing::FAILED, late).await;
+            let ended = tokio::time::timeout(ostler_platform::testing::TEST_TIMEOUT, late).await;
             assert!(ended.unwrap().unwrap_err().is_cancelled() && !early.is_finished());
         };
         tokio::task::LocalSet::new().run_until(test).await;

@@ -55,7 +55,10 @@ pub use incoming::STRANGERS;
 pub use links::{Delivery, Sent};
 pub use listeners::BACKLOG;
 pub use membership::{KnownServers, PeerAddress, PeerTarget};
-pub use ostler_node::Standing;
+pub use ostler_node::PeerStatus;
+/// The name of [`PeerStatus`] in release 0.2.0.
+#[doc(hidden)]
+pub use ostler_node::PeerStatus as Standing;
 pub use request::{AskError, Asked, MAX_ANSWER_BYTES, MAX_QUESTION_BYTES};
 pub use secret::{SECRET_FILE, Secret, SecretError};
 pub use settings::PeerSettings;

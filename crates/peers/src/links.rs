@@ -386,7 +386,7 @@ mod tests {
     use std::net::Ipv4Addr;
     use std::pin::pin;
 
-    use ostler_platform::testing::FAILED;
+    use ostler_platform::testing::TEST_TIMEOUT;
     use tokio::io::{DuplexStream, ReadHalf};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::task::yield_now;
@@ -570,7 +570,7 @@ mod tests {
         let mut all = vec![0; sent * (FRAME_HEADER + GATHER_BYTES)];
         tokio::select! {
             end = task => panic!("{end}"),
-            read = timeout(FAILED, theirs.read_exact(&mut all)) => read.unwrap().unwrap(),
+            read = timeout(TEST_TIMEOUT, theirs.read_exact(&mut all)) => read.unwrap().unwrap(),
         };
     }
 
@@ -582,8 +582,11 @@ mod tests {
             pin!(queue.run((reader, Writer::Task(Box::new(tokio::io::BufWriter::new(writer)))), None));
         links.send(NODE, None, frame(1), Delivery::MayDrop);
         run_until_blocked(&mut task).await;
-        assert_eq!(timeout(FAILED, theirs.read(&mut [0; 100])).await.unwrap().unwrap(), FRAME_HEADER + 1);
+        assert_eq!(
+            timeout(TEST_TIMEOUT, theirs.read(&mut [0; 100])).await.unwrap().unwrap(),
+            FRAME_HEADER + 1
+        );
         let _next = links.open(NODE);
-        assert!(matches!(timeout(FAILED, task).await, Ok(LinkEnd::Stopped)));
+        assert!(matches!(timeout(TEST_TIMEOUT, task).await, Ok(LinkEnd::Stopped)));
     }
 }

@@ -2,7 +2,7 @@
 
 use ostler_types::ServerId;
 
-use crate::Standing;
+use crate::PeerStatus;
 use crate::hello::{Hello, Refusal};
 
 /// A server to dial.
@@ -31,7 +31,7 @@ pub trait KnownServers: Send + Sync {
     ///
     /// # Errors
     /// The sender must be refused.
-    fn standing(&self, hello: &Hello) -> Result<Standing, Refusal>;
+    fn standing(&self, hello: &Hello) -> Result<PeerStatus, Refusal>;
 
     /// Called when a trusted server of this cluster has completed the handshake.
     fn met(&self, _hello: &Hello) {}

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ostler_platform::bandwidth_limit::Pace;
+use ostler_platform::bandwidth_limit::BandwidthLimit;
 use ostler_storage::SnapshotStore;
 use ostler_types::ServerId;
 use tokio::sync::{Notify, Semaphore};
@@ -20,7 +20,7 @@ use crate::log_throttle::{LogThrottle, Subject};
 use crate::secret::Secret;
 use crate::tls::TlsHandshaker;
 use crate::trust::Trust;
-use crate::{KnownServers, PeerAddress, PeerEvent, PeerSettings, Standing};
+use crate::{KnownServers, PeerAddress, PeerEvent, PeerSettings, PeerStatus};
 
 /// Maximum number of concurrent outgoing snapshots. They share one rate limit.
 pub const TRANSFERS: usize = 8;
@@ -57,7 +57,7 @@ pub struct Shared {
     /// The snapshots that other servers may fetch.
     pub snapshots: RefCell<Option<SnapshotStore>>,
     /// Rate limit for outgoing snapshots.
-    pub pace: RefCell<Pace>,
+    pub pace: RefCell<BandwidthLimit>,
     /// Limits concurrent outgoing snapshots.
     pub(crate) sending: Arc<Semaphore>,
     /// Handler for requests from other servers.
@@ -82,7 +82,7 @@ impl Shared {
         links: Arc<Links>,
     ) -> Shared {
         Shared {
-            pace: RefCell::new(Pace::new(settings.snapshot_bytes_per_second)),
+            pace: RefCell::new(BandwidthLimit::new(settings.snapshot_bytes_per_second)),
             settings,
             myself: RefCell::new(myself),
             membership,
@@ -132,9 +132,9 @@ impl Shared {
     ///
     /// # Errors
     /// The sender must be refused.
-    pub fn standing(&self, hello: &Hello) -> Result<Standing, Refusal> {
+    pub fn standing(&self, hello: &Hello) -> Result<PeerStatus, Refusal> {
         if self.myself.borrow().cluster_id.is_none() {
-            return Ok(Standing::Unborn);
+            return Ok(PeerStatus::Uninitialized);
         }
         self.membership.standing(hello)
     }

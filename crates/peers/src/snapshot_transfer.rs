@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use ostler_platform::bandwidth_limit::Pace;
+use ostler_platform::bandwidth_limit::BandwidthLimit;
 use ostler_storage::{
     DiskError, IncomingSnapshot, SnapshotError, SnapshotFile, SnapshotStore, SnapshotTicket,
 };
@@ -72,7 +72,7 @@ enum AttemptError {
 }
 
 /// Returns the chunk size: a tenth of a second at the configured rate, but at least 4 KiB.
-fn chunk_bytes(pace: &Pace) -> u64 {
+fn chunk_bytes(pace: &BandwidthLimit) -> u64 {
     pace.bytes_per_second().map_or(CHUNK_BYTES, |rate| (rate.get() / 10).clamp(4 << 10, CHUNK_BYTES))
 }
 
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn chunks_are_small_where_the_rate_is_low() {
-        let chunk = |rate| chunk_bytes(&Pace::new(NonZeroU64::new(rate)));
+        let chunk = |rate| chunk_bytes(&BandwidthLimit::new(NonZeroU64::new(rate)));
         assert_eq!([chunk(1), chunk(1 << 20), chunk(100 << 20)], [4 << 10, (1 << 20) / 10, CHUNK_BYTES]);
     }
 

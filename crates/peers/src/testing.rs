@@ -7,7 +7,7 @@ use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
 use bytes::Bytes;
-use ostler_platform::testing::FAILED;
+use ostler_platform::testing::TEST_TIMEOUT;
 
 use crate::*;
 
@@ -21,20 +21,20 @@ pub struct Server {
 }
 
 /// Returns the same status for every server.
-pub struct FixedStatus(pub Result<Standing, Refusal>);
+pub struct FixedStatus(pub Result<PeerStatus, Refusal>);
 
 impl KnownServers for FixedStatus {
-    fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
+    fn standing(&self, _: &Hello) -> Result<PeerStatus, Refusal> {
         self.0.clone()
     }
 }
 
 impl Server {
     pub fn new(server_id: u8) -> Server {
-        Server::with(PeerSettings::default(), myself(server_id), Standing::Member)
+        Server::with(PeerSettings::default(), myself(server_id), PeerStatus::Member)
     }
 
-    pub fn with(settings: PeerSettings, myself: Myself, standing: Standing) -> Server {
+    pub fn with(settings: PeerSettings, myself: Myself, standing: PeerStatus) -> Server {
         Server::asking(settings, myself, Arc::new(FixedStatus(Ok(standing))))
     }
 
@@ -98,7 +98,8 @@ impl Server {
 
     /// Returns the next event. Some events repeat, so the timeout counts from `began`.
     pub fn next_event(&self, what: &str, began: Instant) -> PeerEvent {
-        let event = FAILED.checked_sub(began.elapsed()).and_then(|left| self.events.recv_timeout(left).ok());
+        let event =
+            TEST_TIMEOUT.checked_sub(began.elapsed()).and_then(|left| self.events.recv_timeout(left).ok());
         event.unwrap_or_else(|| {
             panic!("server {} waits for {what}, but there was {:?}", self.server_id, self.passed)
         })
@@ -190,7 +191,7 @@ pub fn hello(server: u8, says: &str) -> Hello {
             features: Versions { oldest: 1, newest: 1 },
             members: says.to_owned(),
         },
-        versions: Versions { oldest: 1, newest: ostler_engine::TELLS_TIME },
+        versions: Versions { oldest: 1, newest: ostler_engine::TIME_REPORT_VERSION },
         to_server_id: 1.into(),
         purpose: Purpose::Link,
         software: "ostler 0.1.0".to_owned(),

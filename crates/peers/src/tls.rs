@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use ostler_config::{NameChecks, QuorumSecurity};
-use ostler_platform::tls::{CertificateEnds, FIRST_BYTE, tell};
+use ostler_platform::tls::{CertificateExpiry, FIRST_BYTE, log_loaded};
 use ostler_tls::rustls::{self, ClientConfig, InvalidMessage, ServerConfig};
 use ostler_tls::{ClientAuth, Reloader, Side, TlsError};
 use parking_lot::Mutex;
@@ -50,7 +50,7 @@ pub struct PeerTls {
     watch: Mutex<(Reloader<ServerConfig>, Reloader<ClientConfig>)>,
     /// [`RELOAD_INTERVAL`], except in tests.
     pub(crate) reload_interval: Duration,
-    ends: Arc<CertificateEnds>,
+    ends: Arc<CertificateExpiry>,
 }
 
 /// The TLS configurations for new handshakes.
@@ -68,14 +68,17 @@ impl PeerTls {
     /// The stores are unreadable or invalid.
     pub fn load(
         config: &QuorumSecurity,
-        ends: Arc<CertificateEnds>,
+        ends: Arc<CertificateExpiry>,
     ) -> Result<Option<Arc<PeerTls>>, TlsError> {
         let QuorumSecurity { has_tls, is_unified, names, .. } = *config;
         let Some(settings) = config.tls.as_ref().filter(|_| has_tls || is_unified) else { return Ok(None) };
         let (accepting, of_accepting) = Reloader::server(settings.clone())?;
         let (connecting, of_connecting) = Reloader::client(settings.clone())?;
-        tell(&accepting, if has_tls { "TLS between servers" } else { "other servers may connect with TLS" });
-        ends.shows(SHOWN_TO, &accepting);
+        log_loaded(
+            &accepting,
+            if has_tls { "TLS between servers" } else { "other servers may connect with TLS" },
+        );
+        ends.track(SHOWN_TO, &accepting);
         if is_unified {
             tracing::warn!(
                 "portUnification=true: servers without TLS are accepted too; set it to false when all have \
@@ -103,8 +106,8 @@ impl PeerTls {
         let mut keys = self.keys.lock();
         match accepting {
             Some(Ok(loaded)) => {
-                tell(&loaded, "new connections between servers use the new key and trust stores");
-                self.ends.shows(SHOWN_TO, &loaded);
+                log_loaded(&loaded, "new connections between servers use the new key and trust stores");
+                self.ends.track(SHOWN_TO, &loaded);
                 keys.accepting = loaded.config;
             }
             Some(Err(error)) => tracing::error!(

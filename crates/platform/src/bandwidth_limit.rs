@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 const BURST: Duration = Duration::from_millis(50);
 
 /// A bandwidth limit, shared by any number of transfers.
-pub struct Pace {
+pub struct BandwidthLimit {
     /// `None` is no limit.
     bytes_per_second: Option<NonZeroU64>,
     next: Instant,
 }
 
-impl Pace {
-    pub fn new(bytes_per_second: Option<NonZeroU64>) -> Pace {
-        Pace { bytes_per_second, next: Instant::now() }
+impl BandwidthLimit {
+    pub fn new(bytes_per_second: Option<NonZeroU64>) -> BandwidthLimit {
+        BandwidthLimit { bytes_per_second, next: Instant::now() }
     }
 
     /// Returns the limit; `None` is no limit.
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn the_rate_holds_over_any_time_and_a_pause_is_not_made_up_for() {
-        let mut pace = Pace::new(NonZeroU64::new(1_000));
+        let mut pace = BandwidthLimit::new(NonZeroU64::new(1_000));
         let start = Instant::now();
         let seconds = |at: Instant| at.saturating_duration_since(start).as_secs_f64().round();
         let first = pace.reserve(1_000, start);

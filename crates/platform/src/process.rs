@@ -24,13 +24,13 @@ pub fn user_name() -> String {
 }
 
 /// Logs an error and exits. Used when continuing would violate a guarantee.
-pub fn die(code: i32, why: std::fmt::Arguments<'_>) -> ! {
+pub fn fatal(code: i32, why: std::fmt::Arguments<'_>) -> ! {
     tracing::error!("{why}");
     exit(code)
 }
 
 /// Restarts the program in place with `exec`. Only durable state survives, as after a crash.
-pub fn start_again(why: std::fmt::Arguments<'_>) -> ! {
+pub fn restart_process(why: std::fmt::Arguments<'_>) -> ! {
     tracing::warn!("{why}");
     logging::finish();
     let mut words = std::env::args_os();

@@ -5,4 +5,4 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 /// The condition that a starting server is waiting for, as a sentence without a full stop; empty if there is none.
-pub type WaitsFor = Arc<Mutex<String>>;
+pub type StartupStatus = Arc<Mutex<String>>;

@@ -9,7 +9,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use tracing_subscriber::layer::SubscriberExt;
 
 /// Timeout for events that must happen. Only a failing test reaches it.
-pub const FAILED: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Captures the log output of this thread, and of peers started on it, until dropped.
 pub struct Log {
@@ -55,7 +55,7 @@ impl Log {
     }
 
     pub fn wait_times(&self, expected: &str, times: usize) {
-        let given_up = Instant::now() + FAILED;
+        let given_up = Instant::now() + TEST_TIMEOUT;
         while self.count(expected) < times {
             assert!(Instant::now() < given_up, "not logged: {expected}\nbut:\n{}", self.text());
             std::thread::yield_now();

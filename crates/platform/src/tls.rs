@@ -13,7 +13,7 @@ const LONGEST_NOTICE: Duration = Duration::from_secs(30 * 86_400);
 
 /// The expiry of the current certificate for each kind of peer.
 #[derive(Debug, Default)]
-pub struct CertificateEnds(Mutex<BTreeMap<&'static str, Expiry>>);
+pub struct CertificateExpiry(Mutex<BTreeMap<&'static str, Expiry>>);
 
 #[derive(Debug)]
 struct Expiry {
@@ -25,9 +25,9 @@ struct Expiry {
     next: SystemTime,
 }
 
-impl CertificateEnds {
+impl CertificateExpiry {
     /// Records the certificate that is now presented to `peers`.
-    pub fn shows<C>(&self, peers: &'static str, loaded: &Loaded<C>) {
+    pub fn track<C>(&self, peers: &'static str, loaded: &Loaded<C>) {
         if let (Some(certificate), Some(ends)) = (&loaded.certificate, loaded.ends) {
             self.add(peers, certificate, ends);
         }
@@ -46,7 +46,7 @@ impl CertificateEnds {
     }
 
     /// Like [`seconds_left`](Self::seconds_left), but only for certificates within their warning period.
-    pub fn seconds_left_if_few(&self, now: SystemTime) -> Option<i64> {
+    pub fn seconds_left_if_expiring(&self, now: SystemTime) -> Option<i64> {
         let expiry = self.0.lock();
         let due = expiry.values().filter(|expiry| expiry.warn_from <= now);
         due.map(|expiry| seconds_between(now, expiry.ends)).min()
@@ -95,7 +95,7 @@ fn seconds_between(from: SystemTime, to: SystemTime) -> i64 {
 }
 
 /// Logs the certificate and the warnings of a loaded TLS configuration.
-pub fn tell<C>(loaded: &Loaded<C>, what: &str) {
+pub fn log_loaded<C>(loaded: &Loaded<C>, what: &str) {
     if let Some(certificate) = &loaded.certificate {
         tracing::info!(certificate = certificate.subject, "{what}");
     }
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn expiry_warnings_start_early_and_repeat_daily() {
         let day = |day: u32| SystemTime::UNIX_EPOCH + day * DAY;
-        let ends = CertificateEnds::default();
+        let ends = CertificateExpiry::default();
         assert_eq!(ends.seconds_left(day(1)), None);
         let certificate = |begins, ends| CertificateInfo {
             subject: "CN=zk1".to_owned(),
@@ -130,14 +130,14 @@ mod tests {
             |day: SystemTime| ends.take_due(day).into_iter().map(|(peers, ..)| peers).collect::<Vec<_>>();
         assert_eq!(due(day(334)), [""; 0]);
         assert_eq!(
-            (ends.seconds_left(day(334)), ends.seconds_left_if_few(day(334))),
+            (ends.seconds_left(day(334)), ends.seconds_left_if_expiring(day(334))),
             (Some(31 * 86_400), None)
         );
         assert_eq!(due(day(335)), ["clients"]);
         assert_eq!(due(day(335) + DAY / 2), [""; 0]);
         assert_eq!(due(day(336)), ["clients"]);
         assert_eq!(due(day(366)), ["clients", "other servers"]);
-        assert_eq!(ends.seconds_left_if_few(day(366)), Some(-86_400));
+        assert_eq!(ends.seconds_left_if_expiring(day(366)), Some(-86_400));
         // The certificate is renewed.
         ends.add("clients", &certificate(366, 700), day(700));
         assert_eq!(due(day(367)), ["other servers"]);

@@ -288,7 +288,7 @@ impl Replicator {
     }
 
     /// Reports that the leader's process has exited, which allows an election before the leader's lease expires.
-    pub fn leader_is_gone(&mut self) {
+    pub fn leader_exited(&mut self) {
         let term = self.node.raft.term;
         self.node.raft.become_follower(term, raft::INVALID_ID);
         self.set_election_timeout();
@@ -331,7 +331,7 @@ impl Replicator {
     }
 
     /// Records a round trip without disk I/O that started at tick `since` and has just completed.
-    pub fn answered(&mut self, since: u64) {
+    pub fn record_round_trip(&mut self, since: u64) {
         self.timing.answered(since);
     }
 
@@ -586,7 +586,7 @@ impl Replicator {
     /// Sends heartbeats if this node is the leader. Call this when a peer reconnects, so that it receives its
     /// acknowledged index ahead of any missing entries. A node can detect lost entries only before they are resent
     /// ([`LostLog`]).
-    pub fn greet(&mut self) {
+    pub fn send_heartbeats(&mut self) {
         self.node.ping();
     }
 
@@ -602,7 +602,7 @@ impl Replicator {
 
     /// Whether Raft has accepted the snapshot in the last message. It ignores a snapshot from a deposed leader or
     /// behind its own log.
-    pub fn has_taken_snapshot(&self, index: LogIndex) -> bool {
+    pub fn has_accepted_snapshot(&self, index: LogIndex) -> bool {
         self.node.snap().is_some_and(|snapshot| snapshot.get_metadata().index == index.0)
     }
 

@@ -173,7 +173,7 @@ fn pending_snapshot_prevents_campaigns_and_is_applied_when_durable() {
     let mut take_over = Message { to: 2, from: 1, term: 3, ..Default::default() };
     take_over.set_msg_type(MessageType::MsgTimeoutNow);
     node.receive(PeerMessage(take_over)).unwrap();
-    node.leader_is_gone();
+    node.leader_exited();
     node.campaign();
     (0..100).for_each(|_| node.tick());
     assert_eq!(node.term(), Term(3));
@@ -250,7 +250,7 @@ fn removed_leader_steps_down() {
     exchange(&mut nodes);
     assert_eq!(nodes[0].membership().voters, [NodeId(2)]);
     assert!(!nodes[0].is_leader(), "a removed leader steps down");
-    nodes[1].leader_is_gone();
+    nodes[1].leader_exited();
     nodes[1].campaign();
     exchange(&mut nodes);
     assert!(nodes[1].may_propose());
@@ -303,7 +303,7 @@ fn sole_voter_sends_nothing_before_its_term_is_durable() {
     assert_eq!(term.hard_state.unwrap().term, 1);
     assert_eq!((kinds(&term.messages), kinds(&term.persisted_messages)), (vec![], vec![MsgAppend]));
     // Later entries are held back too.
-    leader.greet();
+    leader.send_heartbeats();
     let next = leader.poll().unwrap();
     assert_eq!((kinds(&next.messages), kinds(&next.persisted_messages)), (vec![], vec![MsgHeartbeat]));
     leader.persisted(term.number);
@@ -415,7 +415,7 @@ fn simultaneous_campaigns_elect_one_leader() {
     let mut nodes = led_by_first(3).split_off(1);
     let term = nodes[0].term();
     for node in &mut nodes {
-        node.leader_is_gone();
+        node.leader_exited();
         node.campaign();
     }
     exchange(&mut nodes);

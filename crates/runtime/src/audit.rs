@@ -315,7 +315,7 @@ mod tests {
         let audit = config.audit.unwrap();
         let thread = AuditThread::start(&audit, &config.data, MAX_QUEUED_BYTES).unwrap();
         for _ in 0..5_000 {
-            thread.log().record(AuditEntry::of_stranger([10, 0, 0, 8].into(), "unknown certificate"));
+            thread.log().record(AuditEntry::sessionless_login([10, 0, 0, 8].into(), "unknown certificate"));
         }
         thread.log().record(entry("/evidence"));
         drop(thread);

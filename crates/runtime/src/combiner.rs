@@ -184,7 +184,7 @@ impl CoreLock {
 pub(crate) mod tests {
     use std::sync::mpsc::sync_channel;
 
-    use ostler_platform::testing::FAILED;
+    use ostler_platform::testing::TEST_TIMEOUT;
 
     use super::*;
     use crate::core::core_thread::tests::{Server, new_session};
@@ -210,7 +210,7 @@ pub(crate) mod tests {
 
         #[track_caller]
         pub(crate) fn wait_until_woken(self) {
-            self.woken.recv_timeout(FAILED).expect("it is woken");
+            self.woken.recv_timeout(TEST_TIMEOUT).expect("it is woken");
         }
     }
 
@@ -240,7 +240,7 @@ pub(crate) mod tests {
         assert!(replies.try_recv().is_err(), "there is no core yet");
         let shared = sender.clone();
         let thread = std::thread::spawn(move || shared.run(core));
-        replies.recv_timeout(FAILED).unwrap();
+        replies.recv_timeout(TEST_TIMEOUT).unwrap();
         // Wait for the iteration to finish.
         drop(sender.shared.core.lock());
         assert!(!sender.shared.has_new_events() && sender.shared.wakes_at.load(Ordering::Relaxed) > 0);
@@ -283,7 +283,8 @@ pub(crate) mod tests {
 
     #[test]
     fn an_inline_run_is_bounded_and_then_wakes_the_core_thread() {
-        let (Server { core, sender, .. }, most) = (Server::serving(), ostler_node::CoreTurns::events(true));
+        let (Server { core, sender, .. }, most) =
+            (Server::serving(), ostler_node::CoreSchedule::events(true));
         sender.install_core(core);
         // An iteration blocks until each reply is received.
         let ((reply, replies), thread) = (sync_channel(0), sender.sleeper());
@@ -292,7 +293,7 @@ pub(crate) mod tests {
         let caller = sender.clone();
         std::thread::spawn(move || caller.run_inline(None));
         for taken in 0..MAX_INLINE_ITERATIONS * most {
-            replies.recv_timeout(FAILED).unwrap();
+            replies.recv_timeout(TEST_TIMEOUT).unwrap();
             if taken % most == 0 {
                 sender.enqueue(CoreEvent::ResetProposals).unwrap();
             }
@@ -315,7 +316,7 @@ pub(crate) mod tests {
         sender.install_core(core);
         sender.run_inline(None);
         let thread = std::thread::spawn(move || log_writer.unwrap().run());
-        serving.recv_timeout(FAILED).unwrap();
+        serving.recv_timeout(TEST_TIMEOUT).unwrap();
         drop(sender.shared.core.lock().take());
         thread.join().unwrap();
     }

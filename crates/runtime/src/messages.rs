@@ -7,8 +7,8 @@ use std::sync::mpsc::{Sender, SyncSender};
 
 use mio::Waker;
 use ostler_engine::{
-    ConnToken, ConnectionFacts, FrontendId, FrontendRequests, LoginAnswer, Millis, PathFacts, SnapshotRead,
-    WatchFacts,
+    ConnToken, ConnectionInfo, FrontendId, FrontendRequests, LoginAnswer, Millis, PathStats, SnapshotRead,
+    WatchInfo,
 };
 use ostler_peers::PeerEvent;
 use ostler_replication::SnapshotOffer;
@@ -77,11 +77,11 @@ pub struct AcceptedConnection {
     pub stream: std::net::TcpStream,
     /// The client's address.
     pub peer: SocketAddr,
-    pub place: ConnectionPermit,
+    pub permit: ConnectionPermit,
     /// Whether the connection arrived on the port for linearizable reads.
     pub is_linearizable: bool,
     /// The TLS session; `None` for plaintext.
-    pub secured: Option<Box<TlsSession>>,
+    pub tls_session: Option<Box<TlsSession>>,
     /// Identities that the client has already proved, by its certificate or over HTTP.
     pub identities: Vec<AuthId>,
 }
@@ -107,15 +107,15 @@ pub enum WorkerMessage {
     /// Send the reply to a snapshot read.
     Snapshot(ConnToken, Result<Vec<u8>, ErrorCode>),
     /// List the connections.
-    Connections(SyncSender<Vec<ConnectionFacts>>),
+    Connections(SyncSender<Vec<ConnectionInfo>>),
     /// List the watches.
-    Watches(SyncSender<Vec<WatchFacts>>),
+    Watches(SyncSender<Vec<WatchInfo>>),
     /// List the watchers of this path.
-    WatchersOf(String, SyncSender<Vec<WatchFacts>>),
+    WatchersOf(String, SyncSender<Vec<WatchInfo>>),
     /// List a page of paths, starting at the cursor, that have at least the given number of watchers.
     WatchedMost(u32, usize, SyncSender<WatchedPaths>),
     /// Report the request statistics by path.
-    Paths(SyncSender<Vec<PathFacts>>),
+    Paths(SyncSender<Vec<PathStats>>),
     /// List the addresses of TLS clients.
     Encrypted(SyncSender<Vec<SocketAddr>>),
     /// Reset the connections' counters (`crst`).

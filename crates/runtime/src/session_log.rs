@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 
 use ostler_datadir::recovery::PROGRESS_MS;
-use ostler_engine::{ClosedConnection, ConnectionEnd, ExpiryAlarm, Millis, News, SessionEnd};
+use ostler_engine::{ClosedConnection, ConnectionEnd, CoreNotice, ExpiryAlarm, Millis, SessionEnd};
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_sasl::Failure;
 use ostler_tree::{EndCause, QuotaExceeded};
@@ -27,22 +27,22 @@ pub(crate) fn session_ended(end: &SessionEnd) {
 }
 
 /// Logs a notification from the core.
-pub fn news(news: &News) {
+pub fn news(news: &CoreNotice) {
     match news {
-        News::Leader { leader: Some(node), server, term } => {
+        CoreNotice::Leader { leader: Some(node), server, term } => {
             let server = server.map(ServerId::get);
             tracing::info!(server, %node, %term, "there is a leader");
         }
-        News::Leader { leader: None, term, .. } => {
+        CoreNotice::Leader { leader: None, term, .. } => {
             tracing::warn!(%term, "there is no leader: writes wait for the next one");
         }
-        News::SessionEnded(end) => session_ended(end),
-        News::Stalled(gap_ms) => tracing::warn!(
+        CoreNotice::SessionEnded(end) => session_ended(end),
+        CoreNotice::Stalled(gap_ms) => tracing::warn!(
             gap_ms,
             "this server stalled: the machine was suspended or is overloaded; the stall does not count \
              towards session timeouts"
         ),
-        News::ExpiryAlarm(Some(ExpiryAlarm { sessions, of, longest_silence_ms })) => tracing::error!(
+        CoreNotice::ExpiryAlarm(Some(ExpiryAlarm { sessions, of, longest_silence_ms })) => tracing::error!(
             sessions,
             of,
             percent = sessions * 100 / of.max(&1),
@@ -51,49 +51,49 @@ pub fn news(news: &News) {
              left. This is probably a network fault, not client crashes: check the network between clients \
              and servers, and the client machines"
         ),
-        News::ExpiryAlarm(None) => {
+        CoreNotice::ExpiryAlarm(None) => {
             tracing::info!("sessions are no longer about to expire in large numbers")
         }
-        News::ClockAlarm(off_ms) => tracing::error!(
+        CoreNotice::ClockAlarm(off_ms) => tracing::error!(
             off_ms,
             "this machine's clock differs from those of most servers. Znode timestamps follow the \
              majority; correct this clock"
         ),
-        News::Diverged { index, .. } => {
+        CoreNotice::Diverged { index, .. } => {
             tracing::error!(%index, "this server's state differs from that of most servers");
         }
-        News::PeerDiverged { node, index } => tracing::error!(
+        CoreNotice::PeerDiverged { node, index } => tracing::error!(
             %node,
             %index,
             "the state of another server differs from this one's; the server in the minority stops serving"
         ),
-        News::BadFrame { node, error } => {
+        CoreNotice::BadFrame { node, error } => {
             if let Some(text) =
                 log_rate_limit::due(Line::warning("dropped an invalid frame from another server"))
             {
                 tracing::warn!(%node, %error, "{text}");
             }
         }
-        News::Fetching { node, index } => tracing::info!(
+        CoreNotice::Fetching { node, index } => tracing::info!(
             from = %node,
             %index,
             "this server is behind and fetches a snapshot from the leader"
         ),
-        News::Installed { index } => {
+        CoreNotice::Installed { index } => {
             tracing::info!(%index, "installed the leader's snapshot; clients of this server must reconnect")
         }
-        News::Removed => tracing::warn!(
+        CoreNotice::Removed => tracing::warn!(
             "this server's disk has been removed from the ensemble: by reconfig, or because an empty \
              server with its id replaced it while it was down. It serves no clients. After a reconfig: add \
              it again to resume with its data, or stop it. After a replacement: check that no other server \
              has its myid, empty its dataDir and dataLogDir (keep myid) and restart it"
         ),
-        News::DiskStuck { for_ms } => tracing::error!(
+        CoreNotice::DiskStalled { for_ms } => tracing::error!(
             for_ms,
             "the disk of dataLogDir is unresponsive or full: transferring leadership to another server. \
              Check the disk"
         ),
-        News::Nodes(membership) => tracing::info!(
+        CoreNotice::Nodes(membership) => tracing::info!(
             voters = membership.voters.len(),
             learners = membership.learners.len(),
             "the nodes of the ensemble have changed"
@@ -113,7 +113,7 @@ pub struct ReplayProgress {
 impl ReplayProgress {
     /// Logs the progress periodically, if there is any. Without a quorum, a server may wait at the last committed
     /// entry.
-    pub fn tell(&mut self, applied: LogIndex, last: LogIndex, now: Millis) {
+    pub fn log(&mut self, applied: LogIndex, last: LogIndex, now: Millis) {
         let log_at = *self.log_at.get_or_insert(now + PROGRESS_MS);
         if now < log_at {
             return;

@@ -192,7 +192,7 @@ impl TlsStream {
     }
 
     /// Writes a short text without waiting. It may be lost if the socket does not accept all of it.
-    pub fn say(&mut self, socket: &mut impl Write, text: &[u8]) -> io::Result<()> {
+    pub fn write_text(&mut self, socket: &mut impl Write, text: &[u8]) -> io::Result<()> {
         let mut record = vec![0; text.len() + CIPHERTEXT_BYTES - PLAINTEXT_BYTES];
         let count = self.encrypt(text, &mut record)?;
         self.ciphertext.extend_from_slice(&record[..count]);

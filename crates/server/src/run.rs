@@ -82,7 +82,7 @@ pub fn stop_when_input_ends() {
         if let Err(error) =
             rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM)
         {
-            ostler_platform::process::die(
+            ostler_platform::process::fatal(
                 ostler_platform::process::EXIT_FAILURE,
                 format_args!("cannot stop gracefully: {error}"),
             );

@@ -32,14 +32,14 @@ use std::time::Duration;
 
 use ostler_admin::http::api;
 use ostler_admin::metrics::Metrics;
-use ostler_admin::not_serving::TurnAway;
+use ostler_admin::not_serving::NotServingResponder;
 use ostler_config::ServerConfig;
 use ostler_datadir::lost_data;
 use ostler_datadir::recovery::{Recovered, RecoveryError};
 use ostler_engine::Millis;
 use ostler_node::DataError;
 use ostler_peers::{Peers, SecretError};
-use ostler_platform::bandwidth_limit::Pace;
+use ostler_platform::bandwidth_limit::BandwidthLimit;
 use ostler_platform::clock;
 use ostler_platform::listen::ListenError;
 use ostler_platform::side_task::{self, SideThread};
@@ -56,7 +56,7 @@ use ostler_runtime::disk::snapshot_download::SnapshotDownloads;
 use ostler_runtime::limits::memory::{MemoryWatch, Sizes};
 use ostler_runtime::messages::{CoreEvent, DownloadEvent, WorkerHandle, WorkerMessage};
 use ostler_runtime::session_log::ReplayProgress;
-use ostler_storage::{Identity, Obstacle};
+use ostler_storage::{Identity, WriteFailureKind};
 use parking_lot::Mutex;
 
 use self::core::{Channels, Consensus, RecoveredState};
@@ -123,7 +123,9 @@ impl StartError {
         let StartError::Recovery(error) = self else { return None };
         let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
         let cause = causes.filter_map(|error| error.downcast_ref::<std::io::Error>()).next()?;
-        Some(Obstacle::of(cause)).filter(|&obstacle| obstacle != Obstacle::Failing).map(Obstacle::remedy)
+        Some(WriteFailureKind::of(cause))
+            .filter(|&obstacle| obstacle != WriteFailureKind::Failing)
+            .map(WriteFailureKind::remedy)
     }
 }
 
@@ -213,9 +215,9 @@ impl Server {
         let in_ensemble = config.ensemble.as_ref().is_some_and(|ensemble| ensemble.servers.len() > 1);
         let early_keys = secure.as_ref().and_then(TlsParts::early_keys);
         let turned_away = in_ensemble
-            .then(|| TurnAway::begin(ports.clients.ports()?, config.words, early_keys))
+            .then(|| NotServingResponder::start(ports.clients.ports()?, config.words, early_keys))
             .transpose()?;
-        let waits_for = turned_away.as_ref().map(TurnAway::waits_for).unwrap_or_default();
+        let waits_for = turned_away.as_ref().map(NotServingResponder::waits_for).unwrap_or_default();
         let opened = ensemble::open(&config, &core, &events, &waits_for, &access.certificates)?;
         let super_file = super_user::configure(&mut config, ports.clients.is_local()?);
         if opened.peers.is_none() {
@@ -254,7 +256,7 @@ impl Server {
         let addresses = ports.addresses;
         let worker_count = workers::count(&config);
         let shared = Shared::new(&config, state, core.clone(), worker_count, access);
-        let memory = MemoryWatch::new(config.memory_limit, shared.state.clone(), shared.gate.clone());
+        let memory = MemoryWatch::new(config.memory_limit, shared.state.clone(), shared.resources.clone());
         if let Some((peers, roster)) = &peers {
             roster.set_state(shared.state.clone());
             peers.serve_snapshots(store.clone());
@@ -265,9 +267,9 @@ impl Server {
         let unified = secure.as_ref().filter(|secure| secure.is_unified).and(handshakes.clone());
         let (disk, log, snapshots) =
             DiskWriters::new(&config, &shared, log, (&store, snapshot.as_ref()), identity, links.clone());
-        let reached = (&archive_sender, &log.sharer());
+        let reached = (&archive_sender, &log.inline_writer());
         let workers = Workers::new(&config, &shared, worker_count, reached, unified)?;
-        let pace = Pace::new(config.snapshot_bytes_per_second);
+        let pace = BandwidthLimit::new(config.snapshot_bytes_per_second);
         let archive = SnapshotDownloads::new(store.clone(), workers.handles.clone(), core.clone(), pace);
         let backups = (archive_sender.clone(), store.clone());
         let recovered = RecoveredState { identity, log_tail, snapshot, membership, store };
@@ -297,7 +299,8 @@ impl Server {
             only_while_serving: drops_early.then(|| reporting.metrics.clone() as _),
         };
         let dealer = ConnectionDispatcher::new(workers.handles.clone());
-        let (acceptor, acceptor_handle) = Acceptor::new(ports.clients, shared.gate.clone(), dealer, door)?;
+        let (acceptor, acceptor_handle) =
+            Acceptor::new(ports.clients, shared.resources.clone(), dealer, door)?;
         let server = Server {
             addresses,
             super_file: None,
@@ -422,7 +425,7 @@ impl Server {
         let DiskWriters { log_writer, spares, room, snapshot_writer, snapshot_jobs, records, space, .. } =
             disk;
         let (saving, stop_saving) = channel();
-        let save = move || records.run(&stop_saving, || space.look());
+        let save = move || records.run(&stop_saving, || space.poll());
         self.records = Some((saving, side_task::spawn("records", save)?));
         self.rest.push(spawn("log", move || log_writer.run())?);
         self.rest.push(spawn("snapshot", move || snapshot_writer.run(snapshot_jobs))?);
@@ -477,7 +480,7 @@ impl Server {
             metrics.serving();
             // The data was temporarily unavailable, but the ensemble still accepts it, so clear the record of its loss.
             let data_dir = self.data.snapshot_dir().parent();
-            if let Some(Err(error)) = data_dir.map(lost_data::forget) {
+            if let Some(Err(error)) = data_dir.map(lost_data::clear) {
                 tracing::warn!(
                     %error,
                     "failed to record that the data is usable again; the next start will not be aware of it"
@@ -534,7 +537,7 @@ fn backup_sources(server: &ostler_admin::handle::ServerHandle) -> backups::Backu
         id: server.recorder.server(),
         state: server.state.clone(),
         status: server.metrics.clone(),
-        gate: server.gate.clone(),
+        resources: server.resources.clone(),
         peers: server.peers.get().cloned().unwrap_or_default(),
         archive: server.archive.clone(),
         snapshots: server.snapshots.clone(),
@@ -550,7 +553,7 @@ fn wait_until_applied(serving: &Receiver<()>, metrics: &Metrics, give_up: impl F
             Ok(()) => return true,
             Err(RecvTimeoutError::Timeout) if !give_up() => {
                 let (applied, last) = metrics.applied_of();
-                progress.tell(applied, last, clock::now());
+                progress.log(applied, last, clock::now());
             }
             Err(_) => return false,
         }

@@ -123,7 +123,7 @@ pub struct RecoveredData {
 /// The readable part of corrupt data. A server must not use it automatically, because the lost part may have been
 /// acknowledged.
 #[derive(Debug)]
-pub struct Remains {
+pub struct SalvagedData {
     pub identity: Identity,
     /// The newest valid snapshot. If there is none, the entries begin at index 1.
     pub snapshot: Option<SnapshotInfo>,
@@ -281,7 +281,7 @@ impl DataDir {
     ///
     /// # Errors
     /// Fails if the files are unreadable, belong to another server, or were written by a later release.
-    pub fn remains(&self) -> Result<Option<Remains>, RecoverError> {
+    pub fn salvage(&self) -> Result<Option<SalvagedData>, RecoverError> {
         let marker = match self.read_identity() {
             Err(RecoverError::IdentityFile { .. }) => None,
             marker => marker?,
@@ -294,7 +294,7 @@ impl DataDir {
         let log = scan_valid_prefix(&*self.disk, &self.log_dir, expected, covered + 1)?;
         let identity = expected.or(log.identity);
         let has_data = snapshot.is_some() || !log.entries.is_empty();
-        Ok(identity.filter(|_| has_data).map(|identity| Remains {
+        Ok(identity.filter(|_| has_data).map(|identity| SalvagedData {
             identity,
             snapshot,
             entries: log.entries,

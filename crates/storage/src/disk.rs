@@ -265,7 +265,7 @@ fn holder(file: &mut File) -> String {
 /// Size of the writes that preallocate a file. Linux caches a file in folios as large as the writes that created it,
 /// and each later write and sync iterates over all blocks of its folio. With 1 MiB folios, that takes a sixth of the
 /// CPU time of a small durable write.
-pub const CACHED_PIECE: usize = 64 << 10;
+pub const PREALLOCATION_CHUNK: usize = 64 << 10;
 
 impl DiskFile for File {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -279,7 +279,7 @@ impl DiskFile for File {
     }
 
     fn prepare_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
-        let mut pieces = buf.chunks(CACHED_PIECE).zip((offset..).step_by(CACHED_PIECE));
+        let mut pieces = buf.chunks(PREALLOCATION_CHUNK).zip((offset..).step_by(PREALLOCATION_CHUNK));
         pieces.try_for_each(|(piece, at)| FileExt::write_all_at(self, piece, at))
     }
 

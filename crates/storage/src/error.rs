@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::{Identity, Obstacle, Shortage};
+use crate::{Identity, WriteFailure, WriteFailureKind};
 
 /// The remedy appended to every message about corrupt files.
 pub const REMEDY: &str = "Nothing was changed. Remedy: if the disk is failing, copy the files elsewhere \
@@ -53,8 +53,8 @@ impl DiskError {
         DiskError { op, path: path.to_owned(), source }
     }
 
-    pub fn obstacle(&self) -> Obstacle {
-        Obstacle::of(&self.source)
+    pub fn obstacle(&self) -> WriteFailureKind {
+        WriteFailureKind::of(&self.source)
     }
 
     /// Whether freeing disk space would resolve the error.
@@ -62,8 +62,8 @@ impl DiskError {
         self.obstacle().is_space()
     }
 
-    pub(crate) fn shortage(&self) -> Shortage {
-        Shortage { obstacle: self.obstacle(), cause: self.to_string() }
+    pub(crate) fn shortage(&self) -> WriteFailure {
+        WriteFailure { obstacle: self.obstacle(), cause: self.to_string() }
     }
 }
 
@@ -154,7 +154,7 @@ pub enum OpenError {
 pub enum AppendError {
     /// The log cannot grow and is unchanged. Retry when [`crate::Log::space`] reports free space.
     #[error("the log cannot grow: {0}")]
-    Full(Shortage),
+    Full(WriteFailure),
     /// A write or sync failed, so the durable state is unknown. The process must stop. Every later append returns the
     /// same error.
     #[error("fatal log error: {cause}")]

@@ -23,7 +23,7 @@ const TAG_BITS: u32 = 24;
 
 impl Identity {
     /// Returns the identity of the server that bootstraps a new cluster. `random` makes the cluster id unique.
-    pub fn founding(random: u64, node_id: u64) -> Identity {
+    pub fn for_new_cluster(random: u64, node_id: u64) -> Identity {
         Identity { cluster_id: random << TAG_BITS | HTTP_RESTRICTION_TAG, node_id }
     }
 
@@ -87,10 +87,10 @@ mod tests {
     #[test]
     fn new_clusters_restrict_http_and_successors_keep_the_default_of_their_data() {
         let (new, old) =
-            (Identity::founding(0xabc, 1), Identity { cluster_id: 0x8f3a_61c2_77d0_4be9, node_id: 1 });
+            (Identity::for_new_cluster(0xabc, 1), Identity { cluster_id: 0x8f3a_61c2_77d0_4be9, node_id: 1 });
         assert_eq!(new.cluster_id, 0xa_bc57_1e03, "the mark is durable");
         assert!(new.restricts_http() && !old.restricts_http());
-        assert!(Identity::founding(2, 1).succeeding(new.cluster_id).restricts_http());
-        assert!(!Identity::founding(2, 1).succeeding(old.cluster_id).restricts_http());
+        assert!(Identity::for_new_cluster(2, 1).succeeding(new.cluster_id).restricts_http());
+        assert!(!Identity::for_new_cluster(2, 1).succeeding(old.cluster_id).restricts_http());
     }
 }

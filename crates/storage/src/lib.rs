@@ -53,13 +53,13 @@ mod write_failure;
 
 pub use archived_log::{ArchivedLog, ArchivedLogError};
 pub use check::{LogReport, Report, SegmentReport, SnapshotReport, check};
-pub use data_dir::{DataDir, DataDirError, RecoverError, RecoveredData, Remains, SUBDIRECTORY};
-pub use disk::{CACHED_PIECE, Disk, DiskFile, DiskLock, LockError, OpenMode, RealDisk, private_file};
+pub use data_dir::{DataDir, DataDirError, RecoverError, RecoveredData, SUBDIRECTORY, SalvagedData};
+pub use disk::{Disk, DiskFile, DiskLock, LockError, OpenMode, PREALLOCATION_CHUNK, RealDisk, private_file};
 pub use error::{AppendError, Damage, DiskError, OpenError, REMEDY};
 pub use identity::{ExpectIdentity, Identity};
 pub use log::{
     Batch, Entry, HardState, Log, LogOptions, LogReadError, LogReader, LogStart, MAX_ENTRY_BYTES, Recovered,
-    Space, SpareMaker, TornTail,
+    SegmentAllocator, Space, TornTail,
 };
 #[cfg(any(test, feature = "simulation"))]
 pub use sim_disk::{Fault, SimDisk};
@@ -67,4 +67,4 @@ pub use snapshot::{
     IncomingSnapshot, Newest, Origin, SnapshotError, SnapshotFile, SnapshotInfo, SnapshotMeta,
     SnapshotReader, SnapshotStore, SnapshotTicket, SnapshotWriter,
 };
-pub use write_failure::{Obstacle, Shortage};
+pub use write_failure::{WriteFailure, WriteFailureKind};

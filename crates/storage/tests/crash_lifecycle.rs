@@ -150,7 +150,7 @@ impl Server {
             9..11 if last > known.snapshot => {
                 write_snapshot(&self.data.snapshots, ME, &now.terms)?;
                 known.snapshot = last;
-                if let Some(up_to) = self.data.snapshots.log_may_go_up_to(2).map_err(|_| Died)? {
+                if let Some(up_to) = self.data.snapshots.log_purge_limit(2).map_err(|_| Died)? {
                     self.data.log.purge(up_to).map_err(|_| Died)?;
                 }
                 self.data.snapshots.purge(2).map_err(|_| Died)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ostler_storage::{
     Batch, DataDir, DataDirError, Disk, Entry, ExpectIdentity, HardState, Identity, LogOptions, OpenError,
-    OpenMode, Origin, RealDisk, RecoverError, RecoveredData, Remains, SimDisk, SnapshotMeta, check,
+    OpenMode, Origin, RealDisk, RecoverError, RecoveredData, SalvagedData, SimDisk, SnapshotMeta, check,
 };
 
 const ME: Identity = Identity { cluster_id: 0xc1, node_id: 0x01 };
@@ -377,8 +377,9 @@ fn data_before_the_corruption_can_be_salvaged() {
     let segments =
         || disk.list(Path::new("/logs/ostler")).unwrap().into_iter().filter(|name| name.ends_with(".wal"));
     let oldest = Path::new("/logs/ostler").join(segments().min().unwrap());
-    let read = || open(&disk).unwrap().remains().unwrap().unwrap();
-    let indexes = |remains: &Remains| remains.entries.iter().map(|entry| entry.index).collect::<Vec<_>>();
+    let read = || open(&disk).unwrap().salvage().unwrap().unwrap();
+    let indexes =
+        |remains: &SalvagedData| remains.entries.iter().map(|entry| entry.index).collect::<Vec<_>>();
     assert_eq!(indexes(&read()), (41..=60).collect::<Vec<_>>(), "of good data everything");
     let newest = Path::new("/logs/ostler").join(segments().rev().nth(1).unwrap());
     disk.damage(&newest, |bytes| bytes[128 + 40] ^= 1);
@@ -392,7 +393,7 @@ fn data_before_the_corruption_can_be_salvaged() {
     for index in [20, 40] {
         disk.lose(Path::new(&snap(index)));
     }
-    assert!(open(&disk).unwrap().remains().unwrap().is_none());
+    assert!(open(&disk).unwrap().salvage().unwrap().is_none());
 }
 
 #[test]
@@ -403,7 +404,7 @@ fn entries_after_a_gap_are_not_salvaged() {
         snapshot(&recover(&disk).unwrap(), index, 1, Origin::Local);
         disk.lose(Path::new(&snap(20)));
         disk.lose(Path::new(&snap(40)));
-        assert_eq!(open(&disk).unwrap().remains().unwrap().unwrap().entries.len(), entries);
+        assert_eq!(open(&disk).unwrap().salvage().unwrap().unwrap().entries.len(), entries);
     }
 }
 

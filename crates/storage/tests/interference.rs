@@ -6,8 +6,8 @@ use std::sync::{Arc, Barrier, mpsc};
 use std::time::Instant;
 
 use ostler_storage::{
-    Batch, Disk, DiskFile, DiskLock, Entry, ExpectIdentity, Identity, LockError, Log, LogOptions, Obstacle,
-    OpenMode, Origin, SimDisk, SnapshotMeta, SnapshotStore,
+    Batch, Disk, DiskFile, DiskLock, Entry, ExpectIdentity, Identity, LockError, Log, LogOptions, OpenMode,
+    Origin, SimDisk, SnapshotMeta, SnapshotStore, WriteFailureKind,
 };
 
 const ME: Identity = Identity { cluster_id: 0xc1, node_id: 0x01 };
@@ -24,12 +24,12 @@ fn an_append_waits_for_the_segment_that_the_thread_is_making() {
         }
         Ok(())
     });
-    let maker = log.spare_maker();
+    let maker = log.segment_allocator();
     let thread = std::thread::spawn(move || maker.run(|news| assert!(news.is_none(), "{news:?}")));
     for index in 1..=30 {
         log.append(&[most_of_a_segment(index)]).unwrap();
         meeting.wait();
-        assert!(!log.spare_maker().prepare().unwrap(), "the thread is at it");
+        assert!(!log.segment_allocator().prepare().unwrap(), "the thread is at it");
         meeting.wait();
     }
     assert_eq!(log.segments(), 30);
@@ -48,7 +48,7 @@ fn the_thread_tries_a_full_disk_no_more_than_once_a_second() {
         Err(ErrorKind::StorageFull.into())
     });
     log.append(&[most_of_a_segment(1)]).unwrap();
-    let (maker, began) = (log.spare_maker(), Instant::now());
+    let (maker, began) = (log.segment_allocator(), Instant::now());
     let thread = std::thread::spawn(move || maker.run(|_| {}));
     let awaited = attempts.iter().take(2).count();
     drop(log);
@@ -63,9 +63,10 @@ fn the_shortage_is_that_of_the_last_attempt() {
     let refusals = std::sync::Mutex::new(refusals);
     let mut log =
         log_with(move |_| refusals.lock().unwrap().try_recv().map_or(Ok(()), |kind| Err(kind.into())));
-    for (kind, obstacle) in
-        [(ErrorKind::StorageFull, Obstacle::Full), (ErrorKind::QuotaExceeded, Obstacle::Quota)]
-    {
+    for (kind, obstacle) in [
+        (ErrorKind::StorageFull, WriteFailureKind::Full),
+        (ErrorKind::QuotaExceeded, WriteFailureKind::Quota),
+    ] {
         refuse.send(kind).unwrap();
         log.append(&[most_of_a_segment(1)]).unwrap_err();
         assert_eq!(log.shortage().unwrap().obstacle, obstacle);

@@ -252,13 +252,13 @@ fn purging_keeps_the_newest_good_ones() {
     }
     disk.damage(Path::new("/data/ostler/000000000000001e.snap"), |bytes| bytes[10] ^= 1);
     for (keep, up_to) in [(0, 20), (1, 20), (2, 20), (3, 10), (9, 10)] {
-        assert_eq!(store.log_may_go_up_to(keep).unwrap(), Some(up_to), "keeping {keep}");
+        assert_eq!(store.log_purge_limit(keep).unwrap(), Some(up_to), "keeping {keep}");
     }
     assert_eq!(store.purge(2).unwrap(), Some(20), "a damaged one does not count");
     let left = disk.list(Path::new(DIR)).unwrap();
     assert_eq!(left, ["0000000000000014.snap", "000000000000001e.snap", "0000000000000028.snap"]);
     assert_eq!(store.purge(0).unwrap(), Some(40), "one always stays");
-    assert_eq!(store.log_may_go_up_to(3).unwrap(), None, "nothing to fall back to but the log");
+    assert_eq!(store.log_purge_limit(3).unwrap(), None, "nothing to fall back to but the log");
     assert_eq!(store.list().unwrap().len(), 1);
 }
 
@@ -325,11 +325,11 @@ fn oldest_snapshots_are_purged_until_enough_space_is_free() {
     let (size, paths) = (all[0].file_bytes, all.map(|info| info.path));
     disk.set_capacity(Some(disk.used() + 100));
     assert_eq!(store.free_bytes().unwrap(), 100);
-    assert!(store.make_room(100, 2).unwrap().is_empty());
-    assert_eq!(store.make_room(100 + 2 * size, 2).unwrap(), paths[..2]);
+    assert!(store.purge_until_free(100, 2).unwrap().is_empty());
+    assert_eq!(store.purge_until_free(100 + 2 * size, 2).unwrap(), paths[..2]);
     disk.fail_at(0, Fault::Eio);
-    assert_eq!(store.make_room(u64::MAX, 2).unwrap_err().op, "remove");
-    assert_eq!(store.make_room(u64::MAX, 2).unwrap(), paths[2..4], "the newest two stay");
+    assert_eq!(store.purge_until_free(u64::MAX, 2).unwrap_err().op, "remove");
+    assert_eq!(store.purge_until_free(u64::MAX, 2).unwrap(), paths[2..4], "the newest two stay");
     assert_eq!(store.open_newest_valid().unwrap().unwrap().meta().index, 60);
 }
 

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 
 use ostler_storage::{
     AppendError, Batch, Disk, DiskError, Entry, ExpectIdentity, Fault, HardState, Identity, Log, LogOptions,
-    LogStart, MAX_ENTRY_BYTES, Obstacle, RealDisk, Shortage, SimDisk, Space,
+    LogStart, MAX_ENTRY_BYTES, RealDisk, SimDisk, Space, WriteFailure, WriteFailureKind,
 };
 
 const DIR: &str = "/data/ostler";
@@ -50,8 +50,8 @@ fn space_runs_low_then_out_and_comes_back_without_a_restart() {
         log.append(&[batch(index, 500)]).unwrap();
     }
     assert_eq!(seen, [Space::Ok, Space::Scarce, Space::Low, Space::Full]);
-    let Shortage { obstacle, cause } = log.shortage().unwrap();
-    assert_eq!(obstacle, Obstacle::Full);
+    let WriteFailure { obstacle, cause } = log.shortage().unwrap();
+    assert_eq!(obstacle, WriteFailureKind::Full);
     assert!(cause.contains("0000000000000002.wal.tmp"), "{cause}");
     // A batch that does not fit is refused and changes nothing. A smaller one still fits.
     let last = log.last_index();
@@ -178,7 +178,7 @@ fn a_thread_prepares_segments_until_the_log_is_closed() {
     let dir = tempfile::tempdir().unwrap();
     let mut log =
         Log::open(Arc::new(RealDisk), dir.path(), ExpectIdentity::OrCreate(ME), OPTIONS, 1).unwrap().0;
-    let maker = log.spare_maker();
+    let maker = log.segment_allocator();
     let (failures, failed) = mpsc::channel();
     let thread = std::thread::spawn(move || {
         maker.run(|news| failures.send(news.map(ToString::to_string)).unwrap());
@@ -200,7 +200,7 @@ fn a_thread_prepares_segments_until_the_log_is_closed() {
 fn the_thread_reports_a_failure_once_and_then_its_end() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk);
-    let maker = log.spare_maker();
+    let maker = log.segment_allocator();
     disk.set_capacity(Some(disk.used()));
     let (news, told) = mpsc::channel();
     let thread = std::thread::spawn(move || maker.run(|e| news.send(e.map(ToString::to_string)).unwrap()));
@@ -228,7 +228,7 @@ fn a_failing_device_is_not_called_a_full_disk() {
     log.append(&[batch(1, 40_000)]).unwrap();
     disk.fail_at(0, Fault::Eio);
     let Err(AppendError::Full(shortage)) = log.prepare_spare() else { panic!("the device fails") };
-    assert_eq!(shortage.obstacle, Obstacle::Failing);
+    assert_eq!(shortage.obstacle, WriteFailureKind::Failing);
     assert!(shortage.cause.contains("0000000000000002.wal.tmp"), "{shortage}");
     log.prepare_spare().unwrap();
 }
@@ -447,13 +447,13 @@ fn the_thread_tries_again_by_itself_after_a_failure() {
     let mut log = open(&disk);
     log.append(&[batch(1, 40_000)]).unwrap();
     disk.fail_at(0, Fault::Enospc);
-    let maker = log.spare_maker();
+    let maker = log.segment_allocator();
     let (mut log, mut told) = (Some(log), Vec::new());
     maker.run(|failure| {
         told.push(failure.map(DiskError::obstacle));
         // Closing the log ends the loop.
         log.take_if(|_| failure.is_none());
     });
-    assert_eq!(told, [Some(Obstacle::Full), None]);
+    assert_eq!(told, [Some(WriteFailureKind::Full), None]);
     assert_eq!(disk.used(), 2 * OPTIONS.segment_bytes);
 }

@@ -75,9 +75,9 @@ fn unreadable_log_is_not_treated_as_unsalvageable() {
     start(&disk).unwrap();
     let data_dir = open(&disk);
     let before = disk.reads();
-    assert!(data_dir.remains().unwrap().is_none());
+    assert!(data_dir.salvage().unwrap().is_none());
     for at in 0..disk.reads() - before {
         disk.fail_read_at(at);
-        assert!(data_dir.remains().is_err(), "read {at}");
+        assert!(data_dir.salvage().is_err(), "read {at}");
     }
 }

@@ -7,7 +7,7 @@ use ostler_types::{
     WriteId, Zxid,
 };
 
-use crate::{KeeperOperation, Member, PutBack, ReconfigRequest, SecretChange, Settings};
+use crate::{KeeperOperation, Member, ReconfigRequest, RestoreStep, SecretChange, Settings};
 
 /// One logged command. Apply reads the command, the time of its entry
 /// ([`State::begin_entry`](crate::State::begin_entry)) and the state, and nothing else.
@@ -227,7 +227,7 @@ pub enum Operation<'a> {
     /// A write that only ClickHouse Keeper has.
     Keeper(KeeperOperation<'a>),
     /// One step of restoring a subtree.
-    PutBack(PutBack<'a>),
+    RestoreStep(RestoreStep<'a>),
 }
 
 /// An ACL entry as it came off the wire, where strings can be null. Whether it is valid is decided when it is

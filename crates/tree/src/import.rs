@@ -319,7 +319,7 @@ impl Importer {
         state.position =
             Position { term: Term(1), index: LogIndex(1), zxid: last.zxid, time_ms: last.time_ms };
         // ZooKeeper's membership is not carried over.
-        state.refound(BTreeMap::new());
+        state.reset_membership(BTreeMap::new());
         let ZnodeCounts { locked, containers, ttls } = count_znodes;
         let entries = state.acl_lists().flat_map(|(_, list)| list.iter());
         let unknown = entries.filter(|entry| !acl::has_provider(&entry.id));
@@ -468,7 +468,10 @@ impl State {
     /// # Errors
     /// The first error of `show`.
     /// That of `show`.
-    pub fn show_stored<E>(&self, mut show: impl FnMut(StoredZnode<'_>) -> Result<(), E>) -> Result<(), E> {
+    pub fn for_each_stored_znode<E>(
+        &self,
+        mut show: impl FnMut(StoredZnode<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         let mut cursor = PathCursor::at_root();
         loop {
             let (id, path) = cursor.znode();

@@ -25,7 +25,7 @@ const UNDO_DROP_STEP: usize = 16 * STEP;
 const MERGE_STEP: usize = 64 * STEP;
 
 /// The write lock of the state, held by the thread that applies commands.
-pub trait Hold {
+pub trait StateLock {
     fn state(&mut self) -> &mut State;
     /// Yields the lock to waiting readers.
     fn pause(&mut self);
@@ -106,7 +106,7 @@ impl State {
 
 /// Applies a command as [`State::apply`] does. A large command is applied in steps, and nothing else may be applied
 /// between them.
-pub fn apply(hold: &mut impl Hold, command: &Command<'_>, changes: &mut Vec<Change>) -> Outcome {
+pub fn apply(hold: &mut impl StateLock, command: &Command<'_>, changes: &mut Vec<Change>) -> Outcome {
     // The paths of even a few ephemerals can be far larger than the command.
     if matches!(command, Command::EndSession { .. }) || hold.state().work_of(command) > scaled(STEP) {
         match command {
@@ -137,7 +137,7 @@ pub fn apply(hold: &mut impl Hold, command: &Command<'_>, changes: &mut Vec<Chan
 }
 
 fn multi(
-    hold: &mut impl Hold,
+    hold: &mut impl StateLock,
     id: WriteId,
     auth: &[AuthId],
     operations: &[Operation<'_>],
@@ -168,7 +168,7 @@ fn multi(
             let is_watched = hold.is_watched();
             let State { tree, unmarked, .. } = hold.state();
             unmarked.extend(part.iter().filter_map(|operation| match operation {
-                Operation::PutBack(step) => tree.znodes.lookup(step.unmarked()?),
+                Operation::RestoreStep(step) => tree.znodes.lookup(step.unmarked()?),
                 _ => None,
             }));
             let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
@@ -207,7 +207,7 @@ fn multi(
 }
 
 fn remove_recursive(
-    hold: &mut impl Hold,
+    hold: &mut impl StateLock,
     id: WriteId,
     auth: &[AuthId],
     what: (&str, u32),
@@ -230,7 +230,7 @@ fn remove_recursive(
 /// Deletes a znode with everything below it, if those are at most `limit` znodes, and at most as many as the request may still
 /// delete.
 fn remove_subtree(
-    hold: &mut impl Hold,
+    hold: &mut impl StateLock,
     requester: Requester<'_>,
     (path, limit): (&str, u32),
     removable: &mut u32,
@@ -260,7 +260,7 @@ fn remove_subtree(
 }
 
 fn end_session(
-    hold: &mut impl Hold,
+    hold: &mut impl StateLock,
     session: SessionId,
     details: EndDetails,
     changes: &mut Vec<Change>,
@@ -287,7 +287,7 @@ fn end_session(
 
 /// Returns a session's ephemerals sorted by path. The paths might exhaust memory, so only ids are sorted. Comparing ids
 /// needs the state, and the standard library's sort cannot yield to readers, hence a merge sort.
-fn sorted_ephemerals(hold: &mut impl Hold, session: SessionId) -> Vec<ZnodeId> {
+fn sorted_ephemerals(hold: &mut impl StateLock, session: SessionId) -> Vec<ZnodeId> {
     let mut ids: Vec<ZnodeId> = hold.state().tree.ephemerals(session).collect();
     let mut merged = Vec::with_capacity(ids.len());
     let (mut width, mut budget) = (1, MERGE_STEP);
@@ -317,7 +317,9 @@ mod tests {
     use ostler_types::{Generation, LogIndex, NodeKind, Sequence, Slot, Stat, Term};
 
     use super::*;
-    use crate::{AclEntry, EndCause, EndCondition, MOST_REMOVED, PutBack, SessionEnded, Settings, Void};
+    use crate::{
+        AclEntry, EndCause, EndCondition, MAX_UNDOABLE_REMOVALS, RestoreStep, SessionEnded, Settings, Void,
+    };
 
     type Seen = Option<(Option<Vec<u8>>, Stat, Vec<String>)>;
 
@@ -344,7 +346,7 @@ mod tests {
         }
     }
 
-    impl Hold for Reader {
+    impl StateLock for Reader {
         fn state(&mut self) -> &mut State {
             &mut self.state
         }
@@ -517,10 +519,10 @@ mod tests {
         let top = look(&state(&names).0, "/quiet").unwrap().1;
         let (reader, _) = compare(&names, |session| {
             let acl = vec![AclEntry::new(ostler_types::Perms::READ, "world", "anyone")];
-            let list = PutBack::SetAcl { path: "/quiet", acl, created: top.czxid, seen: 0, aversion: 5 };
-            let count = |path| PutBack::Count { path, next: 500 };
+            let list = RestoreStep::SetAcl { path: "/quiet", acl, created: top.czxid, seen: 0, aversion: 5 };
+            let count = |path| RestoreStep::Count { path, next: 500 };
             let steps = [list, count("/quiet/child")].into_iter().chain((0..200).map(|_| count("/p")));
-            let operation = Operation::Multi(steps.map(Operation::PutBack).collect());
+            let operation = Operation::Multi(steps.map(Operation::RestoreStep).collect());
             let Command::Write { id, .. } = write(session, 2, operation.clone()) else { panic!() };
             Command::Write { id, auth: vec![ostler_types::AuthId::new("super", "")].leak(), operation }
         });
@@ -563,7 +565,7 @@ mod tests {
 
     #[test]
     fn recursive_deletes_of_one_request_have_one_limit() {
-        let half = MOST_REMOVED as usize / 2;
+        let half = MAX_UNDOABLE_REMOVALS as usize / 2;
         let names: Vec<String> = ["/p", "/e"]
             .iter()
             .flat_map(|parent| (0..half).map(move |number| format!("{parent}/{number}")))
@@ -587,7 +589,7 @@ mod tests {
 
     #[test]
     fn a_recursive_delete_that_comes_last_has_only_its_own_limit_when_all_servers_know_that() {
-        let names: Vec<String> = (0..MOST_REMOVED).map(|number| format!("/p/{number}")).collect();
+        let names: Vec<String> = (0..MAX_UNDOABLE_REMOVALS).map(|number| format!("/p/{number}")).collect();
         let (check, all) = (Operation::Check { path: "/p", version: 0 }, remove("/p", u32::MAX));
         let last = Operation::Multi(vec![check.clone(), all.clone()]);
         for (is_in_steps, removal) in [(true, &last), (true, &all), (false, &last), (false, &all)] {
@@ -597,7 +599,7 @@ mod tests {
                 (Settings::KEEPER, removal.clone(), false),
                 (Settings::LARGE_REMOVALS, Operation::Multi(vec![all.clone(), check.clone()]), false),
                 (Settings::LARGE_REMOVALS, Operation::Multi(vec![remove("/e", 1), all.clone()]), false),
-                (Settings::LARGE_REMOVALS, remove("/p", MOST_REMOVED), false),
+                (Settings::LARGE_REMOVALS, remove("/p", MAX_UNDOABLE_REMOVALS), false),
                 (Settings::LARGE_REMOVALS, removal.clone(), true),
             ]) {
                 reader

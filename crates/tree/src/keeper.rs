@@ -73,14 +73,18 @@ pub enum KeeperResult {
 
 /// Maximum znodes that one request may delete recursively if the deletes may need to be undone. Undo records use more
 /// memory than the znodes.
-pub const MOST_REMOVED: u32 = 50_000;
+pub const MAX_UNDOABLE_REMOVALS: u32 = 50_000;
 
 /// Returns the maximum number of znodes that a request's operations may delete recursively. A recursive delete in last
 /// position is never undone. If it is the only one, only the client's limit applies: ClickHouse drops S3Queue tables
 /// this way.
 pub(crate) fn removal_limit(operations: &[Operation<'_>], settings: &Settings) -> u32 {
     let may_be_undone = operations.iter().rev().skip(1).any(is_removal);
-    if may_be_undone || settings.feature_level < Settings::LARGE_REMOVALS { MOST_REMOVED } else { u32::MAX }
+    if may_be_undone || settings.feature_level < Settings::LARGE_REMOVALS {
+        MAX_UNDOABLE_REMOVALS
+    } else {
+        u32::MAX
+    }
 }
 
 pub(crate) fn is_removal(operation: &Operation<'_>) -> bool {

@@ -66,8 +66,7 @@ pub use command::{AclEntry, Command, EndCause, EndCondition, MAX_BOOT, Operation
 pub use digest::TREE_DIGEST_VERSION;
 pub use import::{ImportError, Imported, Importer, NewZnode, Stamp, StoredZnode};
 pub use in_doubt::{InDoubt, WriteOutcome};
-#[doc(hidden)]
-pub use keeper::{KeeperOperation, KeeperResult, MOST_REMOVED};
+pub use keeper::{KeeperOperation, KeeperResult, MAX_UNDOABLE_REMOVALS};
 pub use listing::{Listed, ListingCursor};
 pub use membership::{
     Member, Membership, MembershipChange, PendingChange, PendingReconfig, ReconfigRequest, Slots, Step,
@@ -78,8 +77,8 @@ pub use outcome::{
 };
 pub use pin::Pin;
 pub use read::{CleanerCandidate, CleanerCursor, Moment, Quota, ZnodeRef};
-pub use restore_subtree::PutBack;
-pub use scan::SurveyCursor;
+pub use restore_subtree::RestoreStep;
+pub use scan::ScanCursor;
 pub use session::{NextSecret, SecretChange, Session};
 pub use settings::Settings;
 pub use state::{State, TreeDigest};

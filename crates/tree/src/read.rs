@@ -198,7 +198,7 @@ impl State {
     }
 
     /// Whether any znodes may expire by age.
-    pub fn may_have_ageing(&self) -> bool {
+    pub fn may_have_expiring_znodes(&self) -> bool {
         let can_age = self.settings.extended_types_enabled || self.settings.container_max_never_used_ms > 0;
         can_age && self.tree.cleanable_after(None).next().is_some()
     }

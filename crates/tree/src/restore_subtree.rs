@@ -13,7 +13,7 @@ use crate::znodes::{Owner, ZnodeId};
 /// One step of restoring a subtree; restricted to the super user. Supported from feature level
 /// [2](crate::Settings::PUT_BACK).
 #[derive(Clone, Debug, PartialEq)]
-pub enum PutBack<'a> {
+pub enum RestoreStep<'a> {
     /// Creates a znode with its former versions and times.
     Create {
         path: &'a str,
@@ -42,22 +42,22 @@ pub enum PutBack<'a> {
     Count { path: &'a str, next: i32 },
 }
 
-impl PutBack<'_> {
+impl RestoreStep<'_> {
     fn path(&self) -> &str {
         match self {
-            PutBack::Create { path, .. }
-            | PutBack::SetData { path, .. }
-            | PutBack::SetAcl { path, .. }
-            | PutBack::Delete { path, .. }
-            | PutBack::Count { path, .. } => path,
+            RestoreStep::Create { path, .. }
+            | RestoreStep::SetData { path, .. }
+            | RestoreStep::SetAcl { path, .. }
+            | RestoreStep::Delete { path, .. }
+            | RestoreStep::Count { path, .. } => path,
         }
     }
 
     /// The path of a znode that is changed and keeps its zxids.
     pub(crate) fn unmarked(&self) -> Option<&str> {
         match self {
-            PutBack::SetAcl { path, .. } | PutBack::Count { path, .. } => Some(path),
-            PutBack::Create { .. } | PutBack::SetData { .. } | PutBack::Delete { .. } => None,
+            RestoreStep::SetAcl { path, .. } | RestoreStep::Count { path, .. } => Some(path),
+            RestoreStep::Create { .. } | RestoreStep::SetData { .. } | RestoreStep::Delete { .. } => None,
         }
     }
 }
@@ -76,7 +76,7 @@ impl Transaction<'_, '_> {
     pub(crate) fn restore_subtree(
         &mut self,
         requester: Requester<'_>,
-        step: &PutBack<'_>,
+        step: &RestoreStep<'_>,
     ) -> Result<OpResult, ErrorCode> {
         if !requester.auth.iter().any(|id| id.scheme == "super") {
             return Err(ErrorCode::NoAuth);
@@ -86,7 +86,7 @@ impl Transaction<'_, '_> {
             return Err(ErrorCode::BadArguments);
         }
         match step {
-            PutBack::Create { path, data, acl, kind, version, aversion, ctime, mtime } => {
+            RestoreStep::Create { path, data, acl, kind, version, aversion, ctime, mtime } => {
                 let id = self.recreate(requester, path, *data, acl, *kind)?;
                 let ages = self.tree.znodes.get(id).meta.owner != Owner::Persistent;
                 self.tree.set_meta(id, |meta| {
@@ -94,12 +94,12 @@ impl Transaction<'_, '_> {
                     meta.mtime = if ages { meta.mtime } else { *mtime };
                 });
             }
-            PutBack::SetData { path, data, seen, version } => {
+            RestoreStep::SetData { path, data, seen, version } => {
                 let id = self.unchanged(path, *seen)?;
                 self.set_data(requester, path, *data, -1)?;
                 self.tree.set_meta(id, |meta| meta.version = later(meta.version, *version));
             }
-            PutBack::SetAcl { path, acl, created, seen, aversion } => {
+            RestoreStep::SetAcl { path, acl, created, seen, aversion } => {
                 let id = self.valid(path)?;
                 let meta = self.tree.znodes.get(id).meta;
                 if (meta.czxid, meta.aversion) != (*created, *seen) {
@@ -108,11 +108,11 @@ impl Transaction<'_, '_> {
                 let acl = self.tree.acls.intern(stored(acl)?);
                 self.tree.set_acl(id, acl, later(seen.wrapping_add(1), *aversion));
             }
-            PutBack::Delete { path, seen } => {
+            RestoreStep::Delete { path, seen } => {
                 self.unchanged(path, *seen)?;
                 self.delete(requester, path, -1)?;
             }
-            PutBack::Count { path, next } => {
+            RestoreStep::Count { path, next } => {
                 let id = self.valid(path)?;
                 self.tree.set_meta(id, |meta| meta.cversion = later(meta.cversion, *next));
             }
@@ -194,8 +194,8 @@ mod tests {
             }
         }
 
-        fn restore_subtree(&mut self, steps: &[PutBack<'_>]) -> Result<(), ErrorCode> {
-            let steps = steps.iter().cloned().map(Operation::PutBack).collect();
+        fn restore_subtree(&mut self, steps: &[RestoreStep<'_>]) -> Result<(), ErrorCode> {
+            let steps = steps.iter().cloned().map(Operation::RestoreStep).collect();
             let Ok(OpResult::Multi(results)) = self.write("super", Operation::Multi(steps)) else { panic!() };
             assert_eq!(
                 self.state.recompute_digests(),
@@ -218,10 +218,10 @@ mod tests {
         }
     }
 
-    fn created(path: &str, kind: NodeKind) -> PutBack<'_> {
+    fn created(path: &str, kind: NodeKind) -> RestoreStep<'_> {
         let acl = vec![AclEntry::new(Perms::READ, "digest", "u:h")];
         let (version, aversion, ctime, mtime) = (7, 3, 1_000, 2_000);
-        PutBack::Create { path, data: Some(b"then"), acl, kind, version, aversion, ctime, mtime }
+        RestoreStep::Create { path, data: Some(b"then"), acl, kind, version, aversion, ctime, mtime }
     }
 
     #[test]
@@ -231,7 +231,7 @@ mod tests {
             created("/t", NodeKind::Plain),
             created("/t/c", NodeKind::Container),
             created("/t/ttl", NodeKind::Ttl(60_000)),
-            PutBack::Count { path: "/t", next: 41 },
+            RestoreStep::Count { path: "/t", next: 41 },
         ];
         world.restore_subtree(&steps).unwrap();
         let top = world.stat("/t");
@@ -257,14 +257,14 @@ mod tests {
         let now = world.stat("/t");
         let (acl, seen, path) = (vec![AclEntry::new(Perms::READ, "world", "anyone")], now.mzxid, "/t");
         let steps = [
-            PutBack::SetData { path, data: Some(b"then"), seen, version: 1 },
-            PutBack::SetAcl { path, acl, created: now.czxid, seen: 0, aversion: 0 },
-            PutBack::Count { path, next: 1 },
+            RestoreStep::SetData { path, data: Some(b"then"), seen, version: 1 },
+            RestoreStep::SetAcl { path, acl, created: now.czxid, seen: 0, aversion: 0 },
+            RestoreStep::Count { path, next: 1 },
         ];
         world.restore_subtree(&steps).unwrap();
         let after = world.stat("/t");
         assert_eq!((after.version, after.aversion, after.cversion), (4, 1, now.cversion));
-        let steps = [PutBack::SetData { path, data: None, seen: after.mzxid, version: 90 }];
+        let steps = [RestoreStep::SetData { path, data: None, seen: after.mzxid, version: 90 }];
         world.restore_subtree(&steps).unwrap();
         assert_eq!(world.stat("/t").version, 90, "nor is a version given twice for other data");
         assert_eq!(later(i32::MAX, i32::MIN), i32::MIN, "they wrap");
@@ -281,15 +281,15 @@ mod tests {
         let acl = || vec![AclEntry::new(Perms::ALL, "world", "anyone")];
         let path = "/t/a";
         for (step, expected) in [
-            (PutBack::SetData { path, data: None, seen: other, version: 0 }, ErrorCode::BadVersion),
-            (PutBack::Delete { path, seen: other }, ErrorCode::BadVersion),
-            (PutBack::Delete { path: "/t", seen: world.stat("/t").mzxid }, ErrorCode::NotEmpty),
+            (RestoreStep::SetData { path, data: None, seen: other, version: 0 }, ErrorCode::BadVersion),
+            (RestoreStep::Delete { path, seen: other }, ErrorCode::BadVersion),
+            (RestoreStep::Delete { path: "/t", seen: world.stat("/t").mzxid }, ErrorCode::NotEmpty),
             (
-                PutBack::SetAcl { path, acl: acl(), created: other, seen: 0, aversion: 0 },
+                RestoreStep::SetAcl { path, acl: acl(), created: other, seen: 0, aversion: 0 },
                 ErrorCode::BadVersion,
             ),
             (
-                PutBack::SetAcl { path, acl: acl(), created: now.czxid, seen: 1, aversion: 0 },
+                RestoreStep::SetAcl { path, acl: acl(), created: now.czxid, seen: 1, aversion: 0 },
                 ErrorCode::BadVersion,
             ),
             (created(path, NodeKind::Plain), ErrorCode::NodeExists),
@@ -298,7 +298,7 @@ mod tests {
             (created("/t/x/", NodeKind::Plain), ErrorCode::BadArguments),
             (created("/zookeeper/x", NodeKind::Plain), ErrorCode::BadArguments),
             (created("/t/x", NodeKind::Ttl(0)), ErrorCode::BadArguments),
-            (PutBack::Count { path: "/none", next: 1 }, ErrorCode::NoNode),
+            (RestoreStep::Count { path: "/none", next: 1 }, ErrorCode::NoNode),
         ] {
             let steps = [created("/t/new", NodeKind::Plain), step];
             assert_eq!(world.restore_subtree(&steps), Err(expected), "{:?}", steps[1]);
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn only_the_super_user_may() {
         let mut world = World::new();
-        let step = Operation::PutBack(created("/t", NodeKind::Plain));
+        let step = Operation::RestoreStep(created("/t", NodeKind::Plain));
         assert_eq!(world.write("digest", step.clone()), Err(ErrorCode::NoAuth));
         assert_eq!(world.write("super", step), Ok(OpResult::Checked));
     }

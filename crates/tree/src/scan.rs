@@ -11,12 +11,12 @@ use crate::znodes::ZnodeId;
 /// Znodes never change slots, so a scan visits each znode that exists throughout exactly once. It may also visit znodes
 /// that are created or deleted during the scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SurveyCursor(u32);
+pub struct ScanCursor(u32);
 
-impl SurveyCursor {
+impl ScanCursor {
     /// Creates a cursor at this slot index.
-    pub fn at(place: u32) -> SurveyCursor {
-        SurveyCursor(place)
+    pub fn at(place: u32) -> ScanCursor {
+        ScanCursor(place)
     }
 
     /// Returns the slot index, which increases as the scan proceeds.
@@ -28,20 +28,20 @@ impl SurveyCursor {
 impl State {
     /// Calls `visit` with the znodes in the next `most` slots from `cursor` on, in no particular order. If `visit`
     /// returns false, the rest is left for the next call. Returns the next cursor, or `None` at the end.
-    pub fn survey(
+    pub fn scan(
         &self,
-        cursor: SurveyCursor,
+        cursor: ScanCursor,
         most: u32,
         mut visit: impl FnMut(ZnodeRef<'_>) -> bool,
-    ) -> Option<SurveyCursor> {
+    ) -> Option<ScanCursor> {
         let places = self.tree.znodes.slots();
         for place in cursor.0..places.min(cursor.0.saturating_add(most)) {
             if self.znode_at(place).is_some_and(|znode| !visit(znode)) {
-                return Some(SurveyCursor(place + 1));
+                return Some(ScanCursor(place + 1));
             }
         }
         let next = cursor.0.saturating_add(most);
-        (next < places).then_some(SurveyCursor(next))
+        (next < places).then_some(ScanCursor(next))
     }
 
     /// Returns the znode in a [slot](ZnodeRef::place). Slots are reused, so it may differ from an earlier call.
@@ -100,12 +100,12 @@ mod tests {
         let mut writer = Writer::new();
         writer.create("/p");
         (0..20).for_each(|child| writer.create(&format!("/p/{child}")));
-        let (mut cursor, mut seen) = (SurveyCursor::default(), Vec::new());
+        let (mut cursor, mut seen) = (ScanCursor::default(), Vec::new());
         for part in 0.. {
             // The new znode reuses the slot of the deleted one.
             writer.write(Operation::Delete { path: "/p/5", version: -1 });
             writer.create(&format!("/p/new{part}"));
-            let next = writer.state.survey(cursor, 7, |znode| {
+            let next = writer.state.scan(cursor, 7, |znode| {
                 seen.push(znode.path());
                 !znode.path().ends_with('3')
             });
@@ -131,9 +131,9 @@ mod tests {
         for path in ["/a", "/b", "/c"] {
             writer.create(path);
         }
-        let stopped = writer.state.survey(SurveyCursor::default(), u32::MAX, |znode| znode.name() != "a");
+        let stopped = writer.state.scan(ScanCursor::default(), u32::MAX, |znode| znode.name() != "a");
         let mut rest = Vec::new();
-        let end = writer.state.survey(SurveyCursor::at(stopped.unwrap().place()), u32::MAX, |znode| {
+        let end = writer.state.scan(ScanCursor::at(stopped.unwrap().place()), u32::MAX, |znode| {
             rest.push(znode.path());
             true
         });

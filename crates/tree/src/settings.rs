@@ -29,9 +29,9 @@ impl Settings {
     pub const CERTIFICATES: u32 = 2;
     /// The feature level from which there are [`KeeperOperation`](crate::KeeperOperation)s.
     pub const KEEPER: u32 = 2;
-    /// The feature level from which the log may hold [`PutBack`](crate::PutBack).
-    pub const PUT_BACK: u32 = 2;
-    /// The feature level from which a recursive delete may exceed [`MOST_REMOVED`](crate::MOST_REMOVED).
+    /// The feature level from which the log may hold [`RestoreStep`](crate::RestoreStep).
+    pub const RESTORE_SUBTREE: u32 = 2;
+    /// The feature level from which a recursive delete may exceed [`MAX_UNDOABLE_REMOVALS`](crate::MAX_UNDOABLE_REMOVALS).
     pub const LARGE_REMOVALS: u32 = 3;
 }
 

@@ -114,7 +114,7 @@ impl State {
     ///
     /// # Panics
     /// If there are more than 254 members.
-    pub fn founded(
+    pub fn bootstrapped(
         index_seed: u64,
         members: BTreeMap<ServerId, Member>,
         voters: BTreeSet<NodeId>,
@@ -133,7 +133,7 @@ impl State {
     ///
     /// # Panics
     /// If there are more than 254 members.
-    pub fn refound(&mut self, members: BTreeMap<ServerId, Member>) {
+    pub fn reset_membership(&mut self, members: BTreeMap<ServerId, Member>) {
         let version = self.position.zxid;
         let voters = membership::voters(&members);
         let slots = if members.is_empty() { Slots::default() } else { self.membership.slots.clone() };
@@ -465,7 +465,7 @@ impl State {
     }
 
     /// Records the program that owns the session. Like [`remember`](Self::remember), this is part of applying a write.
-    pub fn introduce(&mut self, session: SessionId, program: &str) {
+    pub fn set_program(&mut self, session: SessionId, program: &str) {
         self.sessions.update(session, |row| row.program = Some(program.into()));
     }
 

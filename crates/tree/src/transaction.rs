@@ -69,7 +69,7 @@ impl Transaction<'_, '_> {
             }
             Operation::Check { path, version } => self.check(requester, path, *version),
             Operation::Keeper(operation) => self.run_keeper(requester, operation),
-            Operation::PutBack(step) => self.restore_subtree(requester, step),
+            Operation::RestoreStep(step) => self.restore_subtree(requester, step),
             Operation::Multi(operations) => Ok(OpResult::Multi(self.multi(requester, operations))),
             // `State` handles reconfigs, so this one is nested in a multi.
             Operation::Reconfig(_) => Err(ErrorCode::MarshallingError),

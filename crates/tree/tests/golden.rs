@@ -109,7 +109,7 @@ fn state_with_everything(joining: &str, program: Option<&str>) -> State {
         take(&mut state, &write(1, Auth::Super, Op::Delete { path: "/nothing", version: -1 }));
     }
     for (session, program) in [1, 2].into_iter().zip(program.into_iter().cycle()) {
-        state.introduce(session_id(session), program);
+        state.set_program(session_id(session), program);
     }
     state
 }

@@ -66,7 +66,7 @@ type Stored = BTreeMap<String, (Option<Vec<u8>>, u32, StoredStat)>;
 
 fn stored(state: &State) -> Stored {
     let mut znodes = Stored::new();
-    let shown = state.show_stored(|znode| {
+    let shown = state.for_each_stored_znode(|znode| {
         znodes.insert(znode.path.to_owned(), (znode.data.map(Into::into), znode.acl, znode.stat));
         Ok::<(), ()>(())
     });

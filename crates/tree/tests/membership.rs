@@ -153,7 +153,7 @@ fn ensemble(roles: &BTreeMap<u8, Role>, past: &[(MembershipChange, Option<Slot>)
         members.insert(server.into(), Member { node, spec: spec(server, role) });
     }
     let voters = members.values().filter(|member| member.spec.votes()).filter_map(|member| member.node);
-    let mut state = State::founded(7, members.clone(), voters.collect(), 1_000);
+    let mut state = State::bootstrapped(7, members.clone(), voters.collect(), 1_000);
     state.begin_entry(Term(2), LogIndex(2), 1_000);
     let settings =
         Settings { reconfig_enabled: true, standalone_enabled: false, skip_acl: true, ..Settings::default() };
@@ -234,7 +234,7 @@ fn a_snapshot_includes_a_pending_disk_replacement() {
 fn resetting_the_membership_keeps_only_the_new_members() {
     let mut state = ensemble(&[(1, Role::Participant), (2, Role::Participant)].into(), &[]);
     let member = Member { node: Some(disk(3)), spec: spec(3, Role::Participant) };
-    state.refound([(3.into(), member)].into());
+    state.reset_membership([(3.into(), member)].into());
     assert_settled(
         &state,
         &Leader::of(&state, &Weather { late: BTreeSet::new(), lag: 0, patient: false, hand: 0 }),

@@ -68,7 +68,7 @@ fn znodes_can_go_by_age_only_if_there_are_such_and_a_setting_lets_them() {
         let settings =
             Settings { extended_types_enabled, container_max_never_used_ms, ..Settings::default() };
         take(&mut state, &Step::Configure(settings));
-        assert_eq!(state.may_have_ageing(), expected, "flags {flags}, {settings:?}");
+        assert_eq!(state.may_have_expiring_znodes(), expected, "flags {flags}, {settings:?}");
     }
 }
 

@@ -7,9 +7,9 @@ use ostler_client::machine::{Caller, Config, Machine};
 
 /// A stub caller that waits for a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Somebody;
+pub struct StubCaller;
 
-impl Caller for Somebody {}
+impl Caller for StubCaller {}
 
 /// Returns a machine configuration that does not resolve writes in doubt.
 pub fn config() -> Config {
@@ -34,6 +34,6 @@ pub fn config() -> Config {
 }
 
 /// Returns a new machine. Its first action is to request the server addresses.
-pub fn machine() -> Machine<Somebody> {
+pub fn machine() -> Machine<StubCaller> {
     Machine::new(config(), Duration::ZERO)
 }

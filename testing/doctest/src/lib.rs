@@ -20,7 +20,7 @@ use ostler_server::Server;
 use ostler_server::config::{self, Overrides};
 use tokio::sync::mpsc;
 
-pub use core::{Somebody, config, machine};
+pub use core::{StubCaller, config, machine};
 pub use trouble::Trouble;
 
 /// Timeout for one example.

@@ -47,7 +47,7 @@ impl Trouble {
     }
 
     /// Simulates a host that was suspended for an hour: the session expires and the connection is lost.
-    pub fn oversleep(&self) {
+    pub fn simulate_suspend(&self) {
         self.ahead.fetch_add(AN_HOUR, Ordering::Relaxed);
         self.cut();
     }

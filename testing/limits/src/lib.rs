@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use ostler_storage::CACHED_PIECE;
+use ostler_storage::PREALLOCATION_CHUNK;
 
 /// Size of a segment of Ostler's log.
 pub const FILE_BYTES: u64 = 64 << 20;
@@ -24,7 +24,7 @@ impl DurableFile {
     pub fn create(path: &Path, length: u64) -> io::Result<DurableFile> {
         let mut file = File::create(path)?;
         // Write in chunks, as Ostler does, which makes later writes cheaper for the kernel.
-        vec![0; length as usize].chunks(CACHED_PIECE).try_for_each(|piece| file.write_all(piece))?;
+        vec![0; length as usize].chunks(PREALLOCATION_CHUNK).try_for_each(|piece| file.write_all(piece))?;
         file.sync_all()?;
         Ok(DurableFile { file, length, at: 0 })
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ostler_node::{
-    Birth, Caller, DataError, Home, Host, LostData, Nursery, Past, Recovered, Standing, Start, Unborn,
-    introduction,
+    BootstrapOutcome, DataError, DataPaths, Discovery, LostData, PeerAnnouncement, PeerStatus, PriorData,
+    Recovered, StartupHooks, StartupState, Uninitialized, announcement,
 };
 use ostler_storage::{DataDir, ExpectIdentity, Fault, Identity};
 use ostler_types::member::ServerSpec;
@@ -28,20 +28,20 @@ const OPERATIONS: u64 = 60;
 
 /// A running server that has not joined a cluster yet.
 pub(crate) struct Discovering {
-    unborn: Unborn,
-    nursery: Nursery,
+    unborn: Uninitialized,
+    nursery: Discovery,
     /// The state that it reports to other servers.
     says: String,
 }
 
 /// Startup hooks of a server that has only its disk so far.
 pub(crate) struct SimStartup<'a> {
-    pub(crate) home: &'a Home,
+    pub(crate) home: &'a DataPaths,
     pub(crate) random: &'a mut Random,
     pub(crate) at: Micros,
 }
 
-impl Host for SimStartup<'_> {
+impl StartupHooks for SimStartup<'_> {
     type Data = Recovered;
     type Error = DataError;
 
@@ -58,8 +58,8 @@ impl Host for SimStartup<'_> {
         Recovered::read(data_dir, data, self.random.number(), &mut |_, _| {})
     }
 
-    fn fault(&mut self, error: &DataError) -> Option<String> {
-        self.home.fault(error)
+    fn permanent_failure(&mut self, error: &DataError) -> Option<String> {
+        self.home.permanent_failure(error)
     }
 }
 
@@ -70,25 +70,30 @@ pub(crate) fn line(id: u8) -> ServerSpec {
 
 impl Server {
     /// Recovers the data on this server's disk, if there is any.
-    fn look(&self, random: &mut Random, at: Micros) -> Result<Start<Recovered>, DataError> {
+    fn look(&self, random: &mut Random, at: Micros) -> Result<StartupState<Recovered>, DataError> {
         let home = self.home();
         home.start(&mut SimStartup { home: &home, random, at })
     }
 
-    fn caller(&self) -> Caller {
+    fn caller(&self) -> PeerAnnouncement {
         let discovering = self.discovering.as_ref();
-        Caller {
+        PeerAnnouncement {
             server: self.id.into(),
             node: self.node,
             cluster_id: discovering.is_none().then_some(self.cluster),
-            says: discovering.map(|discovering| discovering.says.clone()).unwrap_or_default(),
+            text: discovering.map(|discovering| discovering.says.clone()).unwrap_or_default(),
         }
     }
 
     /// Handles a discovery message from another server while this one is uninitialized.
-    fn handle_discovery(&mut self, caller: Caller, standing: Option<Standing>, at: Micros) -> Option<Birth> {
+    fn handle_discovery(
+        &mut self,
+        caller: PeerAnnouncement,
+        standing: Option<PeerStatus>,
+        at: Micros,
+    ) -> Option<BootstrapOutcome> {
         let now = self.clock.now(at);
-        self.discovering.as_mut()?.nursery.heard(caller, standing, now)
+        self.discovering.as_mut()?.nursery.handle_announcement(caller, standing, now)
     }
 }
 
@@ -106,7 +111,7 @@ impl World {
             machine.disk.clear_faults();
         }
         match found {
-            Ok(Start::Data(data)) => {
+            Ok(StartupState::Data(data)) => {
                 let (was, is) = (machine.node, data.identity);
                 if was != is.node_id {
                     return self
@@ -119,7 +124,7 @@ impl World {
                 }
                 self.run(server, data);
             }
-            Ok(Start::Unborn(unborn)) => self.start_discovery(server, unborn),
+            Ok(StartupState::Uninitialized(unborn)) => self.start_discovery(server, unborn),
             Err(error) => self.does_not_start(server, &error.to_string()),
         }
     }
@@ -134,14 +139,14 @@ impl World {
         ends
     }
 
-    fn start_discovery(&mut self, server: usize, unborn: Unborn) {
-        match &unborn.past {
-            Past::Lost(why) if self.servers[server].damaged.is_none() => {
+    fn start_discovery(&mut self, server: usize, unborn: Uninitialized) {
+        match &unborn.prior_data {
+            PriorData::Lost(why) if self.servers[server].damaged.is_none() => {
                 let why =
                     format!("server {} cannot use its data, although it is not corrupt: {why}", server + 1);
                 return self.fail(Violation::new(Promise::Durable, why));
             }
-            Past::Lost(why) => {
+            PriorData::Lost(why) => {
                 self.note(format_args!("s{} cannot use its data: {why}", server + 1));
                 self.rare("servers that began again after a loss");
                 if self.faults.unverified_disk == Some(server) {
@@ -158,9 +163,9 @@ impl World {
         let me: ServerId = machine.id.into();
         let servers: BTreeMap<ServerId, ServerSpec> =
             (1..=self.options.servers).chain([machine.id]).map(|id| (id.into(), line(id))).collect();
-        let says = introduction(&servers, me, &unborn.past);
+        let says = announcement(&servers, me, &unborn.prior_data);
         let now = machine.clock.now(self.now);
-        let nursery = Nursery::new((me, unborn.node), servers, unborn.past.clone(), now);
+        let nursery = Discovery::new((me, unborn.node), servers, unborn.prior_data.clone(), now);
         machine.discovering = Some(Discovering { unborn, nursery, says });
         let incarnation = machine.incarnation;
         self.at(0, Event::Discovery { server, incarnation });
@@ -170,10 +175,10 @@ impl World {
     pub(crate) fn introduce(&mut self, server: usize) {
         let machine = &mut self.servers[server];
         let (id, node, incarnation) = (machine.id, machine.node, machine.incarnation);
-        let (now, has_word) = (machine.clock.now(self.now), machine.home().has_word());
+        let (now, has_word) = (machine.clock.now(self.now), machine.home().has_new_ensemble_file());
         let discovering = machine.discovering.as_mut().expect("the server is uninitialized");
-        discovering.nursery.look(now, has_word);
-        discovering.says = discovering.nursery.introduction();
+        discovering.nursery.update(now, has_word);
+        discovering.says = discovering.nursery.announcement();
         for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
             if self.servers[peer].paused_until > self.now || self.is_blocked(server, peer) {
                 continue;
@@ -198,7 +203,7 @@ impl World {
             }
         }
         let discovering = self.servers[server].discovering.as_ref().expect("the server is uninitialized");
-        let founded = discovering.nursery.found(&mut || self.random.number() | 1);
+        let founded = discovering.nursery.try_bootstrap(&mut || self.random.number() | 1);
         match founded {
             Some(birth) => self.initialize(server, birth),
             None => self.at(DISCOVERY_US, Event::Discovery { server, incarnation }),
@@ -206,27 +211,27 @@ impl World {
     }
 
     /// Returns the membership status that the running server `there` reports for this server id and node.
-    pub(crate) fn standing(&self, there: usize, id: u8, node: u64, is_initialized: bool) -> Standing {
+    pub(crate) fn standing(&self, there: usize, id: u8, node: u64, is_initialized: bool) -> PeerStatus {
         let process = self.servers[there].process.as_ref().expect("the process is running");
-        Standing::of(id.into(), NodeId(node), is_initialized, &process.state.read())
+        PeerStatus::of(id.into(), NodeId(node), is_initialized, &process.state.read())
     }
 
     /// Initializes the data of a server that bootstraps or joins an ensemble. The process may crash midway.
-    fn initialize(&mut self, server: usize, birth: Birth) {
+    fn initialize(&mut self, server: usize, birth: BootstrapOutcome) {
         let (identity, members) = match birth {
-            Birth::Founded(identity, members) => (identity, Some(members)),
-            Birth::Joined(identity) => (identity, None),
+            BootstrapOutcome::Bootstrapped(identity, members) => (identity, Some(members)),
+            BootstrapOutcome::Joined(identity) => (identity, None),
         };
         let what = if members.is_some() { "founds an ensemble" } else { "joins" };
         let nodes: Vec<NodeId> = members.iter().flatten().filter_map(|(_, member)| member.node).collect();
-        let state = members.map(|members| Box::new(ostler_node::founded(members, 7, BOOTSTRAP_MS)));
+        let state = members.map(|members| Box::new(ostler_node::initial_state(members, 7, BOOTSTRAP_MS)));
         let record_bootstrap = state.is_some();
         let ends = self.may_end_at(server, CRASH_AT_BOOTSTRAP_PERCENT);
         let Discovering { unborn, .. } =
             self.servers[server].discovering.take().expect("the server is uninitialized");
         let home = self.servers[server].home();
         let mut host = SimStartup { home: &home, random: &mut self.random, at: self.now };
-        let born = home.begin_life(&mut host, unborn, identity, state);
+        let born = home.initialize(&mut host, unborn, identity, state);
         let machine = &mut self.servers[server];
         if machine.disk.crashed() {
             self.note(format_args!("s{} ends while it {what}", server + 1));
@@ -291,7 +296,7 @@ pub(crate) fn declare_new_ensemble(server: &Server) {
     let dir: &Path = &home.data_dir;
     home.disk.create_dir_all(dir).expect("a new disk can be used");
     home.disk
-        .open(&dir.join(ostler_node::WORD), ostler_storage::OpenMode::CreateNew)
+        .open(&dir.join(ostler_node::NEW_ENSEMBLE_FILE), ostler_storage::OpenMode::CreateNew)
         .expect("a new disk can be used");
     home.disk.sync_dir(dir).expect("a new disk can be used");
 }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 
 use ostler_engine::{Core, CoreError, Millis};
-use ostler_node::CoreTurns;
+use ostler_node::CoreSchedule;
 
 use crate::world::World;
 
@@ -47,7 +47,7 @@ impl World {
         let mut core = self.core_slot(server).take().expect("turns do not nest");
         let world = RefCell::new(&mut *self);
         let between_steps = || world.borrow_mut().run_frontends(server, now);
-        let result = CoreTurns::advance_with(&mut core, is_inline, now, wall_ms, Some(&between_steps));
+        let result = CoreSchedule::advance_with(&mut core, is_inline, now, wall_ms, Some(&between_steps));
         *self.core_slot(server) = Some(core);
         result
     }

@@ -154,8 +154,8 @@ impl World {
             let is_left = self.sockets.iter().any(|socket| socket.server == server && socket.is_left());
             let now = machine.clock.now(self.now);
             let workers = process.workers.iter().filter(|_| !is_left);
-            let by_frontends = workers.flat_map(|worker| worker.frontend.leftovers(now));
-            let all = process.core.leftovers().into_iter().chain(by_frontends);
+            let by_frontends = workers.flat_map(|worker| worker.frontend.leak_check(now));
+            let all = process.core.leak_check().into_iter().chain(by_frontends);
             held.extend(all.map(|(what, count)| (server, what, count)));
         }
         held
@@ -166,7 +166,7 @@ impl World {
     fn held_watches(&self) -> BTreeMap<SessionId, BTreeSet<(String, String)>> {
         let mut held: BTreeMap<SessionId, BTreeSet<(String, String)>> = BTreeMap::new();
         let processes = self.servers.iter().filter_map(|server| server.process.as_ref());
-        let facts = processes.flat_map(|process| &process.workers).flat_map(|it| it.frontend.watch_facts());
+        let facts = processes.flat_map(|process| &process.workers).flat_map(|it| it.frontend.watch_info());
         for fact in facts.filter(|fact| !fact.path.starts_with("/none")) {
             let of_session = held.entry(fact.session).or_default();
             for how in fact.modes.to_string().split(',') {

@@ -9,7 +9,7 @@ use ostler_engine::{
     AuthSettings, CleanerSettings, Core, CoreSettings, Frontend, FrontendId, FrontendRequests,
     FrontendSettings, FrontendStats, Inbox, Lease, Millis, Recorder, Replica, ReplicaSettings, SharedState,
 };
-use ostler_node::{CoreTurns, Home, LostData, Recovered, Rejoin, Rounds, SnapshotInProgress};
+use ostler_node::{AppendQueue, CoreSchedule, DataPaths, LostData, Recovered, Rejoin, SnapshotInProgress};
 use ostler_replication::{EntryKind, LogEntry, Nodes, Recovered as LogTail, Replicator, SnapshotOffer};
 use ostler_storage::{
     DataDir, HardState, Identity, IncomingSnapshot, Log, LogOptions, SimDisk, SnapshotInfo, SnapshotStore,
@@ -195,11 +195,11 @@ pub(crate) struct Process {
     pub(crate) workers: Vec<Worker>,
     pub(crate) messages: VecDeque<CoreMessage>,
     pub(crate) next_turn: NextTurn,
-    pub(crate) turns: CoreTurns,
+    pub(crate) turns: CoreSchedule,
     pub(crate) log: Log,
     pub(crate) store: SnapshotStore,
     /// Rounds that the core has handed over to be made durable.
-    pub(crate) rounds: Rounds,
+    pub(crate) rounds: AppendQueue,
     /// Set while the disk is writing the first round.
     pub(crate) is_writing: bool,
     /// Set once the disk has written a round since the start.
@@ -294,9 +294,9 @@ impl Server {
         let home = self.home();
         let member =
             |(&id, &node): (&u8, &u64)| (id.into(), Member { node: Some(NodeId(node)), spec: line(id) });
-        let mut state = ostler_node::founded(members.iter().map(member).collect(), 7, BOOTSTRAP_MS);
+        let mut state = ostler_node::initial_state(members.iter().map(member).collect(), 7, BOOTSTRAP_MS);
         let data_dir = home.open().map_err(|error| error.to_string())?;
-        ostler_node::write_founding(&data_dir, self.identity(), &mut state, home.log, 0)
+        ostler_node::write_initial_state(&data_dir, self.identity(), &mut state, home.log, 0)
             .map_err(|error| error.to_string())
     }
 
@@ -315,11 +315,11 @@ impl Server {
     }
 
     /// Returns the server's data paths.
-    pub(crate) fn home(&self) -> Home {
+    pub(crate) fn home(&self) -> DataPaths {
         // As in a real server, half a segment is reserved for entries that are in flight when the disk fills up.
         let log = LogOptions { segment_bytes: SEGMENT_BYTES, reserve_bytes: SEGMENT_BYTES / 2 };
         let data_log_dir = if self.has_log_dir { "/log" } else { "/data" };
-        Home {
+        DataPaths {
             disk: Arc::new(self.disk.clone()),
             data_dir: "/data".into(),
             data_log_dir: data_log_dir.into(),
@@ -329,7 +329,7 @@ impl Server {
 
     /// The files of its data directories.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
-        let Home { disk, data_dir, data_log_dir, .. } = self.home();
+        let DataPaths { disk, data_dir, data_log_dir, .. } = self.home();
         let mut directories = vec![data_dir, data_log_dir];
         directories.dedup();
         let below = directories.into_iter().map(|dir| dir.join(ostler_storage::SUBDIRECTORY));
@@ -407,10 +407,10 @@ impl Server {
             workers,
             messages: VecDeque::new(),
             next_turn: NextTurn::default(),
-            turns: CoreTurns::new(TICK_MS, now),
+            turns: CoreSchedule::new(TICK_MS, now),
             log,
             store,
-            rounds: Rounds::default(),
+            rounds: AppendQueue::default(),
             is_writing: false,
             has_written: false,
             unsynced: Vec::new(),
@@ -488,7 +488,7 @@ impl Server {
             // Small, because few simulated znodes have more children.
             children_at_once: 3,
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
-            draw_secret: Box::new(move || {
+            generate_secret: Box::new(move || {
                 let (high, low) = (u128::from(secrets.number()), u128::from(secrets.number()));
                 (high << 64 | low).to_be_bytes()
             }),

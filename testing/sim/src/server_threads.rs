@@ -3,8 +3,10 @@
 use std::cell::RefCell;
 use std::path::Path;
 
-use ostler_engine::{ConnId, ConnectionEnd, CoreEffect, CoreError, Effect, News, PEER_VERSION, Persist};
-use ostler_node::{CoreTurns, Durable};
+use ostler_engine::{
+    ConnId, ConnectionEnd, CoreEffect, CoreError, CoreNotice, Effect, PEER_VERSION, Persist,
+};
+use ostler_node::{CoreSchedule, DurableRounds};
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
 use ostler_types::{NodeId, SessionId};
 
@@ -55,7 +57,7 @@ impl World {
         self.promises.lease.turn(server, now, at);
         // The thread that produces an event may run the core inline.
         let is_inline = !process.messages.is_empty() && self.random.chance(INLINE_PERCENT);
-        let first = CoreTurns::events(is_inline).min(process.messages.len());
+        let first = CoreSchedule::events(is_inline).min(process.messages.len());
         for message in process.messages.drain(..first).collect::<Vec<_>>() {
             if let Err(error) = self.handle_message(server, message, now) {
                 return self.core_stopped(server, &error);
@@ -67,9 +69,9 @@ impl World {
         let process = self.servers[server].process.as_mut().expect("the process is running");
         let is_tick = process.turns.tick(&mut process.core, is_inline, now);
         if is_tick {
-            process.core.judge_memory(is_short, now);
+            process.core.update_memory_shortage(is_short, now);
             process.gate.set_memory(!is_short && process.core.short_of_memory().is_none());
-            process.core.judge_disk(!process.gate.has_capacity(), now);
+            process.core.update_disk_space(!process.gate.has_capacity(), now);
             process.gate.set_quorum_full(process.core.full_voter_in_quorum().is_some());
         }
         if let Err(error) = self.advance_core(server, is_inline, now, wall_ms) {
@@ -131,10 +133,10 @@ impl World {
             CoreMessage::Frame { node, bytes } => core.frame(NodeId(node), bytes, now)?,
             CoreMessage::LinkUp { peer, node, link, not_member } => {
                 process.links.insert(node, (peer, link));
-                process.rejoin.is_here(id.into());
+                process.rejoin.peer_in_same_cluster(id.into());
                 core.link_up(NodeId(node), id.into(), PEER_VERSION, now);
                 if let Some(index) = not_member {
-                    core.told_not_member(index);
+                    core.handle_not_member(index);
                 }
             }
             CoreMessage::LinkDown { peer } => {
@@ -145,9 +147,10 @@ impl World {
                 }
             }
             CoreMessage::Gone { node } => core.link_down(NodeId(node), true, now),
-            CoreMessage::Unborn { server, node } => core.unborn(server.into(), NodeId(node), now),
+            CoreMessage::Unborn { server, node } => core.uninitialized_peer(server.into(), NodeId(node), now),
             CoreMessage::Elsewhere { server: other, cluster } => {
-                if let Some(why) = process.rejoin.is_elsewhere(other.into(), cluster, &core.status()) {
+                if let Some(why) = process.rejoin.peer_in_other_cluster(other.into(), cluster, &core.status())
+                {
                     self.discard_data(server, &why);
                 }
             }
@@ -194,14 +197,14 @@ impl World {
             }
             CoreEffect::FetchSnapshot { node: NodeId(node), offer } => self.fetch(server, node, offer),
             CoreEffect::Discard(_) => {}
-            CoreEffect::News(news) => self.news(server, news),
+            CoreEffect::Notice(news) => self.news(server, news),
         }
     }
 
-    fn news(&mut self, server: usize, news: News) {
+    fn news(&mut self, server: usize, news: CoreNotice) {
         self.note(format_args!("s{} {news:?}", server + 1));
         match news {
-            News::Leader { leader, .. } => {
+            CoreNotice::Leader { leader, .. } => {
                 self.outcome.leader_changes += 1;
                 match leader {
                     None => self.trigger(server, Trigger::Orphan),
@@ -210,39 +213,41 @@ impl World {
                 }
             }
             // The checkers read this from the log.
-            News::SessionEnded(_) => {}
-            News::Diverged { index, .. } => {
+            CoreNotice::SessionEnded(_) => {}
+            CoreNotice::Diverged { index, .. } => {
                 let verdict = self.check_discard(server, index);
                 self.check(verdict);
                 self.rare("diverged servers stopped");
                 self.discard_data(server, "its state differs from that of most servers");
             }
-            News::PeerDiverged { .. } if self.faults.divergence.is_some() => {}
-            News::PeerDiverged { .. } | News::BadFrame { .. } => {
+            CoreNotice::PeerDiverged { .. } if self.faults.divergence.is_some() => {}
+            CoreNotice::PeerDiverged { .. } | CoreNotice::BadFrame { .. } => {
                 self.fail(format!("server {}: {news:?}", server + 1));
             }
-            News::Installed { .. } => {
+            CoreNotice::Installed { .. } => {
                 self.outcome.installs += 1;
                 self.sessions_before_install(server);
                 self.membership_changed(server);
             }
-            News::Nodes(_) => {
+            CoreNotice::Nodes(_) => {
                 self.promises.expiry.reports_may_end(self.now);
                 self.membership_changed(server);
                 self.trigger(server, Trigger::Members);
             }
-            News::Removed if self.changes_members() => {
+            CoreNotice::Removed if self.changes_members() => {
                 let process = self.servers[server].process.as_ref().expect("the process is running");
                 if let Some(why) = process.rejoin.removed() {
                     self.discard_data(server, &why);
                 }
             }
-            News::Removed => self.fail(format!("server {} wrongly considers itself removed", server + 1)),
-            News::Stalled(_) => self.rare("stalls credited"),
-            News::ExpiryAlarm(_) => self.rare("alarms of mass expiry"),
-            News::ClockAlarm(_) => self.rare("clock alarms"),
-            News::DiskStuck { .. } => self.rare("stuck disks of leaders"),
-            News::Fetching { .. } => self.rare("snapshot fetches"),
+            CoreNotice::Removed => {
+                self.fail(format!("server {} wrongly considers itself removed", server + 1))
+            }
+            CoreNotice::Stalled(_) => self.rare("stalls credited"),
+            CoreNotice::ExpiryAlarm(_) => self.rare("alarms of mass expiry"),
+            CoreNotice::ClockAlarm(_) => self.rare("clock alarms"),
+            CoreNotice::DiskStalled { .. } => self.rare("stuck disks of leaders"),
+            CoreNotice::Fetching { .. } => self.rare("snapshot fetches"),
         }
     }
 
@@ -362,11 +367,11 @@ impl World {
     fn run_log(&mut self, server: usize) {
         let Server { incarnation, slow_disk: slow, stalled_until, .. } = self.servers[server];
         let process = self.servers[server].process.as_mut().expect("the process is running");
-        if process.is_writing || process.rounds.are_written() {
+        if process.is_writing || process.rounds.is_drained() {
             return;
         }
         process.is_writing = true;
-        let needs_sync = process.rounds.gather().iter().any(|batch| batch.must_sync);
+        let needs_sync = process.rounds.next_batches().iter().any(|batch| batch.must_sync);
         let usual = self.options.scenario.sync_us();
         let mut delay = if needs_sync { self.random.between(200, 3_000) + usual } else { 50 };
         if slow.0 > self.now {
@@ -384,10 +389,10 @@ impl World {
         let Server { disk, process, .. } = &mut self.servers[server];
         let process = process.as_mut().expect("the process is running");
         let votes: Vec<HardState> =
-            process.rounds.gather().iter().filter_map(|batch| batch.hard_state).collect();
+            process.rounds.next_batches().iter().filter_map(|batch| batch.hard_state).collect();
         // The first round after a start, and a round that continues from a snapshot.
         let is_special = !std::mem::replace(&mut process.has_written, true)
-            || process.rounds.gather().iter().any(|batch| batch.log_start.is_some());
+            || process.rounds.next_batches().iter().any(|batch| batch.log_start.is_some());
         let durable = match process.rounds.write(&mut process.log) {
             Ok(durable) => durable.expect("there was something to do"),
             // The log of a dead process returns this error too.
@@ -418,10 +423,10 @@ impl World {
     }
 
     /// Notifies the core and the other servers that rounds are durable. The process may crash in between.
-    fn notify_durable(&mut self, server: usize, durable: Durable) {
+    fn notify_durable(&mut self, server: usize, durable: DurableRounds) {
         let incarnation = self.servers[server].incarnation;
         let world = RefCell::new(self);
-        durable.tell(
+        durable.notify(
             |number| {
                 let mut world = world.borrow_mut();
                 world.check_disk(server, number);

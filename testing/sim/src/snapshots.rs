@@ -1,7 +1,7 @@
 //! The snapshot thread of a server. It writes snapshots slice by slice while writes continue, and downloads other
 //! servers' snapshots piece by piece.
 
-use ostler_node::{DataError, SnapshotInProgress, SnapshotRequest, Written, ticket_from};
+use ostler_node::{DataError, SnapshotInProgress, SnapshotRequest, SnapshotWriteProgress, ticket_from};
 use ostler_replication::{Nodes, SnapshotOffer};
 use ostler_types::{LogIndex, Term};
 
@@ -58,11 +58,11 @@ impl World {
             _ => (SLICE_SLOTS, 300),
         };
         match writing.snapshot.write(&process.store, &process.state, slots) {
-            Ok(Written::More) => {
+            Ok(SnapshotWriteProgress::More) => {
                 process.writing = Some(writing);
                 self.at(pause, Event::SnapshotStep { server, incarnation });
             }
-            Ok(Written::Whole(offer)) => {
+            Ok(SnapshotWriteProgress::Complete(offer)) => {
                 if writing.slow_slices.is_some() {
                     let result = self.check_snapshot(server, offer.index, writing.digest);
                     self.check(result);
@@ -70,7 +70,7 @@ impl World {
                 self.snapshot_written(server, offer);
             }
             // Another snapshot has replaced the state.
-            Ok(Written::GivenUp) => self.send_to_core(server, CoreMessage::SnapshotFailed),
+            Ok(SnapshotWriteProgress::Aborted) => self.send_to_core(server, CoreMessage::SnapshotFailed),
             Err(error) => self.snapshot_failed(server, &error.to_string()),
         }
     }
@@ -106,7 +106,7 @@ impl World {
     fn snapshot_written(&mut self, server: usize, offer: SnapshotOffer) {
         let process = self.servers[server].process.as_mut().expect("the process is running");
         // A snapshot that cannot be removed now is removed with the next one.
-        if let Ok(Some(up_to)) = process.store.log_may_go_up_to(RETAIN) {
+        if let Ok(Some(up_to)) = process.store.log_purge_limit(RETAIN) {
             let _ = process.log.purge(up_to);
         }
         let _ = process.store.purge(RETAIN);

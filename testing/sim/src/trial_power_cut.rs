@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use ostler_node::{Home, Start};
+use ostler_node::{DataPaths, StartupState};
 use ostler_storage::{Origin, SnapshotStore};
 
 use crate::Random;
@@ -36,7 +36,7 @@ impl World {
         let machine = &self.servers[server];
         let copy = machine.disk.fork();
         copy.power_cut(random.number());
-        let home = Home { disk: Arc::new(copy.clone()), ..machine.home() };
+        let home = DataPaths { disk: Arc::new(copy.clone()), ..machine.home() };
         let mut failure = "a power cut";
         if random.chance(30)
             && let Some(newest) = dispensable(&home, machine.installed)
@@ -45,13 +45,13 @@ impl World {
             failure = "a power cut that destroys its newest snapshot";
         }
         let why = match home.start(&mut SimStartup { home: &home, random, at: self.now }) {
-            Ok(Start::Data(data)) => {
+            Ok(StartupState::Data(data)) => {
                 let tail = &data.log_tail;
                 let log: Mirror = tail.entries.iter().map(known).collect();
                 self.promises.votes.are_kept(machine.node, tail.hard_state.term, tail.hard_state.vote.0)?;
                 return self.promises.durable.are_kept(machine.node, tail.snapshot.0, &log);
             }
-            Ok(Start::Unborn(unborn)) => format!("{:?}", unborn.past),
+            Ok(StartupState::Uninitialized(unborn)) => format!("{:?}", unborn.prior_data),
             Err(error) => error.to_string(),
         };
         violation!(Durable, "server {} could not use its data after {failure}: {why}", server + 1)
@@ -60,7 +60,7 @@ impl World {
 
 /// Returns the newest snapshot, if the previous one and the log can replace it. A server may have rewritten the
 /// `installed` one.
-fn dispensable(home: &Home, installed: Option<u64>) -> Option<std::path::PathBuf> {
+fn dispensable(home: &DataPaths, installed: Option<u64>) -> Option<std::path::PathBuf> {
     let directory = home.data_dir.join(ostler_storage::SUBDIRECTORY);
     let all = SnapshotStore::open(home.disk.clone(), &directory).ok()?.list().ok()?;
     match &all[..] {

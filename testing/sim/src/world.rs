@@ -294,7 +294,7 @@ impl World {
     /// Adds the counters of a core that stops.
     pub(crate) fn rare_of(&mut self, status: &CoreStatus) {
         for (what, count) in [
-            ("pending commands passed on again", status.passed_on_again),
+            ("pending commands passed on again", status.forwarded_again),
             ("milliseconds of stalls credited", status.stalled_ms),
         ] {
             *self.outcome.rare.entry(what).or_default() += count;

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ostler_engine::PathFacts;
+use ostler_engine::PathStats;
 
 /// Limit on the number of busiest paths, and separately on the number of slowest paths.
 const MAX_PATHS: usize = 100;
 
 /// Formats the response to `path`: a header, then one tab-separated line per path, busiest first. `all` may contain a
 /// path more than once.
-pub fn path(all: impl IntoIterator<Item = PathFacts>) -> String {
+pub fn path(all: impl IntoIterator<Item = PathStats>) -> String {
     let mut paths = sum(all);
     // Break ties by path, so that the output is stable.
     paths.sort_by(|a, b| b.latency_max_ms.cmp(&a.latency_max_ms).then_with(|| a.path.cmp(&b.path)));
@@ -20,7 +20,7 @@ pub fn path(all: impl IntoIterator<Item = PathFacts>) -> String {
     paths.append(&mut rest);
     paths.sort_by(busier);
     let mut out = "reads_per_s\twrites_per_s\tavg_latency_ms\tmax_latency_ms\tpath\n".to_owned();
-    for PathFacts { path, reads_per_s, writes_per_s, latency_avg_ms, latency_max_ms } in paths {
+    for PathStats { path, reads_per_s, writes_per_s, latency_avg_ms, latency_max_ms } in paths {
         let _ = writeln!(
             out,
             "{reads_per_s:.1}\t{writes_per_s:.1}\t{latency_avg_ms:.1}\t{latency_max_ms}\t{path}"
@@ -30,8 +30,8 @@ pub fn path(all: impl IntoIterator<Item = PathFacts>) -> String {
 }
 
 /// Merges the statistics of equal paths. The result is sorted by path.
-pub(crate) fn sum(all: impl IntoIterator<Item = PathFacts>) -> Vec<PathFacts> {
-    let mut sums: BTreeMap<String, PathFacts> = BTreeMap::new();
+pub(crate) fn sum(all: impl IntoIterator<Item = PathStats>) -> Vec<PathStats> {
+    let mut sums: BTreeMap<String, PathStats> = BTreeMap::new();
     for facts in all {
         match sums.get_mut(&facts.path) {
             Some(sum) => add(sum, &facts),
@@ -41,16 +41,16 @@ pub(crate) fn sum(all: impl IntoIterator<Item = PathFacts>) -> Vec<PathFacts> {
     sums.into_values().collect()
 }
 
-fn busier(a: &PathFacts, b: &PathFacts) -> std::cmp::Ordering {
+fn busier(a: &PathStats, b: &PathStats) -> std::cmp::Ordering {
     rate(b).total_cmp(&rate(a)).then_with(|| a.path.cmp(&b.path))
 }
 
 /// Requests per second.
-pub(crate) fn rate(facts: &PathFacts) -> f64 {
+pub(crate) fn rate(facts: &PathStats) -> f64 {
     facts.reads_per_s + facts.writes_per_s
 }
 
-fn add(sum: &mut PathFacts, more: &PathFacts) {
+fn add(sum: &mut PathStats, more: &PathStats) {
     let (before, new) = (rate(sum), rate(more));
     if before + new > 0.0 {
         sum.latency_avg_ms = (sum.latency_avg_ms * before + more.latency_avg_ms * new) / (before + new);
@@ -64,8 +64,8 @@ fn add(sum: &mut PathFacts, more: &PathFacts) {
 mod tests {
     use super::*;
 
-    fn facts(path: &str, reads_per_s: f64, latency_max_ms: u64) -> PathFacts {
-        PathFacts { path: path.into(), reads_per_s, writes_per_s: 1.0, latency_avg_ms: 2.0, latency_max_ms }
+    fn facts(path: &str, reads_per_s: f64, latency_max_ms: u64) -> PathStats {
+        PathStats { path: path.into(), reads_per_s, writes_per_s: 1.0, latency_avg_ms: 2.0, latency_max_ms }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use ostler_diagnosis::health::{GROWTH_REFUSED, Notes, WRITES_REFUSED};
 use ostler_engine::ProposalSizes;
 use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_runtime::stats::Mode;
-use ostler_storage::Obstacle;
+use ostler_storage::WriteFailureKind;
 use ostler_types::{ServerId, Zxid};
 
 use super::connections::{ConnectionReport, Detail, write_connection};
@@ -47,7 +47,7 @@ pub struct ServerReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// Writes are refused: the log cannot grow.
-    Log(Obstacle),
+    Log(WriteFailureKind),
     /// Writes are refused: the log of another server cannot grow, and there is no quorum without that server.
     LogElsewhere(ServerId),
     /// Creates are refused: this server is low on memory.
@@ -55,7 +55,7 @@ pub enum Trouble {
     /// Creates are refused: another server is low on memory.
     MemoryElsewhere(ServerId),
     /// Snapshots are failing, so the log grows without bound.
-    Snapshots(Obstacle),
+    Snapshots(WriteFailureKind),
 }
 
 impl fmt::Display for Trouble {
@@ -72,7 +72,7 @@ impl fmt::Display for Trouble {
             Trouble::Memory(room) => write!(
                 f,
                 "{GROWTH_REFUSED}: {room} of memory are in use; delete znodes, or raise {}",
-                room.whose
+                room.source
             ),
             Trouble::MemoryElsewhere(server) => write!(
                 f,
@@ -204,14 +204,14 @@ pub(super) mod tests {
     #[test]
     fn problems_are_appended_as_the_last_lines() {
         let trouble = |trouble: Trouble| Some(trouble.to_string());
-        let notes = Notes { trouble: trouble(Trouble::Log(Obstacle::Full)), ..Notes::default() };
+        let notes = Notes { trouble: trouble(Trouble::Log(WriteFailureKind::Full)), ..Notes::default() };
         let expected = "Trouble: writes are refused: the disk of dataLogDir is full; free some space\n";
         assert!(srvr(&ServerReport { notes, ..report() }).ends_with(&format!("{STATISTICS}{expected}")));
-        let room = MemoryUsage { limit: 64 << 20, used: 57 << 20, whose: LimitSource::Container };
+        let room = MemoryUsage { limit: 64 << 20, used: 57 << 20, source: LimitSource::Container };
         let memory = trouble(Trouble::Memory(room)).unwrap();
         let expected = "creates are refused: 57 of 64 MiB of memory are in use; delete znodes, or raise the limit of the container";
         assert_eq!(memory, expected);
-        let snapshots = trouble(Trouble::Snapshots(Obstacle::Forbidden)).unwrap();
+        let snapshots = trouble(Trouble::Snapshots(WriteFailureKind::Forbidden)).unwrap();
         assert!(snapshots.starts_with("snapshots fail: permission denied for dataDir; "), "{snapshots}");
     }
 

@@ -80,7 +80,8 @@ mod tests {
         let file = JaasFile::parse(file, &|_| None).unwrap();
         let mechanism =
             Mechanism::of_server(file.section("Server").unwrap(), &ServerSettings::default()).unwrap();
-        let sasl = SaslSettings { mechanism, super_users: vec!["bob".to_owned()], keeps_failed: false };
+        let sasl =
+            SaslSettings { mechanism, super_users: vec!["bob".to_owned()], allows_failed_clients: false };
         let settings = AuthSettings { sasl: Some(sasl), ..AuthSettings::default() };
         let authenticator =
             Authenticator { settings, is_behind_proxy: false, login_throttle: LoginThrottle::default() };

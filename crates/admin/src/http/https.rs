@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use ostler_config::{AdminTls, ClientTls};
-use ostler_platform::tls::{CertificateEnds, FIRST_BYTE, tell};
+use ostler_platform::tls::{CertificateExpiry, FIRST_BYTE, log_loaded};
 use ostler_runtime::client_io::tls::identities_of;
 use ostler_tls::rustls::ServerConfig;
 use ostler_tls::rustls::pki_types::CertificateDer;
@@ -32,7 +32,7 @@ pub struct Https {
     super_user: Option<String>,
     /// `None` if the client ports do not request certificates.
     clients: Option<ClientCheck>,
-    ends: Arc<CertificateEnds>,
+    ends: Arc<CertificateExpiry>,
 }
 
 /// The certificate validation of the client ports. The HTTPS handshake itself uses a different trust store,
@@ -70,11 +70,11 @@ impl Https {
     pub fn load(
         config: &AdminTls,
         clients: Option<&ClientTls>,
-        ends: Arc<CertificateEnds>,
+        ends: Arc<CertificateExpiry>,
     ) -> Result<Https, TlsError> {
         let (loaded, reloader) = Reloader::server(config.settings.clone())?;
-        tell(&loaded, "HTTPS for operators");
-        ends.shows(SHOWN_TO, &loaded);
+        log_loaded(&loaded, "HTTPS for operators");
+        ends.track(SHOWN_TO, &loaded);
         Ok(Https {
             current: Mutex::new(loaded.config),
             reloader: Mutex::new(reloader),
@@ -101,8 +101,8 @@ impl Https {
     fn reload(&self) {
         match self.reloader.lock().check() {
             Some(Ok(loaded)) => {
-                tell(&loaded, "new HTTPS connections use the new key and trust stores");
-                self.ends.shows(SHOWN_TO, &loaded);
+                log_loaded(&loaded, "new HTTPS connections use the new key and trust stores");
+                self.ends.track(SHOWN_TO, &loaded);
                 *self.current.lock() = loaded.config;
             }
             Some(Err(error)) => {

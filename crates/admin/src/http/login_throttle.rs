@@ -63,7 +63,7 @@ impl LoginThrottle {
     /// Records a failed login from this address.
     pub(crate) fn failed(&self, address: IpAddr, now: Instant, reason: impl Display) {
         if let Some(audit) = &self.audit {
-            audit.record(AuditEntry::of_stranger(address, format_args!("over HTTP: {reason}")));
+            audit.record(AuditEntry::sessionless_login(address, format_args!("over HTTP: {reason}")));
         }
         let mut failures = self.failures.lock();
         let address = network(address);

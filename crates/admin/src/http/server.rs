@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_platform::side_task;
-use ostler_storage::Obstacle;
+use ostler_storage::WriteFailureKind;
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
@@ -118,7 +118,7 @@ async fn accept(listener: Arc<TcpListener>, port: Arc<Port>) {
             Ok(accepted) => accepted,
             Err(error) => {
                 if let Some(text) = log_rate_limit::due(Line::warning("cannot accept an HTTP connection")) {
-                    tracing::warn!(%error, "{text}; {}", Obstacle::of(&error).remedy());
+                    tracing::warn!(%error, "{text}; {}", WriteFailureKind::of(&error).remedy());
                 }
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;

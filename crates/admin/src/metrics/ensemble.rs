@@ -123,7 +123,7 @@ impl Metrics {
             Metric::counter(
                 "ostler_passed_on_again",
                 "Times that pending writes were forwarded again, to a new leader or over a new link",
-                status.passed_on_again,
+                status.forwarded_again,
             ),
             Metric::gauge(
                 "ostler_since_contact",

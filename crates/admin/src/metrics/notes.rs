@@ -25,13 +25,14 @@ const DISK_FULL_HORIZON: Duration = Duration::from_secs(7 * 86_400);
 impl Metrics {
     /// Returns the server's partial failures, most severe first.
     pub(crate) fn troubles(&self) -> impl Iterator<Item = Trouble> {
-        let Sources { gate, snapshots, .. } = &self.sources;
-        let memory = gate.memory();
-        let own = memory.room().filter(|_| memory.is_short()).map(Trouble::Memory);
+        let Sources { resources, snapshots, .. } = &self.sources;
+        let memory = resources.memory();
+        let own = memory.usage().filter(|_| memory.is_short()).map(Trouble::Memory);
         let all = [
-            gate.log_obstacle()
+            resources
+                .log_obstacle()
                 .map(Trouble::Log)
-                .or_else(|| gate.log_full_elsewhere().map(Trouble::LogElsewhere)),
+                .or_else(|| resources.log_full_elsewhere().map(Trouble::LogElsewhere)),
             own.or_else(|| memory.elsewhere().map(Trouble::MemoryElsewhere)),
             snapshots.obstacle().map(Trouble::Snapshots),
         ];
@@ -49,7 +50,7 @@ impl Metrics {
     }
 
     pub(crate) fn notes(&self) -> Notes {
-        let certificate = self.sources.certificates.seconds_left_if_few(SystemTime::now());
+        let certificate = self.sources.certificates.seconds_left_if_expiring(SystemTime::now());
         let set_aside =
             self.sources.set_aside.as_ref().filter(|aside| aside.age() < SET_ASIDE_WARNING_PERIOD);
         let set_aside = set_aside.map(|aside| {
@@ -59,7 +60,7 @@ impl Metrics {
                 aside.dir.display()
             )
         });
-        let backups = self.sources.backups.as_ref().and_then(|backups| backups.trouble());
+        let backups = self.sources.backups.as_ref().and_then(|backups| backups.lasting_failure());
         let warnings = certificate
             .map(certificate_note)
             .into_iter()
@@ -94,13 +95,13 @@ impl Metrics {
     }
 
     fn low_memory(&self) -> Option<String> {
-        let memory = self.sources.gate.memory();
-        let room = memory.room().filter(|_| memory.supply() == MemoryPressure::Low)?;
+        let memory = self.sources.resources.memory();
+        let room = memory.usage().filter(|_| memory.pressure() == MemoryPressure::Low)?;
         let threshold = room.limit.saturating_sub(room.reserve()) >> 20;
         Some(format!(
             "{room} of memory are in use, and creates will be refused at {threshold} MiB; delete znodes, or \
              raise {}",
-            room.whose
+            room.source
         ))
     }
 
@@ -121,7 +122,7 @@ impl Metrics {
         if !status.is_leader {
             return Vec::new();
         }
-        let expiring = status.expiry.is_alarm_up.then(|| about_to_expire(status.expiry.about_to_expire));
+        let expiring = status.expiry.is_alarm_raised.then(|| about_to_expire(status.expiry.about_to_expire));
         let gone = self.sources.recorder.expired_since(clock::wall_ms() - RECENT_MINUTES * 60_000);
         let gone = (gone >= MIN_LOST_SESSIONS).then(|| lost(gone, RECENT_MINUTES));
         expiring.into_iter().chain(gone).collect()

@@ -7,9 +7,11 @@ use std::time::{Duration, SystemTime};
 
 use ostler_datadir::lost_data::SetAside;
 use ostler_diagnosis::health::Notes;
-use ostler_engine::{CoreStatus, FrontendStats, Lease, Millis, Recorder, SharedState, Spread, Tally};
+use ostler_engine::{
+    CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Millis, Recorder, SharedState,
+};
 use ostler_platform::clock;
-use ostler_platform::tls::CertificateEnds;
+use ostler_platform::tls::CertificateExpiry;
 use ostler_runtime::audit::AuditStats;
 use ostler_runtime::backups::BackupStats;
 use ostler_runtime::client_io::tls::TlsStats;
@@ -29,11 +31,11 @@ use crate::four_letter::{ServerReport, Summary, VERSION};
 pub struct Sources {
     pub state: SharedState,
     pub frontends: Vec<Arc<FrontendStats>>,
-    pub gate: Arc<ResourceLimits>,
+    pub resources: Arc<ResourceLimits>,
     /// All zeros without TLS.
     pub tls: Arc<TlsStats>,
     /// Empty without TLS.
-    pub certificates: Arc<CertificateEnds>,
+    pub certificates: Arc<CertificateExpiry>,
     /// All zeros without an audit log.
     pub audit: Arc<AuditStats>,
     pub log: Arc<LogStats>,
@@ -110,10 +112,10 @@ impl Metrics {
 
     /// Resets the counters and summaries for `srst`. Startup metrics are kept.
     pub(crate) fn reset(&self) {
-        let Sources { frontends, gate, tls, log, snapshots, core, .. } = &self.sources;
+        let Sources { frontends, resources, tls, log, snapshots, core, .. } = &self.sources;
         frontends.iter().for_each(|stats| stats.reset());
         tls.reset();
-        gate.reset_counters();
+        resources.reset_counters();
         log.reset();
         snapshots.reset();
         core.reset();
@@ -137,7 +139,7 @@ impl Metrics {
         if self.sources.read_only_mode && status.applied.0 > 0 && lease.is_cut_off(self.started, now) {
             return Some(Mode::ReadOnly);
         }
-        if !status.serving || !lease.is_in_touch(now) {
+        if !status.serving || !lease.has_recent_contact(now) {
             return None;
         }
         let is_voter = status.membership.voters.contains(&status.node);
@@ -259,7 +261,7 @@ impl Metrics {
     }
 
     fn counters(&self) -> Vec<Metric> {
-        let Sources { gate, tls, snapshots, .. } = &self.sources;
+        let Sources { resources, tls, snapshots, .. } = &self.sources;
         let counts = self.sources.core.counts();
         let status = self.status();
         vec![
@@ -271,7 +273,7 @@ impl Metrics {
             Metric::counter(
                 "connection_rejected",
                 "Connections rejected by maxClientCnxns, maxCnxns and connection_throttle_tokens",
-                gate.rejected() + gate.throttled(),
+                resources.rejected() + resources.throttled(),
             ),
             Metric::counter(
                 "connection_drop_count",
@@ -306,7 +308,7 @@ impl Metrics {
             Metric::counter(
                 "looking_count",
                 "Times that this server started looking for a leader",
-                counts.looked,
+                counts.elections_started,
             ),
             Metric::counter(
                 "proposal_count",
@@ -351,8 +353,8 @@ impl Metrics {
     fn summaries(&self) -> Vec<Metric> {
         let Sources { log, snapshots, core, .. } = &self.sources;
         let now = clock::now();
-        let spread = |of: fn(&FrontendStats) -> &Tally| {
-            Spread::of(self.sources.frontends.iter().map(|stats| of(stats)), now).into()
+        let spread = |of: fn(&FrontendStats) -> &Histogram| {
+            HistogramSnapshot::of(self.sources.frontends.iter().map(|stats| of(stats)), now).into()
         };
         let told = |name, help, of| Metric { name, help, value: Value::Basic(spread(of)) };
         vec![
@@ -371,10 +373,10 @@ impl Metrics {
                 help: "Time from the proposal of a log entry until this server applies it, milliseconds",
                 value: Value::Advanced(core.propagation.distribution()),
             },
-            told("node_created_watch_count", "Watchers notified of a znode creation", |s| &s.told[0]),
-            told("node_deleted_watch_count", "Watchers notified of a znode deletion", |s| &s.told[1]),
-            told("node_changed_watch_count", "Watchers notified of a data change", |s| &s.told[2]),
-            told("node_children_watch_count", "Watchers notified of a child change", |s| &s.told[3]),
+            told("node_created_watch_count", "Watchers notified of a znode creation", |s| &s.notified[0]),
+            told("node_deleted_watch_count", "Watchers notified of a znode deletion", |s| &s.notified[1]),
+            told("node_changed_watch_count", "Watchers notified of a data change", |s| &s.notified[2]),
+            told("node_children_watch_count", "Watchers notified of a child change", |s| &s.notified[3]),
             Metric::basic("fsynctime", "Time to write and fsync the log, milliseconds", &log.fsync),
             Metric::basic("snapshottime", "Time to write a snapshot, milliseconds", &snapshots.time),
             Metric::basic(
@@ -392,7 +394,7 @@ impl Metrics {
     }
 
     fn ostler_metrics(&self) -> Vec<Metric> {
-        let Sources { state, gate, log, audit, certificates, space, core, .. } = &self.sources;
+        let Sources { state, resources, log, audit, certificates, space, core, .. } = &self.sources;
         let counts = core.counts();
         let ends = self.sources.frontends.iter().flat_map(|stats| stats.closed_by_reason());
         let mut closed: BTreeMap<&str, u64> = BTreeMap::new();
@@ -428,12 +430,12 @@ impl Metrics {
             Metric::counter(
                 "ostler_handshakes_throttled_total",
                 "Handshakes rejected by connection_throttle_tokens",
-                gate.throttled(),
+                resources.throttled(),
             ),
             Metric::gauge(
                 "ostler_log_has_room",
                 "1, or 0 while the log cannot grow and writes are refused",
-                u64::from(gate.has_room()),
+                u64::from(resources.has_log_space()),
             ),
             Metric::counter(
                 "ostler_side_task_panics_total",
@@ -459,7 +461,7 @@ impl Metrics {
             Metric::gauge(
                 "ostler_expiry_alarm",
                 "1 while a large share of all sessions is about to expire (ostler.sessionExpiryAlarmPercent)",
-                u64::from(expiry.is_alarm_up),
+                u64::from(expiry.is_alarm_raised),
             ),
             Metric {
                 name: "ostler_sessions_ended_total",
@@ -489,10 +491,10 @@ impl Metrics {
             Metric::gauge(
                 "ostler_memory_has_room",
                 "1, or 0 while any server is low on memory and creates are refused",
-                u64::from(gate.memory().growth_allowed()),
+                u64::from(resources.memory().growth_allowed()),
             ),
         ];
-        if let Some(MemoryUsage { limit, used, .. }) = gate.memory().room() {
+        if let Some(MemoryUsage { limit, used, .. }) = resources.memory().usage() {
             let limit_help =
                 "Memory limit of the server, set by its container, the machine or ostler.memoryLimit, bytes";
             let used_help = "Memory used towards the limit, excluding reclaimable page cache, bytes";
@@ -572,9 +574,9 @@ impl Metrics {
     }
 
     /// Returns the latency of all requests, in milliseconds.
-    pub(super) fn latency(&self) -> Spread {
+    pub(super) fn latency(&self) -> HistogramSnapshot {
         let stats = self.sources.frontends.iter();
-        Spread::of(stats.flat_map(|stats| [&stats.read_ms, &stats.write_ms]), clock::now())
+        HistogramSnapshot::of(stats.flat_map(|stats| [&stats.read_ms, &stats.write_ms]), clock::now())
     }
 
     pub(super) fn total(&self, of: impl Fn(&FrontendStats) -> u64) -> u64 {
@@ -606,7 +608,7 @@ pub(super) mod tests {
         let sources = Sources {
             state: Arc::new(parking_lot::RwLock::new(State::with_index_seed(1))),
             frontends: vec![Arc::default(), Arc::default()],
-            gate: Arc::new(ResourceLimits::new(&config.listen, None, 0)),
+            resources: Arc::new(ResourceLimits::new(&config.listen, None, 0)),
             tls: Arc::default(),
             audit: Arc::default(),
             certificates: Arc::default(),
@@ -662,13 +664,13 @@ pub(super) mod tests {
     fn srst_resets_only_counters_and_summaries() {
         let metrics = idle_metrics();
         metrics.serving();
-        let Sources { frontends, gate, log, snapshots, .. } = &metrics.sources;
+        let Sources { frontends, resources, log, snapshots, .. } = &metrics.sources;
         frontends[0].received.add(3);
-        frontends[1].write_ms.note(3, clock::now());
+        frontends[1].write_ms.record(3, clock::now());
         frontends[1].connections.add(3);
         log.fsync.record(std::time::Duration::from_secs(3));
         snapshots.time.record(std::time::Duration::from_secs(3));
-        assert!(!gate.set_log_room(ostler_storage::Space::Ok, None));
+        assert!(!resources.set_log_space(ostler_storage::Space::Ok, None));
         let value = |name| metrics.table().into_iter().find(|row| row.name == name).unwrap().value;
         let count = |name| match value(name) {
             Value::Basic(all) => all.count,

@@ -72,7 +72,7 @@ impl NewData {
             remove(&dir.join(WORK))?;
         }
         // The new data supersedes any earlier loss.
-        lost_data::forget(&self.dirs[self.dirs.len() - 1])?;
+        lost_data::clear(&self.dirs[self.dirs.len() - 1])?;
         Ok(identity)
     }
 

@@ -15,7 +15,7 @@ use ostler_config::{DataConfig, Overrides};
 use ostler_engine::SharedState;
 use ostler_node::{Recovered, SECRET_FILE};
 use ostler_replication::LogEntry;
-use ostler_storage::{DataDir, Identity, Remains, SUBDIRECTORY};
+use ostler_storage::{DataDir, Identity, SUBDIRECTORY, SalvagedData};
 use ostler_tree::{Member, State};
 use ostler_types::member::Role;
 use ostler_types::{NodeId, ServerId};
@@ -156,7 +156,9 @@ fn read(config: &DataConfig) -> Result<DirContents, RecoverError> {
 /// Reads the data before the corruption, if there is any.
 fn read_salvaged(config: &DataConfig, damage: String) -> Result<Option<DirContents>, RecoveryError> {
     let locked = recovery::open_beside_zookeeper(config)?;
-    let Some(Remains { identity, snapshot, entries, commit }) = locked.remains()? else { return Ok(None) };
+    let Some(SalvagedData { identity, snapshot, entries, commit }) = locked.salvage()? else {
+        return Ok(None);
+    };
     let state = match &snapshot {
         Some(info) => recovery::read_snapshot(info)?,
         None => State::with_index_seed(ostler_platform::random::random_id()),
@@ -224,7 +226,7 @@ impl Survivor {
             .into_iter()
             .collect()
         };
-        self.state.write().refound(members);
+        self.state.write().reset_membership(members);
         let digest = self.write(identity)?;
         let found = self.read_back(identity)?;
         if found != digest {
@@ -349,7 +351,7 @@ impl SwapDirs {
             sync(dir)?;
         }
         if let Some(data_dir) = self.dirs.last() {
-            lost_data::forget(data_dir).map_err(RecoveryError::from)?;
+            lost_data::clear(data_dir).map_err(RecoveryError::from)?;
         }
         // The marker in dataDir is removed last, because it signals an unfinished recovery.
         self.clear()?;

@@ -177,7 +177,7 @@ fn create_data_dir(
     let ephemerals = state.ephemeral_count();
     let ended_sessions = if options.keep_sessions { 0 } else { end_sessions(&mut state) };
     // Drop the old cluster's members.
-    state.refound(Default::default());
+    state.reset_membership(Default::default());
     let (zxid, znodes, sessions) = (state.last_zxid(), state.node_count() - 1, state.sessions().len());
     let ended_ephemerals = ephemerals - state.ephemeral_count();
     progress(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_types::{LogIndex, NodeId};
 
-use super::{Core, CoreEffect, News};
+use super::{Core, CoreEffect, CoreNotice};
 use crate::peer::PeerFrame;
 
 /// Number of indexes for which the leader keeps digests. At ten reports a second, a follower that lags by some seconds is still counted.
@@ -70,7 +70,7 @@ impl Core {
             if own == digest {
                 differing.remove(&node);
             } else if differing.insert(node) {
-                self.effects.push(CoreEffect::News(News::PeerDiverged { node, index }));
+                self.effects.push(CoreEffect::Notice(CoreNotice::PeerDiverged { node, index }));
             }
         }
         let Some(expected) = majority_digest(at_index, &self.membership.voters) else { return };
@@ -88,7 +88,7 @@ impl Core {
     pub(super) fn check_own_digest(&mut self, index: LogIndex, expected: u64) {
         let Some(ours) = self.replica.checkpoint(index).filter(|&ours| ours != expected) else { return };
         if !std::mem::replace(&mut self.status.diverged, true) {
-            self.effects.push(CoreEffect::News(News::Diverged { index, ours, expected }));
+            self.effects.push(CoreEffect::Notice(CoreNotice::Diverged { index, ours, expected }));
         }
     }
 }

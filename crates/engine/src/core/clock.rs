@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use ostler_tree::{Moment, State};
 use ostler_types::{NodeId, Term};
 
-use super::{Core, CoreEffect, News};
+use super::{Core, CoreEffect, CoreNotice};
 use crate::Millis;
-use crate::peer::{PeerFrame, TELLS_TIME};
+use crate::peer::{PeerFrame, TIME_REPORT_VERSION};
 
 /// Maximum normal skew between synchronised clocks, including message delay. The leader uses its own clock while it is
 /// within this distance of the majority's. If the clock steps back by less than this, log time holds still instead.
@@ -164,11 +164,12 @@ impl Core {
     /// Returns the timestamp for an entry proposed now, and raises the clock alarm if needed.
     pub(super) fn log_time(&mut self, now: Millis, wall_ms: i64) -> Moment {
         let (own, links) = (self.replicator.node_id(), &self.links);
-        let can_report =
-            |node| node == own || links.get(&node).is_some_and(|link| link.up && link.version >= TELLS_TIME);
+        let can_report = |node| {
+            node == own || links.get(&node).is_some_and(|link| link.up && link.version >= TIME_REPORT_VERSION)
+        };
         let (time, off_ms) = self.clock.choose_time(now, wall_ms, &self.membership.voters, can_report);
         if off_ms.saturating_abs() > MAX_SKEW_MS && !std::mem::replace(&mut self.clock.is_alarmed, true) {
-            self.effects.push(CoreEffect::News(News::ClockAlarm(off_ms)));
+            self.effects.push(CoreEffect::Notice(CoreNotice::ClockAlarm(off_ms)));
         }
         // The alarm ends only at half the difference, so that it is not repeated for a clock at the limit.
         self.clock.is_alarmed &= off_ms.saturating_abs() > MAX_SKEW_MS / 2;
@@ -181,7 +182,7 @@ impl Core {
     pub(super) fn stamped(&mut self, stamp: Moment, now: Millis) -> Option<i64> {
         let own = self.replicator.node_id();
         let can_read = |node: &NodeId| {
-            *node == own || self.links.get(node).is_some_and(|link| link.version >= TELLS_TIME)
+            *node == own || self.links.get(node).is_some_and(|link| link.version >= TIME_REPORT_VERSION)
         };
         let nodes = || self.membership.voters.iter().chain(&self.membership.learners);
         // A joining server is not a node yet, and may run an older release.
@@ -236,8 +237,9 @@ impl Core {
         self.clock.last_report = Some((self.known, now, ahead_ms));
         let mut listeners =
             self.known.0.map_or_else(|| self.membership.voters.clone(), |leader| vec![leader]);
-        listeners
-            .retain(|node| self.links.get(node).is_some_and(|link| link.up && link.version >= TELLS_TIME));
+        listeners.retain(|node| {
+            self.links.get(node).is_some_and(|link| link.up && link.version >= TIME_REPORT_VERSION)
+        });
         for node in listeners {
             self.send(node, &PeerFrame::Time { wall_ms }, false);
         }

@@ -25,7 +25,7 @@ pub(super) struct DiskSpace {
 impl Core {
     /// Records whether this server's log is out of space, and reports it to the other servers. Call on every tick.
     /// Returns the new draining state if it has changed.
-    pub fn judge_disk(&mut self, is_full: bool, now: Millis) -> Option<bool> {
+    pub fn update_disk_space(&mut self, is_full: bool, now: Millis) -> Option<bool> {
         if self.disk_space.shortage.should_report(is_full, now) {
             let up = self.links.iter().filter(|(_, link)| link.up && link.version >= DISK_REPORT_VERSION);
             for node in up.map(|(&node, _)| node).collect::<Vec<_>>() {

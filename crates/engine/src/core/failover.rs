@@ -25,7 +25,7 @@ pub(super) struct Campaigns {
 impl super::Core {
     /// Schedules this server's campaigns. The servers campaign one after another to avoid split votes.
     pub(super) fn leader_is_gone(&mut self, leader: NodeId, now: Millis) {
-        self.replicator.leader_is_gone();
+        self.replicator.leader_exited();
         let me = self.replicator.node_id();
         let mut voters = self.replicator.membership().voters;
         voters.retain(|&node| node != leader);
@@ -46,7 +46,7 @@ impl super::Core {
         self.replicator.receive(message)?;
         // If the leader was transferring leadership, its message has made this server a candidate instead.
         if is_late && self.replicator.leader() == Some(from) {
-            self.replicator.leader_is_gone();
+            self.replicator.leader_exited();
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use ostler_replication::{PeerMessage, SnapshotOffer};
 use ostler_tree::State;
 use ostler_types::{LogIndex, NodeId};
 
-use super::{Core, CoreEffect, CoreError, News};
+use super::{Core, CoreEffect, CoreError, CoreNotice};
 use crate::Millis;
 use crate::peer::PeerFrame;
 
@@ -53,7 +53,7 @@ impl Core {
                 }
             }
             _ => {
-                self.effects.push(CoreEffect::News(News::Fetching { node, index: offer.index }));
+                self.effects.push(CoreEffect::Notice(CoreNotice::Fetching { node, index: offer.index }));
                 self.effects.push(CoreEffect::FetchSnapshot { node, offer: offer.clone() });
                 self.install = Some(Install::Fetching { message: Box::new(message), offer });
             }
@@ -69,7 +69,7 @@ impl Core {
         match self.install.take() {
             Some(Install::Fetching { message, offer }) if offer.index == index => {
                 self.step_raft(*message)?;
-                if self.replicator.has_taken_snapshot(index) {
+                if self.replicator.has_accepted_snapshot(index) {
                     self.install = Some(Install::Restored { index, state, round: None });
                 } else {
                     // The leader was deposed meanwhile, or the log has passed the snapshot. The next leader's offer may
@@ -152,7 +152,7 @@ impl Core {
             self.clock.installed(&self.replica.state().read());
             self.status.diverged = false;
             self.effects.push(CoreEffect::Discard(Box::new(old)));
-            self.effects.push(CoreEffect::News(News::Installed { index }));
+            self.effects.push(CoreEffect::Notice(CoreNotice::Installed { index }));
         }
     }
 
@@ -172,7 +172,7 @@ impl Core {
 
     /// Requests a snapshot of everything applied so far. A snapshot that is already in progress does not satisfy the
     /// request.
-    pub fn ask_for_snapshot(&mut self) {
+    pub fn request_snapshot(&mut self) {
         self.is_snapshot_requested = true;
     }
 

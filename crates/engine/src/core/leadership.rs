@@ -10,7 +10,7 @@ use super::Core;
 use crate::Millis;
 use crate::command::membership_context;
 use crate::leader::Leader;
-use crate::peer::{CERTIFICATES_VERSION, KNOWS_LARGE_REMOVALS};
+use crate::peer::{CERTIFICATES_VERSION, LARGE_REMOVALS_VERSION};
 
 /// Maximum lag, in entries, at which a learner may be promoted to voter.
 const CAUGHT_UP_ENTRIES: u64 = 1_024;
@@ -54,7 +54,7 @@ impl Core {
         let own = self.replicator.node_id();
         let Nodes { voters, learners } = &self.membership;
         let level_of = |node: &NodeId| match self.links.get(node).map(|link| link.version) {
-            Some(KNOWS_LARGE_REMOVALS..) => Settings::LARGE_REMOVALS,
+            Some(LARGE_REMOVALS_VERSION..) => Settings::LARGE_REMOVALS,
             Some(CERTIFICATES_VERSION..) => Settings::CERTIFICATES,
             _ => 1,
         };
@@ -138,10 +138,10 @@ impl Core {
         let Some(leader) = &mut self.leader else { return };
         leader.tick(&state, may_propose, now, time);
         if let Some(gap_ms) = leader.expiry.take_long_stall() {
-            self.effects.push(super::CoreEffect::News(super::News::Stalled(gap_ms)));
+            self.effects.push(super::CoreEffect::Notice(super::CoreNotice::Stalled(gap_ms)));
         }
         if let Some(alarm) = leader.expiry.take_alarm(now) {
-            self.effects.push(super::CoreEffect::News(super::News::ExpiryAlarm(alarm)));
+            self.effects.push(super::CoreEffect::Notice(super::CoreNotice::ExpiryAlarm(alarm)));
         }
         leader.collect_own(&mut self.batch);
         self.change_membership(now);
@@ -163,7 +163,7 @@ impl Core {
         // As in ZooKeeper: a change is refused before it begins if half of its voters are not connected.
         let is_new_change = begun.is_some() && begun != self.reconfiguring.accepted;
         let has_quorum =
-            !is_new_change || members.has_wanted_quorum(|slot| self.is_reachable(members, slot, now));
+            !is_new_change || members.has_target_quorum(|slot| self.is_reachable(members, slot, now));
         drop(state);
         self.reconfiguring.is_in_progress = begun.is_some() || step != NextStep::Idle;
         if is_new_change && !has_quorum {

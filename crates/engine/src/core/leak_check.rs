@@ -7,7 +7,7 @@ impl Core {
     /// result becomes empty shortly after clients go idle.
     ///
     /// The destructuring is exhaustive, so that a new queue cannot be overlooked.
-    pub fn leftovers(&self) -> Vec<(&'static str, usize)> {
+    pub fn leak_check(&self) -> Vec<(&'static str, usize)> {
         let Core {
             settings: _,
             // The log in memory has a limit of its own.
@@ -62,6 +62,6 @@ impl Core {
             ("frontends to be woken", woken.len()),
             ("effects", effects.len()),
         ];
-        own.into_iter().chain(replica.leftovers()).filter(|&(_, count)| count > 0).collect()
+        own.into_iter().chain(replica.leak_check()).filter(|&(_, count)| count > 0).collect()
     }
 }

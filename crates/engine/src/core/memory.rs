@@ -57,7 +57,7 @@ impl Shortage {
 impl Core {
     /// Records whether this server lacks memory for a larger tree, and reports it to the other servers. Call on every
     /// tick.
-    pub fn judge_memory(&mut self, is_short: bool, now: Millis) {
+    pub fn update_memory_shortage(&mut self, is_short: bool, now: Millis) {
         if self.shortage.should_report(is_short, now) {
             let up = self.links.iter().filter(|(_, link)| link.up && link.version >= MEMORY_REPORT_VERSION);
             for node in up.map(|(&node, _)| node).collect::<Vec<_>>() {

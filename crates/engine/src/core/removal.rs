@@ -3,12 +3,12 @@
 
 use ostler_types::LogIndex;
 
-use super::{Core, CoreEffect, News};
+use super::{Core, CoreEffect, CoreNotice};
 
 impl Core {
     /// Handles a notice that this server is not a member, from a server that has applied up to `index`. The notice is
     /// ignored unless `index` is beyond the local applied index, because this server may have been added since.
-    pub fn told_not_member(&mut self, index: LogIndex) {
+    pub fn handle_not_member(&mut self, index: LogIndex) {
         // A removed server keeps sending reports, and receives this notice each time.
         if index > self.applied && self.is_node() && !self.status.removed {
             self.leave_ensemble();
@@ -39,7 +39,7 @@ impl Core {
     fn leave_ensemble(&mut self) {
         if !self.status.removed {
             self.status.removed = true;
-            self.effects.push(CoreEffect::News(News::Removed));
+            self.effects.push(CoreEffect::Notice(CoreNotice::Removed));
         }
         // The clients must find another server.
         self.lease.end();

@@ -298,7 +298,7 @@ impl Core {
         else {
             return;
         };
-        self.replicator.answered(tick);
+        self.replicator.record_round_trip(tick);
         if let Some(leader) = &mut self.leader {
             leader.expiry.confirmed(started);
         }
@@ -313,7 +313,7 @@ impl Core {
         if let Some(sent) = self.contact.acknowledged(number, commit) {
             // This was two round trips: from here to the leader, and from the leader to a majority.
             let now = self.replicator.ticks();
-            self.replicator.answered(now - (now - sent) / 2);
+            self.replicator.record_round_trip(now - (now - sent) / 2);
         }
     }
 

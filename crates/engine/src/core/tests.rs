@@ -27,7 +27,7 @@ use ostler_types::{
     ErrorCode, Generation, LogIndex, NodeId, Sequence, ServerId, SessionId, Slot, Term, WriteId,
 };
 
-use super::{APPLY_BUDGET_SLICES, Core, CoreEffect, CoreSettings, News};
+use super::{APPLY_BUDGET_SLICES, Core, CoreEffect, CoreNotice, CoreSettings};
 use crate::cleaner::CleanerSettings;
 use crate::command::CommandBuffer;
 use crate::expiry::ExpirySettings;
@@ -48,7 +48,7 @@ struct World {
     muted: BTreeSet<u64>,
     /// The frames sent, with sender and receiver.
     sent: Vec<(u64, u64, PeerFrame)>,
-    news: Vec<(u64, News)>,
+    news: Vec<(u64, CoreNotice)>,
     dead: BTreeSet<u64>,
     /// Nodes whose disks are stalled.
     stuck: BTreeSet<u64>,
@@ -76,7 +76,7 @@ fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<I
             ((node as u8).into(), Member { node: Some(NodeId(node)), spec })
         })
         .collect();
-    let state = Arc::new(parking_lot::RwLock::new(State::founded(
+    let state = Arc::new(parking_lot::RwLock::new(State::bootstrapped(
         7,
         members,
         ids.iter().copied().map(NodeId).collect(),
@@ -154,7 +154,7 @@ impl World {
                 let now = self.now;
                 let ahead = self.ahead.get(&node).copied().unwrap_or(0);
                 let slices = if self.behind.contains(&node) { 0 } else { APPLY_BUDGET_SLICES };
-                self.core(node).advance_briefly(now, now as i64 + ahead, slices).unwrap();
+                self.core(node).advance_bounded(now, now as i64 + ahead, slices).unwrap();
                 for effect in self.core(node).take_effects() {
                     is_busy = true;
                     match effect {
@@ -166,7 +166,7 @@ impl World {
                                 self.deliver(node, to.0, frame);
                             }
                         }
-                        CoreEffect::News(news) => self.news.push((node, news)),
+                        CoreEffect::Notice(news) => self.news.push((node, news)),
                         CoreEffect::WriteSnapshot { .. } => self.snapshots += 1,
                         CoreEffect::Discard(state) => self.discarded.push(state.applied_index().0),
                         CoreEffect::FetchSnapshot { .. } | CoreEffect::Wake(_) => {}
@@ -325,7 +325,7 @@ fn every_follower_campaigns_after_the_leader_exits() {
         // The other follower schedules no campaign, so it cannot become the candidate.
         let now = world.now;
         world.core(lagging).link_down(NodeId(1), true, now);
-        world.core(5 - lagging).replicator.leader_is_gone();
+        world.core(5 - lagging).replicator.leader_exited();
         world.settle();
         // Less than the shortest election timeout.
         for _ in 0..12 {
@@ -353,7 +353,7 @@ fn a_candidate_that_was_too_early_campaigns_again() {
             world.now += 10;
         }
         assert_eq!(world.core(early).known.0, None);
-        world.core(5 - early).replicator.leader_is_gone();
+        world.core(5 - early).replicator.leader_exited();
         for _ in 0..12 {
             world.settle();
             world.now += 10;
@@ -368,7 +368,7 @@ fn a_new_disk_replaces_an_absent_one_and_votes_only_after_catching_up() {
     world.dead.extend([3, 4]);
     let now = world.now;
     world.core(1).link_down(NodeId(3), true, now);
-    world.core(1).unborn(3.into(), NodeId(4), now);
+    world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     world.pass(1_000);
     assert_eq!(
         world.core(1).membership.voters,
@@ -377,7 +377,7 @@ fn a_new_disk_replaces_an_absent_one_and_votes_only_after_catching_up() {
     );
     world.pass(5_000);
     let now = world.now;
-    world.core(1).unborn(3.into(), NodeId(4), now);
+    world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     world.settle();
     world.pass(300);
     let expected = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![NodeId(4)] };
@@ -409,12 +409,12 @@ fn a_snapshot_that_could_not_be_written_is_not_begun_again_at_once() {
 #[test]
 fn a_snapshot_request_is_served_by_a_later_snapshot() {
     let mut world = World::led_by_first(1);
-    world.core(1).ask_for_snapshot();
+    world.core(1).request_snapshot();
     world.settle();
     assert_eq!(world.snapshots, 1);
     // The snapshot does not hold entries that are applied from now on.
-    world.core(1).ask_for_snapshot();
-    world.core(1).ask_for_snapshot();
+    world.core(1).request_snapshot();
+    world.core(1).request_snapshot();
     world.settle();
     assert_eq!(world.snapshots, 1);
     let offer = SnapshotOffer {
@@ -460,7 +460,7 @@ fn the_reconfig_timeout_restarts_each_time_a_server_is_missing() {
     world.core(1).link_down(NodeId(3), true, now);
     world.pass(6_000);
     let now = world.now;
-    world.core(1).unborn(3.into(), NodeId(4), now);
+    world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     world.pass(1_000);
     // The new disk connects late, and takes long to catch up.
     let now = world.now;
@@ -481,7 +481,7 @@ fn an_empty_disk_does_not_stand_for_the_voter_it_replaces() {
     world.dead.extend([3, 4]);
     let now = world.now;
     world.core(1).link_down(NodeId(3), true, now);
-    world.core(1).unborn(3.into(), NodeId(4), now);
+    world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     let members = world.core(1).replica.state().read().membership().clone();
     let there = [1, 2, 3].map(|server| world.core(1).is_reachable(&members, Slot(server), now));
     assert_eq!(there, [true, true, false]);
@@ -505,7 +505,7 @@ fn an_unauthenticated_peer_counts_as_reachable_but_replaces_no_disk() {
     assert!(!world.core(1).is_reachable(&members, Slot(3), now));
     for _ in 0..8 {
         let now = world.now;
-        world.core(1).stranger(3.into(), now);
+        world.core(1).unauthenticated_peer(3.into(), now);
         assert!(world.core(1).is_reachable(&members, Slot(3), now));
         world.pass(1_000);
     }
@@ -525,7 +525,9 @@ fn a_leader_whose_disk_has_stopped_hands_over() {
     }
     assert!(world.sessions(2) < 5);
     world.pass(3_000);
-    assert!(world.news.iter().any(|(node, news)| *node == 1 && matches!(news, News::DiskStuck { .. })));
+    assert!(
+        world.news.iter().any(|(node, news)| *node == 1 && matches!(news, CoreNotice::DiskStalled { .. }))
+    );
     assert_ne!(world.core(2).known.0, Some(NodeId(1)));
     assert_eq!((world.sessions(2), world.sessions(3)), (5, 5));
 }
@@ -544,7 +546,7 @@ fn a_leader_whose_state_differs_from_both_followers_stops_serving() {
     leader.compare(NodeId(3), index, !ours);
     assert!(!leader.is_serving());
     world.settle();
-    assert!(world.news.contains(&(1, News::Diverged { index, ours, expected: !ours })));
+    assert!(world.news.contains(&(1, CoreNotice::Diverged { index, ours, expected: !ours })));
 }
 
 #[test]
@@ -570,7 +572,7 @@ fn a_dropped_report_is_sent_again() {
 fn a_server_that_does_not_lead_is_not_asked_twice_in_a_term() {
     let mut world = World::led_by_first(2);
     // The node has stepped down without notifying the others.
-    world.core(1).replicator.leader_is_gone();
+    world.core(1).replicator.leader_exited();
     world.muted.insert(1);
     world.ask_session(2);
     world.settle();
@@ -587,7 +589,7 @@ fn a_server_that_does_not_lead_is_not_asked_twice_in_a_term() {
     world.settle();
     assert_eq!(forwards(&world), 1);
     world.muted.clear();
-    world.core(2).replicator.leader_is_gone();
+    world.core(2).replicator.leader_exited();
     world.core(2).replicator.campaign();
     world.settle();
     assert_eq!(world.sessions(1), 1, "the next leader gets it");
@@ -650,7 +652,7 @@ fn requests_from_before_a_snapshot_are_dropped_with_their_connections() {
     world.dead.insert(1);
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
     world.settle();
-    assert!(world.news.contains(&(2, News::Installed { index: LogIndex(500) })));
+    assert!(world.news.contains(&(2, CoreNotice::Installed { index: LogIndex(500) })));
     assert!(world.inboxes[1].is_waiting(), "the frontend is notified");
     let pending = world.core(2).replica.pending().1;
     // Commands numbered before and after the frontend saw the snapshot.
@@ -693,7 +695,7 @@ fn a_snapshot_in_the_middle_of_an_entry_leaves_the_next_entry_whole() {
     world.behind.insert(2);
     (0..2_000).for_each(|_| world.ask_session(1));
     world.settle();
-    world.core(2).advance_briefly(now, now as i64, 1).unwrap();
+    world.core(2).advance_bounded(now, now as i64, 1).unwrap();
     assert!(world.core(2).budget.done > 0, "a part of the entry is applied");
     // It misses an entry, and gets a snapshot instead.
     world.dead.insert(2);
@@ -704,7 +706,7 @@ fn a_snapshot_in_the_middle_of_an_entry_leaves_the_next_entry_whole() {
     offer(&mut world, index.0);
     world.core(2).snapshot_fetched(index, state_at(index.0, term)).unwrap();
     world.settle();
-    assert!(world.news.contains(&(2, News::Installed { index })));
+    assert!(world.news.contains(&(2, CoreNotice::Installed { index })));
     world.behind.clear();
     let settings = Settings { extended_types_enabled: true, ..Settings::default() };
     world.core(1).leader.as_mut().unwrap().propose(&Command::Configure(settings));
@@ -748,7 +750,7 @@ fn a_late_offer_of_a_deposed_leader_does_not_replace_the_current_one() {
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
     world.dead.insert(1);
     world.settle();
-    assert!(world.news.contains(&(2, News::Installed { index: LogIndex(500) })));
+    assert!(world.news.contains(&(2, CoreNotice::Installed { index: LogIndex(500) })));
 }
 
 /// Node 2 fetches the snapshot of entry 500, and node 1 begins another term. Returns both terms too.
@@ -757,7 +759,7 @@ fn elected_again_during_a_transfer() -> (World, Term, Term) {
     let first = world.core(1).replicator.term();
     offer(&mut world, 500);
     for node in [1, 2] {
-        world.core(node).replicator.leader_is_gone();
+        world.core(node).replicator.leader_exited();
     }
     world.core(1).replicator.campaign();
     world.settle();
@@ -777,7 +779,7 @@ fn a_deposed_leaders_snapshot_does_not_block_the_next_leaders() {
     let replaced = world.core(2).applied().0;
     world.settle();
     assert_eq!(world.discarded, [500, replaced]);
-    assert!(world.news.contains(&(2, News::Installed { index: LogIndex(500) })));
+    assert!(world.news.contains(&(2, CoreNotice::Installed { index: LogIndex(500) })));
 }
 
 #[test]
@@ -869,7 +871,7 @@ fn a_lost_kill_is_forwarded_to_the_next_leader() {
     world.muted.clear();
     assert_eq!(world.sessions(1), 1, "the forwarded command is lost");
     for node in 1..=3 {
-        world.core(node).replicator.leader_is_gone();
+        world.core(node).replicator.leader_exited();
     }
     world.core(3).replicator.campaign();
     world.settle();
@@ -896,7 +898,7 @@ fn unproposed_leader_commands_are_dropped_at_step_down() {
     assert!(!world.core(1).batch.is_empty(), "it is decided, and waits");
     world.stuck.clear();
     for node in 1..=3 {
-        world.core(node).replicator.leader_is_gone();
+        world.core(node).replicator.leader_exited();
     }
     world.core(1).replicator.campaign();
     world.settle();
@@ -929,7 +931,7 @@ fn a_server_that_missed_its_removal_is_notified_when_it_reports() {
         let index = LogIndex(world.core(3).applied().0 + beyond);
         world.core(3).frame(NodeId(1), PeerFrame::NotMember { index }.encode(), now).unwrap();
         world.settle();
-        assert_eq!(world.news.contains(&(3, News::Removed)), is_out);
+        assert_eq!(world.news.contains(&(3, CoreNotice::Removed)), is_out);
     }
     // The node keeps reporting periodically, not in reaction to each notice.
     let told = PeerFrame::NotMember { index: LogIndex(world.core(3).applied().0 + 1) };

@@ -427,7 +427,7 @@ fn the_mass_expiry_alarm_is_raised_and_cleared() {
         let late = expiry.sessions.values().filter(|liveness| liveness.is_late).count();
         assert_eq!(expiry.status().about_to_expire, late);
         alarms.extend(expiry.take_alarm(now).map(|alarm| (now, alarm)));
-        assert_eq!(expiry.status().is_alarm_up, alarms.len() == 1, "{now}");
+        assert_eq!(expiry.status().is_alarm_raised, alarms.len() == 1, "{now}");
     }
     let [(rise, Some(alarm)), (fall, None)] = alarms[..] else { panic!("{alarms:?}") };
     assert!(rise < 10_600, "{rise}: while all of them could still come back");

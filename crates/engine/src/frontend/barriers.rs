@@ -152,7 +152,7 @@ impl Barriers {
     }
 
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) fn leftovers(&self) -> [(&'static str, usize); 2] {
+    pub(super) fn leak_check(&self) -> [(&'static str, usize); 2] {
         let Barriers { pending, last_number: _, unrequested, blocked } = self;
         [("barriers", pending.len() + unrequested), ("reads that wait for a long command", blocked.len())]
     }

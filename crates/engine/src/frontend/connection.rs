@@ -18,7 +18,7 @@ use super::long_reply::LongRequest;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
 use crate::auth::address_identity;
-use crate::command::{EncodedAuth, Introduction, NumberedWrite};
+use crate::command::{EncodedAuth, NumberedWrite, ProgramAnnouncement};
 use crate::recorder::Recorder;
 use crate::{ConnToken, Millis};
 
@@ -324,7 +324,7 @@ pub(super) struct Connection {
     /// Whether the client had seen no zxid of this ensemble before its session was created.
     pub(super) is_fresh_client: bool,
     /// Set if the client is a ClickHouse server whose name may be written to the log.
-    pub(super) introduction: Option<Introduction>,
+    pub(super) introduction: Option<ProgramAnnouncement>,
     /// Number of writes so far that carried the client's name.
     pub(super) names_sent: u8,
     /// The wire encoding that the client negotiated in Keeper's handshake, if any.

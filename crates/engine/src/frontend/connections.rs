@@ -132,7 +132,7 @@ impl Connections {
     }
 
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) fn leftovers(&self, now: Millis) -> [(&'static str, usize); 2] {
+    pub(super) fn leak_check(&self, now: Millis) -> [(&'static str, usize); 2] {
         let Connections { table: _, last_serial: _, sessions, handshake_deadlines } = self;
         let overdue = handshake_deadlines.iter().filter(|(deadline, _)| *deadline < now);
         [

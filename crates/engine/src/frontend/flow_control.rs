@@ -456,7 +456,7 @@ impl FlowControl {
     }
 
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) fn leftovers(&self, connections: &Connections) -> [(&'static str, usize); 10] {
+    pub(super) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 10] {
         let FlowControl {
             outstanding,
             held_bytes,

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ostler_tree::{MOST_REMOVED, State, footprint};
+use ostler_tree::{MAX_UNDOABLE_REMOVALS, State, footprint};
 use ostler_types::{AuthId, CreateMode};
 use ostler_wire::keeper::{AnyWrite, Write, Writes};
 use ostler_wire::multi::WriteOp;
@@ -137,7 +137,7 @@ impl<'r> WriteRequest<'r> {
     /// limit.
     pub(super) fn cost(self, auth: &[AuthId], state: Option<&State>) -> Cost {
         let mut cost = Cost::default();
-        let (mut removable, mut last_removal) = (MOST_REMOVED, None);
+        let (mut removable, mut last_removal) = (MAX_UNDOABLE_REMOVALS, None);
         self.for_each(|step| {
             // A recursive delete needs undo records only if another operation follows it.
             if let Some((path, limit)) = last_removal.take() {

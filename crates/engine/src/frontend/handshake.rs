@@ -131,7 +131,7 @@ impl Frontend {
             if !self.admits_session(state) {
                 return self.close(id, ConnectionEnd::Throttled);
             }
-            let secret = (self.settings.draw_secret)();
+            let secret = (self.settings.generate_secret)();
             self.connections[id].phase = Phase::Connecting(Box::new(connecting(secret)));
             self.handshakes.push(Handshake::Create {
                 connection: token,
@@ -166,7 +166,7 @@ impl Frontend {
             Some((row, _)) if connecting.last_zxid_seen > state.last_zxid() => {
                 let peer = self.connections[id].peer;
                 let Connecting { received, .. } = connecting;
-                self.settings.recorder.came_ahead(session, row.generation, peer, timeout_ms, received);
+                self.settings.recorder.client_ahead(session, row.generation, peer, timeout_ms, received);
                 self.close(id, ConnectionEnd::ClientAhead);
             }
             Some((row, presented)) => {
@@ -174,7 +174,7 @@ impl Frontend {
                     PresentedSecret::Current => SecretChange::None,
                     PresentedSecret::New => SecretChange::Confirm(hash),
                     PresentedSecret::Old => {
-                        let offered = (self.settings.draw_secret)();
+                        let offered = (self.settings.generate_secret)();
                         connecting.offered = Some(offered);
                         SecretChange::Offer(hash_secret(&offered))
                     }
@@ -194,7 +194,7 @@ impl Frontend {
             }
             None => {
                 if row.is_none() {
-                    self.settings.recorder.asked_again(session, connecting.received);
+                    self.settings.recorder.late_reconnect(session, connecting.received);
                 }
                 self.refuse_session(id, connecting.has_read_only);
             }

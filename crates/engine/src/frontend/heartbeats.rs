@@ -136,7 +136,7 @@ impl Heartbeats {
     }
 
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) fn leftovers(&self, connections: &Connections) -> [(&'static str, usize); 2] {
+    pub(super) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 2] {
         let Heartbeats { active, departed, next_report: _, reported_through: _ } = self;
         [
             ("heartbeats of removed connections", active.len().saturating_sub(connections.len())),

@@ -12,7 +12,7 @@ const BUCKETS: usize = 160;
 
 /// A histogram that one thread writes and other threads read.
 #[derive(Debug)]
-pub struct Tally {
+pub struct Histogram {
     count: Gauge,
     sum: Gauge,
     max: Gauge,
@@ -24,17 +24,17 @@ pub struct Tally {
     recent: [[Gauge; BUCKETS]; 2],
 }
 
-impl Default for Tally {
+impl Default for Histogram {
     fn default() -> Self {
         let recent = [(); 2].map(|()| [(); BUCKETS].map(|()| Gauge::default()));
         let [count, sum, max, min_plus_one, window] = Default::default();
-        Tally { count, sum, max, min_plus_one, window, recent }
+        Histogram { count, sum, max, min_plus_one, window, recent }
     }
 }
 
-impl Tally {
+impl Histogram {
     /// Records a value. Only one thread may call this.
-    pub fn note(&self, number: u64, now: Millis) {
+    pub fn record(&self, number: u64, now: Millis) {
         self.count.add(1);
         self.sum.add(number);
         self.max.raise_to(number);
@@ -59,7 +59,7 @@ impl Tally {
 
     /// Removes all values.
     pub(super) fn reset(&self) {
-        let Tally { count, sum, max, min_plus_one, window: _, recent } = self;
+        let Histogram { count, sum, max, min_plus_one, window: _, recent } = self;
         let all = [count, sum, max, min_plus_one].into_iter().chain(recent.iter().flatten());
         all.for_each(|gauge| gauge.set(0));
     }
@@ -67,7 +67,7 @@ impl Tally {
 
 /// A merged snapshot of one or more histograms.
 #[derive(Clone, Debug)]
-pub struct Spread {
+pub struct HistogramSnapshot {
     /// Number of values.
     pub count: u64,
     /// Sum of the values.
@@ -79,10 +79,10 @@ pub struct Spread {
     recent: [u64; BUCKETS],
 }
 
-impl Spread {
+impl HistogramSnapshot {
     /// Merges the histograms.
-    pub fn of<'a>(tallies: impl IntoIterator<Item = &'a Tally>, now: Millis) -> Spread {
-        let mut all = Spread { count: 0, sum: 0, min: None, max: 0, recent: [0; BUCKETS] };
+    pub fn of<'a>(tallies: impl IntoIterator<Item = &'a Histogram>, now: Millis) -> HistogramSnapshot {
+        let mut all = HistogramSnapshot { count: 0, sum: 0, min: None, max: 0, recent: [0; BUCKETS] };
         for tally in tallies {
             all.count += tally.count.get();
             all.sum += tally.sum.get();
@@ -148,53 +148,57 @@ mod tests {
 
     #[test]
     fn quantiles_are_recent_and_sums_are_cumulative() {
-        let tallies = [Tally::default(), Tally::default()];
+        let tallies = [Histogram::default(), Histogram::default()];
         let begin = 7 * WINDOW_MS;
-        assert_eq!(Spread::of(&tallies, begin).quantile(0.5), None);
+        assert_eq!(HistogramSnapshot::of(&tallies, begin).quantile(0.5), None);
         for number in 1..=100 {
-            tallies[number as usize % 2].note(number, begin + number);
+            tallies[number as usize % 2].record(number, begin + number);
         }
-        let spread = Spread::of(&tallies, begin + WINDOW_MS / 2);
+        let spread = HistogramSnapshot::of(&tallies, begin + WINDOW_MS / 2);
         assert_eq!((spread.count, spread.sum, spread.min, spread.max), (100, 5050, Some(1), 100));
         let quantiles = [0.0, 0.1, 0.5, 0.99, 1.0].map(|share| spread.quantile(share).unwrap());
         assert_eq!(quantiles, [1, 10, 51, 100, 100]);
 
         // One window later both windows count; two windows later only the new one.
-        tallies[0].note(1_000_000, begin + WINDOW_MS);
-        assert_eq!(Spread::of(&tallies, begin + WINDOW_MS).quantile(0.5), Some(51));
-        let late = Spread::of(&tallies, begin + 2 * WINDOW_MS);
+        tallies[0].record(1_000_000, begin + WINDOW_MS);
+        assert_eq!(HistogramSnapshot::of(&tallies, begin + WINDOW_MS).quantile(0.5), Some(51));
+        let late = HistogramSnapshot::of(&tallies, begin + 2 * WINDOW_MS);
         assert_eq!((late.quantile(0.1), late.count), (Some(1_000_000), 101));
-        assert_eq!(Spread::of(&tallies, begin + 3 * WINDOW_MS).quantile(0.1), None);
+        assert_eq!(HistogramSnapshot::of(&tallies, begin + 3 * WINDOW_MS).quantile(0.1), None);
         // After a long idle period no old value reappears.
-        tallies[0].note(3, begin + 5 * WINDOW_MS);
-        assert_eq!(Spread::of(&tallies, begin + 5 * WINDOW_MS).quantile(1.0), Some(3));
-        tallies.iter().for_each(Tally::reset);
-        let none = Spread::of(&tallies, begin + 5 * WINDOW_MS);
+        tallies[0].record(3, begin + 5 * WINDOW_MS);
+        assert_eq!(HistogramSnapshot::of(&tallies, begin + 5 * WINDOW_MS).quantile(1.0), Some(3));
+        tallies.iter().for_each(Histogram::reset);
+        let none = HistogramSnapshot::of(&tallies, begin + 5 * WINDOW_MS);
         assert_eq!((none.count, none.min, none.max, none.quantile(1.0)), (0, None, 0, None));
     }
 
     #[test]
     fn the_minimum_is_independent_of_order() {
-        let tally = Tally::default();
+        let tally = Histogram::default();
         for (number, least) in [(5, 5), (6, 5), (3, 3), (0, 0), (1, 0)] {
-            tally.note(number, 0);
-            assert_eq!(Spread::of([&tally], 0).min, Some(least));
+            tally.record(number, 0);
+            assert_eq!(HistogramSnapshot::of([&tally], 0).min, Some(least));
         }
     }
 
     #[test]
     fn a_new_window_keeps_only_the_previous_one() {
-        let tally = Tally::default();
+        let tally = Histogram::default();
         for (window, number, least) in [(1, 1, 1), (2, 2, 1), (3, 3, 2), (6, 6, 6)] {
-            tally.note(number, window * WINDOW_MS);
-            assert_eq!(Spread::of([&tally], window * WINDOW_MS).quantile(0.0), Some(least), "{window}");
+            tally.record(number, window * WINDOW_MS);
+            assert_eq!(
+                HistogramSnapshot::of([&tally], window * WINDOW_MS).quantile(0.0),
+                Some(least),
+                "{window}"
+            );
         }
     }
 
     #[test]
     fn a_value_beyond_all_buckets_is_not_underreported() {
-        let tally = Tally::default();
-        tally.note(1 << 40, 0);
-        assert_eq!(Spread::of([&tally], 0).quantile(1.0), Some(1 << 40));
+        let tally = Histogram::default();
+        tally.record(1 << 40, 0);
+        assert_eq!(HistogramSnapshot::of([&tally], 0).quantile(1.0), Some(1 << 40));
     }
 }

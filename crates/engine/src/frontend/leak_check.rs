@@ -8,7 +8,7 @@ impl Frontend {
     /// becomes empty shortly after clients stop sending requests.
     ///
     /// The pattern lists every field, so that a new queue cannot be forgotten.
-    pub fn leftovers(&self, now: Millis) -> Vec<(&'static str, usize)> {
+    pub fn leak_check(&self, now: Millis) -> Vec<(&'static str, usize)> {
         let Frontend {
             id: _,
             settings: _,
@@ -61,10 +61,10 @@ impl Frontend {
                 count(|connection| matches!(connection.phase, Phase::Connecting(_) | Phase::Checking(_))),
             ),
         ];
-        (connections.leftovers(now).into_iter())
-            .chain(heartbeats.leftovers(connections))
-            .chain(flow.leftovers(connections))
-            .chain(barriers.leftovers())
+        (connections.leak_check(now).into_iter())
+            .chain(heartbeats.leak_check(connections))
+            .chain(flow.leak_check(connections))
+            .chain(barriers.leak_check())
             .chain(own)
             .filter(|&(_, count)| count > 0)
             .collect()

@@ -59,7 +59,7 @@ impl Frontend {
             // This is ZooKeeper's reply when SASL is not configured. The client gets no user.
             return self.answer_login_token(id, xid, None, None, now);
         };
-        let (connection, draw) = (&mut self.connections[id], &mut self.settings.draw_secret);
+        let (connection, draw) = (&mut self.connections[id], &mut self.settings.generate_secret);
         let mut login = match std::mem::replace(&mut connection.login, Login::NotStarted) {
             Login::NotStarted => Box::new(ServerSession::new(&sasl.mechanism, draw())),
             Login::InProgress(login) => login,
@@ -144,7 +144,7 @@ impl Frontend {
     fn fail_login(&mut self, id: ConnId, xid: Xid, failure: Failure, now: Millis) {
         self.audit_login(id, &failure);
         self.effects.push(Effect::LoginFailed(self.connections[id].peer, failure));
-        let keeps_failed = self.settings.auth.sasl.as_ref().is_some_and(|sasl| sasl.keeps_failed);
+        let keeps_failed = self.settings.auth.sasl.as_ref().is_some_and(|sasl| sasl.allows_failed_clients);
         if keeps_failed && !self.requires_sasl() {
             self.stats.auth_failed.add(1);
             self.answer_login_token(id, xid, None, None, now);
@@ -203,8 +203,11 @@ mod tests {
     fn requiring(schemes: &[&str], keeps_failed: bool) -> (Frontend, ConnId) {
         let (mut frontend, _, id) = with_session();
         let auth = &mut frontend.settings.auth;
-        auth.sasl =
-            Some(SaslSettings { mechanism: mechanism(), super_users: vec!["root".into()], keeps_failed });
+        auth.sasl = Some(SaslSettings {
+            mechanism: mechanism(),
+            super_users: vec!["root".into()],
+            allows_failed_clients: keeps_failed,
+        });
         auth.required = schemes.iter().map(ToString::to_string).collect();
         (frontend, id)
     }
@@ -327,7 +330,7 @@ mod tests {
         assert_eq!(answers(&mut frontend, id), []);
 
         let (mut frontend, id, step) = with_offloaded_step();
-        frontend.settings.auth.sasl.as_mut().unwrap().keeps_failed = true;
+        frontend.settings.auth.sasl.as_mut().unwrap().allows_failed_clients = true;
         assert_eq!(call(&mut frontend, id, &Request::Sasl { token: Some(b"too early") }).0, None);
         frontend.answer_login(step.take(), START);
         assert_eq!(answers(&mut frontend, id).len(), 1, "the connection has stayed");

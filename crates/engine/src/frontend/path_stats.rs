@@ -35,7 +35,7 @@ const GOLDEN: u32 = 0x9e37_79b9;
 
 /// Statistics about the requests for one path.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub struct PathFacts {
+pub struct PathStats {
     pub path: String,
     /// Reads per second.
     pub reads_per_s: f64,
@@ -161,7 +161,7 @@ impl PathSampler {
     }
 
     /// Returns the statistics of the last 10 to 20 seconds, unordered.
-    pub(super) fn facts(&mut self, now: Millis) -> Vec<PathFacts> {
+    pub(super) fn facts(&mut self, now: Millis) -> Vec<PathStats> {
         self.rotate_window(now);
         let before_ms = if self.previous.is_empty() { 0 } else { WINDOW_MS };
         let seconds = (now.saturating_sub(self.since) + before_ms).max(1_000) as f64 / 1_000.0;
@@ -174,7 +174,7 @@ impl PathSampler {
             sum.latency_total_ms += counters.latency_total_ms;
             sum.latency_max_ms = sum.latency_max_ms.max(counters.latency_max_ms);
         }
-        let facts = |(path, counters): (CompactString, PathCounters)| PathFacts {
+        let facts = |(path, counters): (CompactString, PathCounters)| PathStats {
             path: path.into(),
             reads_per_s: counters.reads / seconds,
             writes_per_s: counters.writes / seconds,
@@ -236,7 +236,7 @@ mod tests {
         body(&Request::Exists { path: path.into(), watch: false })
     }
 
-    fn of(sampler: &mut PathSampler, path: &str, now: Millis) -> Option<PathFacts> {
+    fn of(sampler: &mut PathSampler, path: &str, now: Millis) -> Option<PathStats> {
         sampler.facts(now).into_iter().find(|facts| facts.path == path)
     }
 

@@ -10,7 +10,7 @@ use super::set_watches::CATCH_UP_ZXID;
 use super::{Frontend, OUTPUT_LIMIT};
 use crate::command::CommandBuffer;
 use crate::inbox::Published;
-use crate::reply::{encode_result, of_put_back};
+use crate::reply::{encode_result, to_restore_result};
 use crate::{ConnId, ConnToken, Millis};
 
 impl Frontend {
@@ -52,7 +52,7 @@ impl Frontend {
                 }
                 self.stats.barriers.set(self.barriers.len() as u64);
             }
-            Published::Settled => self.wake_blocked_reads(),
+            Published::CommandCompleted => self.wake_blocked_reads(),
             Published::SnapshotInstalled => {
                 for id in self.connection_ids() {
                     let phase = &self.connections[id].phase;
@@ -169,7 +169,7 @@ impl Frontend {
         let is_restore = op == OpCode::SetData && matches!(result, Ok(OpResult::Multi(_)));
         let result = match result {
             _ if is_kill => Ok(OpResult::Deleted),
-            result if is_restore => of_put_back(result, zxid),
+            result if is_restore => to_restore_result(result, zxid),
             result => result,
         };
         let code = if connection.has_keepers_codes() { keeper::error_code } else { ErrorCode::code };

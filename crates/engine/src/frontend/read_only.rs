@@ -57,7 +57,7 @@ impl Frontend {
             return false;
         }
         let (session, secret) = if request.session == SessionId::NONE {
-            (self.new_read_only_id(), (self.settings.draw_secret)())
+            (self.new_read_only_id(), (self.settings.generate_secret)())
         } else {
             // Another server may have a newer session or secret than this one.
             let Some(secret) = request.password.and_then(|p| <[u8; 16]>::try_from(p).ok()) else {

@@ -116,7 +116,7 @@ pub(super) enum RecordsWrite {
 
 /// Whether every member supports subtree restores.
 fn can_restore_subtree(state: &State) -> bool {
-    state.settings().feature_level >= Settings::PUT_BACK
+    state.settings().feature_level >= Settings::RESTORE_SUBTREE
 }
 
 impl Connection {
@@ -169,7 +169,7 @@ impl Frontend {
         let recorder = &self.settings.recorder;
         let wants_data = matches!(request, Request::GetData { .. });
         let data = match virtual_znode {
-            VirtualZnode::Root => recorder.introduce(now),
+            VirtualZnode::Root => recorder.describe_server(now),
             VirtualZnode::Sessions if wants_data => recorder.list(Part::First, state, now),
             VirtualZnode::SessionsFrom(part) if wants_data => recorder.list(part, state, now),
             VirtualZnode::Sessions | VirtualZnode::SessionsFrom(_) | VirtualZnode::Snapshots => Vec::new(),

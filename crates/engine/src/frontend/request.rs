@@ -306,7 +306,7 @@ impl Frontend {
         match decoded {
             Ok(_) if to_records == Some(Ok(RecordsWrite::RestoreSubtree)) => {
                 let write = self.connections[id].numbered_write(xid, op);
-                self.commands.push_put_back(&write, body);
+                self.commands.push_restore_subtree(&write, body);
             }
             Ok(request) if let Some(Ok(RecordsWrite::Kill(victim))) = to_records => {
                 self.audit_kill(id, &request);

@@ -7,10 +7,10 @@ use ostler_types::{EventType, SessionId, Xid, Zxid};
 use ostler_wire::OpCode;
 
 use super::connection::ConnectionEnd;
-use super::histogram::Tally;
+use super::histogram::Histogram;
 use super::request::is_write;
 use crate::Millis;
-use crate::recorder::{ENDS, SERVER_ENDED, place_of};
+use crate::recorder::{ENDS, SERVER_ENDED, end_index};
 use crate::watches::Modes;
 
 /// A number that one thread writes and other threads read.
@@ -56,11 +56,11 @@ pub struct FrontendStats {
     /// Current number of watches, counted as in ZooKeeper.
     pub watches: Gauge,
     /// Latencies of locally served requests, including pings, in milliseconds.
-    pub read_ms: Tally,
+    pub read_ms: Histogram,
     /// Latencies of requests that go through the log, in milliseconds: writes, and opening and closing sessions.
-    pub write_ms: Tally,
+    pub write_ms: Histogram,
     /// Number of connections notified per change, by [`EventType`], starting with `NodeCreated`.
-    pub told: [Tally; 4],
+    pub notified: [Histogram; 4],
     /// Current number of reads that wait for a barrier.
     pub barriers: Gauge,
     /// ConnectRequests received.
@@ -109,7 +109,7 @@ impl FrontendStats {
             gauge.set(0);
         }
         self.closed.iter().for_each(|gauge| gauge.set(0));
-        [&self.read_ms, &self.write_ms].into_iter().chain(&self.told).for_each(Tally::reset);
+        [&self.read_ms, &self.write_ms].into_iter().chain(&self.notified).for_each(Histogram::reset);
     }
 
     /// Returns the number of closed connections for each reason, named as in session records.
@@ -122,17 +122,17 @@ impl FrontendStats {
 
     /// Returns the number of connections that clients dropped without closing their session.
     pub fn dropped(&self) -> u64 {
-        self.closed[place_of(ConnectionEnd::PeerClosed)].get()
+        self.closed[end_index(ConnectionEnd::PeerClosed)].get()
     }
 
     pub(super) fn close(&self, end: ConnectionEnd) {
-        self.closed[place_of(end)].add(1);
+        self.closed[end_index(end)].add(1);
     }
 
     pub(super) fn answered(&self, op: OpCode, latency: Millis, now: Millis) {
         self.sent.add(1);
         let is_logged = is_write(op) || matches!(op, OpCode::CreateSession | OpCode::CloseSession);
-        if is_logged { &self.write_ms } else { &self.read_ms }.note(latency, now);
+        if is_logged { &self.write_ms } else { &self.read_ms }.record(latency, now);
     }
 
     /// Records the size of a reply or event. `bytes` includes the length prefix.
@@ -147,7 +147,7 @@ impl FrontendStats {
     }
 
     pub(super) fn record_notified(&self, event: EventType, connections: usize, now: Millis) {
-        self.told[event as usize - 1].note(connections as u64, now);
+        self.notified[event as usize - 1].record(connections as u64, now);
     }
 }
 
@@ -211,7 +211,7 @@ impl ConnectionStats {
 
 /// The watches of one session on one path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WatchFacts {
+pub struct WatchInfo {
     pub path: String,
     pub session: SessionId,
     pub modes: Modes,
@@ -219,7 +219,7 @@ pub struct WatchFacts {
 
 /// One connection as `cons` shows it.
 #[derive(Clone, Debug)]
-pub struct ConnectionFacts {
+pub struct ConnectionInfo {
     /// The client's address.
     pub peer: SocketAddr,
     /// The session, or [`SessionId::NONE`] before one is established.
@@ -261,9 +261,9 @@ pub struct ConnectionFacts {
 }
 
 impl super::Connection {
-    pub(super) fn facts(&self, now: Millis) -> ConnectionFacts {
+    pub(super) fn facts(&self, now: Millis) -> ConnectionInfo {
         let stats = &self.stats;
-        ConnectionFacts {
+        ConnectionInfo {
             peer: self.peer,
             session: self.session,
             timeout_ms: self.timeout_ms,

@@ -92,7 +92,7 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
         audit: None,
         children_at_once: CHILDREN_AT_ONCE,
         read_memory: crate::ReadMemory::new(4 << 20, 4 << 20),
-        draw_secret: Box::new(|| [9; 16]),
+        generate_secret: Box::new(|| [9; 16]),
     };
     let inbox = Arc::new(Inbox::default());
     let frontend = Frontend::new(FrontendId(0), settings, state, inbox.clone(), Arc::default(), START);

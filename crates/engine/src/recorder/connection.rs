@@ -94,7 +94,7 @@ impl Connection {
     }
 
     pub(super) fn close(&mut self, end: ConnectionEnd, silent: Millis, at_ms: i64) {
-        self.end = place_of(end) as u8 + 1;
+        self.end = end_index(end) as u8 + 1;
         self.silent_ms = clamp(silent);
         self.closed_ms = at_ms;
     }
@@ -136,7 +136,7 @@ pub(crate) const ENDS: [&str; 23] = [
 pub(crate) const SERVER_ENDED: u8 = 21;
 
 /// Returns the index of a close reason in [`ENDS`].
-pub(crate) fn place_of(end: ConnectionEnd) -> usize {
+pub(crate) fn end_index(end: ConnectionEnd) -> usize {
     match end {
         ConnectionEnd::PeerClosed => 0,
         ConnectionEnd::SocketError => 1,

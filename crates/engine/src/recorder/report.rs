@@ -252,7 +252,7 @@ impl Recorder {
     }
 
     /// Returns the ids of ended sessions, unordered, in two groups: those closed by their clients, and all others.
-    pub fn past(&self) -> [Vec<SessionId>; 2] {
+    pub fn ended_ids(&self) -> [Vec<SessionId>; 2] {
         let records = self.records.lock();
         [&records.past.closed, &records.past.others].map(|past| past.iter().copied().collect())
     }
@@ -270,7 +270,7 @@ impl Recorder {
     }
 
     /// Returns this server's id and time as JSON.
-    pub(crate) fn introduce(&self, now: Millis) -> Vec<u8> {
+    pub(crate) fn describe_server(&self, now: Millis) -> Vec<u8> {
         let report =
             ServerReport { version: VERSION, server: self.settings.server.get(), now_ms: self.wall_ms(now) };
         serde_json::to_vec(&report).expect("reports always serialize")

@@ -86,8 +86,8 @@ fn the_report_of_an_ended_session() {
         9_100,
         21_001,
     );
-    recorder.asked_again(SessionId(1), 22_000);
-    recorder.asked_again(SessionId(1), 23_000);
+    recorder.late_reconnect(SessionId(1), 22_000);
+    recorder.late_reconnect(SessionId(1), 23_000);
     let mut told = described(&recorder, 1).unwrap();
     let paths = told["end"]["ephemeral_paths"].take();
     assert_eq!(paths[0], "/a");
@@ -250,7 +250,7 @@ fn the_end_of_the_last_connection_is_known_also_when_the_session_is_over() {
     assert_eq!(recorder.last_end(session), Some(None));
     recorder.disconnected(session, Generation(1), ConnectionEnd::PeerClosed, 0, 2_000);
     assert_eq!(recorder.last_end(session), Some(Some("peer_closed")));
-    recorder.came_ahead(session, Generation(2), "10.0.0.7:4712".parse().unwrap(), 9_000, 3_000);
+    recorder.client_ahead(session, Generation(2), "10.0.0.7:4712".parse().unwrap(), 9_000, 3_000);
     end(&recorder, 1, T0 + 9_000);
     assert_eq!(recorder.last_end(session), Some(Some("client_ahead")));
 }
@@ -259,7 +259,7 @@ fn the_end_of_the_last_connection_is_known_also_when_the_session_is_over() {
 fn a_replayed_end_does_not_overwrite_the_record() {
     let recorder = recorder(10);
     end(&recorder, 1, T0);
-    recorder.asked_again(SessionId(1), 2_000);
+    recorder.late_reconnect(SessionId(1), 2_000);
     let before = described(&recorder, 1);
     end(&recorder, 1, T0);
     assert_eq!(described(&recorder, 1), before);
@@ -280,7 +280,7 @@ fn everything_but_a_punctual_heartbeat_is_a_reason_to_save() {
     assert!(has_changed());
     end(&recorder, 1, T0 + 20_000);
     assert!(has_changed());
-    recorder.asked_again(session, 22_000);
+    recorder.late_reconnect(session, 22_000);
     assert!(has_changed());
 }
 
@@ -367,7 +367,7 @@ fn saved_records_are_loaded_by_the_next_run() {
     let old = recorder(10);
     connect(&old, 1, 1, 1_000);
     end(&old, 1, T0 + 500);
-    old.asked_again(SessionId(1), 2_000);
+    old.late_reconnect(SessionId(1), 2_000);
     connect(&old, 2, 1, 1_500);
     end(&old, 3, T0 + 600);
     let saved = old.save(3_000);

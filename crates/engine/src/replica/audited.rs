@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ostler_tree::incremental_apply::Hold as _;
+use ostler_tree::incremental_apply::StateLock as _;
 use ostler_tree::{Change, Command, Outcome, Verdict};
 use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, EventType, SessionId, WriteId};
@@ -47,13 +47,13 @@ impl Replica {
         let audited = match command {
             DecodedCommand::Write { id, auth, request, .. } if self.is_attached(*id) => {
                 let steps = match request {
-                    LoggedRequest::PutBack(begin) => restore_subtree::steps(guard, begin),
+                    LoggedRequest::RestoreSubtree(begin) => restore_subtree::steps(guard, begin),
                     _ => Vec::new(),
                 };
                 let acts = || match request {
                     LoggedRequest::ZooKeeper(request) => AuditedAct::all_of(request),
                     LoggedRequest::Keeper(writes) => AuditedAct::all_of_keeper(writes),
-                    LoggedRequest::PutBack(_) => AuditedAct::all_of_steps(&steps),
+                    LoggedRequest::RestoreSubtree(_) => AuditedAct::all_of_steps(&steps),
                 };
                 let is_long = guard.work_of(command) > scaled(SLICE);
                 let acts = if is_long { guard.released(acts) } else { acts() };

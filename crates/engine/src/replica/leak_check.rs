@@ -5,7 +5,7 @@ use super::Replica;
 impl Replica {
     /// Returns the names and sizes of all queues, apart from the state and the attached sessions. The destructuring is
     /// exhaustive, so that a new queue cannot be overlooked.
-    pub(crate) fn leftovers(&self) -> Vec<(&'static str, usize)> {
+    pub(crate) fn leak_check(&self) -> Vec<(&'static str, usize)> {
         let Replica {
             settings: _,
             state,

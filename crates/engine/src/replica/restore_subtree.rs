@@ -1,6 +1,6 @@
 //! Restores a subtree from steps that a client has staged in znodes (`ostler_wire::put_back`).
 
-use ostler_tree::incremental_apply::Hold as _;
+use ostler_tree::incremental_apply::StateLock as _;
 use ostler_tree::{Command, Operation, Outcome, State, Verdict, incremental_apply};
 use ostler_types::{AuthId, ErrorCode, WriteId, Xid};
 use ostler_wire::put_back;
@@ -64,7 +64,7 @@ impl Replica {
             Err(_) => guard.state.apply(&Command::Refused { id, error: ErrorCode::MarshallingError }, None),
         };
         if let (Some(xid), Outcome::Write(Verdict::Applied { zxid, result, .. })) = (xid, &outcome) {
-            let replied = reply::of_put_back(result.clone(), *zxid);
+            let replied = reply::to_restore_result(result.clone(), *zxid);
             guard.state.remember(id, reply::outcome(xid, *zxid, &replied));
         }
         outcome

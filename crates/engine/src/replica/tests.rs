@@ -107,7 +107,7 @@ impl World {
         let name = |item: &Published| match item {
             Published::Replied { .. } => "reply",
             Published::Changed(_) => "change",
-            Published::Settled => "settled",
+            Published::CommandCompleted => "settled",
             Published::SessionReady { .. } => "session",
             Published::AttachRefused { exists: true, .. } => "try again",
             Published::SnapshotInstalled => "disconnect",
@@ -154,7 +154,7 @@ impl World {
 /// The super user, who writes on a session's first connection.
 struct Client {
     last: WriteId,
-    introduction: Option<Introduction>,
+    introduction: Option<ProgramAnnouncement>,
     /// Set if outcomes are to be kept.
     xid: Option<Xid>,
 }
@@ -212,7 +212,7 @@ impl Client {
         let path = ostler_wire::put_back::PATH.into();
         self.encode(
             &Request::SetData { path, data: Some(b"/steps-"), version: -1 },
-            CommandBuffer::push_put_back,
+            CommandBuffer::push_restore_subtree,
         )
     }
 
@@ -381,7 +381,7 @@ fn a_large_tree_is_written_more_rarely() {
 }
 
 /// A write of a session's client, which is a program of this name.
-fn introduction(session: SessionId, introduction: Introduction) -> Bytes {
+fn introduction(session: SessionId, introduction: ProgramAnnouncement) -> Bytes {
     Client { introduction: Some(introduction), ..Client::of(session) }.set()
 }
 
@@ -395,7 +395,7 @@ fn a_program_finds_its_former_session_gone_although_the_server_has_started_too()
         world.replica.state.read().sessions().map(|(session, _)| session).collect()
     };
     for session in sessions(&world) {
-        world.apply(&[introduction(session, Introduction::Started)]);
+        world.apply(&[introduction(session, ProgramAnnouncement::Started)]);
     }
     world.replica.register();
     world.settle();
@@ -404,7 +404,7 @@ fn a_program_finds_its_former_session_gone_although_the_server_has_started_too()
     world.ask_session();
     world.settle();
     let newest = *sessions(&world).last().unwrap();
-    world.apply(&[introduction(newest, Introduction::Started)]);
+    world.apply(&[introduction(newest, ProgramAnnouncement::Started)]);
     world.settle();
     assert_eq!(sessions(&world), [newest]);
 }

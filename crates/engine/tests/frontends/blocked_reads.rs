@@ -5,7 +5,7 @@ mod keeper;
 use std::sync::Arc;
 
 use ostler_engine::{ConnId, ConnectionEnd, Frontend, Inbox, Lease, Publication, Published, SharedState};
-use ostler_tree::incremental_apply::{self, Hold};
+use ostler_tree::incremental_apply::{self, StateLock};
 use ostler_tree::{AclEntry, Change, Command, Operation, State};
 use ostler_types::{Generation, NodeKind, Sequence, SessionId, WatcherKind, WriteId, Xid};
 use ostler_wire::multi::ReadOp;
@@ -21,7 +21,7 @@ struct Between<'l, F> {
     turn: F,
 }
 
-impl<F: FnMut()> Hold for Between<'_, F> {
+impl<F: FnMut()> StateLock for Between<'_, F> {
     fn state(&mut self) -> &mut State {
         self.held.as_mut().unwrap()
     }
@@ -112,7 +112,7 @@ fn a_long_multi_blocks_only_reads_of_znodes_that_it_changes() {
     drop(between);
     assert!(pauses > 10);
 
-    inbox.push(Publication { zxid: state.read().last_zxid(), items: vec![Published::Settled] });
+    inbox.push(Publication { zxid: state.read().last_zxid(), items: vec![Published::CommandCompleted] });
     frontend.process_inbox(START + 5_000);
     // One child in each.
     (0..2_000).for_each(|_| frontend.tick(START + 5_000));

@@ -1,14 +1,14 @@
 //! Connection and request statistics for operators: `cons`, `srvr` and `mntr`.
 
-use ostler_engine::{ConnectionEnd, ConnectionFacts, Spread};
+use ostler_engine::{ConnectionEnd, ConnectionInfo, HistogramSnapshot};
 use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_wire::{OpCode, Request, SetWatches};
 
 use crate::keeper::body;
 use crate::world::{Options, World, code, create, get, set};
 
-fn facts(world: &World) -> ConnectionFacts {
-    world.frontends[0].connection_facts(world.now).remove(0)
+fn facts(world: &World) -> ConnectionInfo {
+    world.frontends[0].connection_info(world.now).remove(0)
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn writes_and_keepers_reads_count_for_their_paths() {
     world.stall(30);
     world.hold_disk = false;
     world.settle();
-    let mut paths = world.frontends[0].path_facts(world.now);
+    let mut paths = world.frontends[0].path_stats(world.now);
     paths.sort_unstable_by(|a, b| a.path.cmp(&b.path));
     let told: Vec<_> = paths.iter().map(|of| (&*of.path, of.writes_per_s > 0.0, of.latency_max_ms)).collect();
     assert_eq!(told, [("/", true, 30), ("/zookeeper", false, 30)]);
@@ -123,8 +123,13 @@ fn sizes_of_frames_events_and_ends_are_counted_until_they_are_reset() {
     world.must(second, &get("/a", true));
     world.call(first, 1, &set("/a", b""));
     assert_eq!(stats.last_frame.1.get(), world.now);
-    let told =
-        || stats.told.each_ref().map(|tally| Spread::of([tally], 0)).map(|spread| (spread.count, spread.sum));
+    let told = || {
+        stats
+            .notified
+            .each_ref()
+            .map(|tally| HistogramSnapshot::of([tally], 0))
+            .map(|spread| (spread.count, spread.sum))
+    };
     assert_eq!((told(), stats.watches.get()), ([(0, 0), (0, 0), (1, 2), (0, 0)], 0));
 
     world.cut(first);

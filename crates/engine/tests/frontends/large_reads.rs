@@ -176,7 +176,7 @@ fn a_long_request_with_too_many_watches_or_without_its_end_is_refused() {
     assert_eq!(world.call_raw(peer, MULTI_READ, &watching).err, code(ErrorCode::BadArguments));
     let cut = &long_request(2_000_000)[..1_500_000];
     assert_eq!(world.call_raw(peer, MULTI_READ, cut).err, code(ErrorCode::MarshallingError));
-    assert!(world.frontends[0].watch_facts().is_empty());
+    assert!(world.frontends[0].watch_info().is_empty());
 }
 
 #[test]

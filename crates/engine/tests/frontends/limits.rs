@@ -157,7 +157,7 @@ fn past_the_outstanding_limit_connections_take_turns_and_each_has_one_in_flight(
     }
     world.settle();
     // The first connections have as many requests in flight as the frontend may hold. Each of the others still has one.
-    let facts = world.frontends[0].connection_facts(world.now);
+    let facts = world.frontends[0].connection_info(world.now);
     assert!(facts.iter().all(|f| !f.reading && f.outstanding >= 1), "{facts:?}");
     assert_eq!(facts.iter().map(|f| f.outstanding).sum::<usize>(), 4 + 19);
     // A connection that closes frees no capacity, and the others keep their positions in the queue.
@@ -264,7 +264,7 @@ fn a_slow_reader_is_paused_and_resumes_when_it_catches_up() {
     // With enough unsent output, the frontend does not read the socket.
     world.send(s.peer, &[]);
     world.settle();
-    let held = world.frontends[0].connection_facts(world.now)[0].clone();
+    let held = world.frontends[0].connection_info(world.now)[0].clone();
     assert!(!held.reading && held.writing);
     // The client reads slowly for longer than its timeout, and its session does not expire.
     world.takes(s.peer, 50_000);
@@ -398,7 +398,7 @@ fn large_requests_of_many_connections_also_wait_for_capacity() {
         world.ask(peer, 1, &set("/a", &large));
     }
     world.settle();
-    let facts = world.frontends[0].connection_facts(world.now);
+    let facts = world.frontends[0].connection_info(world.now);
     let taken = facts.iter().filter(|c| c.outstanding > 0).count();
     assert!((128..=140).contains(&taken), "{taken} of 150 MB were taken in");
     // Small requests and heartbeats are served.

@@ -114,7 +114,7 @@ impl Server {
     fn wait(&mut self, id: ConnId, mut between: impl FnMut(&mut Server, usize)) -> (i32, Vec<u8>, usize) {
         for turn in 0..1_000 {
             if let Some((err, body)) = self.answer(id) {
-                let held = self.frontend.leftovers(NOW);
+                let held = self.frontend.leak_check(NOW);
                 assert!(!held.iter().any(|(what, _)| what.ends_with("requests")), "{held:?}");
                 return (err, body, turn);
             }
@@ -216,7 +216,7 @@ fn a_long_reply_sets_its_watch_is_counted_and_unblocks_the_next_request() {
         let id = server.ask(&read);
         server.send(id, &data("/p"));
         assert_eq!(server.wait(id, |_, _| ()).0, 0);
-        assert_eq!(server.frontend.connection_facts(NOW)[0].answered, 3, "with the handshake");
+        assert_eq!(server.frontend.connection_info(NOW)[0].answered, 3, "with the handshake");
         assert_eq!(server.frontend.watchers_of("/p").len(), 1);
     }
 }

@@ -65,7 +65,7 @@ pub fn frontend_on(
         audit: None,
         children_at_once: 1,
         read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
-        draw_secret: Box::new(|| [9; 16]),
+        generate_secret: Box::new(|| [9; 16]),
     };
     Frontend::new(FrontendId(1), settings, state, inbox, Arc::new(FrontendStats::default()), START)
 }
@@ -286,7 +286,7 @@ fn a_session_closes_after_its_earlier_requests() {
     Request::Delete { path: "/a".into(), version: -1 }.encode(Xid(2), &mut bytes);
     Request::CloseSession.encode(Xid(3), &mut bytes);
     frontend.receive(id, &bytes, now);
-    assert!(frontend.leftovers(now).contains(&("requests", 3)));
+    assert!(frontend.leak_check(now).contains(&("requests", 3)));
     assert!(answer(&mut frontend, id).is_empty());
     (0..10).for_each(|_| frontend.tick(now));
     assert!(frontend.is_closing(id));

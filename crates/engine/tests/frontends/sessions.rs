@@ -1,6 +1,6 @@
 //! Sessions: opened, moved, silent, ended.
 
-use ostler_engine::{ConnectionEnd, Millis, Spread};
+use ostler_engine::{ConnectionEnd, HistogramSnapshot, Millis};
 use ostler_tree::{Command, EndCause, SecretChange};
 use ostler_types::{ErrorCode, Generation, Slot};
 use ostler_wire::{OpCode, Request, Response};
@@ -404,11 +404,11 @@ fn the_latency_of_a_handshake_counts_from_its_request() {
     world.hold_disk = false;
     world.settle();
     assert!(world.handshake_answer(peer).is_some());
-    let facts = &world.frontends[0].connection_facts(world.now)[0];
+    let facts = &world.frontends[0].connection_info(world.now)[0];
     assert_eq!(facts.age_ms, 3_200);
     // Read in the first iteration after it was sent.
     assert!((150..=200).contains(&facts.last_latency_ms), "{}", facts.last_latency_ms);
-    let all = Spread::of([&world.stats[0].write_ms], world.now);
+    let all = HistogramSnapshot::of([&world.stats[0].write_ms], world.now);
     assert_eq!((all.count, all.max), (1, u64::from(facts.last_latency_ms)));
 }
 

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use ostler_engine::{
     Admission, Audit, AuditEntry, AuditResult, AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, ConnId,
-    ConnToken, ConnectionEnd, Core, CoreEffect, CoreSettings, Effect, ExpirySettings, Frontend, FrontendId,
-    FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease, Millis, News, Recorder, Replica,
+    ConnToken, ConnectionEnd, Core, CoreEffect, CoreNotice, CoreSettings, Effect, ExpirySettings, Frontend,
+    FrontendId, FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease, Millis, Recorder, Replica,
     ReplicaSettings, SessionEnd, SharedState, SnapshotRead,
 };
 use ostler_replication::{Nodes, Recovered, Replicator, Settings as ConsensusSettings};
@@ -237,7 +237,7 @@ impl World {
                 audit: Some(audited.clone()),
                 children_at_once: CHILDREN_AT_ONCE,
                 read_memory: options.read_memory.clone(),
-                draw_secret: Box::new(move || {
+                generate_secret: Box::new(move || {
                     secrets += 1;
                     (secrets << 8 | index as u128).to_be_bytes()
                 }),
@@ -587,8 +587,8 @@ impl World {
             self.busy = true;
             match effect {
                 CoreEffect::Persist(round) => self.at_disk.push(round.number),
-                CoreEffect::News(News::SessionEnded(end)) => self.ended.push(end),
-                CoreEffect::News(_) | CoreEffect::Wake(_) => {}
+                CoreEffect::Notice(CoreNotice::SessionEnded(end)) => self.ended.push(end),
+                CoreEffect::Notice(_) | CoreEffect::Wake(_) => {}
                 CoreEffect::WriteSnapshot { .. } => self.core.snapshot_failed(),
                 CoreEffect::Send { .. } | CoreEffect::FetchSnapshot { .. } | CoreEffect::Discard(_) => {
                     panic!("there is one server")

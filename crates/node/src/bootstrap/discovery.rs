@@ -9,43 +9,43 @@ use ostler_tree::Member;
 use ostler_types::member::{ServerSpec, is_everywhere};
 use ostler_types::{NodeId, ServerId};
 
-use super::prior_data::{self, Age, Past};
+use super::prior_data::{self, PriorData, ZooKeeperPosition};
 use super::{
-    Birth, Caller, GRACE_PERIOD_MS, NEW_ENSEMBLE_ITEM, NOMINEE_PREFIX, Standing, UNRESPONSIVE_AFTER_MS, WORD,
-    introduction, parse_voters,
+    BootstrapOutcome, GRACE_PERIOD_MS, NEW_ENSEMBLE_FILE, NEW_ENSEMBLE_ITEM, NOMINEE_PREFIX,
+    PeerAnnouncement, PeerStatus, UNRESPONSIVE_AFTER_MS, announcement, parse_voters,
 };
 
 /// Tracks the announcements that an uninitialized server receives, and decides whether it bootstraps a cluster or joins
 /// one.
-pub struct Nursery {
+pub struct Discovery {
     /// Server id and node id of this server.
     server: ServerId,
     node: u64,
     /// The configured servers.
     servers: BTreeMap<ServerId, ServerSpec>,
-    prior_data: Past,
+    prior_data: PriorData,
     now: Millis,
-    /// Set when the marker file [`WORD`] exists on this server.
+    /// Set when the marker file [`NEW_ENSEMBLE_FILE`] exists on this server.
     pub(super) has_new_ensemble_file: bool,
     /// Latest announcement of each uninitialized server.
-    uninitialized: BTreeMap<ServerId, Caller>,
+    uninitialized: BTreeMap<ServerId, PeerAnnouncement>,
     /// Arrival time of each of those announcements.
     pub(super) last_seen: BTreeMap<ServerId, Millis>,
     /// Initialized servers, each with its cluster id and the status that it has reported for this server.
-    initialized: BTreeMap<ServerId, (u64, Option<Standing>)>,
+    initialized: BTreeMap<ServerId, (u64, Option<PeerStatus>)>,
     /// Time at which the last new server was discovered.
     pub(super) last_discovery: Millis,
 }
 
-impl Nursery {
+impl Discovery {
     /// Starts discovery for the server with this server id and node id.
     pub fn new(
         (server, node): (ServerId, u64),
         servers: BTreeMap<ServerId, ServerSpec>,
-        prior_data: Past,
+        prior_data: PriorData,
         now: Millis,
-    ) -> Nursery {
-        Nursery {
+    ) -> Discovery {
+        Discovery {
             server,
             node,
             servers,
@@ -59,25 +59,31 @@ impl Nursery {
         }
     }
 
-    /// Updates the current time and the presence of the marker file [`WORD`].
-    pub fn look(&mut self, now: Millis, has_new_ensemble_file: bool) {
+    /// Updates the current time and the presence of the marker file [`NEW_ENSEMBLE_FILE`].
+    pub fn update(&mut self, now: Millis, has_new_ensemble_file: bool) {
         (self.now, self.has_new_ensemble_file) = (now, has_new_ensemble_file);
     }
 
     /// Handles a peer's announcement, or its reply with this server's status. Returns `Some` if this server has joined
     /// a cluster.
-    pub fn heard(&mut self, peer: Caller, status: Option<Standing>, now: Millis) -> Option<Birth> {
+    pub fn handle_announcement(
+        &mut self,
+        peer: PeerAnnouncement,
+        status: Option<PeerStatus>,
+        now: Millis,
+    ) -> Option<BootstrapOutcome> {
         self.now = now;
         let server = peer.server;
         if let Some(cluster_id) = peer.cluster_id {
             self.uninitialized.remove(&server);
-            let is_member = status == Some(Standing::Member);
+            let is_member = status == Some(PeerStatus::Member);
             let known = self.initialized.entry(server).or_insert((cluster_id, None));
             known.0 = cluster_id;
             if status.is_some() {
                 known.1 = status;
             }
-            return is_member.then_some(Birth::Joined(Identity { cluster_id, node_id: self.node }));
+            return is_member
+                .then_some(BootstrapOutcome::Joined(Identity { cluster_id, node_id: self.node }));
         }
         self.initialized.remove(&server);
         self.last_seen.insert(server, now);
@@ -93,7 +99,7 @@ impl Nursery {
 
     /// Bootstraps the cluster if this server is the one to do so and all conditions hold. `random_id` generates
     /// non-zero ids.
-    pub fn found(&self, random_id: &mut dyn FnMut() -> u64) -> Option<Birth> {
+    pub fn try_bootstrap(&self, random_id: &mut dyn FnMut() -> u64) -> Option<BootstrapOutcome> {
         let me = self.server;
         let is_enough = if !self.zookeeper_positions().is_empty() {
             self.has_all_acknowledged_writes()
@@ -125,7 +131,7 @@ impl Nursery {
                 (server, Member { node: node.map(NodeId), spec: self.reachable(server, spec) })
             })
             .collect();
-        Some(Birth::Founded(Identity::founding(random_id(), self.node), members))
+        Some(BootstrapOutcome::Bootstrapped(Identity::for_new_cluster(random_id(), self.node), members))
     }
 
     /// Whether the grace period for more servers is still running. It restarts with each newly discovered server.
@@ -141,29 +147,30 @@ impl Nursery {
 
     /// Whether an operator has declared the ensemble new on any server.
     fn is_declared_new(&self) -> bool {
-        let declares_new = |peer: &Caller| peer.says.split(',').any(|item| item == NEW_ENSEMBLE_ITEM);
+        let declares_new =
+            |peer: &PeerAnnouncement| peer.text.split(',').any(|item| item == NEW_ENSEMBLE_ITEM);
         self.has_new_ensemble_file || self.uninitialized.values().any(declares_new)
     }
 
     /// Returns the servers whose Ostler data is lost or unusable.
     fn lost(&self) -> BTreeSet<ServerId> {
-        let others = self.uninitialized.iter().filter(|(_, peer)| prior_data::has_lost(&peer.says));
-        let me = matches!(self.prior_data, Past::Lost(_)).then_some(self.server);
+        let others = self.uninitialized.iter().filter(|(_, peer)| prior_data::has_lost(&peer.text));
+        let me = matches!(self.prior_data, PriorData::Lost(_)).then_some(self.server);
         others.map(|(&server, _)| server).chain(me).collect()
     }
 
     /// Returns the servers whose ZooKeeper data is unreadable, and so cannot be compared.
     fn unreadable(&self) -> BTreeSet<ServerId> {
-        let others = self.uninitialized.iter().filter(|(_, peer)| prior_data::has_unreadable(&peer.says));
-        let me = matches!(self.prior_data, Past::Unreadable(_)).then_some(self.server);
+        let others = self.uninitialized.iter().filter(|(_, peer)| prior_data::has_unreadable(&peer.text));
+        let me = matches!(self.prior_data, PriorData::Unreadable(_)).then_some(self.server);
         others.map(|(&server, _)| server).chain(me).collect()
     }
 
     /// Returns the epoch and zxid of the ZooKeeper data of each discovered voter.
-    fn zookeeper_positions(&self) -> BTreeMap<ServerId, Age> {
+    fn zookeeper_positions(&self) -> BTreeMap<ServerId, ZooKeeperPosition> {
         let zookeeper_position = |server| match self.prior_data {
-            Past::ZooKeeper(position) if server == self.server => Some(position),
-            _ => prior_data::zookeeper_position(&self.uninitialized.get(&server)?.says),
+            PriorData::ZooKeeper(position) if server == self.server => Some(position),
+            _ => prior_data::zookeeper_position(&self.uninitialized.get(&server)?.text),
         };
         self.voters().filter_map(|(server, _)| Some((server, zookeeper_position(server)?))).collect()
     }
@@ -189,7 +196,7 @@ impl Nursery {
     fn has_competing_candidate(&self) -> bool {
         self.uninitialized.iter().filter(|&(&server, _)| self.is_responsive(server)).any(|(server, peer)| {
             let itself = format!("{NOMINEE_PREFIX}{server}");
-            peer.says.split(',').any(|item| item == itself)
+            peer.text.split(',').any(|item| item == itself)
         })
     }
 
@@ -222,7 +229,7 @@ impl Nursery {
     fn nominates_this_server(&self, server: ServerId) -> bool {
         let me = self.server;
         let mine = format!("{NOMINEE_PREFIX}{me}");
-        let agrees = |peer: &Caller| peer.says.split(',').any(|item| item == mine);
+        let agrees = |peer: &PeerAnnouncement| peer.text.split(',').any(|item| item == mine);
         server == me || self.uninitialized.get(&server).is_some_and(agrees)
     }
 
@@ -239,12 +246,12 @@ impl Nursery {
         let mine = format!("{NOMINEE_PREFIX}{}", self.server);
         let is_other = |item: &str| item.starts_with(NOMINEE_PREFIX) && item != mine;
         let mut here = self.voters().filter_map(|(server, _)| self.uninitialized.get(&server));
-        here.any(|peer| peer.says.split(',').any(is_other))
+        here.any(|peer| peer.text.split(',').any(is_other))
     }
 
     /// Returns the current announcement to send to the other servers.
-    pub fn introduction(&self) -> String {
-        let mut text = introduction(&self.servers, self.server, &self.prior_data);
+    pub fn announcement(&self) -> String {
+        let mut text = announcement(&self.servers, self.server, &self.prior_data);
         // A server with evidence of an existing cluster nominates no server.
         let agrees = self.initialized.is_empty() && self.lost().is_empty();
         if let Some(first) = self.nominee().filter(|_| agrees) {
@@ -270,7 +277,7 @@ impl Nursery {
             return spec.clone();
         }
         let others = self.uninitialized.values().filter(|peer| peer.server != server);
-        let mut lines = others.filter_map(|peer| parse_voters(&peer.says).remove(&server));
+        let mut lines = others.filter_map(|peer| parse_voters(&peer.text).remove(&server));
         let theirs = lines.find(|line| !line.has_wildcard());
         theirs
             .filter(|line| spec.has_wildcard() || !is_same_server(spec, line))
@@ -279,8 +286,8 @@ impl Nursery {
 
     /// Returns both lines of the first voter that differs in another server's configuration. The addresses of the two
     /// servers themselves are not compared, because one line of each pair is a listen address.
-    fn difference(&self, peer: &Caller) -> Option<String> {
-        let theirs = parse_voters(&peer.says);
+    fn difference(&self, peer: &PeerAnnouncement) -> Option<String> {
+        let theirs = parse_voters(&peer.text);
         let mine: BTreeMap<ServerId, &ServerSpec> = self.voters().collect();
         let servers: BTreeSet<ServerId> = mine.keys().chain(theirs.keys()).copied().collect();
         servers.into_iter().find_map(|server| {
@@ -333,7 +340,7 @@ impl Nursery {
         }
         if missing.is_empty() {
             return match this {
-                Past::New if zookeeper_positions.is_empty() => {
+                PriorData::New if zookeeper_positions.is_empty() => {
                     "this server is empty, like all the others: about to bootstrap a new ensemble".to_owned()
                 }
                 _ => format!("{this}: about to bootstrap the ensemble from the newest ZooKeeper data"),
@@ -349,7 +356,7 @@ impl Nursery {
         }
         format!(
             "{this} and waits for {}, because empty servers cannot distinguish a new ensemble from one \
-             that has lost disks. To bootstrap a new ensemble with only a majority, create the file {WORD} \
+             that has lost disks. To bootstrap a new ensemble with only a majority, create the file {NEW_ENSEMBLE_FILE} \
              in dataDir on one of its servers",
             with_addresses(&missing)
         )
@@ -370,7 +377,7 @@ impl Nursery {
         format!(
             "{this}{waits}: ZooKeeper data was found only on {}, and may lack acknowledged writes. Start a \
              majority of the voters with their ZooKeeper data. If the other servers are new, start them \
-             all and create the file {WORD} in dataDir on one of them",
+             all and create the file {NEW_ENSEMBLE_FILE} in dataDir on one of them",
             server_list(holders)
         )
     }
@@ -379,12 +386,12 @@ impl Nursery {
         let (this, me) = (&self.prior_data, self.server);
         let servers = self.initialized.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         match self.initialized.values().find_map(|(_, status)| status.clone()) {
-            Some(Standing::Replaceable { node_id }) => format!(
+            Some(PeerStatus::Replaceable { node_id }) => format!(
                 "{this}, and the cluster (seen at {servers}) has server {me} registered with another disk \
                  ({node_id:016x}): the leader replaces the old node as soon as it is disconnected. If a \
                  majority of the servers has lost its disks, there is no leader; see `ostler recover --help`"
             ),
-            _ if matches!(this, Past::ZooKeeper(_) | Past::Unreadable(_)) => format!(
+            _ if matches!(this, PriorData::ZooKeeper(_) | PriorData::Unreadable(_)) => format!(
                 "{this}, and the cluster (seen at {servers}) was bootstrapped without server {me}, so \
                  joining it would discard that data. To keep the data, stop that cluster and remove \
                  everything named `ostler*` from its data directories. To discard the data, move \

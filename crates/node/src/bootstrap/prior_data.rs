@@ -14,34 +14,36 @@ const UNREADABLE_ITEM: &str = "zookeeper=?";
 
 /// Data that an uninitialized server has or had.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Past {
+pub enum PriorData {
     /// No sign of earlier data.
     New,
     /// Unusable Ostler data. Holds the reason, as a sentence without a full stop.
     Lost(String),
     /// ZooKeeper data up to this position, from which an ensemble can be bootstrapped.
-    ZooKeeper(Age),
+    ZooKeeper(ZooKeeperPosition),
     /// Unreadable ZooKeeper data. Holds the reason.
     Unreadable(String),
 }
 
 /// Position of a ZooKeeper server's data, ordered as in ZooKeeper's leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Age {
+pub struct ZooKeeperPosition {
     /// Last epoch in which the server was a follower or the leader.
     pub epoch: i64,
     /// The last transaction in its log.
     pub zxid: Zxid,
 }
 
-impl Past {
+impl PriorData {
     /// Returns the announcement item for this data, if any.
     pub(super) fn item(&self) -> Option<String> {
         match self {
-            Past::New => None,
-            Past::Lost(_) => Some(LOST_ITEM.to_owned()),
-            Past::ZooKeeper(Age { epoch, zxid }) => Some(format!("{ZOOKEEPER_PREFIX}{epoch:x}.{:x}", zxid.0)),
-            Past::Unreadable(_) => Some(UNREADABLE_ITEM.to_owned()),
+            PriorData::New => None,
+            PriorData::Lost(_) => Some(LOST_ITEM.to_owned()),
+            PriorData::ZooKeeper(ZooKeeperPosition { epoch, zxid }) => {
+                Some(format!("{ZOOKEEPER_PREFIX}{epoch:x}.{:x}", zxid.0))
+            }
+            PriorData::Unreadable(_) => Some(UNREADABLE_ITEM.to_owned()),
         }
     }
 }
@@ -57,23 +59,23 @@ pub(super) fn has_unreadable(introduction: &str) -> bool {
 }
 
 /// Parses the position of the ZooKeeper data from an announcement.
-pub(super) fn zookeeper_position(introduction: &str) -> Option<Age> {
+pub(super) fn zookeeper_position(introduction: &str) -> Option<ZooKeeperPosition> {
     let text = introduction.split(',').find_map(|item| item.strip_prefix(ZOOKEEPER_PREFIX))?;
     let (epoch, zxid) = text.split_once('.')?;
     let number = |text| i64::from_str_radix(text, 16).ok();
-    Some(Age { epoch: number(epoch)?, zxid: Zxid(number(zxid)?) })
+    Some(ZooKeeperPosition { epoch: number(epoch)?, zxid: Zxid(number(zxid)?) })
 }
 
 /// Describes the server's condition, for log messages.
-impl fmt::Display for Past {
+impl fmt::Display for PriorData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Past::New => write!(f, "this server is empty"),
-            Past::Lost(why) => write!(f, "this server cannot use its data ({why})"),
-            Past::ZooKeeper(position) => {
+            PriorData::New => write!(f, "this server is empty"),
+            PriorData::Lost(why) => write!(f, "this server cannot use its data ({why})"),
+            PriorData::ZooKeeper(position) => {
                 write!(f, "this server has ZooKeeper data up to zxid {}", position.zxid)
             }
-            Past::Unreadable(why) => write!(f, "this server cannot read its ZooKeeper data ({why})"),
+            PriorData::Unreadable(why) => write!(f, "this server cannot read its ZooKeeper data ({why})"),
         }
     }
 }

@@ -12,15 +12,15 @@ fn servers(lines: &[&str]) -> BTreeMap<ServerId, ServerSpec> {
 }
 
 /// Returns the discovery state of a server that is configured with `lines` and has node id 100 + `id`.
-fn uninitialized(id: u8, lines: &[&str], prior_data: &Past) -> Nursery {
-    Nursery::new((id.into(), 100 + u64::from(id)), servers(lines), prior_data.clone(), START_MS)
+fn uninitialized(id: u8, lines: &[&str], prior_data: &PriorData) -> Discovery {
+    Discovery::new((id.into(), 100 + u64::from(id)), servers(lines), prior_data.clone(), START_MS)
 }
 
 /// Returns the announcement of such a server, with `more` appended.
-fn peer(id: u8, lines: &[&str], cluster_id: Option<u64>, more: &str) -> Caller {
+fn peer(id: u8, lines: &[&str], cluster_id: Option<u64>, more: &str) -> PeerAnnouncement {
     let (server, servers): (ServerId, _) = (id.into(), servers(lines));
     let says = members_text(&servers, &servers[&server]) + more;
-    Caller { server, node: 100 + u64::from(id), cluster_id, says }
+    PeerAnnouncement { server, node: 100 + u64::from(id), cluster_id, text: says }
 }
 
 /// Returns a generator of ids that no test server uses.
@@ -33,24 +33,28 @@ fn random_id() -> impl FnMut() -> u64 {
 }
 
 /// Delivers an announcement, then attempts to bootstrap.
-fn deliver(discovery: &mut Nursery, peer: Caller, status: Option<Standing>) -> Option<Birth> {
-    discovery.heard(peer, status, START_MS).or_else(|| found(discovery))
+fn deliver(
+    discovery: &mut Discovery,
+    peer: PeerAnnouncement,
+    status: Option<PeerStatus>,
+) -> Option<BootstrapOutcome> {
+    discovery.handle_announcement(peer, status, START_MS).or_else(|| found(discovery))
 }
 
-fn found(discovery: &Nursery) -> Option<Birth> {
-    discovery.found(&mut random_id())
+fn found(discovery: &Discovery) -> Option<BootstrapOutcome> {
+    discovery.try_bootstrap(&mut random_id())
 }
 
-/// Returns the members with which server `me` bootstraps, after the servers `heard` have announced themselves with
+/// Returns the members with which server `me` bootstraps, after the servers `handle_announcement` have announced themselves with
 /// `more` and the grace period has elapsed.
 fn bootstrap_members(me: u8, heard: &[u8], more: &str) -> Option<BTreeMap<ServerId, Member>> {
-    let mut discovery = uninitialized(me, &LINES, &Past::New);
+    let mut discovery = uninitialized(me, &LINES, &PriorData::New);
     for &server in heard {
         assert_eq!(deliver(&mut discovery, peer(server, &LINES, None, more), None), None);
     }
     discovery.last_discovery -= GRACE_PERIOD_MS;
     match found(&discovery)? {
-        Birth::Founded(_, members) => Some(members),
+        BootstrapOutcome::Bootstrapped(_, members) => Some(members),
         other => panic!("{other:?}"),
     }
 }
@@ -72,7 +76,7 @@ fn majority_bootstraps_only_if_the_ensemble_is_declared_new() {
 
 #[test]
 fn all_voters_bootstrap_immediately() {
-    let mut discovery = uninitialized(1, &LINES[..3], &Past::New);
+    let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     assert!(
         discovery.reason().contains("waits for server 2 (b:1), server 3 (c:1), "),
         "{}",
@@ -86,13 +90,13 @@ fn all_voters_bootstrap_immediately() {
     assert!(discovery.reason().contains(difference), "{}", discovery.reason());
     assert!(matches!(
         deliver(&mut discovery, peer(3, &LINES[..3], None, ""), None),
-        Some(Birth::Founded(..))
+        Some(BootstrapOutcome::Bootstrapped(..))
     ));
 }
 
 #[test]
 fn late_server_does_not_bootstrap_while_a_majority_might() {
-    let mut discovery = uninitialized(1, &LINES[..3], &Past::New);
+    let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     let says = |server, first| peer(server, &LINES[..3], None, first);
     assert_eq!(deliver(&mut discovery, says(3, ",first=1"), None), None);
     assert_eq!(
@@ -100,40 +104,43 @@ fn late_server_does_not_bootstrap_while_a_majority_might() {
         None,
         "server 2 may be about to bootstrap without server 1"
     );
-    assert!(matches!(deliver(&mut discovery, says(2, ",first=1,new"), None), Some(Birth::Founded(..))));
+    assert!(matches!(
+        deliver(&mut discovery, says(2, ",first=1,new"), None),
+        Some(BootstrapOutcome::Bootstrapped(..))
+    ));
 }
 
 #[test]
 fn unresponsive_majority_does_not_bootstrap() {
-    let mut discovery = uninitialized(1, &LINES[..3], &Past::New);
+    let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     let follower = peer(3, &LINES[..3], None, ",first=1,new");
     assert_eq!(deliver(&mut discovery, follower.clone(), None), None);
     discovery.last_discovery -= GRACE_PERIOD_MS;
     *discovery.last_seen.get_mut(&3.into()).unwrap() -= UNRESPONSIVE_AFTER_MS;
     assert_eq!(found(&discovery), None, "server 3 may have joined a cluster of server 2 since");
-    assert!(matches!(deliver(&mut discovery, follower, None), Some(Birth::Founded(..))));
+    assert!(matches!(deliver(&mut discovery, follower, None), Some(BootstrapOutcome::Bootstrapped(..))));
 }
 
 #[test]
 fn existing_cluster_prevents_bootstrap() {
-    let mut discovery = uninitialized(1, &LINES[..3], &Past::New);
+    let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     discovery.has_new_ensemble_file = true;
     let initialized = peer(3, &LINES[..3], Some(7), "");
-    assert!(discovery.introduction().contains(",first=1"));
+    assert!(discovery.announcement().contains(",first=1"));
     assert_eq!(
-        deliver(&mut discovery, initialized.clone(), Some(Standing::Replaceable { node_id: 5 })),
+        deliver(&mut discovery, initialized.clone(), Some(PeerStatus::Replaceable { node_id: 5 })),
         None
     );
     assert!(
-        !discovery.introduction().contains("first="),
+        !discovery.announcement().contains("first="),
         "a server that cannot reach server 3 must not bootstrap"
     );
     assert_eq!(deliver(&mut discovery, peer(2, &LINES[..3], None, ",first=1,new"), None), None);
     discovery.last_discovery -= GRACE_PERIOD_MS;
     assert_eq!(found(&discovery), None);
     assert!(discovery.reason().contains("ostler recover"), "{}", discovery.reason());
-    let joined = Birth::Joined(Identity { cluster_id: 7, node_id: 101 });
-    assert_eq!(deliver(&mut discovery, initialized, Some(Standing::Member)), Some(joined));
+    let joined = BootstrapOutcome::Joined(Identity { cluster_id: 7, node_id: 101 });
+    assert_eq!(deliver(&mut discovery, initialized, Some(PeerStatus::Member)), Some(joined));
 }
 
 /// Returns the state of a cluster with servers 1 to 3 (node ids 101 to 103) and observer 4, which has not connected
@@ -143,55 +150,59 @@ fn cluster() -> State {
         (server, Member { node: spec.votes().then_some(NodeId(node)), spec })
     };
     let servers = servers(&[LINES[0], LINES[1], LINES[2], LINES[4]]);
-    crate::founded(servers.into_iter().zip(101..).map(|(server, node)| member(server, node)).collect(), 7, 1)
+    crate::initial_state(
+        servers.into_iter().zip(101..).map(|(server, node)| member(server, node)).collect(),
+        7,
+        1,
+    )
 }
 
 #[test]
 fn a_new_disk_is_not_the_member_whose_server_id_it_has() {
     let state = cluster();
-    let status = |server: u8, node| Standing::of(server.into(), NodeId(node), false, &state);
-    assert_eq!(status(2, 102), Standing::Member);
-    assert_eq!(status(2, 202), Standing::Replaceable { node_id: 102 }, "it would vote without the log");
-    assert_eq!(status(4, 104), Standing::Unknown);
-    assert_eq!(status(9, 109), Standing::Unknown);
+    let status = |server: u8, node| PeerStatus::of(server.into(), NodeId(node), false, &state);
+    assert_eq!(status(2, 102), PeerStatus::Member);
+    assert_eq!(status(2, 202), PeerStatus::Replaceable { node_id: 102 }, "it would vote without the log");
+    assert_eq!(status(4, 104), PeerStatus::Unknown);
+    assert_eq!(status(9, 109), PeerStatus::Unknown);
 }
 
 #[test]
 fn node_is_a_member_while_it_is_a_voter_a_learner_or_assigned_to_a_server() {
     let mut state = cluster();
-    let status = |state: &State, node| Standing::of(2.into(), NodeId(node), true, state);
-    assert_eq!(status(&state, 102), Standing::Member);
-    assert_eq!(status(&state, 202), Standing::NotMember { index: 1 });
+    let status = |state: &State, node| PeerStatus::of(2.into(), NodeId(node), true, state);
+    assert_eq!(status(&state, 102), PeerStatus::Member);
+    assert_eq!(status(&state, 202), PeerStatus::NotMember { index: 1 });
     for change in
         [MembershipChange::AddLearner { node: NodeId(202) }, MembershipChange::AddVoter { node: NodeId(202) }]
     {
         state.apply_membership(change, None);
-        assert_eq!(status(&state, 202), Standing::Member, "{change:?}");
+        assert_eq!(status(&state, 202), PeerStatus::Member, "{change:?}");
     }
 }
 
 #[test]
 fn server_without_membership_accepts_only_nodes_of_its_cluster() {
-    let status = |has_cluster_id| Standing::of(2.into(), NodeId(102), has_cluster_id, &State::new());
-    assert_eq!((status(true), status(false)), (Standing::Member, Standing::Unknown));
+    let status = |has_cluster_id| PeerStatus::of(2.into(), NodeId(102), has_cluster_id, &State::new());
+    assert_eq!((status(true), status(false)), (PeerStatus::Member, PeerStatus::Unknown));
 }
 
 /// Returns the announcement of one of three servers with this prior data, with `more` appended.
-fn peer_with(server: u8, prior_data: &Past, more: &str) -> Caller {
-    let says = introduction(&servers(&LINES[..3]), server.into(), prior_data) + more;
-    Caller { says, ..peer(server, &LINES[..3], None, "") }
+fn peer_with(server: u8, prior_data: &PriorData, more: &str) -> PeerAnnouncement {
+    let says = announcement(&servers(&LINES[..3]), server.into(), prior_data) + more;
+    PeerAnnouncement { text: says, ..peer(server, &LINES[..3], None, "") }
 }
 
-fn lost() -> Past {
-    Past::Lost("a bit flipped".to_owned())
+fn lost() -> PriorData {
+    PriorData::Lost("a bit flipped".to_owned())
 }
 
-fn zookeeper(epoch: i64, zxid: i64) -> Past {
-    Past::ZooKeeper(Age { epoch, zxid: Zxid(zxid) })
+fn zookeeper(epoch: i64, zxid: i64) -> PriorData {
+    PriorData::ZooKeeper(ZooKeeperPosition { epoch, zxid: Zxid(zxid) })
 }
 
 /// Whether server `me` bootstraps an ensemble of three after the others have announced themselves.
-fn bootstraps(me: u8, prior_data: &Past, others: &[(u8, Past)], more: &str) -> bool {
+fn bootstraps(me: u8, prior_data: &PriorData, others: &[(u8, PriorData)], more: &str) -> bool {
     let mut discovery = uninitialized(me, &LINES[..3], prior_data);
     if others.iter().any(|(server, prior_data)| {
         deliver(&mut discovery, peer_with(*server, prior_data, more), None).is_some()
@@ -205,9 +216,12 @@ fn bootstraps(me: u8, prior_data: &Past, others: &[(u8, Past)], more: &str) -> b
 #[test]
 fn lost_data_prevents_bootstrap() {
     for more in [",first=1", ",first=1,new"] {
-        assert!(bootstraps(1, &Past::New, &[(2, Past::New), (3, Past::New)], more));
-        assert!(!bootstraps(1, &Past::New, &[(2, Past::New), (3, lost())], more), "one of the others");
-        assert!(!bootstraps(1, &lost(), &[(2, Past::New), (3, Past::New)], more), "this one");
+        assert!(bootstraps(1, &PriorData::New, &[(2, PriorData::New), (3, PriorData::New)], more));
+        assert!(
+            !bootstraps(1, &PriorData::New, &[(2, PriorData::New), (3, lost())], more),
+            "one of the others"
+        );
+        assert!(!bootstraps(1, &lost(), &[(2, PriorData::New), (3, PriorData::New)], more), "this one");
         assert!(!bootstraps(1, &lost(), &[(2, lost()), (3, lost())], more), "all");
         assert!(
             !bootstraps(1, &zookeeper(1, 9), &[(2, zookeeper(1, 8)), (3, lost())], more),
@@ -222,19 +236,19 @@ fn lost_data_prevents_bootstrap() {
     {
         assert!(reason.contains(part), "{reason}");
     }
-    assert!(!discovery.introduction().contains(NOMINEE_PREFIX), "it nominates no server");
+    assert!(!discovery.announcement().contains(NOMINEE_PREFIX), "it nominates no server");
 }
 
 /// The first release bootstraps if every other voter announces the same `server.N` lines as its own.
 #[test]
 fn first_release_does_not_bootstrap_with_a_server_that_had_data() {
     let (servers, me): (_, ServerId) = (servers(&LINES[..3]), 3.into());
-    for prior_data in [lost(), zookeeper(1, 9), Past::Unreadable("a bit flipped".to_owned())] {
-        let said = introduction(&servers, me, &prior_data);
+    for prior_data in [lost(), zookeeper(1, 9), PriorData::Unreadable("a bit flipped".to_owned())] {
+        let said = announcement(&servers, me, &prior_data);
         assert!(said.split(',').all(|item| !item.starts_with("server.")), "{said}");
         assert_eq!(
             parse_voters(&said),
-            parse_voters(&introduction(&servers, me, &Past::New)),
+            parse_voters(&announcement(&servers, me, &PriorData::New)),
             "this release parses them"
         );
         assert_eq!(own_line(&said).as_ref(), servers.get(&me));
@@ -249,7 +263,7 @@ fn newest_zookeeper_data_bootstraps_once_a_majority_has_reported() {
     assert!(!bootstraps(1, &old, &[(2, new.clone())], &said(2)), "the later epoch counts, not the id");
     assert!(!bootstraps(2, &new, &[(1, old.clone())], &said(3)), "server 1 has discovered newer data");
     assert!(
-        bootstraps(2, &new, &[(1, old.clone()), (3, Past::New)], &said(2)),
+        bootstraps(2, &new, &[(1, old.clone()), (3, PriorData::New)], &said(2)),
         "the third has lost its disk, or is new"
     );
     assert!(bootstraps(1, &old, &[(2, old.clone()), (3, old.clone())], &said(1)), "the lowest id of equals");
@@ -264,15 +278,15 @@ fn unreachable_server_with_the_newest_zookeeper_data_does_not_block_bootstrap() 
     discovery.last_discovery -= GRACE_PERIOD_MS;
     assert_eq!(found(&discovery), None, "server 3 is reachable");
     *discovery.last_seen.get_mut(&3.into()).unwrap() -= GRACE_PERIOD_MS;
-    assert!(discovery.introduction().contains(",first=2"));
+    assert!(discovery.announcement().contains(",first=2"));
     assert!(
-        matches!(found(&discovery), Some(Birth::Founded(..))),
+        matches!(found(&discovery), Some(BootstrapOutcome::Bootstrapped(..))),
         "two of three have every acknowledged write"
     );
 
-    let mut discovery = uninitialized(2, &LINES[..3], &Past::New);
+    let mut discovery = uninitialized(2, &LINES[..3], &PriorData::New);
     assert_eq!(deliver(&mut discovery, peer_with(3, &zookeeper(1, 9), ",first=3"), None), None);
-    assert_eq!(deliver(&mut discovery, peer_with(1, &Past::New, ",first=2,new"), None), None);
+    assert_eq!(deliver(&mut discovery, peer_with(1, &PriorData::New, ",first=2,new"), None), None);
     discovery.last_discovery -= GRACE_PERIOD_MS;
     *discovery.last_seen.get_mut(&3.into()).unwrap() -= GRACE_PERIOD_MS;
     assert_eq!(found(&discovery), None, "data exists, although its server is unreachable");
@@ -284,13 +298,13 @@ fn late_server_with_newer_data_waits_for_a_bootstrap_in_progress() {
     assert_eq!(deliver(&mut discovery, peer_with(2, &zookeeper(1, 8), ",first=2"), None), None);
     assert_eq!(deliver(&mut discovery, peer_with(1, &zookeeper(1, 7), ",first=3"), None), None);
     *discovery.last_seen.get_mut(&2.into()).unwrap() -= UNRESPONSIVE_AFTER_MS;
-    assert!(matches!(found(&discovery), Some(Birth::Founded(..))), "server 2 has given up");
+    assert!(matches!(found(&discovery), Some(BootstrapOutcome::Bootstrapped(..))), "server 2 has given up");
 }
 
 #[test]
 fn zookeeper_data_on_a_minority_needs_the_marker_file_and_all_servers() {
     let data = zookeeper(0, 9);
-    let empty = |server| (server, Past::New);
+    let empty = |server| (server, PriorData::New);
     assert!(
         !bootstraps(3, &data, &[empty(1), empty(2)], ",first=3"),
         "a write may be missing that the others had"
@@ -298,17 +312,17 @@ fn zookeeper_data_on_a_minority_needs_the_marker_file_and_all_servers() {
     assert!(bootstraps(3, &data, &[empty(1), empty(2)], ",first=3,new"));
     assert!(!bootstraps(3, &data, &[empty(1)], ",first=3,new"), "server 2 may have newer data");
     assert!(
-        !bootstraps(1, &Past::New, &[empty(2), (3, data.clone())], ",first=3,new"),
+        !bootstraps(1, &PriorData::New, &[empty(2), (3, data.clone())], ",first=3,new"),
         "never without the data"
     );
-    let unreadable = Past::Unreadable("a bit flipped".to_owned());
+    let unreadable = PriorData::Unreadable("a bit flipped".to_owned());
     assert!(!bootstraps(3, &data, &[(1, unreadable), empty(2)], ",first=3,new"), "server 1 is not new");
-    let unreadable = Past::Unreadable("a bit flipped".to_owned());
+    let unreadable = PriorData::Unreadable("a bit flipped".to_owned());
     assert!(
-        !bootstraps(1, &Past::New, &[empty(2), (3, unreadable)], ",first=1,new"),
+        !bootstraps(1, &PriorData::New, &[empty(2), (3, unreadable)], ",first=1,new"),
         "no empty ensemble while unreadable data exists"
     );
-    let mut discovery = uninitialized(1, &LINES[..3], &Past::New);
+    let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     assert_eq!(deliver(&mut discovery, peer_with(3, &data, ""), None), None);
     let reason = discovery.reason();
     assert!(
@@ -319,13 +333,13 @@ fn zookeeper_data_on_a_minority_needs_the_marker_file_and_all_servers() {
 
 #[test]
 fn majority_bootstraps_with_a_local_marker_file_after_the_grace_period() {
-    let mut discovery = uninitialized(1, &LINES[..3], &Past::New);
+    let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     let follower = peer(2, &LINES[..3], None, ",first=1");
-    discovery.heard(follower.clone(), None, START_MS + 1_000);
-    discovery.heard(follower, None, START_MS + 5_000);
+    discovery.handle_announcement(follower.clone(), None, START_MS + 1_000);
+    discovery.handle_announcement(follower, None, START_MS + 5_000);
     let mut bootstraps = |after, has_new_ensemble_file| {
-        discovery.look(START_MS + after, has_new_ensemble_file);
-        assert_eq!(discovery.introduction().ends_with(",new"), has_new_ensemble_file);
+        discovery.update(START_MS + after, has_new_ensemble_file);
+        assert_eq!(discovery.announcement().ends_with(",new"), has_new_ensemble_file);
         found(&discovery).is_some()
     };
     assert!(!bootstraps(5_999, true));
@@ -336,9 +350,13 @@ fn majority_bootstraps_with_a_local_marker_file_after_the_grace_period() {
 
 #[test]
 fn server_that_lost_its_cluster_restarts_the_grace_period() {
-    let mut discovery = uninitialized(1, &LINES[..3], &Past::New);
+    let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     let mut bootstraps = |after, cluster_id| {
-        discovery.heard(peer(2, &LINES[..3], cluster_id, ",first=1,new"), None, START_MS + after);
+        discovery.handle_announcement(
+            peer(2, &LINES[..3], cluster_id, ",first=1,new"),
+            None,
+            START_MS + after,
+        );
         found(&discovery).is_some()
     };
     assert!(!bootstraps(0, None));
@@ -349,12 +367,16 @@ fn server_that_lost_its_cluster_restarts_the_grace_period() {
 
 /// Returns server 1 of `voters` voters after the grace period. Servers 2 to `here` nominate it, and all have the same
 /// prior data.
-fn first_of(voters: usize, prior_data: &Past, here: u8, more: &str) -> Nursery {
+fn first_of(voters: usize, prior_data: &PriorData, here: u8, more: &str) -> Discovery {
     let lines = &["a:1:9", "b:1:9", "c:1:9", "d:1:9", "e:1:9"][..voters];
     let mut discovery = uninitialized(1, lines, prior_data);
     for server in 2..=here {
-        let says = introduction(&servers(lines), server.into(), prior_data) + ",first=1" + more;
-        discovery.heard(Caller { says, ..peer(server, lines, None, "") }, None, START_MS);
+        let says = announcement(&servers(lines), server.into(), prior_data) + ",first=1" + more;
+        discovery.handle_announcement(
+            PeerAnnouncement { text: says, ..peer(server, lines, None, "") },
+            None,
+            START_MS,
+        );
     }
     discovery.last_discovery -= GRACE_PERIOD_MS;
     discovery
@@ -363,7 +385,7 @@ fn first_of(voters: usize, prior_data: &Past, here: u8, more: &str) -> Nursery {
 #[test]
 fn a_majority_is_more_than_half() {
     for (voters, here, is_enough) in [(4, 2, false), (4, 3, true), (5, 2, false), (5, 3, true)] {
-        let with_marker = first_of(voters, &Past::New, here, ",new");
+        let with_marker = first_of(voters, &PriorData::New, here, ",new");
         assert_eq!(found(&with_marker).is_some(), is_enough, "{here} of {voters}");
         let with_data = first_of(voters, &zookeeper(1, 9), here, "");
         assert_eq!(found(&with_data).is_some(), is_enough, "{here} of {voters}");
@@ -374,16 +396,16 @@ fn a_majority_is_more_than_half() {
 #[test]
 fn reason_reports_bootstrap_progress_and_missing_servers() {
     let reason = |prior_data, here, more| first_of(3, &prior_data, here, more).reason();
-    assert!(reason(Past::New, 3, "").ends_with("about to bootstrap a new ensemble"));
-    for reason in [reason(Past::New, 2, ",new"), reason(zookeeper(1, 9), 2, "")] {
+    assert!(reason(PriorData::New, 3, "").ends_with("about to bootstrap a new ensemble"));
+    for reason in [reason(PriorData::New, 2, ",new"), reason(zookeeper(1, 9), 2, "")] {
         assert!(reason.ends_with("a majority of its voters; missing: server 3 (c:1)"), "{reason}");
     }
-    let mut empty = uninitialized(1, &LINES[..3], &Past::New);
+    let mut empty = uninitialized(1, &LINES[..3], &PriorData::New);
     for server in [2, 3] {
-        empty.heard(peer_with(server, &zookeeper(1, 9), ""), None, START_MS);
+        empty.handle_announcement(peer_with(server, &zookeeper(1, 9), ""), None, START_MS);
     }
     assert!(empty.reason().ends_with("from the newest ZooKeeper data"));
-    let unreadable = reason(Past::Unreadable("a bit flipped".to_owned()), 2, "");
+    let unreadable = reason(PriorData::Unreadable("a bit flipped".to_owned()), 2, "");
     for part in ["cannot be read on server 1, server 2: ", "ostler import-zookeeper --ignore-gaps"] {
         assert!(unreadable.contains(part), "{unreadable}");
     }
@@ -391,8 +413,8 @@ fn reason_reports_bootstrap_progress_and_missing_servers() {
 
 /// Returns the members with which server 1 bootstraps if it has the lines `mine` and server 2 has `theirs`.
 fn bootstrapped_with(mine: [&str; 2], theirs: [&str; 2]) -> Option<BTreeMap<ServerId, ServerSpec>> {
-    match deliver(&mut uninitialized(1, &mine, &Past::New), peer(2, &theirs, None, ""), None)? {
-        Birth::Founded(_, members) => {
+    match deliver(&mut uninitialized(1, &mine, &PriorData::New), peer(2, &theirs, None, ""), None)? {
+        BootstrapOutcome::Bootstrapped(_, members) => {
             Some(members.into_iter().map(|(id, member)| (id, member.spec)).collect())
         }
         other => panic!("{other:?}"),
@@ -402,7 +424,7 @@ fn bootstrapped_with(mine: [&str; 2], theirs: [&str; 2]) -> Option<BTreeMap<Serv
 #[test]
 fn mismatched_address_of_a_third_server_prevents_bootstrap() {
     for third in ["x:1:9", "c:2:9", "c:1:9|x:1:9"] {
-        let mut discovery = uninitialized(1, &LINES[..3], &Past::New);
+        let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
         assert_eq!(deliver(&mut discovery, peer(3, &LINES[..3], None, ""), None), None);
         assert_eq!(
             deliver(&mut discovery, peer(2, &["a:1:9", "b:1:9", third], None, ""), None),
@@ -444,22 +466,23 @@ fn server_with_zookeeper_data_does_not_join_a_cluster_bootstrapped_without_it() 
     let member = |(&id, spec): (&ServerId, &ServerSpec)| {
         (id, Member { node: (id.get() <= 2).then(|| NodeId(id.get() as u64)), spec: spec.clone() })
     };
-    let state = crate::founded(servers.iter().map(member).collect(), 7, 1);
-    let joins = |prior_data: &Past| {
-        [2u8, 3, 5].map(|id| may_join(id.into(), &introduction(&servers, id.into(), prior_data), &state))
+    let state = crate::initial_state(servers.iter().map(member).collect(), 7, 1);
+    let joins = |prior_data: &PriorData| {
+        [2u8, 3, 5].map(|id| may_join(id.into(), &announcement(&servers, id.into(), prior_data), &state))
     };
-    for prior_data in
-        [Past::ZooKeeper(Age { epoch: 1, zxid: Zxid(9) }), Past::Unreadable("damaged".to_owned())]
-    {
+    for prior_data in [
+        PriorData::ZooKeeper(ZooKeeperPosition { epoch: 1, zxid: Zxid(9) }),
+        PriorData::Unreadable("damaged".to_owned()),
+    ] {
         assert_eq!(joins(&prior_data), [true, false, true]);
         let mut discovery = uninitialized(3, &LINES, &prior_data);
-        discovery.heard(peer(1, &LINES, Some(7), ""), Some(Standing::Unknown), START_MS);
+        discovery.handle_announcement(peer(1, &LINES, Some(7), ""), Some(PeerStatus::Unknown), START_MS);
         assert!(discovery.reason().contains("joining it would discard that data"), "{}", discovery.reason());
     }
-    for prior_data in [Past::New, Past::Lost("damaged".to_owned())] {
+    for prior_data in [PriorData::New, PriorData::Lost("damaged".to_owned())] {
         assert_eq!(joins(&prior_data), [true; 3]);
         let mut discovery = uninitialized(3, &LINES, &prior_data);
-        discovery.heard(peer(1, &LINES, Some(7), ""), Some(Standing::Unknown), START_MS);
+        discovery.handle_announcement(peer(1, &LINES, Some(7), ""), Some(PeerStatus::Unknown), START_MS);
         assert!(discovery.reason().contains("add it with reconfig"), "{}", discovery.reason());
     }
 }
@@ -470,11 +493,17 @@ fn bootstrapping_servers_line_overrides_a_wildcard_and_an_observer() {
         (["a:1:9", "b:1:9", "c:1:9"], 2, ["a:1:9", "b:1:9", "0.0.0.0:1:9"]),
         (["a:1:9", "b:1:9", "c:1:9:observer"], 3, ["a:1:9", "x:1:9", "c:1:9:observer"]),
     ] {
-        let mut discovery = uninitialized(1, &lines, &Past::New);
+        let mut discovery = uninitialized(1, &lines, &PriorData::New);
         for id in [2, 3] {
-            discovery.heard(peer(id, if id == other { &theirs } else { &lines }, None, ""), None, START_MS);
+            discovery.handle_announcement(
+                peer(id, if id == other { &theirs } else { &lines }, None, ""),
+                None,
+                START_MS,
+            );
         }
-        let Some(Birth::Founded(_, members)) = found(&discovery) else { panic!("{}", discovery.reason()) };
+        let Some(BootstrapOutcome::Bootstrapped(_, members)) = found(&discovery) else {
+            panic!("{}", discovery.reason())
+        };
         assert!(members.values().map(|member| &member.spec).eq(servers(&lines).values()), "{members:?}");
     }
 }

@@ -36,7 +36,7 @@ fn read_greeting(stream: &mut TcpStream) -> Greeting {
 /// Returns a connection to `server` with a completed handshake as server 2.
 fn link_to(server: &Server) -> TcpStream {
     let (stream, answer) = introduce(server, hello(2, server.server_id));
-    let is_welcome = matches!(answer, Greeting::Answer { version, standing: Standing::Member, .. } if version == PROTOCOL.newest);
+    let is_welcome = matches!(answer, Greeting::Answer { version, standing: PeerStatus::Member, .. } if version == PROTOCOL.newest);
     assert!(is_welcome, "{answer:?}");
     stream
 }
@@ -82,7 +82,7 @@ fn is_closed_after(server: &Server, secrets: &[Secret], meanwhile: impl FnOnce()
     append_hello_proofs(&mut said, secrets).unwrap();
     let mut stream = connect(server);
     stream.write_all(&[&MAGIC[..], &frame_header(&said), &said].concat()).unwrap();
-    assert!(matches!(read_greeting(&mut stream), Greeting::Answer { standing: Standing::Member, .. }));
+    assert!(matches!(read_greeting(&mut stream), Greeting::Answer { standing: PeerStatus::Member, .. }));
     meanwhile();
     let last = Transcript::no_confirmation();
     // On a busy machine the handshake may have timed out.
@@ -101,20 +101,20 @@ fn a_pending_link_closes_when_the_identity_changes() {
 
 #[test]
 fn a_pending_link_closes_when_its_server_is_removed() {
-    struct Changing(Mutex<Standing>);
+    struct Changing(Mutex<PeerStatus>);
     impl KnownServers for Changing {
-        fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
+        fn standing(&self, _: &Hello) -> Result<PeerStatus, Refusal> {
             Ok(self.0.lock().unwrap().clone())
         }
     }
-    let known = Arc::new(Changing(Mutex::new(Standing::Member)));
+    let known = Arc::new(Changing(Mutex::new(PeerStatus::Member)));
     let one = Server::asking(PeerSettings::default(), myself(1), known.clone());
-    is_closed_after(&one, &[], || *known.0.lock().unwrap() = Standing::NotMember { index: 7 });
+    is_closed_after(&one, &[], || *known.0.lock().unwrap() = PeerStatus::NotMember { index: 7 });
 }
 
 #[test]
 fn a_hello_that_is_only_repeated_gets_no_link() {
-    let one = Server::with(with_a_secret(), myself(1), Standing::Member);
+    let one = Server::with(with_a_secret(), myself(1), PeerStatus::Member);
     is_closed_after(&one, &with_a_secret().secrets.configured, || {});
 }
 
@@ -134,7 +134,7 @@ fn a_server_that_answers_wrongly_gets_no_link_and_is_dialed_ever_less_often() {
 
 fn connect(server: &Server) -> TcpStream {
     let stream = TcpStream::connect(server.address()).unwrap();
-    stream.set_read_timeout(Some(FAILED)).unwrap();
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     stream
 }
 
@@ -154,7 +154,7 @@ fn accept_link(listener: &TcpListener, to: u8) -> TcpStream {
 fn accept_with(listener: &TcpListener, to: u8, version: u16) -> TcpStream {
     let mut stream = accept(listener);
     let Greeting::Hello(theirs) = read_greeting(&mut stream) else { panic!("a server begins with a Hello") };
-    let (hello, standing) = (hello(to, theirs.from.server_id.get() as u8), Standing::Member);
+    let (hello, standing) = (hello(to, theirs.from.server_id.get() as u8), PeerStatus::Member);
     let answer = Greeting::Answer { hello, version, standing };
     stream.write_all(&greeting(&answer)).unwrap();
     stream
@@ -202,7 +202,7 @@ fn invalid_handshakes_are_rejected() {
     long.extend_from_slice(&[0, 0, 16, 0, 0, 0, 0, 0]);
     let senseless = [&MAGIC[..], &frame_header(b"\x09what"), b"\x09what"].concat();
     let answer =
-        Greeting::Answer { hello: hello(2, 1), version: PROTOCOL.newest, standing: Standing::Member };
+        Greeting::Answer { hello: hello(2, 1), version: PROTOCOL.newest, standing: PeerStatus::Member };
     for (bytes, told) in [
         (&b"GET / HTTP/1.1\r\n\r\n"[..], "the peer does not use Ostler's peer protocol"),
         (&damaged, "the handshake message is corrupt: a frame of"),
@@ -239,7 +239,7 @@ fn idle_connections_do_not_lock_out_servers() {
 fn a_server_that_takes_nothing_has_its_frames_dropped_or_its_link_broken() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let settings = PeerSettings { queue_bytes: 1 << 20, ..PeerSettings::default() };
-    let mut one = Server::with(settings, myself(1), Standing::Member);
+    let mut one = Server::with(settings, myself(1), PeerStatus::Member);
     one.peers.set_targets(vec![target(2, listener.local_addr().unwrap())]);
     let slow = accept_link(&listener, 2);
     one.wait_up(2);
@@ -269,7 +269,7 @@ fn a_receiver_that_is_not_done_stops_the_flow() {
     let began = Instant::now();
     // The send queue, the receive buffer and the socket buffers fill up.
     loop {
-        assert!(began.elapsed() < FAILED, "{sent} frames were sent, and {} have come", credits.len());
+        assert!(began.elapsed() < TEST_TIMEOUT, "{sent} frames were sent, and {} have come", credits.len());
         match one.peers.send(two.node_id(), vec![frame.clone()], Delivery::MayDrop) {
             Sent::Queued => sent += 1,
             // The sender may still count the fourth frame when that has arrived.

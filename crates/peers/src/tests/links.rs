@@ -55,7 +55,7 @@ fn the_event_callback_may_use_the_handle() {
         }
     };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let everybody = Arc::new(FixedStatus(Ok(Standing::Member)));
+    let everybody = Arc::new(FixedStatus(Ok(PeerStatus::Member)));
     let two =
         Arc::new(Peers::start(PeerSettings::default(), vec![listener], myself(2), everybody, echo).unwrap());
     handle.set(Arc::downgrade(&two)).unwrap();
@@ -92,7 +92,7 @@ fn a_server_that_ends_is_gone_and_one_that_returns_is_linked_again() {
     one.wait_down(2);
     one.wait_gone(2);
     assert_eq!(one.peers.send(myself(2).node_id, vec!["x".into()], Delivery::MayDrop), Sent::NoLink);
-    let everybody = Arc::new(FixedStatus(Ok(Standing::Member)));
+    let everybody = Arc::new(FixedStatus(Ok(PeerStatus::Member)));
     let myself_again = Myself { incarnation: 99, ..myself(2) };
     let mut two = Server::at(address, PeerSettings::default(), myself_again, everybody);
     two.peers.set_targets(vec![one.target()]);
@@ -168,8 +168,8 @@ fn a_server_that_gets_another_address_keeps_its_links_and_is_found_there() {
 #[test]
 fn uninitialized_servers_repeat_handshakes_until_they_have_a_cluster() {
     let unborn = |id| Myself { cluster_id: None, ..myself(id) };
-    let mut one = Server::with(PeerSettings::default(), unborn(1), Standing::Member);
-    let mut two = Server::with(PeerSettings::default(), unborn(2), Standing::Member);
+    let mut one = Server::with(PeerSettings::default(), unborn(1), PeerStatus::Member);
+    let mut two = Server::with(PeerSettings::default(), unborn(2), PeerStatus::Member);
     one.peers.set_targets(vec![two.target()]);
     two.peers.set_targets(vec![one.target()]);
     let standing_of = |server: &mut Server| {
@@ -178,7 +178,7 @@ fn uninitialized_servers_repeat_handshakes_until_they_have_a_cluster() {
             _ => None,
         })
     };
-    assert_eq!(standing_of(&mut one), Standing::Unborn);
+    assert_eq!(standing_of(&mut one), PeerStatus::Uninitialized);
     assert_eq!(two.wait_heard(1).from, unborn(1));
     assert_eq!(one.send(&two, b"x"), Sent::NoLink);
     // Server 1 bootstraps the cluster.
@@ -189,7 +189,7 @@ fn uninitialized_servers_repeat_handshakes_until_they_have_a_cluster() {
         }
         _ => None,
     });
-    assert_eq!(born, Standing::Member);
+    assert_eq!(born, PeerStatus::Member);
     two.peers.set_myself(myself(2));
     one.wait_up(2);
     two.wait_up(1);
@@ -200,20 +200,20 @@ fn uninitialized_servers_repeat_handshakes_until_they_have_a_cluster() {
 #[test]
 fn an_uninitialized_server_learns_which_node_it_may_replace() {
     let (mut one, mut two) = (
-        Server::with(PeerSettings::default(), myself(1), Standing::Replaceable { node_id: 0xabc }),
-        Server::with(PeerSettings::default(), Myself { cluster_id: None, ..myself(2) }, Standing::Member),
+        Server::with(PeerSettings::default(), myself(1), PeerStatus::Replaceable { node_id: 0xabc }),
+        Server::with(PeerSettings::default(), Myself { cluster_id: None, ..myself(2) }, PeerStatus::Member),
     );
     two.peers.set_targets(vec![one.target()]);
     let standing = two.wait("an answer", |event| match event {
         PeerEvent::Heard { standing, .. } => standing.clone(),
         _ => None,
     });
-    assert_eq!(standing, Standing::Replaceable { node_id: 0xabc });
+    assert_eq!(standing, PeerStatus::Replaceable { node_id: 0xabc });
     assert_eq!(one.wait_heard(2).from.cluster_id, None);
     // The other way round it is the same: no link.
     one.peers.set_targets(vec![two.target()]);
     one.wait("an unborn server's answer", |event| match event {
-        PeerEvent::Heard { standing: Some(Standing::Unborn), hello, .. } => {
+        PeerEvent::Heard { standing: Some(PeerStatus::Uninitialized), hello, .. } => {
             assert_eq!(hello.from.cluster_id, None);
             Some(())
         }
@@ -247,7 +247,7 @@ fn a_change_of_identity_restarts_all_links() {
 fn ranges_of_versions_meet_at_the_newest_common_one() {
     let offering = |id, oldest, newest| {
         let settings = PeerSettings { versions: Versions { oldest, newest }, ..PeerSettings::default() };
-        Server::with(settings, myself(id), Standing::Member)
+        Server::with(settings, myself(id), PeerStatus::Member)
     };
     let (mut old, mut new) = (offering(1, 1, 2), offering(2, 2, 5));
     old.peers.set_targets(vec![new.target()]);
@@ -283,8 +283,8 @@ fn a_name_is_looked_up() {
 fn the_membership_is_notified_whichever_side_dials() {
     struct Meeting(std::sync::mpsc::Sender<ServerId>);
     impl KnownServers for Meeting {
-        fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
-            Ok(Standing::Member)
+        fn standing(&self, _: &Hello) -> Result<PeerStatus, Refusal> {
+            Ok(PeerStatus::Member)
         }
 
         fn met(&self, hello: &Hello) {
@@ -296,7 +296,7 @@ fn the_membership_is_notified_whichever_side_dials() {
     let one = Server::asking(PeerSettings::default(), myself(1), Arc::new(Meeting(meets)));
     let (two, three) = (Server::new(2), Server::new(3));
     one.peers.set_targets(vec![two.target()]);
-    assert_eq!(met.recv_timeout(FAILED), Ok(2.into()));
+    assert_eq!(met.recv_timeout(TEST_TIMEOUT), Ok(2.into()));
     three.peers.set_targets(vec![one.target()]);
-    while met.recv_timeout(FAILED).unwrap() != 3.into() {}
+    while met.recv_timeout(TEST_TIMEOUT).unwrap() != 3.into() {}
 }

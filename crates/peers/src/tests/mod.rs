@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ostler_platform::testing::{FAILED, Log};
+use ostler_platform::testing::{Log, TEST_TIMEOUT};
 use ostler_types::ServerId;
 
 use crate::links::Links;
@@ -42,12 +42,12 @@ fn with_a_secret() -> PeerSettings {
 /// Waits for an inbound connection.
 fn accept(listener: &TcpListener) -> TcpStream {
     listener.set_nonblocking(true).unwrap();
-    let given_up = Instant::now() + FAILED;
+    let given_up = Instant::now() + TEST_TIMEOUT;
     loop {
         match listener.accept() {
             Ok((stream, _)) => {
                 stream.set_nonblocking(false).unwrap();
-                stream.set_read_timeout(Some(FAILED)).unwrap();
+                stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
                 return stream;
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

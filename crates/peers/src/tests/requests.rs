@@ -42,7 +42,10 @@ fn a_server_reports_why_it_has_no_response() {
     one.peers.answer_with(Arc::new(|_| vec![0; MAX_ANSWER_BYTES + 1]));
     assert_eq!(ask(), "server 1 has not answered: its answer is longer than 16 MiB");
     one.peers.answer_with(Arc::new(|_| vec![0; MAX_ANSWER_BYTES]));
-    assert_eq!(two.peers.ask(1.into(), b"?", FAILED).wait().map(|answer| answer.len()), Ok(MAX_ANSWER_BYTES));
+    assert_eq!(
+        two.peers.ask(1.into(), b"?", TEST_TIMEOUT).wait().map(|answer| answer.len()),
+        Ok(MAX_ANSWER_BYTES)
+    );
 }
 
 #[test]

@@ -18,8 +18,8 @@ struct Known {
 }
 
 impl KnownServers for Known {
-    fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
-        Ok(Standing::Member)
+    fn standing(&self, _: &Hello) -> Result<PeerStatus, Refusal> {
+        Ok(PeerStatus::Member)
     }
 
     fn is_home(&self, server_id: ServerId, address: &PeerAddress) -> bool {
@@ -85,7 +85,7 @@ impl Ensemble {
     /// Waits until a server has stored the ensemble's secret.
     fn secret(&self, id: u8) -> String {
         let path = self.directory(id).join(SECRET_FILE);
-        let given_up = Instant::now() + FAILED;
+        let given_up = Instant::now() + TEST_TIMEOUT;
         loop {
             match std::fs::read_to_string(&path) {
                 Ok(secret) => return secret,
@@ -107,7 +107,7 @@ fn intrude(server: &Server, from: Myself) -> (Greeting, Vec<u8>) {
     };
     let payload = Greeting::Hello(hello).encode();
     let mut stream = TcpStream::connect(server.address()).unwrap();
-    stream.set_read_timeout(Some(FAILED)).unwrap();
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     stream.write_all(&[&MAGIC[..], &frame_header(&payload), &payload].concat()).unwrap();
     // It may be closed by then.
     let _ = stream.write_all(&[&frame_header(b"intruder")[..], b"intruder"].concat());
@@ -148,7 +148,7 @@ fn servers_agree_on_a_secret_and_then_strangers_get_nothing() {
     assert_eq!(one.wait_frames(2, 1), ["from a member"]);
     one.peers.answer_with(Arc::new(|question| question.to_vec()));
     assert_eq!(
-        two.peers.ask(1.into(), b"a member's question", FAILED).wait(),
+        two.peers.ask(1.into(), b"a member's question", TEST_TIMEOUT).wait(),
         Ok(b"a member's question".to_vec())
     );
     // The secret survives a restart, and a server that lost its disk receives it again.

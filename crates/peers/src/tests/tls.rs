@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use ostler_config::{NameCheck, NameChecks, QuorumSecurity};
-use ostler_platform::tls::CertificateEnds;
+use ostler_platform::tls::CertificateExpiry;
 use ostler_tls::{Authority, Issued, StoreFile, TlsSettings};
 
 use super::*;
@@ -25,8 +25,8 @@ struct Files {
 struct At(&'static str);
 
 impl KnownServers for At {
-    fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
-        Ok(Standing::Member)
+    fn standing(&self, _: &Hello) -> Result<PeerStatus, Refusal> {
+        Ok(PeerStatus::Member)
     }
 
     fn homes(&self, _: ServerId) -> Vec<PeerAddress> {
@@ -113,7 +113,7 @@ fn each_step_of_a_tls_rollout_is_compatible_with_the_previous_one() {
     link(&mut first, &mut second);
     link(&mut second, &mut last);
     last.peers.answer_with(Arc::new(|question| question.repeat(20_000)));
-    let answer = second.peers.ask(4.into(), b"a long answer", FAILED).wait();
+    let answer = second.peers.ask(4.into(), b"a long answer", TEST_TIMEOUT).wait();
     assert_eq!(answer, Ok(b"a long answer".repeat(20_000)));
 }
 
@@ -198,7 +198,7 @@ fn a_name_fits_the_address_that_it_stands_for() {
 fn new_files_count_for_new_connections() {
     let files = Files::new();
     let security = files.security(ONLY_TLS, &files.issue("127.0.0.1"), NameCheck::Required);
-    let ends = Arc::<CertificateEnds>::default();
+    let ends = Arc::<CertificateExpiry>::default();
     let tls = PeerTls::load(&security, ends.clone()).unwrap().unwrap();
     let hours_left = || ends.seconds_left(SystemTime::now()).unwrap() / 3_600;
     assert!(hours_left() < 2);
@@ -232,7 +232,7 @@ fn a_server_finds_new_files_by_itself() {
     Arc::get_mut(&mut tls).unwrap().reload_interval = Duration::from_millis(1);
     write(files.issue("127.0.0.1"));
     let settings = PeerSettings { tls: Some(tls), ..PeerSettings::default() };
-    let _one = Server::with(settings, myself(1), Standing::Member);
+    let _one = Server::with(settings, myself(1), PeerStatus::Member);
     log.wait("new connections between servers use the new key and trust stores");
 }
 
@@ -257,7 +257,7 @@ fn a_port_is_called_open_to_all_unless_it_asks_for_a_secret_or_for_certificates(
     let (log, files) = (Log::start(), Files::new());
     let (key, warnings) =
         (files.issue("127.0.0.1"), || log.count("any program that reaches the quorum port"));
-    Server::with(with_a_secret(), myself(1), Standing::Member);
+    Server::with(with_a_secret(), myself(1), PeerStatus::Member);
     files.start(1, ONLY_TLS, &key);
     assert_eq!(warnings(), 0);
     files.start(1, (true, true), &key);

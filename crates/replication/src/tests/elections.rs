@@ -18,7 +18,7 @@ fn ticks_until_pre_vote(node: &mut Replicator) -> usize {
 fn slow_down(node: &mut Replicator) {
     let since = node.ticks();
     (0..ELECTION_TICKS).for_each(|_| _ = node.timing.tick(ELECTION_TICKS));
-    node.answered(since);
+    node.record_round_trip(since);
     assert_eq!(node.election_tick(), 2);
 }
 
@@ -47,7 +47,7 @@ fn a_change_of_role_leaves_the_timeout_to_the_seed() {
     };
     let changes: [fn(&mut Replicator); 5] = [
         Replicator::campaign,
-        Replicator::leader_is_gone,
+        Replicator::leader_exited,
         |node| {
             while !node.is_leader() {
                 node.tick();
@@ -195,7 +195,7 @@ fn a_sole_voter_does_not_take_over_before_its_log_is_durable() {
     node.receive(PeerMessage(append)).unwrap();
     node.receive(PeerMessage(bare(MsgTimeoutNow, 2, 1, 1))).unwrap();
     assert_eq!(node.leader(), Some(NodeId(2)));
-    node.leader_is_gone();
+    node.leader_exited();
     assert_eq!(node.leader(), None);
 }
 
@@ -211,7 +211,7 @@ fn a_new_leader_has_committed_nothing_in_its_term() {
 fn without_leader() -> (Replicator, usize) {
     let [node, mut twin] = [(); 2].map(|()| {
         let mut node = led_by_first(3).remove(1);
-        node.leader_is_gone();
+        node.leader_exited();
         node
     });
     (node, ticks_until_pre_vote(&mut twin))

@@ -17,7 +17,7 @@ fn with_one_behind(settings: impl Fn(Settings) -> Settings, missed: usize) -> Ve
 /// Lets the leader probe node 3. Returns the offered snapshots, none of which is delivered.
 fn offered(nodes: &mut [Replicator]) -> Vec<SnapshotOffer> {
     let mut offered = Vec::new();
-    nodes[0].greet();
+    nodes[0].send_heartbeats();
     exchange_through(nodes, None, |message| {
         offered.extend(PeerMessage(message.clone()).snapshot());
         !message.has_snapshot()
@@ -48,7 +48,7 @@ fn kept(node: &Replicator) -> u64 {
 fn a_node_that_is_a_little_behind_gets_all_it_lacks_in_one_message() {
     let mut nodes = with_one_behind(|settings| settings, 5);
     let mut sent = Vec::new();
-    nodes[0].greet();
+    nodes[0].send_heartbeats();
     exchange_through(&mut nodes, None, |message| {
         sent.extend((!message.entries.is_empty()).then_some(message.entries.len()));
         true
@@ -199,7 +199,7 @@ fn a_snapshot_is_taken_unless_the_log_has_passed_it() {
         let mut offer = bare(MessageType::MsgSnapshot, 1, 2, 1);
         offer.set_snapshot(message::snapshot(&snapshot_at(index)));
         node.receive(PeerMessage(offer)).unwrap();
-        node.has_taken_snapshot(LogIndex(asked))
+        node.has_accepted_snapshot(LogIndex(asked))
     };
     assert!(!takes(4, 4));
     assert!(takes(9, 9));

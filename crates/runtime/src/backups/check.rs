@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ostler_backup::SavedSnapshot;
-use ostler_backup::place::Place;
+use ostler_backup::backend::StorageBackend;
 use ostler_datadir::recovery;
 use ostler_node::DataError;
 use ostler_storage::{Disk, DiskFile, DiskLock, LockError, OpenMode, SnapshotInfo, SnapshotReader};
@@ -23,7 +23,7 @@ pub(super) enum CheckLevel {
 
 /// Reads a snapshot back from the store, `read_bytes` at a time. `may_restore` returns whether its tree fits in memory.
 pub(super) fn check(
-    place: &Arc<dyn Place>,
+    place: &Arc<dyn StorageBackend>,
     snapshot: &SavedSnapshot,
     read_bytes: usize,
     may_restore: impl FnOnce(&SnapshotInfo) -> bool,
@@ -47,13 +47,13 @@ pub(super) fn check(
 
 /// Presents one file of a store as a read-only `Disk`, for the snapshot reader.
 struct StoredDisk {
-    place: Arc<dyn Place>,
+    place: Arc<dyn StorageBackend>,
     bytes: u64,
     read_bytes: u64,
 }
 
 struct StoredFile {
-    place: Arc<dyn Place>,
+    place: Arc<dyn StorageBackend>,
     name: String,
     bytes: u64,
     read_bytes: u64,
@@ -167,7 +167,7 @@ mod tests {
         recovery::write_founding(&data_dir, identity, &mut state, &config).unwrap();
         let bytes = std::fs::read(data_dir.snapshot_dir().join(format!("{:016x}.snap", 5))).unwrap();
 
-        let place: Arc<dyn Place> = Arc::new(Directory::new(&root.path().join("store")));
+        let place: Arc<dyn StorageBackend> = Arc::new(Directory::new(&root.path().join("store")));
         let saved = SavedSnapshot {
             cluster_id: identity.cluster_id,
             index: 5,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use ostler_backup::{Store, StoreAddress, StoreError};
 use ostler_config::{BackupConfig, ServerConfig};
 use ostler_datadir::recovery;
-use ostler_datadir::snapshot_purge::RoomMaker;
+use ostler_datadir::snapshot_purge::SnapshotPurger;
 use ostler_engine::SharedState;
 use ostler_peers::Peers;
 use ostler_storage::{Disk as _, Identity, LogReader, RealDisk, SnapshotInfo, SnapshotStore};
@@ -28,7 +28,7 @@ pub struct BackupSources {
     pub id: ServerId,
     pub state: SharedState,
     pub status: Arc<dyn ServerStatus>,
-    pub gate: Arc<ResourceLimits>,
+    pub resources: Arc<ResourceLimits>,
     /// Weak, so that a backup that waits for its store does not keep the peer port open after a stop.
     pub peers: Weak<Peers>,
     pub archive: Sender<DownloadEvent>,
@@ -84,7 +84,7 @@ impl BackupContext {
         let StoreAddress::Directory(store) = &self.config.to else { return Ok(()) };
         let data = &self.server.config.data;
         // If the estimate fails, the write itself reports the problem.
-        let needed = RoomMaker::new(self.server.snapshots.clone(), data).needed().unwrap_or(0);
+        let needed = SnapshotPurger::new(self.server.snapshots.clone(), data).needed().unwrap_or(0);
         check_free_space(store, [&data.data_dir, &data.data_log_dir], needed.saturating_add(bytes))
     }
 
@@ -123,7 +123,7 @@ impl BackupContext {
         let needed =
             tree_bytes(snapshot.records, snapshot.raw_bytes).max(self.server.state.read().footprint());
         // Keep enough free memory that client writes are not refused meanwhile.
-        let room = self.server.gate.memory().room();
+        let room = self.server.resources.memory().usage();
         room.is_none_or(|room| needed <= room.left().saturating_sub(room.reserve() * 2))
     }
 

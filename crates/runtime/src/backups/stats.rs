@@ -156,7 +156,7 @@ impl BackupStats {
     }
 
     /// Describes a failure that has lasted for at least `REPORT_AFTER_MS`.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn lasting_failure(&self) -> Option<String> {
         let now_ms = clock::wall_ms();
         let lasts = |trouble: &OngoingFailure| now_ms - trouble.since_ms >= REPORT_AFTER_MS;
         let describe = |trouble: &Mutex<Option<OngoingFailure>>, what: &str| {
@@ -191,11 +191,11 @@ mod tests {
         let stats = BackupStats::new(Duration::from_secs(60));
         stats.log_failed("no such host");
         stats.log_failed("no such host");
-        assert_eq!((stats.failures(), stats.trouble()), (2, None));
+        assert_eq!((stats.failures(), stats.lasting_failure()), (2, None));
         stats.log_failure.lock().as_mut().unwrap().since_ms -= 2 * REPORT_AFTER_MS;
         let describe = "the log could not be archived for 10 minutes: no such host";
-        assert_eq!(stats.trouble().as_deref(), Some(describe));
+        assert_eq!(stats.lasting_failure().as_deref(), Some(describe));
         stats.log_succeeded();
-        assert_eq!(stats.trouble(), None);
+        assert_eq!(stats.lasting_failure(), None);
     }
 }

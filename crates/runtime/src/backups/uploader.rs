@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use ostler_backup::{SavedSnapshot, Store, StoreError, retention};
 use ostler_engine::SnapshotRead;
 use ostler_node::DataError;
-use ostler_platform::bandwidth_limit::Pace;
+use ostler_platform::bandwidth_limit::BandwidthLimit;
 use ostler_platform::clock;
 use ostler_storage::{SnapshotError, SnapshotFile, SnapshotInfo};
 use ostler_types::ErrorCode;
@@ -49,7 +49,7 @@ pub(super) struct SnapshotUploader {
     must_prune: bool,
     /// Earliest time for the next snapshot.
     not_before: Option<Instant>,
-    pace: Pace,
+    pace: BandwidthLimit,
 }
 
 /// Reason for a failed backup.
@@ -79,7 +79,7 @@ struct SnapshotDescription {
 
 impl SnapshotUploader {
     pub(super) fn new(context: Arc<BackupContext>) -> SnapshotUploader {
-        let pace = Pace::new(context.server.config.snapshot_bytes_per_second);
+        let pace = BandwidthLimit::new(context.server.config.snapshot_bytes_per_second);
         SnapshotUploader {
             context,
             store: None,
@@ -190,7 +190,7 @@ impl SnapshotUploader {
         };
         store.write(&saved.name(), &mut ThrottledReader { file, at: 0, pace: &mut self.pace, stopped })?;
         let copied = started.elapsed();
-        let checked = match check::check(store.place(), &saved, self.context.buffer_bytes, |info| {
+        let checked = match check::check(store.backend(), &saved, self.context.buffer_bytes, |info| {
             self.context.has_memory_for(info)
         }) {
             Ok(checked) => checked,
@@ -245,7 +245,7 @@ impl SnapshotUploader {
         let (keep, interval) = (self.context.config.keep, self.context.config.interval);
         let expired = retention::expired(&contents, keep, interval, clock::wall_ms() as u64);
         expired.iter().try_for_each(|name| store.remove(name))?;
-        store.tidy(self.context.identity.cluster_id);
+        store.remove_incomplete(self.context.identity.cluster_id);
         if !expired.is_empty() {
             tracing::info!(files = expired.len(), "removed old backups");
         }
@@ -265,7 +265,7 @@ fn pause(stopped: &Receiver<()>, time: Duration) -> Result<(), BackupError> {
 struct ThrottledReader<'s> {
     file: SnapshotFile,
     at: u64,
-    pace: &'s mut Pace,
+    pace: &'s mut BandwidthLimit,
     stopped: &'s Receiver<()>,
 }
 

@@ -1,15 +1,17 @@
-//! Waits until this server belongs to a cluster, and logs the reason for waiting. [`ostler_node::Nursery`] has the
+//! Waits until this server belongs to a cluster, and logs the reason for waiting. [`ostler_node::Discovery`] has the
 //! rules.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use ostler_config::EnsembleConfig;
-use ostler_node::{Birth, Caller, Home, LostData, Nursery, Past, Standing};
+use ostler_node::{
+    BootstrapOutcome, DataPaths, Discovery, LostData, PeerAnnouncement, PeerStatus, PriorData,
+};
 use ostler_peers::{Hello, PeerEvent};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
-use ostler_platform::startup::WaitsFor;
+use ostler_platform::startup::StartupStatus;
 
 use crate::messages::CoreEvent;
 
@@ -22,20 +24,20 @@ const LOG_REPEAT: Duration = Duration::from_secs(60);
 
 /// Announces this server to its peers until it has bootstrapped or joined a cluster. `events` carries only peer events.
 /// The reason for waiting is logged and stored in `waits_for`. `announce` replaces the text sent to peers, which is
-/// initially the [`introduction`](ostler_node::introduction). Returns `None` if the data was replaced meanwhile.
+/// initially the [`announcement`](ostler_node::announcement). Returns `None` if the data was replaced meanwhile.
 ///
 /// # Errors
 /// The event channel is disconnected because the server is stopping.
 pub fn wait(
-    (node, past): (u64, &Past),
+    (node, past): (u64, &PriorData),
     config: &EnsembleConfig,
-    home: &Home,
+    home: &DataPaths,
     events: &Receiver<CoreEvent>,
-    waits_for: &WaitsFor,
+    waits_for: &StartupStatus,
     announce: impl Fn(String),
-) -> Result<Option<Birth>, RecvTimeoutError> {
+) -> Result<Option<BootstrapOutcome>, RecvTimeoutError> {
     let me = (config.server_id, node);
-    let mut discovery = Nursery::new(me, config.servers.clone(), past.clone(), clock::now());
+    let mut discovery = Discovery::new(me, config.servers.clone(), past.clone(), clock::now());
     let mut reason = WaitReason::log_first(discovery.reason());
     let (mut polled_at, mut announced) = (Instant::now(), String::new());
     loop {
@@ -43,8 +45,8 @@ pub fn wait(
         let joined = match events.recv_timeout(POLL_INTERVAL) {
             Ok(CoreEvent::Peer(PeerEvent::Heard { hello, standing, .. })) => {
                 // Only a cluster member can report this server's status.
-                let standing = standing.filter(|standing| *standing != Standing::Unborn);
-                discovery.heard(caller(hello), standing, clock::now())
+                let standing = standing.filter(|standing| *standing != PeerStatus::Uninitialized);
+                discovery.handle_announcement(caller(hello), standing, clock::now())
             }
             Ok(_) | Err(RecvTimeoutError::Timeout) => None,
             Err(error @ RecvTimeoutError::Disconnected) => return Err(error),
@@ -52,20 +54,20 @@ pub fn wait(
         if polled_at.elapsed() >= POLL_INTERVAL {
             polled_at = Instant::now();
             // Tools that supply data, such as `ostler recover`, remove the marker file.
-            if matches!(past, Past::Lost(_)) && !LostData::is_marked(&*home.disk, &home.data_dir) {
+            if matches!(past, PriorData::Lost(_)) && !LostData::is_marked(&*home.disk, &home.data_dir) {
                 return Ok(None);
             }
-            discovery.look(clock::now(), home.has_word());
-            let introduction = discovery.introduction();
+            discovery.update(clock::now(), home.has_new_ensemble_file());
+            let introduction = discovery.announcement();
             if announced != introduction {
                 announce(introduction.clone());
                 announced = introduction;
             }
         }
-        if let Some(outcome) = joined.or_else(|| discovery.found(&mut random_id)) {
-            if matches!(outcome, Birth::Founded(..)) {
+        if let Some(outcome) = joined.or_else(|| discovery.try_bootstrap(&mut random_id)) {
+            if matches!(outcome, BootstrapOutcome::Bootstrapped(..)) {
                 // Bootstrapping takes long with much data. This shows the peers that it is in progress.
-                announce(discovery.introduction());
+                announce(discovery.announcement());
             }
             return Ok(Some(outcome));
         }
@@ -73,9 +75,14 @@ pub fn wait(
     }
 }
 
-fn caller(hello: Hello) -> Caller {
+fn caller(hello: Hello) -> PeerAnnouncement {
     let from = hello.from;
-    Caller { server: from.server_id, node: from.node_id, cluster_id: from.cluster_id, says: from.members }
+    PeerAnnouncement {
+        server: from.server_id,
+        node: from.node_id,
+        cluster_id: from.cluster_id,
+        text: from.members,
+    }
 }
 
 /// The current reason for waiting, and its logging state.
@@ -119,47 +126,48 @@ mod tests {
 
     const LINES: [&str; 3] = ["a:1:9", "b:1:9", "c:1:9"];
 
-    fn heard(server: u8, cluster_id: Option<u64>, standing: Option<Standing>) -> CoreEvent {
-        let says = ostler_node::introduction(&config_of(server, &LINES).servers, server.into(), &Past::New);
+    fn heard(server: u8, cluster_id: Option<u64>, standing: Option<PeerStatus>) -> CoreEvent {
+        let says =
+            ostler_node::announcement(&config_of(server, &LINES).servers, server.into(), &PriorData::New);
         let mut hello = hello(server, &says);
         hello.from.cluster_id = cluster_id;
         CoreEvent::Peer(PeerEvent::Heard { hello, standing, is_trusted: true })
     }
 
-    fn home() -> Home {
+    fn home() -> DataPaths {
         let (disk, dir) = (SimDisk::new(1), Path::new("/d"));
         disk.create_dir_all(dir).unwrap();
         let log = LogOptions::with_segment_bytes(4096);
-        Home { disk: Arc::new(disk), data_dir: dir.to_owned(), data_log_dir: dir.to_owned(), log }
+        DataPaths { disk: Arc::new(disk), data_dir: dir.to_owned(), data_log_dir: dir.to_owned(), log }
     }
 
     /// Runs discovery for a new server 1 with these events. Returns the outcome and the last announcement.
-    fn run_discovery(events: Vec<CoreEvent>) -> (Option<Birth>, String) {
+    fn run_discovery(events: Vec<CoreEvent>) -> (Option<BootstrapOutcome>, String) {
         let (sender, receiver) = channel();
         events.into_iter().for_each(|event| sender.send(event).unwrap());
         drop(sender);
-        let (announced, waits_for) = (RefCell::new(String::new()), WaitsFor::default());
+        let (announced, waits_for) = (RefCell::new(String::new()), StartupStatus::default());
         let announce = |text| *announced.borrow_mut() = text;
         let outcome =
-            wait((101, &Past::New), &config_of(1, &LINES), &home(), &receiver, &waits_for, announce);
+            wait((101, &PriorData::New), &config_of(1, &LINES), &home(), &receiver, &waits_for, announce);
         assert!(waits_for.lock().starts_with("this server is empty"), "{waits_for:?}");
         (outcome.ok().map(Option::unwrap), announced.take())
     }
 
     #[test]
     fn a_server_joins_only_when_a_peer_confirms_its_membership() {
-        let unknown = || heard(2, Some(7), Some(Standing::Unknown));
+        let unknown = || heard(2, Some(7), Some(PeerStatus::Unknown));
         assert_eq!(run_discovery(vec![unknown(), heard(2, Some(7), None)]).0, None);
-        let (outcome, _) = run_discovery(vec![unknown(), heard(2, Some(7), Some(Standing::Member))]);
-        assert_eq!(outcome, Some(Birth::Joined(Identity { cluster_id: 7, node_id: 101 })));
+        let (outcome, _) = run_discovery(vec![unknown(), heard(2, Some(7), Some(PeerStatus::Member))]);
+        assert_eq!(outcome, Some(BootstrapOutcome::Joined(Identity { cluster_id: 7, node_id: 101 })));
     }
 
     #[test]
     fn a_server_announces_and_bootstraps_when_all_peers_are_present() {
         assert_eq!(run_discovery(vec![heard(2, None, None)]).0, None);
         let (outcome, announced) =
-            run_discovery(vec![heard(2, None, None), heard(3, None, Some(Standing::Unborn))]);
-        let Some(Birth::Founded(_, members)) = outcome else { panic!("{outcome:?}") };
+            run_discovery(vec![heard(2, None, None), heard(3, None, Some(PeerStatus::Uninitialized))]);
+        let Some(BootstrapOutcome::Bootstrapped(_, members)) = outcome else { panic!("{outcome:?}") };
         assert_eq!(Vec::from_iter(members.values().map(|member| member.node.unwrap().0)), [101, 102, 103]);
         assert!(announced.ends_with(",first=1"), "{announced}");
     }
@@ -168,28 +176,29 @@ mod tests {
     fn lost_data_is_announced_until_the_marker_is_removed() {
         let (home, (_sender, events)) = (home(), channel());
         LostData::mark(&*home.disk, &home.data_dir, (true, "a bit flipped"), &mut random_id).unwrap();
-        let (past, announced) = (Past::Lost("a bit flipped".to_owned()), RefCell::new(String::new()));
+        let (past, announced) = (PriorData::Lost("a bit flipped".to_owned()), RefCell::new(String::new()));
         let announce = |text| {
             *announced.borrow_mut() = text;
             LostData::forget(&*home.disk, &home.data_dir).unwrap();
         };
         let outcome =
-            wait((101, &past), &config_of(1, &LINES), &home, &events, &WaitsFor::default(), announce);
+            wait((101, &past), &config_of(1, &LINES), &home, &events, &StartupStatus::default(), announce);
         assert_eq!(outcome, Ok(None));
         assert!(announced.borrow().ends_with(",lost"), "{announced:?}");
     }
 
     #[test]
     fn the_new_ensemble_file_is_announced_and_missing_servers_are_reported() {
-        let (home, (sender, events), waits_for) = (home(), channel(), WaitsFor::default());
-        home.disk.create_dir_all(&home.data_dir.join(ostler_node::WORD)).unwrap();
+        let (home, (sender, events), waits_for) = (home(), channel(), StartupStatus::default());
+        home.disk.create_dir_all(&home.data_dir.join(ostler_node::NEW_ENSEMBLE_FILE)).unwrap();
         sender.send(heard(2, None, None)).unwrap();
         let (sender, announced) = (RefCell::new(Some(sender)), RefCell::new(String::new()));
         let announce = |text| {
             *announced.borrow_mut() = text;
             sender.take();
         };
-        wait((101, &Past::New), &config_of(1, &LINES), &home, &events, &waits_for, announce).unwrap_err();
+        wait((101, &PriorData::New), &config_of(1, &LINES), &home, &events, &waits_for, announce)
+            .unwrap_err();
         assert!(announced.borrow().ends_with(",new"), "{announced:?}");
         let reason = waits_for.lock();
         assert!(reason.contains("server 3 ("), "{reason}");

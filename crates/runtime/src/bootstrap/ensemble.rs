@@ -9,11 +9,11 @@ use ostler_config::{EnsembleConfig, ServerConfig};
 use ostler_datadir::member::Member;
 use ostler_datadir::recovery::{self, Recovered, RecoveryError};
 use ostler_datadir::{new_tree, take_over};
-use ostler_node::{Birth, DataError, Past, Place, Start, Unborn};
+use ostler_node::{BootstrapOutcome, DataDirState, DataError, PriorData, StartupState, Uninitialized};
 use ostler_peers::{Myself, PROTOCOL, PeerSettings, PeerTls, Peers, Secret, Secrets, Versions};
 use ostler_platform::listen::{self, PortUse};
-use ostler_platform::startup::WaitsFor;
-use ostler_platform::tls::CertificateEnds;
+use ostler_platform::startup::StartupStatus;
+use ostler_platform::tls::CertificateExpiry;
 use ostler_replication::Nodes;
 use ostler_storage::Identity;
 
@@ -58,30 +58,32 @@ pub fn open(
     config: &ServerConfig,
     sender: &CoreSender,
     events: &Receiver<CoreEvent>,
-    waits_for: &WaitsFor,
-    certificates: &Arc<CertificateEnds>,
+    waits_for: &StartupStatus,
+    certificates: &Arc<CertificateExpiry>,
 ) -> Result<Opened, BootstrapError> {
     let (directory, _) = recovery::directories(&config.data);
-    let home = recovery::home(&config.data);
+    let home = recovery::data_paths(&config.data);
     if let Some(ensemble) = config.ensemble.as_ref().filter(|ensemble| ensemble.servers.len() > 1) {
         let mut member = Member::new(&config.data, ensemble.server_id, waits_for);
         return match member.start()? {
-            Start::Unborn(unborn) => {
+            StartupState::Uninitialized(unborn) => {
                 initialize(config, ensemble, (member, unborn), (sender, events), waits_for, certificates)
             }
-            Start::Data(recovered) => resume(config, ensemble, &directory, sender, certificates, recovered),
+            StartupState::Data(recovered) => {
+                resume(config, ensemble, &directory, sender, certificates, recovered)
+            }
         };
     }
-    let data_dir = take_over::open_alone(&config.data, waits_for)?;
-    let mut unborn = home.unborn_node(&data_dir).map_err(RecoveryError::from)?;
+    let data_dir = take_over::open_standalone(&config.data, waits_for)?;
+    let mut unborn = home.uninitialized_node(&data_dir).map_err(RecoveryError::from)?;
     let is_empty = unborn.is_some() || data_dir.is_fresh().map_err(RecoveryError::from)?;
     if is_empty && !config.data.root_owners.is_empty() {
         let state = Box::new(new_tree::state(BTreeMap::new(), &config.data));
-        recovery::found_alone(&data_dir, unborn.take(), state, &config.data)?;
+        recovery::bootstrap_standalone(&data_dir, unborn.take(), state, &config.data)?;
     }
     if config.is_standalone() {
         if unborn.is_some() {
-            home.end_birth(&directory).map_err(RecoveryError::from)?;
+            home.mark_initialized(&directory).map_err(RecoveryError::from)?;
         }
         let recovered = recovery::recover(data_dir, recovery::new_identity(), &config.data)?;
         if !recovered.data.has_others().map_err(RecoveryError::from)? {
@@ -95,11 +97,12 @@ pub fn open(
     }
     let ensemble = config.ensemble.as_ref().expect("a server without server lines is a standalone one");
     if let Some(node) = unborn {
-        let unborn = Unborn { node, past: Past::New, place: Place::Empty(data_dir) };
+        let unborn =
+            Uninitialized { node, prior_data: PriorData::New, dir_state: DataDirState::Empty(data_dir) };
         let member = Member::new(&config.data, ensemble.server_id, waits_for);
         return initialize(config, ensemble, (member, unborn), (sender, events), waits_for, certificates);
     }
-    home.withdraw_word().map_err(RecoveryError::from)?;
+    home.remove_new_ensemble_file().map_err(RecoveryError::from)?;
     let recovered = recovery::recover(data_dir, recovery::new_identity(), &config.data)?;
     resume(config, ensemble, &directory, sender, certificates, recovered)
 }
@@ -108,15 +111,15 @@ pub fn open(
 fn initialize(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
-    (mut member, unborn): (Member<'_>, Unborn),
+    (mut member, unborn): (Member<'_>, Uninitialized),
     (sender, events): (&CoreSender, &Receiver<CoreEvent>),
-    waits_for: &WaitsFor,
-    certificates: &Arc<CertificateEnds>,
+    waits_for: &StartupStatus,
+    certificates: &Arc<CertificateExpiry>,
 ) -> Result<Opened, BootstrapError> {
-    let (node, home) = (unborn.node, recovery::home(&config.data));
+    let (node, home) = (unborn.node, recovery::data_paths(&config.data));
     let (directory, _) = recovery::directories(&config.data);
     let introduction = LocalIdentity { ensemble, incarnation: ostler_platform::random::random_id() };
-    let says = ostler_node::introduction(&ensemble.servers, ensemble.server_id, &unborn.past);
+    let says = ostler_node::announcement(&ensemble.servers, ensemble.server_id, &unborn.prior_data);
     let myself = introduction.of(None, node, (0, 0), says);
     let (peers, address_book) = start_peers(config, ensemble, &directory, myself, sender, certificates)?;
     address_book.update_peers(&peers);
@@ -124,35 +127,35 @@ fn initialize(
         RecoveryError::from(DataError::Inconsistent("stopped before it belonged to a cluster".to_owned()))
     };
     let announce = |text| peers.set_members(text);
-    let outcome =
-        discovery::wait((node, &unborn.past), ensemble, &home, events, waits_for, announce).map_err(ended)?;
+    let outcome = discovery::wait((node, &unborn.prior_data), ensemble, &home, events, waits_for, announce)
+        .map_err(ended)?;
     let volume = member.volume.take();
     let recovered = match outcome {
-        Some(Birth::Founded(identity, members)) => {
+        Some(BootstrapOutcome::Bootstrapped(identity, members)) => {
             let recovered = match volume {
                 Some(volume) => {
-                    volume.found(members, |state| member.begin_life(unborn, identity, Some(state)))?
+                    volume.bootstrap(members, |state| member.initialize(unborn, identity, Some(state)))?
                 }
                 None => {
                     let state = new_tree::state(members, &config.data);
-                    member.begin_life(unborn, identity, Some(Box::new(state)))?
+                    member.initialize(unborn, identity, Some(Box::new(state)))?
                 }
             };
             tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "bootstrapped a cluster");
             recovered
         }
-        Some(Birth::Joined(identity)) => {
+        Some(BootstrapOutcome::Joined(identity)) => {
             // The cluster's data is at least as new as the local ZooKeeper files.
             drop(volume);
             tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "joined a cluster");
-            member.begin_life(unborn, identity, None)?
+            member.initialize(unborn, identity, None)?
         }
-        None => ostler_platform::process::die(
+        None => ostler_platform::process::fatal(
             ostler_platform::process::EXIT_FAILURE,
             format_args!("the data was replaced or the lost-data marker was removed: restart this server"),
         ),
     };
-    take_over::note(&config.data)?;
+    take_over::fence_and_record(&config.data)?;
     peers.set_myself(introduction.of_data(&recovered.data));
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
     Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership })
@@ -164,7 +167,7 @@ fn resume(
     ensemble: &EnsembleConfig,
     directory: &Path,
     sender: &CoreSender,
-    certificates: &Arc<CertificateEnds>,
+    certificates: &Arc<CertificateExpiry>,
     recovered: Recovered,
 ) -> Result<Opened, BootstrapError> {
     let introduction = LocalIdentity { ensemble, incarnation: ostler_platform::random::random_id() };
@@ -219,7 +222,7 @@ fn start_peers(
     directory: &Path,
     myself: Myself,
     sender: &CoreSender,
-    certificates: &Arc<CertificateEnds>,
+    certificates: &Arc<CertificateExpiry>,
 ) -> Result<(Peers, Arc<PeerAddressBook>), BootstrapError> {
     let address_book = Arc::new(PeerAddressBook::new(ensemble.clone()));
     let settings = peer_settings(config, directory, certificates)?;
@@ -248,7 +251,7 @@ fn start_peers(
 fn peer_settings(
     config: &ServerConfig,
     directory: &Path,
-    certificates: &Arc<CertificateEnds>,
+    certificates: &Arc<CertificateExpiry>,
 ) -> Result<PeerSettings, BootstrapError> {
     let configured = match (&config.quorum.secret_file, &config.quorum.logins) {
         (Some(file), _) => Secret::read_all(file)?,
@@ -271,8 +274,8 @@ fn peer_settings(
 #[cfg(test)]
 mod tests {
     use ostler_config::Overrides;
-    use ostler_node::WORD;
-    use ostler_platform::testing::FAILED;
+    use ostler_node::NEW_ENSEMBLE_FILE;
+    use ostler_platform::testing::TEST_TIMEOUT;
     use ostler_testkit::ports::Ports;
     use ostler_types::NodeId;
     use tempfile::TempDir;
@@ -304,7 +307,7 @@ mod tests {
 
     fn opened(config: &ServerConfig) -> Result<Opened, BootstrapError> {
         let (sender, events) = CoreSender::new();
-        open(config, &sender, &events, &WaitsFor::default(), &Arc::default())
+        open(config, &sender, &events, &StartupStatus::default(), &Arc::default())
     }
 
     fn own_node(opened: &Opened) -> NodeId {
@@ -318,11 +321,11 @@ mod tests {
             let (config, opens) = (two.config(id, 2, ""), opens.clone());
             std::thread::spawn(move || drop(opens.send(opened(&config).unwrap())));
         }
-        let Opened { recovered, peers, membership } = open.recv_timeout(FAILED).unwrap();
+        let Opened { recovered, peers, membership } = open.recv_timeout(TEST_TIMEOUT).unwrap();
         let (peers, address_book) = peers.unwrap();
         let state = recovered.data.state;
         address_book.set_state(Arc::new(state.into()));
-        let joined = open.recv_timeout(FAILED).unwrap();
+        let joined = open.recv_timeout(TEST_TIMEOUT).unwrap();
         assert!(membership.voters.len() == 2 && membership.voters.contains(&own_node(&joined)));
         assert_eq!(joined.membership.voters, [], "only the leader can tell");
         for peers in [peers, joined.peers.unwrap().0] {
@@ -342,10 +345,11 @@ mod tests {
         for (may_grow, was_unborn) in [(false, false), (false, true), (true, false), (true, true)] {
             let two = Two::new();
             let config = two.config(1, 1, &format!("reconfigEnabled={may_grow}"));
-            let (home, word) = (recovery::home(&config.data), config.data.data_dir.join(WORD));
+            let (home, word) =
+                (recovery::data_paths(&config.data), config.data.data_dir.join(NEW_ENSEMBLE_FILE));
             std::fs::write(&word, "").unwrap();
             if was_unborn {
-                home.begin_birth(&home.open().unwrap(), 7).unwrap();
+                home.mark_uninitialized(&home.open().unwrap(), 7).unwrap();
             }
             let opened = opened(&config).unwrap();
             assert_eq!(opened.membership.voters, [own_node(&opened)]);
@@ -357,22 +361,23 @@ mod tests {
 
     #[test]
     fn zookeeper_files_are_ignored_after_bootstrap() {
-        let (two, waits_for, (sender, events)) = (Two::new(), WaitsFor::default(), CoreSender::new());
+        let (two, waits_for, (sender, events)) = (Two::new(), StartupStatus::default(), CoreSender::new());
         let mut config = two.config(1, 1, "reconfigEnabled=true");
         config.data.take_over_zookeeper = true;
-        let (home, old) = (recovery::home(&config.data), config.data.data_dir.join("version-2"));
+        let (home, old) = (recovery::data_paths(&config.data), config.data.data_dir.join("version-2"));
         let data_dir = home.open().unwrap();
-        home.begin_birth(&data_dir, 7).unwrap();
+        home.mark_uninitialized(&data_dir, 7).unwrap();
         std::fs::create_dir(&old).unwrap();
         std::fs::write(old.join("log.1"), "").unwrap();
-        let unborn = Unborn { node: 7, past: Past::New, place: Place::Empty(data_dir) };
+        let unborn =
+            Uninitialized { node: 7, prior_data: PriorData::New, dir_state: DataDirState::Empty(data_dir) };
         let (ensemble, member) =
             (config.ensemble.as_ref().unwrap(), Member::new(&config.data, 1.into(), &waits_for));
         initialize(&config, ensemble, (member, unborn), (&sender, &events), &waits_for, &Arc::default())
             .unwrap();
         assert!(matches!(
-            take_over::look(&config.data, &waits_for),
-            Ok(take_over::Zookeepers::TakenBefore(_))
+            take_over::inspect(&config.data, &waits_for),
+            Ok(take_over::ZooKeeperData::TakenBefore(_))
         ));
     }
 

@@ -10,7 +10,7 @@ use mio::{Events, Interest, Poll, Token, Waker};
 use ostler_config::{ListenAddress, ListenConfig};
 use ostler_platform::listen::{ListenError, PortUse, bind};
 use ostler_platform::log_rate_limit::{self, Line};
-use ostler_storage::Obstacle;
+use ostler_storage::WriteFailureKind;
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::client_io::tls::{Handshakes, PendingHandshake};
@@ -126,7 +126,7 @@ impl SecurePort {
 pub struct Acceptor {
     poll: Poll,
     listeners: Vec<(mio::net::TcpListener, Port)>,
-    gate: Arc<ResourceLimits>,
+    resources: Arc<ResourceLimits>,
     dispatcher: ConnectionDispatcher,
     secure: SecurePort,
     stop: Arc<AtomicBool>,
@@ -149,7 +149,7 @@ impl AcceptorHandle {
 impl Acceptor {
     pub fn new(
         listener: Listener,
-        gate: Arc<ResourceLimits>,
+        resources: Arc<ResourceLimits>,
         dispatcher: ConnectionDispatcher,
         secure: SecurePort,
     ) -> std::io::Result<(Acceptor, AcceptorHandle)> {
@@ -162,7 +162,7 @@ impl Acceptor {
             listeners.push((socket, port));
         }
         let stop = Arc::new(AtomicBool::new(false));
-        let acceptor = Acceptor { poll, listeners, gate, dispatcher, secure, stop: stop.clone() };
+        let acceptor = Acceptor { poll, listeners, resources, dispatcher, secure, stop: stop.clone() };
         Ok((acceptor, AcceptorHandle { stop, waker }))
     }
 
@@ -197,7 +197,7 @@ impl Acceptor {
                 Err(error) => {
                     // Rate-limited, because this is retried ten times a second.
                     if let Some(text) = log_rate_limit::due(Line::warning("cannot accept connections")) {
-                        tracing::error!(%error, "{text}; {}", Obstacle::of(&error).remedy());
+                        tracing::error!(%error, "{text}; {}", WriteFailureKind::of(&error).remedy());
                     }
                     return false;
                 }
@@ -225,7 +225,7 @@ impl Acceptor {
     fn admit(&mut self, stream: mio::net::TcpStream, peer: SocketAddr, port: Port) {
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let kind = if port == Port::Secure { PortKind::Secure } else { PortKind::Plain };
-        let place = match self.gate.admit(kind, peer.ip()) {
+        let place = match self.resources.admit(kind, peer.ip()) {
             Ok(place) => place,
             Err(refusal) => {
                 refusal.log(peer);
@@ -251,9 +251,9 @@ impl Acceptor {
                 self.dispatcher.give(AcceptedConnection {
                     stream,
                     peer,
-                    place,
+                    permit: place,
                     is_linearizable,
-                    secured,
+                    tls_session: secured,
                     identities,
                 });
             }
@@ -266,7 +266,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::sync::mpsc::Receiver;
 
-    use ostler_platform::testing::{FAILED, Log};
+    use ostler_platform::testing::{Log, TEST_TIMEOUT};
 
     use super::*;
     use crate::messages::{WorkerHandle, WorkerMessage};
@@ -301,11 +301,12 @@ mod tests {
         poll: &Poll,
         places: Option<usize>,
     ) -> (Acceptor, AcceptorHandle, Receiver<WorkerMessage>) {
-        let ((worker, messages), gate) =
+        let ((worker, messages), resources) =
             (WorkerHandle::waking(poll), ResourceLimits::new(&three_ports(), places, 0));
         let secure = SecurePort { handshakes: None, only_while_serving: None };
         let (acceptor, handle) =
-            Acceptor::new(listener, gate.into(), ConnectionDispatcher::new(vec![worker]), secure).unwrap();
+            Acceptor::new(listener, resources.into(), ConnectionDispatcher::new(vec![worker]), secure)
+                .unwrap();
         (acceptor, handle, messages)
     }
 
@@ -322,14 +323,14 @@ mod tests {
         let clients: Vec<_> = [0; ACCEPTED_AT_ONCE + 1].into_iter().chain([1]).map(connect).collect();
         let (acceptor, handle, messages) = acceptor(listener, &poll, None);
         let thread = std::thread::spawn(move || acceptor.run());
-        let arrive = |_| match messages.recv_timeout(FAILED) {
+        let arrive = |_| match messages.recv_timeout(TEST_TIMEOUT) {
             Ok(WorkerMessage::Accepted(arrival)) => (arrival.peer, arrival.is_linearizable),
             _ => panic!("one is left waiting"),
         };
         let arrived: BTreeSet<_> = clients.iter().map(arrive).collect();
         assert_eq!(arrived, clients.iter().map(|(client, is)| (client.local_addr().unwrap(), *is)).collect());
         let mut woken = Events::with_capacity(1);
-        poll.poll(&mut woken, Some(FAILED)).unwrap();
+        poll.poll(&mut woken, Some(TEST_TIMEOUT)).unwrap();
         assert!(!woken.is_empty());
         handle.stop();
         thread.join().unwrap();
@@ -340,7 +341,7 @@ mod tests {
         let (listener, poll) = (Listener::bind(&three_ports()).unwrap(), Poll::new().unwrap());
         let mut client = std::net::TcpStream::connect(listener.address().unwrap().unwrap()).unwrap();
         let (log, (mut acceptor, ..)) = (Log::start(), acceptor(listener, &poll, Some(0)));
-        while acceptor.gate.rejected() == 0 {
+        while acceptor.resources.rejected() == 0 {
             assert!(acceptor.accept_all(0));
         }
         let refused = std::io::Read::read(&mut client, &mut [0]).unwrap_err();

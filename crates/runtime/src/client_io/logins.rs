@@ -44,7 +44,11 @@ enum Cause {
 pub fn open(config: &SaslConfig) -> Result<SaslSettings, LoginsError> {
     let mechanism =
         mechanism(config).map_err(|cause| LoginsError { file: config.jaas_file.clone(), cause })?;
-    Ok(SaslSettings { mechanism, super_users: config.super_users.clone(), keeps_failed: config.keeps_failed })
+    Ok(SaslSettings {
+        mechanism,
+        super_users: config.super_users.clone(),
+        allows_failed_clients: config.keeps_failed,
+    })
 }
 
 /// Returns a variable that Kerberos logins need and the environment lacks, with its value. The Kerberos library finds its files

@@ -320,19 +320,19 @@ impl Worker {
                 }
                 // The requester may have timed out, so send errors are ignored.
                 Ok(WorkerMessage::Connections(reply)) => {
-                    let _ = reply.send(self.frontend.connection_facts(now));
+                    let _ = reply.send(self.frontend.connection_info(now));
                 }
                 Ok(WorkerMessage::Watches(reply)) => {
-                    let _ = reply.send(self.frontend.watch_facts());
+                    let _ = reply.send(self.frontend.watch_info());
                 }
                 Ok(WorkerMessage::WatchersOf(path, reply)) => {
                     let _ = reply.send(self.frontend.watchers_of(&path));
                 }
                 Ok(WorkerMessage::WatchedMost(cursor, least, reply)) => {
-                    let _ = reply.send(self.frontend.watched_most(cursor, least));
+                    let _ = reply.send(self.frontend.most_watched(cursor, least));
                 }
                 Ok(WorkerMessage::Paths(reply)) => {
-                    let _ = reply.send(self.frontend.path_facts(now));
+                    let _ = reply.send(self.frontend.path_stats(now));
                 }
                 Ok(WorkerMessage::Encrypted(reply)) => {
                     let _ = reply.send(self.encrypted_peers());
@@ -359,7 +359,14 @@ impl Worker {
         if self.stopping {
             return self.count_closed();
         }
-        let AcceptedConnection { stream, peer, place, is_linearizable, secured, identities } = arrival;
+        let AcceptedConnection {
+            stream,
+            peer,
+            permit: place,
+            is_linearizable,
+            tls_session: secured,
+            identities,
+        } = arrival;
         let mut stream = TcpStream::from_std(stream);
         let id = if is_linearizable {
             self.frontend.open_linearizable(peer, now)

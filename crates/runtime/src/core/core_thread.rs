@@ -10,10 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use ostler_diagnosis::Cause;
 use ostler_engine::{
-    Core, CoreEffect, CoreError, CoreStatus, Millis, News, Recorder, SessionEnd, SharedState,
+    Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Millis, Recorder, SessionEnd, SharedState,
 };
-use ostler_node::{CoreTurns, SnapshotRequest, ticket_from};
-use ostler_peers::{Delivery, PeerEvent, Peers, Sent, Standing};
+use ostler_node::{CoreSchedule, SnapshotRequest, ticket_from};
+use ostler_peers::{Delivery, PeerEvent, PeerStatus, Peers, Sent};
 use ostler_platform::clock;
 use ostler_replication::SnapshotOffer;
 use ostler_storage::SnapshotStore;
@@ -45,11 +45,11 @@ pub struct CoreParts {
     pub log: LogWriterHandle,
     pub snapshots: Sender<SnapshotJob>,
     /// Receives the results of requested snapshots.
-    pub archive: Sender<DownloadEvent>,
+    pub downloads: Sender<DownloadEvent>,
     pub store: SnapshotStore,
     pub state: SharedState,
     /// Supplies the local memory and disk state, and receives that of the other servers.
-    pub gate: Arc<ResourceLimits>,
+    pub resources: Arc<ResourceLimits>,
     /// One per frontend, by its id.
     pub workers: Vec<WorkerHandle>,
     /// Links to the other servers; `None` if the server can have no peers.
@@ -80,7 +80,7 @@ pub struct CoreThread {
     deferred: Vec<CoreEffect>,
     /// Requests for session deadlines, also deferred to the core thread.
     deadline_requests: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
-    schedule: CoreTurns,
+    schedule: CoreSchedule,
     is_stopping: bool,
     /// Deadline at which the core stops even if the log is not durable.
     stop_by: Option<Millis>,
@@ -93,7 +93,7 @@ pub struct CoreThread {
     requesters_in_progress: Vec<SnapshotRequester>,
     store: SnapshotStore,
     state: SharedState,
-    gate: Arc<ResourceLimits>,
+    resources: Arc<ResourceLimits>,
     workers: Vec<WorkerHandle>,
     peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     membership: MembershipWatch,
@@ -124,10 +124,10 @@ impl CoreThread {
             core,
             log,
             snapshots,
-            archive,
+            downloads: archive,
             store,
             state,
-            gate,
+            resources,
             workers,
             peers,
             membership,
@@ -148,7 +148,7 @@ impl CoreThread {
             follow_up: FollowUp::default(),
             deferred: Vec::new(),
             deadline_requests: Vec::new(),
-            schedule: CoreTurns::new(tick_ms, clock::now()),
+            schedule: CoreSchedule::new(tick_ms, clock::now()),
             is_stopping: false,
             stop_by: None,
             core,
@@ -159,7 +159,7 @@ impl CoreThread {
             requesters_in_progress: Vec::new(),
             store,
             state,
-            gate,
+            resources,
             workers,
             peers,
             membership,
@@ -184,7 +184,7 @@ impl CoreTask for CoreThread {
         (self.by, self.follow_up) = (by, FollowUp::default());
         let now = clock::now();
         let is_inline = by != RunBy::OwnThread;
-        let mut budget = CoreTurns::events(is_inline);
+        let mut budget = CoreSchedule::events(is_inline);
         while budget > 0
             && let Ok(event) = self.events.try_recv()
         {
@@ -200,7 +200,7 @@ impl CoreTask for CoreThread {
         // A snapshot in the middle of the replay would free only a part of the log.
         let is_replayed = self.core.is_serving() || !self.core.has_backlog();
         if is_replayed && self.log.budget().is_snapshot_due(self.core.applied().0, now) {
-            self.core.ask_for_snapshot();
+            self.core.request_snapshot();
         }
         if !is_inline {
             std::mem::take(&mut self.deferred).into_iter().for_each(|effect| self.perform(effect));
@@ -253,7 +253,7 @@ impl CoreThread {
             CoreEvent::Persisted(number) => self.core.persisted(number),
             CoreEvent::SaveSnapshot(requester) => {
                 self.snapshot_requesters.push(requester);
-                self.core.ask_for_snapshot();
+                self.core.request_snapshot();
             }
             CoreEvent::SnapshotDone { offer, log_may_go_up_to } => {
                 if !self.requesters_in_progress.is_empty() {
@@ -274,7 +274,7 @@ impl CoreThread {
                     self.log.purge(up_to);
                 }
             }
-            CoreEvent::RetrySnapshot => self.core.ask_for_snapshot(),
+            CoreEvent::RetrySnapshot => self.core.request_snapshot(),
             CoreEvent::SnapshotRestored { index, state } => match state {
                 Some(state) => {
                     let fetched = self.core.snapshot_fetched(index, state);
@@ -321,8 +321,8 @@ impl CoreThread {
                 self.links.insert(node, link);
                 self.rejoin.is_here(server);
                 self.core.link_up(node, server, version, now);
-                if let Standing::NotMember { index } = standing {
-                    self.core.told_not_member(LogIndex(index));
+                if let PeerStatus::NotMember { index } = standing {
+                    self.core.handle_not_member(LogIndex(index));
                 }
             }
             PeerEvent::Down { server_id, node_id } => {
@@ -345,8 +345,8 @@ impl CoreThread {
                 match (from.cluster_id, is_trusted) {
                     (None, true)
                         if !ostler_node::may_join(from.server_id, &from.members, &self.state.read()) => {}
-                    (None, true) => self.core.unborn(from.server_id, NodeId(from.node_id), now),
-                    (None, false) => self.core.stranger(from.server_id, now),
+                    (None, true) => self.core.uninitialized_peer(from.server_id, NodeId(from.node_id), now),
+                    (None, false) => self.core.unauthenticated_peer(from.server_id, now),
                     (Some(_), _) => {}
                 }
             }
@@ -369,8 +369,8 @@ impl CoreThread {
                 "fetching the leader's snapshot"
             ),
             PeerEvent::SnapshotFetched { ticket, file, .. } => {
-                let (file, gate) = (Box::new(file), self.gate.clone());
-                let _ = self.snapshots.send(SnapshotJob::Restore { ticket, file, gate });
+                let (file, resources) = (Box::new(file), self.resources.clone());
+                let _ = self.snapshots.send(SnapshotJob::Restore { ticket, file, resources });
             }
             PeerEvent::SnapshotFailed { ticket, error, .. } => {
                 tracing::warn!(index = ticket.index, %error, "failed to fetch the leader's snapshot; waiting for the next offer");
@@ -381,15 +381,15 @@ impl CoreThread {
 
     /// Exchanges the memory state with the other servers.
     fn exchange_memory_state(&mut self, now: Millis) {
-        let memory = self.gate.memory();
-        self.core.judge_memory(memory.is_short(), now);
+        let memory = self.resources.memory();
+        self.core.update_memory_shortage(memory.is_short(), now);
         self.core.limit_replay(memory.replay_limit());
         memory.set_short_peer(self.core.short_of_memory());
     }
 
     /// Exchanges the state of the log's disk with the other servers.
     fn exchange_disk_state(&mut self, now: Millis) {
-        match self.core.judge_disk(!self.gate.has_room(), now) {
+        match self.core.update_disk_space(!self.resources.has_log_space(), now) {
             Some(true) => tracing::warn!(
                 "the log cannot grow here, and a quorum of other servers has space: clients are disconnected so that they \
                  move there"
@@ -397,7 +397,7 @@ impl CoreThread {
             Some(false) => tracing::info!("clients are accepted again"),
             None => {}
         }
-        self.gate.set_log_full_elsewhere(self.core.full_voter_in_quorum());
+        self.resources.set_log_full_elsewhere(self.core.full_voter_in_quorum());
     }
 
     fn watch_membership(&mut self) {
@@ -422,7 +422,7 @@ impl CoreThread {
     fn advance(&mut self, now: Millis) {
         let applied = self.core.applied();
         let is_inline = self.by != RunBy::OwnThread;
-        let advanced = CoreTurns::advance(&mut self.core, is_inline, now, clock::wall_ms());
+        let advanced = CoreSchedule::advance(&mut self.core, is_inline, now, clock::wall_ms());
         self.exit_on_error(advanced);
         if self.core.applied() != applied {
             self.record_propagation();
@@ -499,7 +499,7 @@ impl CoreThread {
                 // From here on, applying entries retains old records until the snapshot walk has reached them.
                 let mut state = self.state.write();
                 let request = SnapshotRequest::begin(&mut state, (index, term), membership);
-                state.limit_stash(self.gate.memory().stash_limit(self.failed_snapshots));
+                state.limit_stash(self.resources.memory().stash_limit(self.failed_snapshots));
                 drop(state);
                 self.log.budget().snapshot_began(clock::now());
                 self.requesters_in_progress.append(&mut self.snapshot_requesters);
@@ -515,7 +515,7 @@ impl CoreThread {
                 // Dropping millions of znodes takes a while.
                 let _ = self.snapshots.send(SnapshotJob::Discard(state));
             }
-            CoreEffect::News(news) => self.handle_news(news),
+            CoreEffect::Notice(news) => self.handle_news(news),
         }
     }
 
@@ -540,37 +540,37 @@ impl CoreThread {
         }
     }
 
-    fn handle_news(&mut self, news: News) {
+    fn handle_news(&mut self, news: CoreNotice) {
         if let Some((_, address_book)) = &self.peers
-            && matches!(news, News::Nodes(_) | News::Installed { .. })
+            && matches!(news, CoreNotice::Nodes(_) | CoreNotice::Installed { .. })
         {
             address_book.mark_stale();
         }
-        if let News::Installed { index } = &news {
+        if let CoreNotice::Installed { index } = &news {
             self.log.budget().snapshot_installed(index.0);
             self.log.wake();
         }
         // During replay, a previous run has already logged this.
-        if let News::SessionEnded(end) = &news {
+        if let CoreNotice::SessionEnded(end) = &news {
             if self.core.is_serving() {
                 session_log::session_ended(end);
                 self.count_session_end(end);
             }
             return;
         }
-        if let News::PeerDiverged { .. } = &news {
+        if let CoreNotice::PeerDiverged { .. } = &news {
             self.stats.peer_diverged();
         }
-        if let News::Leader { leader, .. } = &news
+        if let CoreNotice::Leader { leader, .. } = &news
             && self.peers.is_some()
         {
             self.stats.leader(leader.is_some(), clock::now());
         }
         session_log::news(&news);
-        if matches!(news, News::Removed) {
+        if matches!(news, CoreNotice::Removed) {
             self.rejoin.removed();
         }
-        if let News::Diverged { index, ours, expected } = news {
+        if let CoreNotice::Diverged { index, ours, expected } = news {
             let why = format!(
                 "after log entry {index} this server's state (digest {ours:016x}) differs from that of \
                  most servers ({expected:016x}), so it stops serving; please report this as a bug, with a \
@@ -601,7 +601,12 @@ impl CoreThread {
 fn changes_role(effect: &CoreEffect) -> bool {
     matches!(
         effect,
-        CoreEffect::News(News::Nodes(_) | News::Leader { .. } | News::Installed { .. } | News::Removed)
+        CoreEffect::Notice(
+            CoreNotice::Nodes(_)
+                | CoreNotice::Leader { .. }
+                | CoreNotice::Installed { .. }
+                | CoreNotice::Removed
+        )
     )
 }
 

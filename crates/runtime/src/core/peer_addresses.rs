@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_config::{EnsembleConfig, is_everywhere};
-use ostler_engine::{KNOWS_LARGE_REMOVALS, SharedState, TELLS_TIME};
-use ostler_peers::{Hello, KnownServers, PeerAddress, PeerTarget, Peers, Refusal, RefusalCode, Standing};
+use ostler_engine::{LARGE_REMOVALS_VERSION, SharedState, TIME_REPORT_VERSION};
+use ostler_peers::{Hello, KnownServers, PeerAddress, PeerStatus, PeerTarget, Peers, Refusal, RefusalCode};
 use ostler_tree::{PendingChange, Settings, State};
 use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
@@ -174,18 +174,18 @@ fn quorum_addresses(spec: &ServerSpec) -> Vec<PeerAddress> {
 /// The oldest version of the peer protocol whose servers can apply every entry that the log has, or may get at any time.
 fn oldest_version(state: &State) -> u16 {
     match state.settings().feature_level {
-        Settings::LARGE_REMOVALS.. => KNOWS_LARGE_REMOVALS,
-        Settings::CERTIFICATES.. => TELLS_TIME,
-        _ if state.witnessed_ms().is_some() => TELLS_TIME,
+        Settings::LARGE_REMOVALS.. => LARGE_REMOVALS_VERSION,
+        Settings::CERTIFICATES.. => TIME_REPORT_VERSION,
+        _ if state.witnessed_ms().is_some() => TIME_REPORT_VERSION,
         _ => 0,
     }
 }
 
 impl KnownServers for PeerAddressBook {
-    fn standing(&self, hello: &Hello) -> Result<Standing, Refusal> {
+    fn standing(&self, hello: &Hello) -> Result<PeerStatus, Refusal> {
         let from = &hello.from;
         let shared = self.state.lock().clone();
-        let Some(state) = shared else { return Ok(Standing::Unborn) };
+        let Some(state) = shared else { return Ok(PeerStatus::Uninitialized) };
         if hello.versions.newest < oldest_version(&state.read()) {
             let reason = format!(
                 "server {} ({}) cannot read the log of this ensemble, which has entries of a newer release; remedy: \
@@ -199,7 +199,7 @@ impl KnownServers for PeerAddressBook {
         let membership = state.membership();
         match membership.server_of(node).map(|slot| membership.id_of(slot)) {
             Some(owner) if owner != from.server_id => Err(Refusal::copied(owner, from)),
-            _ => Ok(Standing::of(from.server_id, node, is_initialized, &state)),
+            _ => Ok(PeerStatus::of(from.server_id, node, is_initialized, &state)),
         }
     }
 
@@ -298,7 +298,7 @@ pub(crate) mod tests {
             (id.into(), Member { node, spec: spec(line) })
         };
         let members = (1..=u8::MAX).zip(lines.iter().map(AsRef::as_ref)).map(member).collect();
-        Arc::new(ostler_node::founded(members, 7, 1).into())
+        Arc::new(ostler_node::initial_state(members, 7, 1).into())
     }
 
     /// Each server with the addresses to try.
@@ -339,7 +339,7 @@ pub(crate) mod tests {
         let (address_book, state) = (address_book(), SharedState::default());
         address_book.set_state(state.clone());
         let hello = |newest| Hello { versions: Versions { oldest: 1, newest }, ..hello(3, "") };
-        assert_eq!(address_book.standing(&hello(TELLS_TIME - 1)), Ok(Standing::Unknown));
+        assert_eq!(address_book.standing(&hello(TIME_REPORT_VERSION - 1)), Ok(PeerStatus::Unknown));
         let now = Moment { time_ms: 1, witnessed_ms: 1 };
         state.write().begin_witnessed_entry(Term(1), LogIndex(1), now);
         let raised = SharedState::default();
@@ -347,9 +347,9 @@ pub(crate) mod tests {
         raised.write().apply(&Command::Configure(settings), None);
         for state in [state, raised] {
             address_book.set_state(state);
-            assert_eq!(address_book.standing(&hello(TELLS_TIME)), Ok(Standing::Unknown));
+            assert_eq!(address_book.standing(&hello(TIME_REPORT_VERSION)), Ok(PeerStatus::Unknown));
             let Err(Refusal { code: RefusalCode::Versions, reason }) =
-                address_book.standing(&hello(TELLS_TIME - 1))
+                address_book.standing(&hello(TIME_REPORT_VERSION - 1))
             else {
                 panic!("it could not read what it would be sent")
             };
@@ -362,7 +362,7 @@ pub(crate) mod tests {
         );
         address_book.set_state(newest);
         let is_admitted = |version| address_book.standing(&hello(version)).is_ok();
-        assert_eq!([KNOWS_LARGE_REMOVALS - 1, KNOWS_LARGE_REMOVALS].map(is_admitted), [false, true]);
+        assert_eq!([LARGE_REMOVALS_VERSION - 1, LARGE_REMOVALS_VERSION].map(is_admitted), [false, true]);
     }
 
     #[test]
@@ -412,7 +412,7 @@ pub(crate) mod tests {
         let address_book = address_book();
         address_book.set_state(state_with(&["a:1:9", "b:1:9", "c:1:9"], 3));
         let mut copy = hello(2, "");
-        assert_eq!(address_book.standing(&copy), Ok(Standing::Member));
+        assert_eq!(address_book.standing(&copy), Ok(PeerStatus::Member));
         copy.from.server_id = 3.into();
         let refusal = address_book.standing(&copy).unwrap_err();
         assert_eq!(refusal.code, RefusalCode::Copied);
@@ -423,7 +423,7 @@ pub(crate) mod tests {
     fn only_the_membership_vouches_for_an_address() {
         let address_book = address_book();
         let at = |host: &str| PeerAddress { host: host.to_owned(), port: 1 };
-        assert_eq!(address_book.standing(&hello(2, "")), Ok(Standing::Unborn));
+        assert_eq!(address_book.standing(&hello(2, "")), Ok(PeerStatus::Uninitialized));
         assert_eq!(address_book.homes(2.into()), [at("b")]);
         assert!(!address_book.is_home(2.into(), &at("b")), "it is only configured");
         address_book.set_state(state_with(&["a:1:9", "x:1:9", "0.0.0.0:1:9"], 3));

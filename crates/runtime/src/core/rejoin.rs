@@ -26,15 +26,15 @@ impl Rejoin {
     /// Marks the data as unusable, if possible, and terminates the process.
     pub fn die(&self, why: &str) -> ! {
         match self.data_dir.as_deref().map(|data_dir| lost_data::mark(data_dir, true, why)) {
-            Some(Ok(_)) => ostler_platform::process::die(
+            Some(Ok(_)) => ostler_platform::process::fatal(
                 ostler_platform::process::EXIT_FAILURE,
                 format_args!("{why}. The next start sets this data aside and resyncs from the other servers"),
             ),
-            Some(Err(error)) => ostler_platform::process::die(
+            Some(Err(error)) => ostler_platform::process::fatal(
                 ostler_platform::process::EXIT_DATA,
                 format_args!("{why}; failed to record this for the next start: {error}"),
             ),
-            None => ostler_platform::process::die(
+            None => ostler_platform::process::fatal(
                 ostler_platform::process::EXIT_DATA,
                 format_args!(
                     "{why}. Remedy: add the server.N lines of all members to this server's configuration, \
@@ -49,7 +49,7 @@ impl Rejoin {
         match ostler_node::Rejoin::stopped(error) {
             Some(why) => self.die(&why),
             None => {
-                ostler_platform::process::die(ostler_platform::process::EXIT_DATA, format_args!("{error}"))
+                ostler_platform::process::fatal(ostler_platform::process::EXIT_DATA, format_args!("{error}"))
             }
         }
     }
@@ -63,12 +63,12 @@ impl Rejoin {
 
     /// Records that a voter belongs to this server's cluster.
     pub(crate) fn is_here(&mut self, server: ServerId) {
-        self.rules.is_here(server);
+        self.rules.peer_in_same_cluster(server);
     }
 
     /// Records that a server belongs to another cluster.
     pub(crate) fn is_elsewhere(&mut self, server: ServerId, cluster_id: u64, status: &CoreStatus) {
-        if let Some(why) = self.rules.is_elsewhere(server, cluster_id, status) {
+        if let Some(why) = self.rules.peer_in_other_cluster(server, cluster_id, status) {
             self.die(&why);
         }
     }
@@ -96,7 +96,7 @@ mod tests {
         assert_eq!(member.data_dir.as_deref(), Some(dir.path()));
         assert!(member.rules.removed().unwrap().ends_with("a bit flipped"));
         let is_left = |member: &mut Rejoin, server: u8| {
-            member.rules.is_elsewhere(server.into(), 7, &CoreStatus::default()).is_some()
+            member.rules.peer_in_other_cluster(server.into(), 7, &CoreStatus::default()).is_some()
         };
         assert_eq!([4, 2].map(|server| is_left(&mut member, server)), [false, false]);
         member.is_here(2.into());

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_config::DataConfig;
-use ostler_datadir::snapshot_purge::{RoomMaker, USUALLY_KEPT};
+use ostler_datadir::snapshot_purge::{MIN_RETAINED_SNAPSHOTS, SnapshotPurger};
 use ostler_engine::Millis;
 use ostler_storage::{Disk as _, DiskError, Log, RealDisk, SUBDIRECTORY, SnapshotStore};
 use parking_lot::Mutex;
@@ -62,7 +62,7 @@ fn existing(dir: &Path) -> Option<std::path::PathBuf> {
 /// See the module's documentation.
 pub struct DiskBudget {
     store: SnapshotStore,
-    purger: RoomMaker,
+    purger: SnapshotPurger,
     segment: u64,
     is_shared: bool,
     /// Whether `Schedule::need` is set. Read in every turn of the core.
@@ -110,7 +110,7 @@ impl DiskBudget {
         is_shared: bool,
     ) -> Arc<DiskBudget> {
         let budget = Arc::new(DiskBudget {
-            purger: RoomMaker::new(store.clone(), config),
+            purger: SnapshotPurger::new(store.clone(), config),
             store,
             segment: config.segment_bytes.get(),
             is_shared,
@@ -120,7 +120,7 @@ impl DiskBudget {
         });
         budget.measure(log);
         let guard = budget.clone();
-        log.spare_maker().leave_free(move |free| guard.may_leave(free));
+        log.segment_allocator().leave_free(move |free| guard.may_leave(free));
         budget
     }
 
@@ -237,9 +237,9 @@ impl DiskBudget {
         let newest = listed.iter().flatten().filter(|info| info.meta.index >= sizes.index).count();
         if self.is_shared {
             wanted = wanted.saturating_sub(self.store.used_bytes()?[1]).max(2 * self.segment);
-            self.purger.until_free(wanted, newest.max(USUALLY_KEPT));
+            self.purger.until_free(wanted, newest.max(MIN_RETAINED_SNAPSHOTS));
         }
-        let second_newest = self.store.log_may_go_up_to(2)?.unwrap_or(0).min(sizes.index);
+        let second_newest = self.store.log_purge_limit(2)?.unwrap_or(0).min(sizes.index);
         for up_to in [second_newest, sizes.index] {
             if is_full || log.free_bytes()? < wanted {
                 log.purge(up_to)?;
@@ -347,7 +347,7 @@ pub(crate) mod tests {
 
     #[test]
     fn rewriting_many_times_the_size_of_the_disk_refuses_no_write() {
-        for (tree, kept) in [(20_000, USUALLY_KEPT), (250_000, 1)] {
+        for (tree, kept) in [(20_000, MIN_RETAINED_SNAPSHOTS), (250_000, 1)] {
             let mut server = Server::new();
             for number in 0..1_000 {
                 assert!(server.write(8_000), "write {number} with a tree of {tree} bytes");
@@ -406,7 +406,7 @@ pub(crate) mod tests {
             server.disk.set_capacity(Some(server.disk.used()));
             server.budget.review(&mut server.log, true);
         }
-        assert_eq!(server.snapshots(), USUALLY_KEPT);
+        assert_eq!(server.snapshots(), MIN_RETAINED_SNAPSHOTS);
     }
 
     #[test]

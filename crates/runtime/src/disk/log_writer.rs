@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ostler_engine::Persist;
-use ostler_node::Rounds;
+use ostler_node::AppendQueue;
 use ostler_peers::{Delivery, Peers};
-use ostler_storage::{AppendError, Log, Obstacle, Shortage, Space};
+use ostler_storage::{AppendError, Log, Space, WriteFailure, WriteFailureKind};
 use ostler_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -50,11 +50,11 @@ struct SharedLog {
 
 struct Writer {
     log: Log,
-    rounds: Rounds,
+    rounds: AppendQueue,
     core: CoreSender,
     /// Sends the frames that were held back until their round was durable.
     peers: Option<Arc<Peers>>,
-    gate: Arc<ResourceLimits>,
+    resources: Arc<ResourceLimits>,
     stats: Arc<LogStats>,
     fsync_warning: Duration,
     /// Whether the current disk-full condition has been logged.
@@ -115,7 +115,7 @@ impl LogWriterHandle {
         &self.0.budget
     }
 
-    pub fn sharer(&self) -> InlineLogWriter {
+    pub fn inline_writer(&self) -> InlineLogWriter {
         InlineLogWriter(self.0.clone())
     }
 }
@@ -157,7 +157,7 @@ impl WriteGuard<'_> {
 impl Drop for WriteGuard<'_> {
     fn drop(&mut self) {
         let is_done = |writer: MutexGuard<'_, Writer>| {
-            writer.rounds.are_written() && !self.shared.budget.is_review_due(&writer.log)
+            writer.rounds.is_drained() && !self.shared.budget.is_review_due(&writer.log)
         };
         if !self.writer.take().is_some_and(is_done) || self.shared.has_work() {
             self.shared.wake();
@@ -204,12 +204,13 @@ impl LogWriter {
         budget: Arc<DiskBudget>,
         core: CoreSender,
         peers: Option<Arc<Peers>>,
-        gate: Arc<ResourceLimits>,
+        resources: Arc<ResourceLimits>,
         stats: Arc<LogStats>,
         fsync_warning: Duration,
     ) -> (LogWriter, LogWriterHandle) {
-        let rounds = Rounds::default();
-        let writer = Writer { log, rounds, core, peers, gate, stats, fsync_warning, has_logged_full: false };
+        let rounds = AppendQueue::default();
+        let writer =
+            Writer { log, rounds, core, peers, resources, stats, fsync_warning, has_logged_full: false };
         let shared = Arc::new(SharedLog {
             queued: Mutex::default(),
             writer: Mutex::new(writer),
@@ -268,7 +269,7 @@ impl LogWriter {
             }
         }
         if let Err(error) = shared.writer.lock().log.sync() {
-            ostler_platform::process::die(
+            ostler_platform::process::fatal(
                 ostler_platform::process::EXIT_DATA,
                 format_args!("the last fsync failed: {error}"),
             );
@@ -280,10 +281,10 @@ impl Writer {
     /// Writes all pending rounds with one fsync, and then reports them. Nothing is acknowledged earlier.
     fn write(&mut self, shared: &SharedLog) -> WriteOutcome {
         std::mem::take(&mut *shared.queued.lock()).into_iter().for_each(|round| self.rounds.push(round));
-        if self.rounds.are_written() {
+        if self.rounds.is_drained() {
             return WriteOutcome::Nothing;
         }
-        let entries = self.rounds.gather().iter().flat_map(|batch| &batch.entries);
+        let entries = self.rounds.next_batches().iter().flat_map(|batch| &batch.entries);
         let is_bulk = entries.map(|entry| entry.data.len()).sum::<usize>() > BULK_BYTES;
         let syncs = self.log.syncs();
         let started = Instant::now();
@@ -291,7 +292,7 @@ impl Writer {
             Ok(durable) => durable,
             Err(AppendError::Fatal { cause }) => {
                 // After a failed fsync the disk contents are unknown, and a retry could falsely report success.
-                ostler_platform::process::die(
+                ostler_platform::process::fatal(
                     ostler_platform::process::EXIT_DATA,
                     format_args!(
                         "the log cannot be made durable: {cause}; stopping to avoid acknowledging writes \
@@ -300,14 +301,14 @@ impl Writer {
                 );
             }
             Err(error @ (AppendError::NotContiguous { .. } | AppendError::TooLarge { .. })) => {
-                ostler_platform::process::die(
+                ostler_platform::process::fatal(
                     ostler_platform::process::EXIT_FAILURE,
                     format_args!("consensus and log disagree: {error}"),
                 );
             }
-            Err(AppendError::Full(Shortage { obstacle, cause })) => {
+            Err(AppendError::Full(WriteFailure { obstacle, cause })) => {
                 shared.took_us.store(u64::MAX, Ordering::Relaxed);
-                if self.gate.set_log_room(Space::Full, Some(obstacle)) || !self.has_logged_full {
+                if self.resources.set_log_space(Space::Full, Some(obstacle)) || !self.has_logged_full {
                     self.has_logged_full = true;
                     tracing::error!(
                         cause,
@@ -329,7 +330,7 @@ impl Writer {
             // lossy network.
             let core = |number| _ = self.core.enqueue(CoreEvent::Persisted(number));
             let mut frames: Vec<(NodeId, Vec<Bytes>)> = Vec::new();
-            durable.tell(core, |node, frame| match frames.last_mut() {
+            durable.notify(core, |node, frame| match frames.last_mut() {
                 Some((to, more)) if *to == node => more.push(frame),
                 _ => frames.push((node, vec![frame])),
             });
@@ -358,7 +359,7 @@ impl Writer {
     }
 
     fn review(&mut self, budget: &DiskBudget) {
-        let is_full = self.gate.log_obstacle().is_some_and(Obstacle::is_space);
+        let is_full = self.resources.log_obstacle().is_some_and(WriteFailureKind::is_space);
         budget.review(&mut self.log, is_full);
         // Writes stay refused until the round that found no space is written.
         if !self.has_logged_full {
@@ -375,10 +376,10 @@ impl Writer {
         let space = self.log.space();
         let shortage = self.log.shortage();
         let obstacle = shortage.as_ref().map(|shortage| shortage.obstacle);
-        if self.gate.set_log_room(space, obstacle) {
+        if self.resources.set_log_space(space, obstacle) {
             match shortage {
                 None => tracing::info!("the log has space again: writes are accepted"),
-                Some(Shortage { obstacle, cause }) => tracing::error!(
+                Some(WriteFailure { obstacle, cause }) => tracing::error!(
                     cause,
                     "{}: writes are refused (THROTTLEDOP, not executed), except deletes while the log's \
                      reserve lasts; reads, heartbeats and reconnects continue; {} and writes resume \
@@ -407,7 +408,7 @@ mod tests {
 
     use ostler_engine::Admission as _;
     use ostler_peers::testing::pair;
-    use ostler_platform::testing::{FAILED, Log};
+    use ostler_platform::testing::{Log, TEST_TIMEOUT};
     use ostler_replication::LogEntry;
     use ostler_storage::{DataDir, ExpectIdentity, Fault, Identity, LogOptions, SimDisk};
     use ostler_types::{LogIndex, Term};
@@ -420,7 +421,7 @@ mod tests {
     /// A log writer on a disk of its own, its handle, and its messages to the core.
     struct Fixture {
         disk: SimDisk,
-        gate: Arc<ResourceLimits>,
+        resources: Arc<ResourceLimits>,
         stats: Arc<LogStats>,
         writer: LogWriter,
         handle: LogWriterHandle,
@@ -437,7 +438,7 @@ mod tests {
         let data = data_dir.recover(ExpectIdentity::OrCreate(ME), options()).unwrap();
         let (budget, log) = (crate::disk::disk_budget::tests::budget(&data.log, data.snapshots), data.log);
         let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
-        let (gate, stats) =
+        let (resources, stats) =
             (Arc::new(ResourceLimits::new(&config.listen, None, 0)), Arc::new(LogStats::default()));
         let (sender, core) = CoreSender::new();
         let (writer, handle) = LogWriter::new(
@@ -445,11 +446,11 @@ mod tests {
             budget,
             sender,
             peers,
-            gate.clone(),
+            resources.clone(),
             stats.clone(),
             config.data.fsync_warning,
         );
-        Fixture { disk, gate, stats, writer, handle, core }
+        Fixture { disk, resources, stats, writer, handle, core }
     }
 
     fn options() -> LogOptions {
@@ -463,9 +464,9 @@ mod tests {
         Persist { number, install: None, entries, hard_state: None, must_sync, then_send }
     }
 
-    fn wait_for_gate(gate: &ResourceLimits, allows_writes: bool) {
+    fn wait_for_gate(resources: &ResourceLimits, allows_writes: bool) {
         let since = Instant::now();
-        while gate.writes_allowed() != allows_writes {
+        while resources.writes_allowed() != allows_writes {
             assert!(since.elapsed() < Duration::from_secs(60), "writes are allowed: {}", !allows_writes);
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -498,14 +499,14 @@ mod tests {
 
     #[test]
     fn a_stop_abandons_rounds_that_do_not_fit_on_the_disk() {
-        let Fixture { disk, gate, writer, handle, core, .. } = fixture();
+        let Fixture { disk, resources, writer, handle, core, .. } = fixture();
         handle.send(round(1, 100, true));
         let thread = std::thread::spawn(move || writer.run());
         assert!(matches!(core.recv(), Ok(CoreEvent::Persisted(1))));
         disk.set_capacity(Some(disk.used()));
         // More than a segment.
         handle.send(round(2, 100 << 10, true));
-        wait_for_gate(&gate, false);
+        wait_for_gate(&resources, false);
         handle.abandon_if_full();
         assert!(matches!(core.recv(), Ok(CoreEvent::LogAbandoned)));
         thread.join().unwrap();
@@ -526,8 +527,8 @@ mod tests {
 
     #[test]
     fn writes_are_refused_while_only_the_reserve_is_left() {
-        let Fixture { disk, gate, writer, handle, core, .. } = fixture();
-        let spares = writer.0.writer.lock().log.spare_maker();
+        let Fixture { disk, resources, writer, handle, core, .. } = fixture();
+        let spares = writer.0.writer.lock().log.segment_allocator();
         let thread = std::thread::spawn(move || writer.run());
         disk.set_capacity(Some(disk.used()));
         for number in 1..=8 {
@@ -537,9 +538,9 @@ mod tests {
                 spares.prepare().unwrap_err();
             }
         }
-        assert!(!gate.writes_allowed(), "writes are refused before the reply is sent");
+        assert!(!resources.writes_allowed(), "writes are refused before the reply is sent");
         disk.set_capacity(None);
-        wait_for_gate(&gate, true);
+        wait_for_gate(&resources, true);
         drop(handle);
         thread.join().unwrap();
     }
@@ -548,7 +549,7 @@ mod tests {
     fn held_frames_are_sent_when_their_round_is_durable_and_never_if_it_is_abandoned() {
         let (one, mut two) = pair();
         let (peers, to) = (Arc::new(one.peers), two.node_id());
-        let Fixture { disk, gate, writer, handle, core, .. } = fixture_with(Some(peers.clone()));
+        let Fixture { disk, resources, writer, handle, core, .. } = fixture_with(Some(peers.clone()));
         let saying = |number, bytes, frame: &'static [u8]| Persist {
             then_send: vec![(NodeId(to), frame.into())],
             ..round(number, bytes, true)
@@ -559,7 +560,7 @@ mod tests {
         assert_eq!(two.wait_frames(1, 1), ["has 1"]);
         disk.set_capacity(Some(disk.used()));
         handle.send(saying(2, 100 << 10, b"has 2"));
-        wait_for_gate(&gate, false);
+        wait_for_gate(&resources, false);
         // Frames arrive in the order in which they were sent.
         say(b"full");
         assert_eq!(two.wait_frames(1, 1), ["full"]);
@@ -573,7 +574,7 @@ mod tests {
     #[test]
     fn an_inline_write_leaves_no_round_behind() {
         let Fixture { writer, handle, core, .. } = fixture();
-        let sharer = handle.sharer();
+        let sharer = handle.inline_writer();
         assert!(!sharer.is_fast(), "not measured yet");
         handle.push(round(1, 10, true));
         let mut turn = sharer.begin().unwrap();
@@ -598,18 +599,18 @@ mod tests {
                 Some(handle)
             },
             |handle, _| {
-                handle.sharer().wake();
+                handle.inline_writer().wake();
                 Some(handle)
             },
             |handle, _| {
                 handle.push(round(1, 10, true));
-                drop(handle.sharer().begin());
+                drop(handle.inline_writer().begin());
                 Some(handle)
             },
             |handle, disk| {
                 disk.fail_from(0, Fault::Enospc);
                 handle.push(round(1, 10, true));
-                handle.sharer().begin().unwrap().write();
+                handle.inline_writer().begin().unwrap().write();
                 Some(handle)
             },
         ];
@@ -644,7 +645,7 @@ mod tests {
     #[test]
     fn the_log_is_purged_as_far_as_snapshots_cover_it_and_no_further() {
         let Fixture { writer, handle, .. } = fixture();
-        let sharer = handle.sharer();
+        let sharer = handle.inline_writer();
         // Each has a segment of its own.
         for number in 1..=4 {
             handle.push(round(number, 40 << 10, true));
@@ -660,15 +661,15 @@ mod tests {
 
     #[test]
     fn a_blocked_round_is_written_when_space_is_freed() {
-        let Fixture { disk, gate, writer, handle, core, .. } = fixture();
+        let Fixture { disk, resources, writer, handle, core, .. } = fixture();
         disk.fail_from(0, Fault::Enospc);
         handle.send(round(1, 10, true));
         let thread = std::thread::spawn(move || writer.run());
-        wait_for_gate(&gate, false);
+        wait_for_gate(&resources, false);
         assert!(core.try_recv().is_err());
         disk.clear_faults();
-        assert!(matches!(core.recv_timeout(FAILED), Ok(CoreEvent::Persisted(1))));
-        assert!(gate.writes_allowed());
+        assert!(matches!(core.recv_timeout(TEST_TIMEOUT), Ok(CoreEvent::Persisted(1))));
+        assert!(resources.writes_allowed());
         drop(handle);
         thread.join().unwrap();
     }
@@ -681,14 +682,14 @@ mod tests {
         let frames = [(to, "a"), (other, "x"), (other, "y"), (to, "b"), (to, "c")];
         let then_send = frames.map(|(node, frame)| (node, Bytes::from(frame))).into();
         handle.push(Persist { then_send, ..round(1, 10, true) });
-        handle.sharer().begin().unwrap().write();
+        handle.inline_writer().begin().unwrap().write();
         assert_eq!(two.wait_frames(1, 3), ["a", "b", "c"]);
     }
 
     #[test]
     fn workers_keep_away_from_a_disk_that_is_slow_or_full_and_slow_fsyncs_are_counted() {
         let Fixture { disk, stats, writer, handle, .. } = fixture();
-        let (sharer, shared) = (handle.sharer(), &*writer.0);
+        let (sharer, shared) = (handle.inline_writer(), &*writer.0);
         let (quick, slow) = (Duration::from_micros(100), shared.writer.lock().fsync_warning);
         for (took, has_synced, is_fast, slow_ones) in [
             (quick, true, true, 0),
@@ -727,7 +728,7 @@ mod tests {
     fn a_stop_whose_last_fsync_fails_is_no_success() {
         let Fixture { disk, writer, handle, .. } = fixture();
         handle.push(round(1, 10, false));
-        handle.sharer().begin().unwrap().write();
+        handle.inline_writer().begin().unwrap().write();
         disk.fail_from(0, Fault::Eio);
         drop(handle);
         assert_eq!(
@@ -738,11 +739,11 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_logged_once_per_occurrence() {
-        let (log, Fixture { disk, gate, handle, .. }) = (Log::start(), fixture());
-        let write = || handle.sharer().begin().unwrap().write();
+        let (log, Fixture { disk, resources, handle, .. }) = (Log::start(), fixture());
+        let write = || handle.inline_writer().begin().unwrap().write();
         for number in 1..=2 {
             // As if the log had started to use its reserve.
-            gate.set_log_room(Space::Low, Some(ostler_storage::Obstacle::Full));
+            resources.set_log_space(Space::Low, Some(ostler_storage::WriteFailureKind::Full));
             disk.fail_from(0, Fault::Enospc);
             handle.push(round(number, 10, true));
             (0..2).for_each(|_| write());

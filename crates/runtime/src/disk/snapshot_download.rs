@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use ostler_engine::{SnapshotName, SnapshotRead};
-use ostler_platform::bandwidth_limit::Pace;
+use ostler_platform::bandwidth_limit::BandwidthLimit;
 use ostler_storage::{SnapshotError, SnapshotFile, SnapshotInfo, SnapshotStore};
 use ostler_types::{ErrorCode, LogIndex, Zxid};
 use serde_json::json;
@@ -31,7 +31,7 @@ pub struct SnapshotDownloads {
     store: SnapshotStore,
     workers: Vec<WorkerHandle>,
     core: CoreSender,
-    pace: Pace,
+    pace: BandwidthLimit,
     open: Vec<OpenSnapshot>,
 }
 
@@ -40,7 +40,7 @@ impl SnapshotDownloads {
         store: SnapshotStore,
         workers: Vec<WorkerHandle>,
         core: CoreSender,
-        pace: Pace,
+        pace: BandwidthLimit,
     ) -> SnapshotDownloads {
         SnapshotDownloads { store, workers, core, pace, open: Vec::new() }
     }
@@ -185,7 +185,7 @@ mod tests {
     use crate::core::core_thread::tests::CONNECTION;
 
     fn archive(disk: &SimDisk) -> SnapshotDownloads {
-        SnapshotDownloads::new(store_on(disk), Vec::new(), CoreSender::new().0, Pace::new(None))
+        SnapshotDownloads::new(store_on(disk), Vec::new(), CoreSender::new().0, BandwidthLimit::new(None))
     }
 
     #[test]
@@ -206,7 +206,7 @@ mod tests {
         }
 
         // A part takes a millisecond.
-        archive.pace = Pace::new(NonZeroU64::new(PART_BYTES * 1_000));
+        archive.pace = BandwidthLimit::new(NonZeroU64::new(PART_BYTES * 1_000));
         let began = Instant::now();
         archive.part(name, 0).unwrap();
         let next = archive.pace.reserve(0, began);

@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 
 use ostler_config::DataConfig;
 use ostler_datadir::recovery;
-use ostler_datadir::snapshot_purge::RoomMaker;
+use ostler_datadir::snapshot_purge::SnapshotPurger;
 use ostler_engine::SharedState;
-use ostler_node::{DataError, SnapshotInProgress, SnapshotRequest, Written, ticket_from};
+use ostler_node::{DataError, SnapshotInProgress, SnapshotRequest, SnapshotWriteProgress, ticket_from};
 use ostler_platform::clock;
 use ostler_replication::SnapshotOffer;
-use ostler_storage::{Identity, IncomingSnapshot, Obstacle, SnapshotError, SnapshotStore, SnapshotTicket};
+use ostler_storage::{
+    Identity, IncomingSnapshot, SnapshotError, SnapshotStore, SnapshotTicket, WriteFailureKind,
+};
 use ostler_tree::State;
 use ostler_types::LogIndex;
 use parking_lot::Mutex;
@@ -41,7 +43,7 @@ pub enum SnapshotJob {
         ticket: SnapshotTicket,
         file: Box<IncomingSnapshot>,
         /// Supplies the memory available for a second state.
-        gate: Arc<ResourceLimits>,
+        resources: Arc<ResourceLimits>,
     },
     /// Free disk space for an incoming snapshot of this size in bytes.
     FreeSpace(u64),
@@ -56,12 +58,12 @@ pub struct SnapshotStats {
     pub time: Series,
     failed: AtomicU64,
     /// Cause of the failure, if the last snapshot failed.
-    obstacle: Mutex<Option<Obstacle>>,
+    obstacle: Mutex<Option<WriteFailureKind>>,
 }
 
 impl SnapshotStats {
     /// Returns the cause of the failure, if the last snapshot failed.
-    pub fn obstacle(&self) -> Option<Obstacle> {
+    pub fn obstacle(&self) -> Option<WriteFailureKind> {
         *self.obstacle.lock()
     }
 
@@ -83,7 +85,7 @@ pub struct SnapshotWriter {
     core: CoreSender,
     stats: Arc<SnapshotStats>,
     records: Arc<SessionRecords>,
-    purger: RoomMaker,
+    purger: SnapshotPurger,
     /// Time of the next attempt, if the last snapshot failed.
     retry_at: Option<Instant>,
     /// Number of snapshots that the log must reach back to.
@@ -101,7 +103,7 @@ impl SnapshotWriter {
         records: Arc<SessionRecords>,
         config: &DataConfig,
     ) -> SnapshotWriter {
-        let purger = RoomMaker::new(store.clone(), config);
+        let purger = SnapshotPurger::new(store.clone(), config);
         let purge_interval = config.purge_interval;
         let retain = match purge_interval {
             Some(_) => config.purge_retain.get() as usize,
@@ -133,8 +135,8 @@ impl SnapshotWriter {
             };
             let done = match job {
                 Ok(SnapshotJob::Write(request)) => self.written(request),
-                Ok(SnapshotJob::Restore { ticket, file, gate }) => {
-                    self.restored(&ticket, *file, gate.memory())
+                Ok(SnapshotJob::Restore { ticket, file, resources }) => {
+                    self.restored(&ticket, *file, resources.memory())
                 }
                 Ok(SnapshotJob::FreeSpace(bytes)) => {
                     self.purger.for_received(bytes);
@@ -169,7 +171,8 @@ impl SnapshotWriter {
             return false;
         }
         // Without enough space, each retry would only fill the disk again.
-        let is_hopeless = self.stats.obstacle().is_some_and(Obstacle::is_space) && !self.purger.has_enough();
+        let is_hopeless =
+            self.stats.obstacle().is_some_and(WriteFailureKind::is_space) && !self.purger.has_enough();
         self.retry_at = is_hopeless.then_some(now + RETRY_DELAY);
         !is_hopeless
     }
@@ -183,7 +186,7 @@ impl SnapshotWriter {
         self.retry_at = None;
         let written = self.write(request);
         *self.stats.obstacle.lock() =
-            written.as_ref().err().map(|e| e.obstacle().unwrap_or(Obstacle::Failing));
+            written.as_ref().err().map(|e| e.obstacle().unwrap_or(WriteFailureKind::Failing));
         match written {
             Ok(None) => CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None },
             Ok(offer) => CoreEvent::SnapshotDone { offer, log_may_go_up_to: self.log_may_go_up_to() },
@@ -195,7 +198,7 @@ impl SnapshotWriter {
                 tracing::error!(
                     %error,
                     %index,
-                    remedy = error.obstacle().map(Obstacle::remedy),
+                    remedy = error.obstacle().map(WriteFailureKind::remedy),
                     "snapshot failed; no data is lost, and it will be retried"
                 );
                 CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None }
@@ -210,7 +213,7 @@ impl SnapshotWriter {
         let restored = file.adopt(self.identity, ticket).map_err(DataError::from).and_then(|info| {
             if tree_bytes(info.records, info.raw_bytes) > memory.second_tree_limit() {
                 // The snapshot is stored, so a restart recovers from it, as after a crash.
-                ostler_platform::process::start_again(format_args!(
+                ostler_platform::process::restart_process(format_args!(
                     "not enough memory for both the old data and the leader's snapshot: restarting from \
                      the snapshot"
                 ));
@@ -237,15 +240,15 @@ impl SnapshotWriter {
         let mut snapshot = SnapshotInProgress::new(request, self.identity, now);
         let offer = loop {
             match snapshot.write(&self.store, &self.state, SLICE_SLOTS)? {
-                Written::More => {}
-                Written::Whole(offer) => break offer,
-                Written::GivenUp if snapshot.has_overflowed() => {
+                SnapshotWriteProgress::More => {}
+                SnapshotWriteProgress::Complete(offer) => break offer,
+                SnapshotWriteProgress::Aborted if snapshot.has_overflowed() => {
                     tracing::warn!(%index, "snapshot aborted and restarted: not enough memory for the znodes that changed \
                          meanwhile");
                     self.retry_at = Some(Instant::now());
                     return Ok(None);
                 }
-                Written::GivenUp => {
+                SnapshotWriteProgress::Aborted => {
                     tracing::info!(%index, "snapshot aborted: the leader's snapshot has replaced the state");
                     return Ok(None);
                 }
@@ -265,7 +268,7 @@ impl SnapshotWriter {
     }
 
     fn log_may_go_up_to(&self) -> Option<u64> {
-        self.store.log_may_go_up_to(self.retain).unwrap_or_else(|error| {
+        self.store.log_purge_limit(self.retain).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot list the snapshots; the log is not purged until the next snapshot");
             None
         })
@@ -287,7 +290,7 @@ mod tests {
     use std::path::Path;
     use std::sync::mpsc::channel;
 
-    use ostler_platform::testing::FAILED;
+    use ostler_platform::testing::TEST_TIMEOUT;
     use ostler_replication::Nodes;
     use ostler_storage::{Fault, SimDisk};
     use ostler_types::{Term, Zxid};
@@ -394,7 +397,7 @@ mod tests {
 
     #[test]
     fn startup_purges_snapshots_only_if_enabled_and_the_log_is_always_purged() {
-        for (purge_interval, up_to, kept) in [(Some(FAILED), 3, 3), (None, 4, 5)] {
+        for (purge_interval, up_to, kept) in [(Some(TEST_TIMEOUT), 3, 3), (None, 4, 5)] {
             let mut writer = writer_on(&SimDisk::new(1), 1, purge_interval);
             assert_eq!(write_up_to(&mut writer, 5), Some(up_to));
             let store = writer.store.clone();
@@ -412,11 +415,14 @@ mod tests {
         writer.core = core;
         jobs.send(SnapshotJob::Write(request(&writer, 1))).unwrap();
         let thread = std::thread::spawn(move || writer.run(receiver));
-        assert!(matches!(events.recv_timeout(FAILED), Ok(CoreEvent::SnapshotDone { offer: Some(_), .. })));
+        assert!(matches!(
+            events.recv_timeout(TEST_TIMEOUT),
+            Ok(CoreEvent::SnapshotDone { offer: Some(_), .. })
+        ));
         write_up_to(&mut other, 5);
         let since = Instant::now();
         while other.store.list().unwrap().len() > 3 {
-            assert!(since.elapsed() < FAILED, "nothing is purged");
+            assert!(since.elapsed() < TEST_TIMEOUT, "nothing is purged");
             std::thread::yield_now();
         }
         drop(jobs);
@@ -441,7 +447,9 @@ mod tests {
 
     #[test]
     fn a_failed_snapshot_is_reported_and_retried_after_a_delay_if_there_is_space() {
-        for (fault, obstacle) in [(Fault::Eio, Obstacle::Failing), (Fault::Enospc, Obstacle::Full)] {
+        for (fault, obstacle) in
+            [(Fault::Eio, WriteFailureKind::Failing), (Fault::Enospc, WriteFailureKind::Full)]
+        {
             let disk = SimDisk::new(1);
             let mut writer = writer_on(&disk, 1, None);
             let (stats, before) = (writer.stats.clone(), Instant::now());
@@ -452,7 +460,7 @@ mod tests {
 
             let later = Instant::now() + RETRY_DELAY;
             disk.set_capacity(Some(disk.used()));
-            let is_full = obstacle == Obstacle::Full;
+            let is_full = obstacle == WriteFailureKind::Full;
             assert_eq!(writer.is_retry_due(later), !is_full);
             disk.set_capacity(None);
             assert!(!writer.is_retry_due(later));
@@ -507,7 +515,7 @@ mod tests {
         let logged = tracing::dispatcher::get_default(Clone::clone);
         std::thread::spawn(move || tracing::dispatcher::with_default(&logged, || writer.run(receiver)));
         while log.count("purged old snapshots") < 5 {
-            assert!(since.elapsed() < FAILED, "nothing is purged");
+            assert!(since.elapsed() < TEST_TIMEOUT, "nothing is purged");
             std::thread::sleep(interval / 10);
         }
         assert!(since.elapsed() >= interval * 4);

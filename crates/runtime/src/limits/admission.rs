@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use ostler_config::{ConnectionThrottle, ListenConfig, Whitelist, Word};
 use ostler_engine::{Admission, Millis};
 use ostler_platform::log_rate_limit::{self, Line};
-use ostler_storage::{Obstacle, Space};
+use ostler_storage::{Space, WriteFailureKind};
 use ostler_types::ServerId;
 
 use crate::limits::memory::Memory;
@@ -29,7 +29,7 @@ pub struct ResourceLimits {
     /// The log's [`Space`]. Read for every write.
     log_space: AtomicU8,
     /// The reason why the log cannot grow.
-    log_obstacle: Mutex<Option<Obstacle>>,
+    log_obstacle: Mutex<Option<WriteFailureKind>>,
     /// Another server whose log cannot grow, while there is no quorum without it. The flag is read for every write.
     log_full_elsewhere: (AtomicBool, parking_lot::Mutex<Option<ServerId>>),
     memory: Memory,
@@ -58,14 +58,14 @@ struct Connections {
 /// Counts an admitted connection against the limits until dropped.
 #[derive(Debug)]
 pub struct ConnectionPermit {
-    gate: Arc<ResourceLimits>,
+    resources: Arc<ResourceLimits>,
     kind: PortKind,
     address: IpAddr,
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.gate.release(self.kind, self.address);
+        self.resources.release(self.kind, self.address);
     }
 }
 
@@ -128,7 +128,7 @@ impl ResourceLimits {
     }
 
     /// Sets the enabled four-letter words.
-    pub fn answering(self, words: Whitelist) -> ResourceLimits {
+    pub fn with_four_letter_words(self, words: Whitelist) -> ResourceLimits {
         ResourceLimits { words, ..self }
     }
 
@@ -137,7 +137,7 @@ impl ResourceLimits {
         self.try_acquire(kind, address).inspect_err(|_| {
             self.rejected.fetch_add(1, Ordering::Relaxed);
         })?;
-        Ok(ConnectionPermit { gate: self.clone(), kind, address })
+        Ok(ConnectionPermit { resources: self.clone(), kind, address })
     }
 
     fn try_acquire(&self, kind: PortKind, address: IpAddr) -> Result<(), Refusal> {
@@ -176,12 +176,12 @@ impl ResourceLimits {
     }
 
     /// Returns whether the log has disk space for ordinary writes.
-    pub fn has_room(&self) -> bool {
+    pub fn has_log_space(&self) -> bool {
         self.log_space.load(Ordering::Relaxed) == Space::Ok as u8
     }
 
     /// Returns the reason why the log cannot grow, while writes are refused.
-    pub fn log_obstacle(&self) -> Option<Obstacle> {
+    pub fn log_obstacle(&self) -> Option<WriteFailureKind> {
         *self.log_obstacle.lock().expect("the lock is not poisoned")
     }
 
@@ -218,7 +218,7 @@ impl ResourceLimits {
 
     /// Updates the log's space and the reason for any shortage. Returns whether writes changed between accepted and
     /// refused, or the reason changed.
-    pub fn set_log_room(&self, space: Space, obstacle: Option<Obstacle>) -> bool {
+    pub fn set_log_space(&self, space: Space, obstacle: Option<WriteFailureKind>) -> bool {
         let obstacle = obstacle.filter(|_| space != Space::Ok);
         let before = self.log_space.swap(space as u8, Ordering::Relaxed);
         let old =
@@ -233,7 +233,7 @@ impl Admission for ResourceLimits {
     }
 
     fn writes_allowed(&self) -> bool {
-        self.has_room() && !self.log_full_elsewhere.0.load(Ordering::Relaxed)
+        self.has_log_space() && !self.log_full_elsewhere.0.load(Ordering::Relaxed)
     }
 
     fn deletes_allowed(&self) -> bool {
@@ -305,24 +305,27 @@ pub(crate) mod tests {
             max_connections: NonZeroU32::new(3),
             ..listen()
         };
-        let gate = Arc::new(ResourceLimits::new(&config, None, 0));
+        let resources = Arc::new(ResourceLimits::new(&config, None, 0));
         let (a, b): (IpAddr, IpAddr) = ("10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap());
-        let admit = |address| gate.admit(PortKind::Plain, address);
+        let admit = |address| resources.admit(PortKind::Plain, address);
         let descriptors = [a, a].map(|address| admit(address).unwrap());
         assert_eq!(admit(a).unwrap_err(), Refusal::PerAddress(2));
         let _other = admit(b).unwrap();
         assert_eq!(admit(b).unwrap_err(), Refusal::Total(3));
-        let _secure = [a, a, b].map(|address| gate.admit(PortKind::Secure, address).unwrap());
-        assert_eq!(gate.admit(PortKind::Secure, b).unwrap_err(), Refusal::Total(3));
+        let _secure = [a, a, b].map(|address| resources.admit(PortKind::Secure, address).unwrap());
+        assert_eq!(resources.admit(PortKind::Secure, b).unwrap_err(), Refusal::Total(3));
         let [first, second] = descriptors;
         drop(first);
-        assert_eq!(gate.connections[PortKind::Plain as usize].by_address.lock().unwrap()[&a], 1);
+        assert_eq!(resources.connections[PortKind::Plain as usize].by_address.lock().unwrap()[&a], 1);
         drop(second);
         drop([a, a].map(|address| admit(address).unwrap()));
-        assert_eq!(*gate.connections[PortKind::Plain as usize].by_address.lock().unwrap(), [(b, 1)].into());
-        assert_eq!(gate.rejected(), 3);
-        gate.reset_counters();
-        assert_eq!(gate.rejected(), 0);
+        assert_eq!(
+            *resources.connections[PortKind::Plain as usize].by_address.lock().unwrap(),
+            [(b, 1)].into()
+        );
+        assert_eq!(resources.rejected(), 3);
+        resources.reset_counters();
+        assert_eq!(resources.rejected(), 0);
         let few = Arc::new(ResourceLimits::new(&config, Some(1), 0));
         let _first = few.admit(PortKind::Plain, a).unwrap();
         assert_eq!(few.admit(PortKind::Secure, b).unwrap_err(), Refusal::Descriptors(1));
@@ -338,16 +341,16 @@ pub(crate) mod tests {
             new_session_cost: NonZeroU32::new(2).unwrap(),
             renew_session_cost: one,
         };
-        let gate = ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
-        assert!(gate.connect_allowed(true, 0));
-        assert!(!gate.connect_allowed(false, 0));
-        assert!(gate.connect_allowed(true, 0));
-        assert!(!gate.connect_allowed(true, 10));
-        assert!(gate.connect_allowed(true, 11));
-        assert!(gate.connect_allowed(false, 1_000));
-        assert_eq!(gate.throttled(), 2);
-        gate.reset_counters();
-        assert_eq!(gate.throttled(), 0);
+        let resources = ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        assert!(resources.connect_allowed(true, 0));
+        assert!(!resources.connect_allowed(false, 0));
+        assert!(resources.connect_allowed(true, 0));
+        assert!(!resources.connect_allowed(true, 10));
+        assert!(resources.connect_allowed(true, 11));
+        assert!(resources.connect_allowed(false, 1_000));
+        assert_eq!(resources.throttled(), 2);
+        resources.reset_counters();
+        assert_eq!(resources.throttled(), 0);
     }
 
     #[test]
@@ -360,14 +363,16 @@ pub(crate) mod tests {
             new_session_cost: weight(3),
             renew_session_cost: weight(2),
         };
-        let gate = || ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
-        let admitted =
-            |gate: &ResourceLimits, renew, now| (0..100).filter(|_| gate.connect_allowed(renew, now)).count();
-        let new = gate();
+        let resources =
+            || ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        let admitted = |resources: &ResourceLimits, renew, now| {
+            (0..100).filter(|_| resources.connect_allowed(renew, now)).count()
+        };
+        let new = resources();
         assert_eq!([0, 101, 1_000_000].map(|now| admitted(&new, false, now)), [10, 2, 10]);
-        assert_eq!(admitted(&gate(), true, 0), 15);
+        assert_eq!(admitted(&resources(), true, 0), 15);
         // 110 ms make six tokens, and 10 ms are left over for the next.
-        let new = gate();
+        let new = resources();
         assert_eq!([0, 110, 200, 201].map(|now| admitted(&new, false, now)), [10, 2, 0, 2]);
     }
 
@@ -381,43 +386,49 @@ pub(crate) mod tests {
             new_session_cost: one,
             renew_session_cost: one,
         };
-        let gate = ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
-        assert!(gate.connect_allowed(false, 0));
-        assert!(gate.connect_allowed(false, 19));
-        assert!(!gate.connect_allowed(false, 20));
-        assert!(gate.connect_allowed(false, 21), "one for 0 to 10, one for 10 to 20");
+        let resources = ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        assert!(resources.connect_allowed(false, 0));
+        assert!(resources.connect_allowed(false, 19));
+        assert!(!resources.connect_allowed(false, 20));
+        assert!(resources.connect_allowed(false, 21), "one for 0 to 10, one for 10 to 20");
     }
 
     #[test]
     fn less_log_space_admits_fewer_operations() {
-        let gate = ResourceLimits::new(&ListenConfig { throttle: None, ..listen() }, None, 0);
+        let resources = ResourceLimits::new(&ListenConfig { throttle: None, ..listen() }, None, 0);
         let allowed = |space, obstacle| {
-            let is_news = gate.set_log_room(space, obstacle);
-            let [new, renewed] = [false, true].map(|renew| gate.connect_allowed(renew, 0));
-            (is_news, [gate.writes_allowed(), gate.deletes_allowed(), new, renewed])
+            let is_news = resources.set_log_space(space, obstacle);
+            let [new, renewed] = [false, true].map(|renew| resources.connect_allowed(renew, 0));
+            (is_news, [resources.writes_allowed(), resources.deletes_allowed(), new, renewed])
         };
-        let full = Some(Obstacle::Full);
+        let full = Some(WriteFailureKind::Full);
         assert_eq!(allowed(Space::Ok, None), (false, [true; 4]));
         assert_eq!(allowed(Space::Scarce, full), (true, [false, true, true, true]));
         assert_eq!(allowed(Space::Low, full), (false, [false, false, false, true]));
-        assert_eq!(allowed(Space::Full, Some(Obstacle::ReadOnly)), (true, [false, false, false, true]));
-        assert_eq!(gate.log_obstacle(), Some(Obstacle::ReadOnly));
+        assert_eq!(
+            allowed(Space::Full, Some(WriteFailureKind::ReadOnly)),
+            (true, [false, false, false, true])
+        );
+        assert_eq!(resources.log_obstacle(), Some(WriteFailureKind::ReadOnly));
         assert_eq!(allowed(Space::Ok, full), (true, [true; 4]));
-        assert_eq!(gate.log_obstacle(), None);
+        assert_eq!(resources.log_obstacle(), None);
     }
 
     #[test]
     fn the_argument_of_stmk_is_waited_for_only_if_the_word_is_answered() {
         for (words, waits) in [(Whitelist::NONE, false), (Whitelist::all(), true)] {
-            assert_eq!(ResourceLimits::new(&listen(), None, 0).answering(words).takes_trace_mask(), waits);
+            assert_eq!(
+                ResourceLimits::new(&listen(), None, 0).with_four_letter_words(words).takes_trace_mask(),
+                waits
+            );
         }
     }
 
     #[test]
     fn the_tree_does_not_grow_while_another_server_is_short_of_memory() {
-        let gate = ResourceLimits::new(&listen(), None, 0);
-        assert!(gate.growth_allowed() && gate.memory_left() == u64::MAX);
-        gate.memory().set_short_peer(Some(2.into()));
-        assert!(!gate.growth_allowed());
+        let resources = ResourceLimits::new(&listen(), None, 0);
+        assert!(resources.growth_allowed() && resources.memory_left() == u64::MAX);
+        resources.memory().set_short_peer(Some(2.into()));
+        assert!(!resources.growth_allowed());
     }
 }

@@ -115,7 +115,7 @@ impl Memory {
     /// seconds, during which the tree should be able to grow.
     pub(crate) fn replay_limit(&self) -> u64 {
         let bytes = |room: MemoryUsage| u64::try_from(room.spare() / 2).unwrap_or(0).max(room.reserve() / 4);
-        self.room().map_or(u64::MAX, bytes)
+        self.usage().map_or(u64::MAX, bytes)
     }
 
     /// Returns the memory available now for a second tree.
@@ -124,11 +124,11 @@ impl Memory {
     }
 
     /// Returns the usage of the limit that will be reached first, or `None` without a limit.
-    pub fn room(&self) -> Option<MemoryUsage> {
+    pub fn usage(&self) -> Option<MemoryUsage> {
         self.latest.lock().room
     }
 
-    pub fn supply(&self) -> MemoryPressure {
+    pub fn pressure(&self) -> MemoryPressure {
         self.latest.lock().supply
     }
 
@@ -165,7 +165,7 @@ impl Memory {
         self.headroom.store(room.map_or(u64::MAX, headroom), Ordering::Relaxed);
         self.reserve.store(room.map_or(0, |room| room.reserve()), Ordering::Relaxed);
         let Some(room) = room.filter(|_| supply != before) else { return };
-        let limit = room.whose;
+        let limit = room.source;
         match supply {
             MemoryPressure::Short => tracing::error!(
                 used = %room,
@@ -187,22 +187,26 @@ impl Memory {
 
 /// Returns the memory usage of this process's container, if it has a limit.
 pub fn of_container() -> Option<MemoryUsage> {
-    MemoryLimits::of(MemoryLimit::Found)?.read().filter(|room| room.whose == LimitSource::Container)
+    MemoryLimits::of(MemoryLimit::Found)?.read().filter(|room| room.source == LimitSource::Container)
 }
 
 /// Polls the memory usage.
 pub struct MemoryWatch {
     detector: PressureDetector,
     state: SharedState,
-    gate: Arc<ResourceLimits>,
+    resources: Arc<ResourceLimits>,
 }
 
 impl MemoryWatch {
     /// Returns `None` if `ostler.memoryLimit` disables the limit.
-    pub fn new(limit: MemoryLimit, state: SharedState, gate: Arc<ResourceLimits>) -> Option<MemoryWatch> {
+    pub fn new(
+        limit: MemoryLimit,
+        state: SharedState,
+        resources: Arc<ResourceLimits>,
+    ) -> Option<MemoryWatch> {
         let bounds = MemoryLimits::of(limit)?;
-        gate.memory().bounds.get_or_init(|| bounds);
-        let mut watch = MemoryWatch { detector: PressureDetector::default(), state, gate };
+        resources.memory().bounds.get_or_init(|| bounds);
+        let mut watch = MemoryWatch { detector: PressureDetector::default(), state, resources };
         // Poll at once: a server that restarts with an oversized tree must not accept another znode.
         watch.poll();
         Some(watch)
@@ -210,12 +214,12 @@ impl MemoryWatch {
 
     /// Measures the usage, and returns the delay until the next poll.
     fn poll(&mut self) -> Duration {
-        let room = self.gate.memory().measure();
+        let room = self.resources.memory().measure();
         let tree = || self.state.read().footprint();
         let supply = room.as_ref().map_or(MemoryPressure::Enough, |room| self.detector.update(room, tree));
         let is_overdrawn = supply == MemoryPressure::Short && self.detector.is_overdrawn();
-        self.gate.memory().is_overdrawn.store(is_overdrawn, Ordering::Relaxed);
-        self.gate.memory().set(room, supply);
+        self.resources.memory().is_overdrawn.store(is_overdrawn, Ordering::Relaxed);
+        self.resources.memory().set(room, supply);
         let pause = match room {
             _ if supply == MemoryPressure::Short => SHORT_POLL_MS,
             Some(room) => room.spare() / MAX_GROWTH_PER_MS,
@@ -239,7 +243,7 @@ mod tests {
         const MIB: u64 = 1 << 20;
         let memory = Memory::default();
         memory.set(
-            Some(MemoryUsage { limit: 128 * MIB, used: 114 * MIB, whose: LimitSource::Container }),
+            Some(MemoryUsage { limit: 128 * MIB, used: 114 * MIB, source: LimitSource::Container }),
             MemoryPressure::Short,
         );
         assert_eq!(memory.headroom(), 2 * MIB);

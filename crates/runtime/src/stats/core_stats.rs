@@ -40,7 +40,7 @@ pub struct CoreStats {
 #[derive(Clone, Debug, Default)]
 pub struct Counts {
     /// Number of elections that this server has seen start.
-    pub looked: u64,
+    pub elections_started: u64,
     looking_since: Option<Millis>,
     /// Sessions that ended while this server led, in the order of [`ENDS`].
     ended: [u64; ENDS.len()],
@@ -58,7 +58,7 @@ impl CoreStats {
         let mut counts = self.counts.lock();
         // A direct change from one leader to another also counts as an election.
         if counts.looking_since.is_none() {
-            counts.looked += 1;
+            counts.elections_started += 1;
             counts.looking_since = Some(now);
         }
         if is_known && let Some(since) = counts.looking_since.take() {
@@ -147,11 +147,14 @@ mod tests {
             stats.leader(is_known, now);
         }
         let times = stats.elections.distribution();
-        assert_eq!((stats.counts().looked, times.count, times.min, times.max), (2, 2, 50.0, 400.0));
+        assert_eq!(
+            (stats.counts().elections_started, times.count, times.min, times.max),
+            (2, 2, 50.0, 400.0)
+        );
         stats.leader(true, 2_000);
-        assert_eq!((stats.counts().looked, stats.elections.distribution().min), (3, 0.0));
+        assert_eq!((stats.counts().elections_started, stats.elections.distribution().min), (3, 0.0));
         stats.reset();
-        assert_eq!((stats.counts().looked, stats.elections.distribution().count), (0, 0));
+        assert_eq!((stats.counts().elections_started, stats.elections.distribution().count), (0, 0));
     }
 
     #[test]

@@ -39,11 +39,11 @@ impl DiskSpace {
         let directories =
             [directory("dataDir", &config.data_dir), directory("dataLogDir", &config.data_log_dir)];
         let space = DiskSpace { directories, noise: config.segment_bytes.get().saturating_mul(4) };
-        space.look();
+        space.poll();
         space
     }
 
-    pub fn look(&self) {
+    pub fn poll(&self) {
         for Directory { path, latest, .. } in &self.directories {
             let free = RealDisk.free_bytes(path).ok();
             let mut latest = latest.lock();

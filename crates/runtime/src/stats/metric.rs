@@ -1,6 +1,6 @@
 //! A metric and its value.
 
-use ostler_engine::Spread;
+use ostler_engine::HistogramSnapshot;
 
 use crate::stats::Series;
 
@@ -117,8 +117,8 @@ impl From<f64> for Number {
     }
 }
 
-impl From<Spread> for Distribution {
-    fn from(spread: Spread) -> Self {
+impl From<HistogramSnapshot> for Distribution {
+    fn from(spread: HistogramSnapshot) -> Self {
         let quantile = |share| spread.quantile(share).map_or(f64::NAN, |number| number as f64);
         Distribution {
             count: spread.count,

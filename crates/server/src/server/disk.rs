@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use ostler_config::ServerConfig;
-use ostler_datadir::snapshot_purge::RoomMaker;
+use ostler_datadir::snapshot_purge::SnapshotPurger;
 use ostler_peers::Peers;
 use ostler_runtime::disk::disk_budget::{self, DiskBudget};
 use ostler_runtime::disk::log_writer::{LogStats, LogWriter, LogWriterHandle};
 use ostler_runtime::disk::session_records::SessionRecords;
 use ostler_runtime::disk::snapshots::{SnapshotJob, SnapshotStats, SnapshotWriter};
 use ostler_runtime::stats::DiskSpace;
-use ostler_storage::{Identity, Log, SnapshotInfo, SnapshotStore, SpareMaker};
+use ostler_storage::{Identity, Log, SegmentAllocator, SnapshotInfo, SnapshotStore};
 
 use super::shared::Shared;
 
@@ -19,8 +19,8 @@ use super::shared::Shared;
 pub(super) struct DiskWriters {
     pub(super) log_writer: LogWriter,
     pub(super) log_stats: Arc<LogStats>,
-    pub(super) spares: SpareMaker,
-    pub(super) room: RoomMaker,
+    pub(super) spares: SegmentAllocator,
+    pub(super) room: SnapshotPurger,
     pub(super) snapshot_writer: SnapshotWriter,
     pub(super) snapshot_jobs: Receiver<SnapshotJob>,
     pub(super) snapshot_stats: Arc<SnapshotStats>,
@@ -40,7 +40,7 @@ impl DiskWriters {
     ) -> (DiskWriters, LogWriterHandle, Sender<SnapshotJob>) {
         let records = Arc::new(SessionRecords::open(shared.recorder.clone(), &config.data));
         let log_stats = Arc::new(LogStats::default());
-        let spares = log.spare_maker();
+        let spares = log.segment_allocator();
         let newest = newest.map_or(0, |info| info.meta.index);
         let is_shared = disk_budget::is_disk_shared(&config.data);
         let budget = DiskBudget::new(&log, store.clone(), newest, &config.data, is_shared);
@@ -49,7 +49,7 @@ impl DiskWriters {
             budget,
             shared.core.clone(),
             peers,
-            shared.gate.clone(),
+            shared.resources.clone(),
             log_stats.clone(),
             config.data.fsync_warning,
         );
@@ -68,7 +68,7 @@ impl DiskWriters {
             log_writer,
             log_stats,
             spares,
-            room: RoomMaker::new(store.clone(), &config.data),
+            room: SnapshotPurger::new(store.clone(), &config.data),
             snapshot_writer,
             snapshot_jobs,
             snapshot_stats,

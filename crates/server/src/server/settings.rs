@@ -41,7 +41,7 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
             names_enabled: config.tls.is_some() || config.auth.sasl.is_some(),
             ..auth_settings(&config.auth)
         },
-        admission: shared.gate.clone(),
+        admission: shared.resources.clone(),
         lease: shared.lease.clone(),
         availability_zone: config.availability_zone.as_deref().map(Into::into),
         read_only_mode: config.read_only_mode,
@@ -49,7 +49,7 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
         audit: shared.audit(),
         children_at_once: CHILDREN_AT_ONCE,
         read_memory: shared.read_memory.clone(),
-        draw_secret: Box::new(|| {
+        generate_secret: Box::new(|| {
             let mut secret = [0; 16];
             // Sessions need secrets, so the server cannot run without randomness.
             getrandom::fill(&mut secret).expect("the operating system has random numbers");

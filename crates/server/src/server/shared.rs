@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ostler_config::ServerConfig;
 use ostler_engine::{Audit, Lease, ReadMemory, Recorder, SaslSettings, SharedState};
 use ostler_platform::clock;
-use ostler_platform::tls::CertificateEnds;
+use ostler_platform::tls::CertificateExpiry;
 use ostler_runtime::audit::AuditLog;
 use ostler_runtime::combiner::CoreSender;
 use ostler_runtime::limits::admission::ResourceLimits;
@@ -22,12 +22,12 @@ pub(super) struct Access {
     pub(super) logins: Option<SaslSettings>,
     pub(super) audit: Option<Arc<AuditLog>>,
     /// Expiry of this server's certificates.
-    pub(super) certificates: Arc<CertificateEnds>,
+    pub(super) certificates: Arc<CertificateExpiry>,
 }
 
 pub(super) struct Shared {
     pub(super) state: SharedState,
-    pub(super) gate: Arc<ResourceLimits>,
+    pub(super) resources: Arc<ResourceLimits>,
     pub(super) lease: Arc<Lease>,
     pub(super) read_memory: Arc<ReadMemory>,
     pub(super) recorder: Arc<Recorder>,
@@ -47,7 +47,10 @@ impl Shared {
         let Sizes { long_reads, pinned, .. } = Sizes::new(config);
         Shared {
             state: Arc::new(RwLock::new(state)),
-            gate: Arc::new(ResourceLimits::new(&config.listen, places, clock::now()).answering(config.words)),
+            resources: Arc::new(
+                ResourceLimits::new(&config.listen, places, clock::now())
+                    .with_four_letter_words(config.words),
+            ),
             lease: Arc::new(Lease::new(config.elections.longest_election().as_millis() as u64)),
             read_memory: ReadMemory::new(long_reads, pinned),
             recorder: Arc::new(Recorder::new(settings::recorder_settings(config))),

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Sender, channel};
 
 use ostler_admin::http::{self, Context, ContextSlot, HttpServer, Https};
 use ostler_config::ServerConfig;
-use ostler_platform::tls::CertificateEnds;
+use ostler_platform::tls::CertificateExpiry;
 use ostler_runtime::limits::memory::Sizes;
 
 use super::ports::Ports;
@@ -25,7 +25,7 @@ impl HttpPorts {
     pub(super) fn start(
         config: &ServerConfig,
         ports: &mut Ports,
-        certificates: &Arc<CertificateEnds>,
+        certificates: &Arc<CertificateExpiry>,
     ) -> std::io::Result<Option<HttpPorts>> {
         let https = https(config, ports, certificates);
         let (admin, scrapers) = (std::mem::take(&mut ports.admin), std::mem::take(&mut ports.metrics));
@@ -68,7 +68,7 @@ impl HttpPorts {
 fn https(
     config: &ServerConfig,
     ports: &mut Ports,
-    certificates: &Arc<CertificateEnds>,
+    certificates: &Arc<CertificateExpiry>,
 ) -> Option<Arc<Https>> {
     let tls = config.admin.as_ref()?.tls.as_ref().filter(|_| !ports.admin.is_empty())?;
     let error = match Https::load(tls, config.tls.as_ref(), certificates.clone()) {

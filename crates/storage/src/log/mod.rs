@@ -22,21 +22,21 @@ pub use record::MAX_ENTRY_BYTES;
 use record::{ChecksumSeed, Encoder};
 pub(crate) use replay::{Scan, has_segments, scan, scan_valid_prefix};
 use segment::{SEGMENT_HEADER, SegmentHeader};
+pub use spare::SegmentAllocator;
 use spare::Spare;
-pub use spare::SpareMaker;
 pub use types::{Batch, Entry, HardState, LogOptions, LogStart, Recovered, Space, TornTail};
 
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{AppendError, DiskError, IoContext, OpenError};
-use crate::{ExpectIdentity, Identity, Obstacle, Shortage};
+use crate::{ExpectIdentity, Identity, WriteFailure, WriteFailureKind};
 
-/// An open log. Owned by one thread; the only part that may run elsewhere is [`SpareMaker`].
+/// An open log. Owned by one thread; the only part that may run elsewhere is [`SegmentAllocator`].
 pub struct Log {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     identity: Identity,
     options: LogOptions,
-    spares: SpareMaker,
+    spares: SegmentAllocator,
     /// Full segments, oldest first: number, largest index and file size.
     closed: VecDeque<(u64, u64, u64)>,
     growth: Growth,
@@ -69,7 +69,7 @@ struct FailedAppend {
     /// The spare segment that contains the range, if it is not in the current segment.
     spare: Option<Spare>,
     /// Cause of the failed append.
-    shortage: Shortage,
+    shortage: WriteFailure,
 }
 
 /// The write buffer is shrunk to this size after each append.
@@ -157,7 +157,7 @@ impl Log {
         }
         file.sync_data().on("sync", &last.path)?;
 
-        let spares = SpareMaker::new(Arc::clone(&disk), dir.to_owned(), options.segment_bytes);
+        let spares = SegmentAllocator::new(Arc::clone(&disk), dir.to_owned(), options.segment_bytes);
         if let Some(spare) = &scan.spare {
             if spare.len == options.segment_bytes {
                 let file: Arc<dyn DiskFile> =
@@ -206,7 +206,7 @@ impl Log {
     /// batch up to the last one with `must_sync` is durable.
     ///
     /// All records of one call go to the same segment. If they do not fit, the log rolls over to the next segment,
-    /// which costs only one extra sync if [`SpareMaker`] has preallocated it. Limit each call to a few MiB: a call that
+    /// which costs only one extra sync if [`SegmentAllocator`] has preallocated it. Limit each call to a few MiB: a call that
     /// is larger than a segment extends that segment.
     ///
     /// # Errors
@@ -309,7 +309,7 @@ impl Log {
     }
 
     /// Returns the cause if [`Log::space`] is not [`Space::Ok`].
-    pub fn shortage(&self) -> Option<Shortage> {
+    pub fn shortage(&self) -> Option<WriteFailure> {
         match &self.failed_append {
             Some(failed_append) => Some(failed_append.shortage.clone()),
             None if self.space() == Space::Ok => None,
@@ -318,7 +318,7 @@ impl Log {
     }
 
     /// Tries to return to [`Space::Ok`]: zeroes the bytes of a failed append, and preallocates the next segment if
-    /// needed. Call this about once a second while space is short. On a real disk, a thread in [`SpareMaker::run`]
+    /// needed. Call this about once a second while space is short. On a real disk, a thread in [`SegmentAllocator::run`]
     /// preallocates segments, and this call returns immediately.
     ///
     /// # Errors
@@ -329,7 +329,7 @@ impl Log {
     }
 
     /// The handle for the thread that prepares segments.
-    pub fn spare_maker(&self) -> SpareMaker {
+    pub fn segment_allocator(&self) -> SegmentAllocator {
         self.spares.clone()
     }
 
@@ -440,7 +440,7 @@ impl Log {
                 self.current.end = range.end;
                 Ok(())
             }
-            Err(e) if Obstacle::of(&e).is_space() => {
+            Err(e) if WriteFailureKind::of(&e).is_space() => {
                 let shortage = self.describe("write", seq, e).shortage();
                 self.failed_append = Some(FailedAppend { range, spare: None, shortage: shortage.clone() });
                 Err(AppendError::Full(shortage))
@@ -470,7 +470,7 @@ impl Log {
         let end = self.buffer.len() as u64;
         match spare.file.write_all_at(&self.buffer, 0) {
             Ok(()) => {}
-            Err(e) if Obstacle::of(&e).is_space() => {
+            Err(e) if WriteFailureKind::of(&e).is_space() => {
                 let shortage = self.describe("write", spare.seq, e).shortage();
                 self.failed_append =
                     Some(FailedAppend { range: 0..end, spare: Some(spare), shortage: shortage.clone() });
@@ -540,7 +540,7 @@ impl Log {
         }
         match cleared {
             Ok(()) => {}
-            Err(e) if Obstacle::of(&e).is_space() => {
+            Err(e) if WriteFailureKind::of(&e).is_space() => {
                 failed_append.shortage = self.describe("write", seq, e).shortage();
                 let shortage = failed_append.shortage.clone();
                 self.failed_append = Some(failed_append);

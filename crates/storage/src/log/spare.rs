@@ -1,7 +1,7 @@
 //! Preallocates the next segment before it is needed.
 //!
 //! Zeroing 64 MiB takes a large fraction of a second, so it is done before the current segment is full.
-//! [`SpareMaker::prepare`] performs one step synchronously, for the simulator and tests. [`SpareMaker::run`] is the
+//! [`SegmentAllocator::prepare`] performs one step synchronously, for the simulator and tests. [`SegmentAllocator::run`] is the
 //! loop of the background thread on a real disk.
 
 use std::io;
@@ -10,16 +10,16 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use super::segment;
-use crate::Shortage;
+use crate::WriteFailure;
 use crate::disk::{Disk, DiskFile};
 use crate::error::DiskError;
 
-/// Delay before [`SpareMaker::run`] retries after a failure.
+/// Delay before [`SegmentAllocator::run`] retries after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Preallocates spare segments for one log. The handle can be sent to another thread.
 #[derive(Clone)]
-pub struct SpareMaker {
+pub struct SegmentAllocator {
     shared: Arc<Shared>,
 }
 
@@ -29,7 +29,7 @@ struct Shared {
     segment_bytes: u64,
     state: Mutex<State>,
     changed: Condvar,
-    /// See [`SpareMaker::leave_free`].
+    /// See [`SegmentAllocator::leave_free`].
     may_leave: OnceLock<Box<dyn Fn(u64) -> bool + Send + Sync>>,
 }
 
@@ -39,7 +39,7 @@ struct State {
     working: bool,
     ready: Option<Spare>,
     free: Vec<PathBuf>,
-    last_failure: Option<Shortage>,
+    last_failure: Option<WriteFailure>,
     closed: bool,
 }
 
@@ -49,11 +49,11 @@ pub(crate) struct Spare {
     pub(crate) file: Arc<dyn DiskFile>,
 }
 
-impl SpareMaker {
-    pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf, segment_bytes: u64) -> SpareMaker {
+impl SegmentAllocator {
+    pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf, segment_bytes: u64) -> SegmentAllocator {
         let (state, changed, may_leave) = Default::default();
         let shared = Shared { disk, dir, segment_bytes, state, changed, may_leave };
-        SpareMaker { shared: Arc::new(shared) }
+        SegmentAllocator { shared: Arc::new(shared) }
     }
 
     /// Sets a check on the free bytes that would remain after creating a segment. If `may_leave` rejects them, the disk
@@ -192,7 +192,7 @@ impl SpareMaker {
     }
 
     /// Returns the cause if there is no spare because the last preallocation failed.
-    pub(crate) fn allocation_failure(&self) -> Option<Shortage> {
+    pub(crate) fn allocation_failure(&self) -> Option<WriteFailure> {
         let state = self.state();
         if state.ready.is_some() { None } else { state.last_failure.clone() }
     }

@@ -14,7 +14,7 @@ pub use incoming::{IncomingSnapshot, SnapshotFile, SnapshotTicket};
 pub use reader::SnapshotReader;
 pub use writer::SnapshotWriter;
 
-use crate::Obstacle;
+use crate::WriteFailureKind;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{Damage, DiskError, IoContext};
 
@@ -34,7 +34,7 @@ pub enum SnapshotError {
 
 impl SnapshotError {
     /// Returns the class of the failure, if it is an I/O error.
-    pub fn obstacle(&self) -> Option<Obstacle> {
+    pub fn obstacle(&self) -> Option<WriteFailureKind> {
         match self {
             SnapshotError::Disk(error) => Some(error.obstacle()),
             SnapshotError::Damage(_) | SnapshotError::Newer { .. } => None,
@@ -43,7 +43,7 @@ impl SnapshotError {
 
     /// Whether freeing disk space would resolve the error.
     pub fn is_full(&self) -> bool {
-        self.obstacle().is_some_and(Obstacle::is_space)
+        self.obstacle().is_some_and(WriteFailureKind::is_space)
     }
 }
 
@@ -206,7 +206,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
-    pub fn log_may_go_up_to(&self, keep: usize) -> Result<Option<u64>, DiskError> {
+    pub fn log_purge_limit(&self, keep: usize) -> Result<Option<u64>, DiskError> {
         let paths = files(&*self.disk, &self.dir)?;
         let readable = paths.iter().filter_map(|path| SnapshotReader::open(&*self.disk, path).ok());
         let indexes: Vec<u64> = readable.take(keep.max(2)).map(|reader| reader.meta().index).collect();
@@ -214,7 +214,7 @@ impl SnapshotStore {
     }
 
     /// Removes all but the newest `keep` (at least one) snapshots, and any corrupt files older than those. Returns the
-    /// index of the oldest snapshot kept. For the log, see [`log_may_go_up_to`](Self::log_may_go_up_to).
+    /// index of the oldest snapshot kept. For the log, see [`log_purge_limit`](Self::log_purge_limit).
     ///
     /// # Errors
     /// Fails if the directory cannot be read or written.
@@ -229,7 +229,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// Fails if the directory cannot be read or written.
-    pub fn make_room(&self, bytes: u64, keep: usize) -> Result<Vec<PathBuf>, DiskError> {
+    pub fn purge_until_free(&self, bytes: u64, keep: usize) -> Result<Vec<PathBuf>, DiskError> {
         let mut removed = Vec::new();
         if self.free_bytes()? >= bytes {
             return Ok(removed);

@@ -161,7 +161,7 @@ impl Membership {
 
     /// Whether a majority of the target voters is connected. If not for some time, the leader abandons a client's
     /// reconfig with [`NewConfigNoQuorum`](ostler_types::ErrorCode::NewConfigNoQuorum).
-    pub fn has_wanted_quorum(&self, is_connected: impl Fn(Slot) -> bool) -> bool {
+    pub fn has_target_quorum(&self, is_connected: impl Fn(Slot) -> bool) -> bool {
         let wanted = self.wanted();
         let voters = || wanted.iter().filter(|(_, member)| member.spec.votes());
         voters().filter(|&(&server, _)| is_connected(server)).count() > voters().count() / 2
@@ -286,15 +286,15 @@ mod tests {
     #[test]
     fn a_quorum_is_one_of_the_wanted_voters() {
         let mut membership = membership();
-        assert!(membership.has_wanted_quorum(|server| server <= Slot(2)));
-        assert!(!membership.has_wanted_quorum(|server| server != Slot(2)), "observers do not count");
+        assert!(membership.has_target_quorum(|server| server <= Slot(2)));
+        assert!(!membership.has_target_quorum(|server| server != Slot(2)), "observers do not count");
         let target = membership.members.iter().filter(|(server, _)| **server != Slot(2));
         let target = target.map(|(&server, member)| (server, member.clone())).collect();
         let id = WriteId { session: SessionId(1), generation: Generation(1), sequence: Sequence(1) };
         let change = PendingChange::Reconfig { id, target };
         membership.pending = Some(PendingReconfig { begun: LogIndex(1), change });
-        assert!(membership.has_wanted_quorum(|server| server == Slot(1)));
-        assert!(!membership.has_wanted_quorum(|server| server == Slot(2)));
+        assert!(membership.has_target_quorum(|server| server == Slot(1)));
+        assert!(!membership.has_target_quorum(|server| server == Slot(2)));
     }
 
     #[test]

@@ -296,7 +296,7 @@ impl Model {
             }
             Operation::Reconfig(_) => Err(ErrorCode::ReconfigDisabled),
             Operation::Keeper(operation) => self.keeper_operation(who, auth, operation).map(OpResult::Keeper),
-            Operation::PutBack(_) => unreachable!("no client can ask for one"),
+            Operation::RestoreStep(_) => unreachable!("no client can ask for one"),
         }
     }
 

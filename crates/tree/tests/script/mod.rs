@@ -168,7 +168,7 @@ impl Runner {
                 let members = self::members(words);
                 let voters = members.values().filter(|member| member.spec.votes());
                 let voters = voters.filter_map(|member| member.node).collect();
-                self.state = State::founded(0, members, voters, words.parsed("time", 0));
+                self.state = State::bootstrapped(0, members, voters, words.parsed("time", 0));
                 self.index = 1;
                 return output.extend(show_membership(self.state.membership()));
             }

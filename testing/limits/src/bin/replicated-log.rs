@@ -200,7 +200,7 @@ fn run_node(arguments: &Arguments, node: u64) -> Result<(), Failure> {
     let links = Arc::new(links);
     let (rounds, to_write) = channel();
     let log = open_log(&arguments.dir, node)?;
-    let spares = log.spare_maker();
+    let spares = log.segment_allocator();
     thread::spawn(move || {
         spares.run(|problem| problem.into_iter().for_each(|problem| eprintln!("{problem}")))
     });

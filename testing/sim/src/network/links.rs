@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ostler_node::Standing;
+use ostler_node::PeerStatus;
 use ostler_tree::PendingChange;
 use ostler_types::{LogIndex, Slot};
 
@@ -343,7 +343,7 @@ impl World {
         let link = path.link;
         let (incarnation, node) = (self.servers[from].incarnation, self.servers[to].node);
         let standing = match self.standing(to, self.servers[from].id, self.servers[from].node, true) {
-            Standing::NotMember { index } => Some(LogIndex(index)),
+            PeerStatus::NotMember { index } => Some(LogIndex(index)),
             _ => None,
         };
         // Time for the handshake.

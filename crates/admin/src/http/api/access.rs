@@ -76,7 +76,7 @@ pub(crate) fn admit(need: Need, request: &Request, context: &Context) -> Result<
     if let Some(audit) = context.audit.as_ref().filter(|_| need == Need::Super) {
         let reason = format!("over HTTP: {} needs the super user", request.path());
         let address = context.authenticator.address(&call.parts.headers, &call.client);
-        audit.record(AuditEntry::of_stranger(address, reason));
+        audit.record(AuditEntry::sessionless_login(address, reason));
     }
     Err(denial.error(&caller, context))
 }
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn old_clusters_allow_anonymous_access_and_warn_unless_the_setting_decides() {
-        let (new, old) = (Identity::founding(1, 1), Identity { cluster_id: 1, node_id: 1 });
+        let (new, old) = (Identity::for_new_cluster(1, 1), Identity { cluster_id: 1, node_id: 1 });
         let ports = [(TcpListener::bind("0.0.0.0:0").unwrap(), false)];
         for (identity, line, expected) in [
             (new, "", (false, 0)),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
-use ostler_engine::{ConnectionFacts, PathFacts};
+use ostler_engine::{ConnectionInfo, PathStats};
 use ostler_platform::clock;
 use ostler_runtime::messages::WorkerMessage;
 use ostler_types::SessionId;
@@ -22,8 +22,8 @@ use crate::http::Context;
 const REPORTED: usize = 500;
 
 /// Rounds the statistics for output. `ostler top --json` uses the same field names.
-fn round_rates(path: PathFacts) -> PathFacts {
-    PathFacts {
+fn round_rates(path: PathStats) -> PathStats {
+    PathStats {
         reads_per_s: rounded(path.reads_per_s),
         writes_per_s: rounded(path.writes_per_s),
         latency_avg_ms: rounded(path.latency_avg_ms),
@@ -51,7 +51,7 @@ pub(super) struct Watched {
 /// The load report of one server.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(super) struct ServerLoad {
-    paths: Vec<PathFacts>,
+    paths: Vec<PathStats>,
     clients: Vec<BusyClient>,
     watched: Vec<Watched>,
 }
@@ -62,10 +62,10 @@ pub(super) struct RequestCounts(Mutex<Option<(Instant, HashMap<SessionId, u64>)>
 
 impl RequestCounts {
     /// Returns each connection's requests per second since the previous poll, or since it was opened.
-    fn rates(&self, connections: &[ConnectionFacts]) -> Vec<f64> {
+    fn rates(&self, connections: &[ConnectionInfo]) -> Vec<f64> {
         let now = Instant::now();
         let mut last = self.0.lock();
-        let rate = |connection: &ConnectionFacts| {
+        let rate = |connection: &ConnectionInfo| {
             let before =
                 last.as_ref().and_then(|(at, counts)| Some((*at, *counts.get(&connection.session)?)));
             let before = before.filter(|(_, received)| *received <= connection.received);
@@ -100,12 +100,12 @@ impl ServerLoad {
 
 fn clients(context: &Context) -> Vec<BusyClient> {
     let reported = context.server.query_workers(WorkerMessage::Connections).into_iter().flatten();
-    let connections: Vec<ConnectionFacts> =
+    let connections: Vec<ConnectionInfo> =
         reported.filter(|reported| reported.session != SessionId::NONE).collect();
-    let mut rates: Vec<(f64, &ConnectionFacts)> =
+    let mut rates: Vec<(f64, &ConnectionInfo)> =
         context.api.counts.rates(&connections).into_iter().zip(&connections).collect();
     rates.sort_by(|(one, _), (other, _)| other.total_cmp(one));
-    let client = |(rate, connection): (f64, &ConnectionFacts)| BusyClient {
+    let client = |(rate, connection): (f64, &ConnectionInfo)| BusyClient {
         session: connection.session.to_string(),
         server: context.server.server_id(),
         address: connection.peer.to_string(),
@@ -153,7 +153,7 @@ fn most_watched(all: impl Iterator<Item = Watched>, limit: usize) -> Vec<Watched
 /// The merged load reports of all servers.
 pub(super) struct EnsembleLoad {
     now_ms: i64,
-    paths: Vec<PathFacts>,
+    paths: Vec<PathStats>,
     clients: Vec<BusyClient>,
     watched: Vec<Watched>,
     no_answer: Vec<NoAnswer>,
@@ -173,8 +173,8 @@ impl EnsembleLoad {
         EnsembleLoad { now_ms: clock::wall_ms(), paths: sum(paths), clients, watched, no_answer }
     }
 
-    fn top(&self, limit: usize, by: impl Fn(&PathFacts) -> f64) -> Vec<PathFacts> {
-        let mut paths: Vec<&PathFacts> = self.paths.iter().filter(|path| by(path) > 0.0).collect();
+    fn top(&self, limit: usize, by: impl Fn(&PathStats) -> f64) -> Vec<PathStats> {
+        let mut paths: Vec<&PathStats> = self.paths.iter().filter(|path| by(path) > 0.0).collect();
         paths.sort_by(|a, b| by(b).total_cmp(&by(a)).then_with(|| a.path.cmp(&b.path)));
         paths.into_iter().take(limit).cloned().map(round_rates).collect()
     }
@@ -183,8 +183,8 @@ impl EnsembleLoad {
 #[derive(Serialize)]
 struct Page<'a> {
     now_ms: i64,
-    busiest_paths: Vec<PathFacts>,
-    slowest_paths: Vec<PathFacts>,
+    busiest_paths: Vec<PathStats>,
+    slowest_paths: Vec<PathStats>,
     busiest_clients: Vec<&'a BusyClient>,
     most_watched: Vec<&'a Watched>,
     largest_subtrees: Sizes,
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn equal_paths_of_several_servers_are_merged() {
-        let path = |path: &str, reads_per_s, latency_avg_ms, latency_max_ms| PathFacts {
+        let path = |path: &str, reads_per_s, latency_avg_ms, latency_max_ms| PathStats {
             path: path.to_owned(),
             reads_per_s,
             writes_per_s: 0.0,

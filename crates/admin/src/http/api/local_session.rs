@@ -42,16 +42,16 @@ impl Session {
         theirs.set_nonblocking(true).map_err(system)?;
         ours.set_write_timeout(Some(WRITE_TIMEOUT)).map_err(system)?;
         let place = server
-            .gate
+            .resources
             .admit(PortKind::Http, caller.address().ip())
             .map_err(|_| refused("it has too many connections"))?;
         let mut dealer = ConnectionDispatcher::new(server.workers.clone());
         dealer.give(AcceptedConnection {
             stream: OwnedFd::from(theirs).into(),
             peer: caller.address(),
-            place,
+            permit: place,
             is_linearizable: false,
-            secured: None,
+            tls_session: None,
             identities: caller.identities.clone(),
         });
         dealer.wake();

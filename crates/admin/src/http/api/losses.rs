@@ -31,7 +31,7 @@ pub(super) struct LossCache(Mutex<HashMap<SessionId, Loss>>);
 
 impl LossCache {
     pub(super) fn refresh(&self, context: &Context) -> Vec<Loss> {
-        let [_, lost] = context.server.recorder.past();
+        let [_, lost] = context.server.recorder.ended_ids();
         let now_ms = clock::wall_ms();
         let mut known = self.0.lock();
         let still: HashSet<SessionId> = lost.iter().copied().collect();

@@ -49,7 +49,7 @@ impl MemberStatus {
         let metrics = &context.server.metrics;
         let (status, rates) = (metrics.status(), context.api.sampler.rates());
         let report = metrics.server();
-        let room = context.server.gate.memory().room();
+        let room = context.server.resources.memory().usage();
         let connected = context.server.peers().map(|peers| peers.connected()).unwrap_or_default();
         MemberStatus {
             server: context.server.server_id(),

@@ -52,7 +52,7 @@ impl ServerSessions {
                 &mut add,
             );
         }
-        for past in context.server.recorder.past() {
+        for past in context.server.recorder.ended_ids() {
             for part in past.chunks(SESSIONS_PER_LOCK) {
                 context.server.recorder.ended_among(&context.server.state.read(), part, &mut add);
             }

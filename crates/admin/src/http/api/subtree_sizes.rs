@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use ostler_platform::clock;
-use ostler_tree::SurveyCursor;
+use ostler_tree::ScanCursor;
 use serde::Serialize;
 
 use crate::handle::ServerHandle;
@@ -55,9 +55,9 @@ struct InnerZnode {
 impl Sizes {
     pub(super) fn measure(server: &ServerHandle) -> Sizes {
         let mut inner: HashMap<u32, InnerZnode> = HashMap::new();
-        let mut next = Some(SurveyCursor::default());
+        let mut next = Some(ScanCursor::default());
         while let Some(cursor) = next {
-            next = server.state.read().survey(cursor, SLOTS_PER_LOCK, |znode| {
+            next = server.state.read().scan(cursor, SLOTS_PER_LOCK, |znode| {
                 let own = Totals { znodes: 1, bytes: znode.data().unwrap_or_default().len() as u64 };
                 let parent = znode.parent().map(|parent| parent.place());
                 // Leaves far outnumber inner znodes, so add them to their parent instead of storing them.

@@ -80,7 +80,7 @@ fn write(state: &State, path: &Path, progress: Tell<'_>) -> io::Result<()> {
     let file = ostler_storage::private_file().write(true).create_new(true).open(path)?;
     let mut writer = SnapshotWriter::new(BufWriter::new(file), &sessions, acls)?;
     let (mut written, all) = (0, state.node_count() as u64 - 1);
-    state.show_stored(|znode| {
+    state.for_each_stored_znode(|znode| {
         if written % PROGRESS_INTERVAL == 0 {
             progress(format_args!("writing {}: {written} of {all} znodes", path.display()));
         }

@@ -49,7 +49,7 @@ fn read(dir: &Path, ignore_gaps: bool) -> Result<(State, replay::Replayed), Migr
 /// The content of a state in the form of `expected.txt`, without its members.
 fn listing(state: &State) -> Vec<String> {
     let mut lines = Vec::new();
-    let shown = state.show_stored(|znode| {
+    let shown = state.for_each_stored_znode(|znode| {
         let path = if znode.path.is_empty() { "/" } else { znode.path };
         if path == "/zookeeper/config" {
             return Ok(());

@@ -26,7 +26,7 @@ fn diverged(world: &World) -> Vec<u64> {
     world
         .news
         .iter()
-        .filter(|(_, news)| matches!(news, News::Diverged { .. }))
+        .filter(|(_, news)| matches!(news, CoreNotice::Diverged { .. }))
         .map(|&(node, _)| node)
         .collect()
 }
@@ -34,7 +34,7 @@ fn diverged(world: &World) -> Vec<u64> {
 #[test]
 fn a_follower_whose_state_differs_from_most_stops_serving() {
     let mut world = compared(3, &[3]);
-    assert!(world.news.contains(&(1, News::PeerDiverged { node: NodeId(3), index: LogIndex(64) })));
+    assert!(world.news.contains(&(1, CoreNotice::PeerDiverged { node: NodeId(3), index: LogIndex(64) })));
     assert_eq!(diverged(&world), [3]);
     assert_eq!([1, 2, 3].map(|node| world.core(node).is_serving()), [true, true, false]);
     world.pass(1_000);
@@ -45,7 +45,7 @@ fn a_follower_whose_state_differs_from_most_stops_serving() {
 #[test]
 fn of_two_servers_that_differ_neither_is_known_to_be_wrong() {
     let world = compared(2, &[2]);
-    assert!(world.news.contains(&(1, News::PeerDiverged { node: NodeId(2), index: LogIndex(64) })));
+    assert!(world.news.contains(&(1, CoreNotice::PeerDiverged { node: NodeId(2), index: LogIndex(64) })));
     assert!(diverged(&world).is_empty());
 }
 
@@ -63,7 +63,7 @@ fn a_silent_follower_does_not_count_for_the_leader() {
     let mut world = compared(3, &[]);
     world.muted.insert(3);
     damage_and_write(&mut world, &[1]);
-    assert!(world.news.contains(&(1, News::PeerDiverged { node: NodeId(2), index: LogIndex(128) })));
+    assert!(world.news.contains(&(1, CoreNotice::PeerDiverged { node: NodeId(2), index: LogIndex(128) })));
     assert!(diverged(&world).is_empty());
     world.muted.remove(&3);
     world.pass(300);
@@ -103,7 +103,7 @@ fn only_the_last_comparison_with_a_follower_counts() {
         world.core(1).compare(NodeId(2), index, digest);
     }
     world.settle();
-    assert_eq!(world.news, vec![(1, News::PeerDiverged { node: NodeId(2), index }); 2]);
+    assert_eq!(world.news, vec![(1, CoreNotice::PeerDiverged { node: NodeId(2), index }); 2]);
     let is_judged = frames(&world, 1, 2).any(|frame| matches!(frame, PeerFrame::Diverged { .. }));
     assert!(!is_judged, "that it agreed before makes no majority against it");
 }

@@ -4,7 +4,7 @@ use ostler_types::Xid;
 use ostler_wire::Request;
 
 use super::*;
-use crate::command::{EncodedAuth, Introduction, NumberedWrite};
+use crate::command::{EncodedAuth, NumberedWrite, ProgramAnnouncement};
 
 /// Submits a frontend's requests to the core of `node`.
 pub(super) fn receive(world: &mut World, node: u64, commands: CommandBuffer) {
@@ -40,7 +40,7 @@ pub(super) fn write_as(
     node: u64,
     sequence: u64,
     request: &Request<'_>,
-    introduction: Option<Introduction>,
+    introduction: Option<ProgramAnnouncement>,
 ) {
     let id =
         WriteId { session: session_of(world, node), generation: Generation(1), sequence: Sequence(sequence) };

@@ -6,9 +6,9 @@ use ostler_types::{NodeId, Slot};
 use super::World;
 use super::session_reports::frames;
 use super::snapshots::{finish_snapshot, with_third_far_behind};
-use crate::core::News;
+use crate::core::CoreNotice;
 use crate::core::clock::LogClock;
-use crate::peer::{PeerFrame, TELLS_TIME, VERSION};
+use crate::peer::{PeerFrame, TIME_REPORT_VERSION, VERSION};
 
 const DAYS_MS: i64 = 3 * 86_400_000;
 
@@ -45,7 +45,7 @@ fn a_leader_whose_clock_is_wrong_for_a_moment_dates_nothing_by_it() {
         .news
         .iter()
         .filter_map(|(_, news)| match news {
-            News::ClockAlarm(off_ms) => Some(*off_ms / DAYS_MS),
+            CoreNotice::ClockAlarm(off_ms) => Some(*off_ms / DAYS_MS),
             _ => None,
         })
         .collect();
@@ -101,7 +101,11 @@ fn a_new_leader_knows_the_time_before_its_first_entry() {
     world.pass(1_000);
     assert_ne!(world.core(1).known.0, Some(NodeId(1)));
     assert!(last_report(&mut world, 1).0.abs() < 2_000);
-    assert!(!world.news.iter().any(|(_, news)| matches!(news, News::ClockAlarm(_))), "{:?}", world.news);
+    assert!(
+        !world.news.iter().any(|(_, news)| matches!(news, CoreNotice::ClockAlarm(_))),
+        "{:?}",
+        world.news
+    );
 }
 
 #[test]
@@ -125,7 +129,7 @@ fn a_new_leader_keeps_its_voters_time_after_their_reports_stop() {
 #[test]
 fn entries_carry_witnessed_time_once_every_member_can_read_it() {
     let mut world = World::new(3);
-    world.link(1, 3, TELLS_TIME - 1);
+    world.link(1, 3, TIME_REPORT_VERSION - 1);
     world.core(1).replicator.campaign();
     world.settle();
     world.pass(500);
@@ -163,7 +167,7 @@ fn an_installed_snapshot_sets_the_log_clock() {
     let (index, term) = (world.core(1).applied(), world.core(1).replicator.term());
     finish_snapshot(&mut world);
     world.pass(500);
-    let mut state = State::founded(7, Default::default(), (1..=3).map(NodeId).collect(), 0);
+    let mut state = State::bootstrapped(7, Default::default(), (1..=3).map(NodeId).collect(), 0);
     state.begin_witnessed_entry(term, index, Moment { time_ms: TIME_MS, witnessed_ms: 7 });
     // No later entry carries the time.
     world.dead.extend([1, 2]);
@@ -207,7 +211,10 @@ fn a_leaders_clock_may_be_off_by_five_seconds_and_an_alarm_ends_at_half_of_that(
         world.news.clear();
         world.ahead.insert(1, ahead_ms);
         world.settle();
-        assert_eq!(world.news, Vec::from_iter(should_report.then_some((1, News::ClockAlarm(ahead_ms)))));
+        assert_eq!(
+            world.news,
+            Vec::from_iter(should_report.then_some((1, CoreNotice::ClockAlarm(ahead_ms))))
+        );
         assert_eq!(dated_ahead(&mut world, ahead_ms), dated_ms);
     }
 }
@@ -231,7 +238,7 @@ fn a_follower_reports_its_clock_each_second_and_after_a_reconnect_or_jump() {
 fn with_earlier_releases_the_leaders_own_clock_is_used() {
     let mut world = World::led_by_first(3);
     for other in [2, 3] {
-        world.link(1, other, TELLS_TIME - 1);
+        world.link(1, other, TIME_REPORT_VERSION - 1);
     }
     world.skip(6_000);
     assert_eq!((times_told(&world), dated_ahead(&mut world, DAYS_MS)), (vec![], DAYS_MS));

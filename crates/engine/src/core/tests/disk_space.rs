@@ -11,7 +11,7 @@ impl World {
             self.pass(TICK_MS);
             let now = self.now;
             for node in 1..=self.cores.len() as u64 {
-                self.core(node).judge_disk(full.contains(&node), now);
+                self.core(node).update_disk_space(full.contains(&node), now);
             }
             self.settle();
         }

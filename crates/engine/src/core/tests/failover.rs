@@ -69,11 +69,11 @@ fn no_election_stays_planned_when_a_leader_is_heard() {
     let now = world.now;
     world.core(3).link_down(NodeId(1), true, now);
     world.settle();
-    assert_eq!(world.core(3).leftovers(), [("planned elections", 1)]);
+    assert_eq!(world.core(3).leak_check(), [("planned elections", 1)]);
     world.link(1, 3, PEER_VERSION);
     world.settle();
     assert_eq!(world.core(3).status().leader, Some(NodeId(1)));
-    assert_eq!(world.core(3).leftovers(), []);
+    assert_eq!(world.core(3).leak_check(), []);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn a_leader_gives_its_disk_the_time_of_an_election_and_stays_if_no_other_is_quic
         world.pass(800);
         assert_eq!(world.news, []);
         world.pass(TICK_MS);
-        assert_eq!(world.news.contains(&(1, News::DiskStuck { for_ms: 850 })), hands_over);
+        assert_eq!(world.news.contains(&(1, CoreNotice::DiskStalled { for_ms: 850 })), hands_over);
         assert_eq!(world.core(1).is_leader(), !hands_over);
     }
 }

@@ -24,12 +24,12 @@ fn commands_are_forwarded_again_after_a_reconnect_to_the_leader() {
     world.link(2, 3, PEER_VERSION);
     world.settle();
     assert_eq!(forwarded(&world).len(), 1, "another link has nothing to do with it");
-    assert_eq!(world.core(2).status().passed_on_again, 0);
+    assert_eq!(world.core(2).status().forwarded_again, 0);
     let now = world.now;
     world.core(2).link_down(NodeId(1), false, now);
     world.settle();
     assert_eq!(forwarded(&world).len(), 1, "there is no way");
-    assert_eq!(world.core(2).status().passed_on_again, 1);
+    assert_eq!(world.core(2).status().forwarded_again, 1);
     world.muted.clear();
     world.link(1, 2, PEER_VERSION);
     world.settle();

@@ -41,8 +41,8 @@ impl World {
     }
 
     fn alarms(&self) -> Vec<Option<ExpiryAlarm>> {
-        let alarm = |news: &News| match news {
-            News::ExpiryAlarm(alarm) => Some(*alarm),
+        let alarm = |news: &CoreNotice| match news {
+            CoreNotice::ExpiryAlarm(alarm) => Some(*alarm),
             _ => None,
         };
         self.news.iter().filter_map(|(_, news)| alarm(news)).collect()
@@ -75,7 +75,7 @@ fn a_mass_expiry_raises_the_alarm_and_obeys_the_rate_limit() {
         assert!(before - later.1 <= PER_SECOND as usize * 11 / 10, "{from} to {later:?}");
     }
     let status = world.core(1).status().expiry;
-    assert_eq!((status.about_to_expire, status.held_back, status.is_alarm_up), (0, 0, false));
+    assert_eq!((status.about_to_expire, status.held_back, status.is_alarm_raised), (0, 0, false));
     assert_eq!(world.alarms().len(), 2, "one line when it rises, one when it falls");
     assert_eq!(world.alarms()[1], None);
 }

@@ -17,7 +17,7 @@ impl World {
             let now = self.now;
             for node in 1..=self.cores.len() as u64 {
                 if !self.dead.contains(&node) {
-                    self.core(node).judge_memory(short.contains(&node), now);
+                    self.core(node).update_memory_shortage(short.contains(&node), now);
                 }
             }
             self.settle();

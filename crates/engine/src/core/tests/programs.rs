@@ -4,12 +4,12 @@ use ostler_wire::Request;
 
 use super::clients::{receive, session_of, write_as};
 use super::*;
-use crate::command::Introduction;
+use crate::command::ProgramAnnouncement;
 use crate::inbox::Published;
 use crate::replica::end_of_replaced;
 
 /// The client of `node` announces its program name.
-fn introduce(world: &mut World, node: u64, introduction: Introduction) {
+fn introduce(world: &mut World, node: u64, introduction: ProgramAnnouncement) {
     let request = Request::SetData { path: "/".into(), data: Some(b""), version: -1 };
     write_as(world, node, 1, &request, Some(introduction));
 }
@@ -28,7 +28,7 @@ fn asked_about(world: &World, node: u64) -> Vec<SessionId> {
 #[test]
 fn the_earlier_sessions_server_closes_it_across_a_leader_change() {
     let mut world = World::led_by_first(3);
-    for (node, introduction) in [(2, Introduction::Running), (3, Introduction::Started)] {
+    for (node, introduction) in [(2, ProgramAnnouncement::Running), (3, ProgramAnnouncement::Started)] {
         world.ask_session(node);
         world.settle();
         introduce(&mut world, node, introduction);
@@ -52,6 +52,6 @@ fn the_earlier_sessions_server_closes_it_across_a_leader_change() {
     world.pass(1_000);
     assert_eq!([2, 3].map(|node| world.sessions(node)), [1, 1]);
     assert!(world.news.iter().any(
-        |(_, news)| matches!(news, News::SessionEnded(end) if end.session == former && end.cause == EndCause::Replaced)
+        |(_, news)| matches!(news, CoreNotice::SessionEnded(end) if end.session == former && end.cause == EndCause::Replaced)
     ));
 }

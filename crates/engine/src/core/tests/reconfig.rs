@@ -53,8 +53,8 @@ fn a_server_that_leaves_stops_serving_and_can_join_again() {
     reconfig(&mut world, 1, &[], "", "3");
     world.pass(200);
     assert_eq!((members(&mut world), nodes(&mut world)), (Some(2), [vec![1, 2], vec![]]));
-    let removed: Vec<_> = world.news.iter().filter(|(_, news)| *news == News::Removed).collect();
-    assert_eq!(removed, [&(3, News::Removed)]);
+    let removed: Vec<_> = world.news.iter().filter(|(_, news)| *news == CoreNotice::Removed).collect();
+    assert_eq!(removed, [&(3, CoreNotice::Removed)]);
     let now = world.now;
     assert!(world.core(3).status().removed && !world.core(3).lease.holds_for_all(now));
 
@@ -119,7 +119,7 @@ fn a_change_waits_five_seconds_for_all_its_servers_and_half_a_minute_for_most() 
         let mut world = ensemble(2);
         // The server announces itself once and never connects.
         let now = world.now;
-        world.core(1).stranger(3.into(), now);
+        world.core(1).unauthenticated_peer(3.into(), now);
         reconfig(&mut world, 1, joining, "participant", "");
         world.skip(patience_ms - 210);
         world.pass(150);
@@ -135,7 +135,7 @@ fn an_uninitialized_server_joins_if_it_was_heard_within_five_seconds() {
         let mut world = ensemble(2);
         world.dead.insert(3);
         let now = world.now;
-        world.core(1).unborn(3.into(), NodeId(3), now);
+        world.core(1).uninitialized_peer(3.into(), NodeId(3), now);
         world.skip(ago_ms - TICK_MS);
         reconfig(&mut world, 1, &[3], "participant", "");
         assert_eq!(nodes(&mut world), [vec![1, 2], learners], "{ago_ms} ms ago");
@@ -148,12 +148,12 @@ fn unauthenticated_peers_fill_the_table_only_until_they_expire() {
         let mut world = ensemble(2);
         let now = world.now;
         for id in 1_000..1_254 {
-            world.core(1).stranger(ServerId::new(id).unwrap(), now);
+            world.core(1).unauthenticated_peer(ServerId::new(id).unwrap(), now);
         }
         world.skip(ago_ms);
         // Four of six voters are needed.
         for id in [3, 4] {
-            world.core(1).stranger(id.into(), now + ago_ms);
+            world.core(1).unauthenticated_peer(id.into(), now + ago_ms);
         }
         reconfig(&mut world, 1, &[3, 4, 5, 6], "participant", "");
         world.pass(100);
@@ -168,7 +168,7 @@ fn a_step_that_is_not_applied_is_proposed_again_after_two_seconds() {
     let (before, now) = (world.core(1).applied(), world.now);
     world.stuck.insert(2);
     world.dead.insert(3);
-    world.core(1).unborn(3.into(), NodeId(3), now);
+    world.core(1).uninitialized_peer(3.into(), NodeId(3), now);
     for (ms, entries) in [(1_950, 1), (200, 2)] {
         world.pass(ms);
         assert_eq!(world.core(1).status().last.0 - before.0, entries);
@@ -213,7 +213,7 @@ fn when_the_last_server_of_an_earlier_release_has_left_any_server_id_may_be_used
     reconfig(&mut world, 1, &[], "", "3");
     world.pass(200);
     let left = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![] };
-    assert!(world.news.contains(&(1, News::Nodes(left))));
+    assert!(world.news.contains(&(1, CoreNotice::Nodes(left))));
     assert!(world.core(1).lease.is_any_id_known());
 }
 
@@ -247,7 +247,7 @@ fn a_change_right_after_an_abandoned_one_has_its_own_timeout() {
     let mut world = ensemble(2);
     for sequence in [1, 2] {
         let now = world.now;
-        world.core(1).stranger(3.into(), now);
+        world.core(1).unauthenticated_peer(3.into(), now);
         reconfig(&mut world, sequence, &[3, 4], "participant", "");
         world.pass(200);
         assert_eq!(members(&mut world), None, "change {sequence}");
@@ -266,7 +266,7 @@ fn a_server_that_is_to_stand_alone_abandons_the_change_that_it_finds() {
     reconfig(&mut world, 1, &[2], "participant", "");
     assert_eq!(members(&mut world), None);
     world.core(1).settings.is_standalone = true;
-    world.core(1).replicator.leader_is_gone();
+    world.core(1).replicator.leader_exited();
     world.core(1).replicator.campaign();
     world.pass(100);
     assert_eq!(members(&mut world), Some(0));
@@ -277,7 +277,7 @@ fn an_initialized_server_is_not_mistaken_for_its_former_empty_disk() {
     let mut world = ensemble(2);
     world.dead.extend([3, 4]);
     let now = world.now;
-    world.core(1).unborn(3.into(), NodeId(4), now);
+    world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     world.core(1).link_up(NodeId(3), 3.into(), PEER_VERSION, now);
     world.core(1).link_down(NodeId(3), false, now);
     reconfig(&mut world, 1, &[3], "participant", "");
@@ -294,7 +294,7 @@ fn a_disk_is_not_replaced_within_five_seconds_of_its_disconnect() {
     for (ms, voters) in [(4_800, &[1, 2, 3][..]), (200, &[1, 2])] {
         world.skip(ms);
         let now = world.now;
-        world.core(1).unborn(3.into(), NodeId(4), now);
+        world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
         world.pass(100);
         assert_eq!(nodes(&mut world)[0], voters);
     }

@@ -88,7 +88,7 @@ fn a_leaders_contact_is_the_beginning_of_its_round() {
     assert_eq!((contact(&mut world, 1), passed(&world, 1)), (started, vec![1]));
     // The newest round is requested again, and its confirmation covers all others.
     world.muted.clear();
-    world.core(1).replicator.greet();
+    world.core(1).replicator.send_heartbeats();
     world.settle();
     assert!((now - 100..=now).contains(&contact(&mut world, 1)));
 }
@@ -296,7 +296,7 @@ fn a_deposed_leader_reports_its_barrier_as_a_follower() {
     assert!(passed(&world, 1).is_empty());
     world.muted.clear();
     for node in 1..=3 {
-        world.core(node).replicator.leader_is_gone();
+        world.core(node).replicator.leader_exited();
     }
     world.core(2).replicator.campaign();
     world.pass(200);
@@ -421,7 +421,7 @@ fn a_server_that_was_removed_takes_no_acknowledgement_for_a_report_from_before()
     ask_barrier(&mut world, 2, 1);
     world.settle();
     let (number, commit) = (last_report(&world, 2).number, world.core(2).applied());
-    world.core(2).told_not_member(LogIndex(commit.0 + 1));
+    world.core(2).handle_not_member(LogIndex(commit.0 + 1));
     world.deliver(1, 2, PeerFrame::ReportAck { number, commit }.encode());
     world.settle();
     assert!(passed(&world, 2).is_empty());

@@ -83,8 +83,11 @@ fn a_repeated_offer_disturbs_nothing_and_one_of_another_snapshot_overtakes() {
     let replaced = world.core(2).applied().0;
     world.settle();
     assert_eq!(world.discarded, [500, replaced], "the core has no time to drop a state");
-    let fetching = |index| (2, News::Fetching { node: NodeId(1), index: LogIndex(index) });
-    assert_eq!(world.news, [fetching(500), fetching(600), (2, News::Installed { index: LogIndex(600) })]);
+    let fetching = |index| (2, CoreNotice::Fetching { node: NodeId(1), index: LogIndex(index) });
+    assert_eq!(
+        world.news,
+        [fetching(500), fetching(600), (2, CoreNotice::Installed { index: LogIndex(600) })]
+    );
     assert!(!frames(&world, 2, 1).any(|frame| matches!(frame, PeerFrame::SnapshotFailed { .. })));
 }
 
@@ -94,10 +97,10 @@ fn no_snapshot_begins_in_the_middle_of_an_entry() {
     world.behind.insert(1);
     (0..100).for_each(|_| world.ask_session(1));
     world.settle();
-    world.core(1).ask_for_snapshot();
+    world.core(1).request_snapshot();
     let now = world.now;
     for (sessions, snapshots) in [(64, 0), (100, 1)] {
-        world.core(1).advance_briefly(now, now as i64, 1).unwrap();
+        world.core(1).advance_bounded(now, now as i64, 1).unwrap();
         world.settle();
         assert_eq!((world.sessions(1), world.snapshots), (sessions, snapshots));
     }
@@ -136,7 +139,7 @@ fn a_transfer_continues_if_the_next_leader_offers_the_same_snapshot() {
     offer_in(&mut world, second, (first, 500));
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, first)).unwrap();
     world.settle();
-    assert_eq!(world.news, [(2, News::Installed { index: LogIndex(500) })]);
+    assert_eq!(world.news, [(2, CoreNotice::Installed { index: LogIndex(500) })]);
 }
 
 #[test]
@@ -186,7 +189,7 @@ fn a_failed_fetch_is_reported_on_each_new_link_until_the_next_offer() {
 fn a_server_begins_no_snapshot_of_its_own_while_it_fetches_one() {
     let mut world = World::led_by_first(2);
     offer(&mut world, 500);
-    world.core(2).ask_for_snapshot();
+    world.core(2).request_snapshot();
     world.settle();
     assert_eq!(world.snapshots, 0);
     world.core(2).fetch_failed(LogIndex(500));

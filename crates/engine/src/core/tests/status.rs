@@ -26,7 +26,7 @@ fn the_status_shows_the_leader_and_its_start_time() {
         assert_eq!(core.deadlines(now).len(), usize::from(leads), "only the leader ends sessions");
         assert_eq!(status.membership.voters, [1, 2, 3].map(NodeId));
         assert_eq!((status.leader_changes, status.serving, status.contact), (2, true, now));
-        let news = News::Leader { leader: Some(NodeId(2)), server: Some(2.into()), term: Term(3) };
+        let news = CoreNotice::Leader { leader: Some(NodeId(2)), server: Some(2.into()), term: Term(3) };
         assert!(world.news.contains(&(node, news)));
     }
 }
@@ -69,9 +69,9 @@ fn a_long_entry_spans_several_iterations_and_its_commands_count_once() {
     let now = world.now;
     assert_eq!(world.sessions(1), 0);
     let before = world.core(1).applied();
-    world.core(1).advance_briefly(now, now as i64, 1).unwrap();
+    world.core(1).advance_bounded(now, now as i64, 1).unwrap();
     assert_eq!((world.sessions(1), world.core(1).applied()), (64, before));
-    assert!(world.core(1).leftovers().contains(&("entries to be applied", 1 + 64)));
+    assert!(world.core(1).leak_check().contains(&("entries to be applied", 1 + 64)));
     assert_eq!((world.core(1).has_backlog(), world.core(1).next_deadline()), (true, Some(0)));
     world.behind.clear();
     world.settle();
@@ -92,20 +92,20 @@ fn a_server_is_settled_when_it_waits_neither_for_its_disk_nor_for_commands_of_it
     world.settle();
     let told = [1, 2, 3].map(|node| (world.core(node).is_durable(), world.core(node).is_settled()));
     assert_eq!(told, [(true, true), (false, false), (true, false)]);
-    assert_eq!(world.core(1).leftovers(), []);
-    assert_eq!(world.core(2).leftovers(), [("rounds that are not durable", 1)]);
-    assert!(world.core(3).leftovers().contains(&("commands of clients", 1)));
+    assert_eq!(world.core(1).leak_check(), []);
+    assert_eq!(world.core(2).leak_check(), [("rounds that are not durable", 1)]);
+    assert!(world.core(3).leak_check().contains(&("commands of clients", 1)));
 }
 
 #[test]
 fn pending_barriers_and_snapshot_requests_appear_in_the_leak_check() {
     let mut world = World::led_by_first(1);
     ask_barrier(&mut world, 1, 1);
-    assert_eq!(world.core(1).leftovers(), [("barriers", 1)]);
+    assert_eq!(world.core(1).leak_check(), [("barriers", 1)]);
     for snapshots in [1, 2] {
-        world.core(1).ask_for_snapshot();
+        world.core(1).request_snapshot();
         world.settle();
-        assert_eq!(world.core(1).leftovers(), [("snapshots to be written", snapshots)]);
+        assert_eq!(world.core(1).leak_check(), [("snapshots to be written", snapshots)]);
     }
 }
 
@@ -142,7 +142,7 @@ fn a_leader_stall_is_logged_recorded_and_still_counted_after_step_down() {
     let peer = ([192, 0, 2, 1], 1).into();
     world.core(1).replica.recorder().connected(session, Generation(1), peer, 4_000, &[], now);
     world.skip(1_500);
-    assert!(world.news.contains(&(1, News::Stalled(1_500))));
+    assert!(world.news.contains(&(1, CoreNotice::Stalled(1_500))));
     assert!(world.core(1).hand_over());
     world.settle();
     let (now, core) = (world.now, world.core(1));
@@ -159,5 +159,9 @@ fn a_frame_that_cannot_be_read_is_logged_and_stops_nothing() {
     let now = world.now;
     world.core(1).frame(NodeId(2), Bytes::new(), now).unwrap();
     world.settle();
-    assert!(matches!(world.news[..], [(1, News::BadFrame { node: NodeId(2), .. })]), "{:?}", world.news);
+    assert!(
+        matches!(world.news[..], [(1, CoreNotice::BadFrame { node: NodeId(2), .. })]),
+        "{:?}",
+        world.news
+    );
 }

@@ -1,7 +1,7 @@
 //! Feature levels while servers of two releases run together.
 
 use super::*;
-use crate::peer::{ANY_ID_VERSION, CERTIFICATES_VERSION, KNOWS_LARGE_REMOVALS};
+use crate::peer::{ANY_ID_VERSION, CERTIFICATES_VERSION, LARGE_REMOVALS_VERSION};
 
 fn levels(world: &mut World) -> [u32; 3] {
     [1, 2, 3].map(|node| world.core(node).replica.state().read().settings().feature_level)
@@ -52,11 +52,11 @@ fn the_level_is_the_one_that_the_oldest_server_knows() {
     for core in &mut world.cores {
         core.settings.replicated.feature_level = Settings::LARGE_REMOVALS;
     }
-    link(&mut world, 3, KNOWS_LARGE_REMOVALS - 1);
+    link(&mut world, 3, LARGE_REMOVALS_VERSION - 1);
     world.core(1).replicator.campaign();
     world.pass(500);
     assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
-    link(&mut world, 3, KNOWS_LARGE_REMOVALS);
+    link(&mut world, 3, LARGE_REMOVALS_VERSION);
     world.pass(1_000);
     assert_eq!(levels(&mut world), [Settings::LARGE_REMOVALS; 3]);
 }

@@ -7,7 +7,7 @@ use ostler_tree::State;
 use ostler_types::{CreateMode, Generation, SessionId};
 use ostler_wire::{Create, Request};
 
-use crate::command::Introduction;
+use crate::command::ProgramAnnouncement;
 use crate::frontend::Frontend;
 use crate::frontend::connection::Connection;
 use crate::replica::end_of_replaced;
@@ -52,7 +52,7 @@ impl Connection {
     ///
     /// ClickHouse sets the data of its znode, and creates the znode if it is missing. Later writes are treated as
     /// ordinary writes, because a restart makes every server scan all sessions.
-    pub(in crate::frontend) fn introduction(&mut self, request: &Request<'_>) -> Option<Introduction> {
+    pub(in crate::frontend) fn introduction(&mut self, request: &Request<'_>) -> Option<ProgramAnnouncement> {
         let introduction = self.introduction?;
         let position = u8::from(!matches!(request, Request::SetData { .. }));
         if self.names_sent != position || !carries_name(request) {

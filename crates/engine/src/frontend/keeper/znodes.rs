@@ -9,7 +9,7 @@ use ostler_wire::keeper::{
 use ostler_wire::{Request, frame};
 
 use crate::ConnId;
-use crate::command::Introduction;
+use crate::command::ProgramAnnouncement;
 use crate::frontend::{Frontend, FrontendSettings};
 use crate::watches::Modes;
 
@@ -123,12 +123,12 @@ impl Frontend {
         let connection = &mut self.connections[id];
         if path == FEATURE_FLAGS || path == API_VERSION {
             connection.is_keeper = true;
-            connection.introduction = has_writes(state).then_some(Introduction::Running);
+            connection.introduction = has_writes(state).then_some(ProgramAnnouncement::Running);
         } else if path == MAX_REQUEST_SIZE && connection.is_fresh_client && connection.introduction.is_some()
         {
             // Releases that read this znode send their last seen zxid in each handshake, and it is zero only after a
             // restart. Older releases never send it.
-            connection.introduction = Some(Introduction::Started);
+            connection.introduction = Some(ProgramAnnouncement::Started);
         }
     }
 }

@@ -13,11 +13,11 @@ fn resumed(frontend: &mut Frontend) -> Vec<ConnId> {
 
 /// Returns the number of outstanding requests of each connection.
 fn outstanding(frontend: &Frontend) -> Vec<usize> {
-    frontend.connection_facts(START).iter().map(|facts| facts.outstanding).collect()
+    frontend.connection_info(START).iter().map(|facts| facts.outstanding).collect()
 }
 
 fn left(frontend: &Frontend, name: &str) -> Option<usize> {
-    frontend.leftovers(START).into_iter().find_map(|(what, count)| (what == name).then_some(count))
+    frontend.leak_check(START).into_iter().find_map(|(what, count)| (what == name).then_some(count))
 }
 
 fn set(data: &[u8]) -> Request<'_> {

@@ -28,7 +28,7 @@ fn a_word_is_answered_when_it_is_whole_and_nothing_behind_it() {
         assert_eq!(text, whole);
         frontend.receive(id, b"\nstat", START);
         assert_eq!(word(&mut frontend), None);
-        assert_eq!(frontend.connection_facts(START)[0].received, 1);
+        assert_eq!(frontend.connection_info(START)[0].received, 1);
         frontend.answer_text(token, b"imok");
         assert_eq!(frontend.output(id).unwrap().unsent(), b"imok");
         assert_eq!(end(&mut frontend, id, START), Some(ConnectionEnd::TextAnswered));
@@ -113,8 +113,8 @@ fn a_connection_without_a_session_is_closed_at_the_deadline_that_was_named() {
     frontend.take_requests(START, START + 9_950);
     let deadline = frontend.next_deadline();
     assert_eq!(deadline, START + 10_000);
-    assert_eq!(frontend.leftovers(deadline), []);
-    assert_eq!(frontend.leftovers(deadline + 1), [("overdue handshake deadlines", 1)]);
+    assert_eq!(frontend.leak_check(deadline), []);
+    assert_eq!(frontend.leak_check(deadline + 1), [("overdue handshake deadlines", 1)]);
     frontend.tick(deadline);
     let closed = frontend.remove(id, ConnectionEnd::PeerClosed, deadline).unwrap();
     assert_eq!((closed.end, closed.session), (ConnectionEnd::NoSession, None));

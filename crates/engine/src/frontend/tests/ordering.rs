@@ -167,7 +167,7 @@ fn a_keeper_transport_gets_heartbeats_publications_and_lease_checks() {
     inbox.push(Publication { zxid: Zxid(5), items });
     let read = encoded(&read());
     frontend.receive(id, &read[..1], START + 10);
-    assert_eq!((frontend.connection_facts(START)[0].last_heard, unanswered(&frontend, id)), (START + 10, 0));
+    assert_eq!((frontend.connection_info(START)[0].last_heard, unanswered(&frontend, id)), (START + 10, 0));
     take_output(&mut frontend, id);
     frontend.receive(id, &read[1..], START + LEASE_MS);
     assert_eq!((take_output(&mut frontend, id), frontend.end_of(id)), (0, Some(ConnectionEnd::LeaseOver)));

@@ -4,7 +4,7 @@ use ostler_types::{AuthId, ErrorCode};
 use ostler_wire::{OpCode, Response, SetWatches};
 
 use super::*;
-use crate::{ConnToken, Effect, Modes, WatchFacts};
+use crate::{ConnToken, Effect, Modes, WatchInfo};
 
 /// Returns the flight recorder's entry for the first connection of S.
 fn record(frontend: &Frontend) -> serde_json::Value {
@@ -18,19 +18,19 @@ fn watches_and_requested_paths_are_reported() {
     for (id, path) in [(first, "/"), (first, "/zookeeper"), (second, "/")] {
         send(&mut frontend, id, &get(path, true), START);
     }
-    let watch = |path: &str, session| WatchFacts { path: path.into(), session, modes: Modes::DATA };
+    let watch = |path: &str, session| WatchInfo { path: path.into(), session, modes: Modes::DATA };
     assert_eq!(
-        frontend.watch_facts(),
+        frontend.watch_info(),
         [watch("/", S), watch("/zookeeper", S), watch("/", SessionId(S.0 + 1))]
     );
     assert_eq!(frontend.watchers_of("/zookeeper"), [watch("/zookeeper", S)]);
-    assert_eq!(frontend.watched_most(0, 2), (vec![("/".to_owned(), 2)], None));
-    let mut paths: Vec<_> = frontend.path_facts(START).into_iter().map(|facts| facts.path).collect();
+    assert_eq!(frontend.most_watched(0, 2), (vec![("/".to_owned(), 2)], None));
+    let mut paths: Vec<_> = frontend.path_stats(START).into_iter().map(|facts| facts.path).collect();
     paths.sort_unstable();
     assert_eq!(paths, ["/", "/zookeeper"]);
 
     let received = |frontend: &Frontend| {
-        frontend.connection_facts(START).iter().map(|facts| facts.received).collect::<Vec<_>>()
+        frontend.connection_info(START).iter().map(|facts| facts.received).collect::<Vec<_>>()
     };
     assert_eq!(received(&frontend), [3, 2], "with the handshakes");
     frontend.reset_connection_stats();
@@ -66,18 +66,18 @@ fn the_leak_check_lists_a_request_until_it_is_answered() {
     send(&mut frontend, id, &get("/", true), START);
     answers(&mut frontend, id);
     frontend.take_effects();
-    assert_eq!(frontend.leftovers(START), []);
+    assert_eq!(frontend.leak_check(START), []);
 
     let request = encoded(&sync());
     frontend.receive(id, &request[..6], START);
-    assert_eq!(frontend.leftovers(START), [("connections with unread requests", 1)]);
+    assert_eq!(frontend.leak_check(START), [("connections with unread requests", 1)]);
     frontend.receive(id, &request[6..], START);
     assert_eq!(frontend.connections[id].input.capacity(), 0);
     // The barrier is counted twice until it is requested from the core.
-    assert_eq!(frontend.leftovers(START), [("requests", 1), ("bytes of requests", 5), ("barriers", 2)]);
+    assert_eq!(frontend.leak_check(START), [("requests", 1), ("bytes of requests", 5), ("barriers", 2)]);
     let ticket = frontend.take_requests(START, START).unwrap().barrier.unwrap();
     publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
-    assert_eq!(frontend.leftovers(START), [("bytes of output", 25), ("effects", 1)]);
+    assert_eq!(frontend.leak_check(START), [("bytes of output", 25), ("effects", 1)]);
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_snapshot_part_is_sent_with_its_length_and_then_released() {
     let Response::DataAndStat { data, stat } = answer else { panic!("{answer:?}") };
     assert_eq!((data, stat.data_length), (Some(b"part".to_vec()), 4));
     frontend.take_effects();
-    assert_eq!(frontend.leftovers(START), []);
+    assert_eq!(frontend.leak_check(START), []);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_reused_connection_id_inherits_no_latency_sample() {
     end(&mut frontend, id, START);
     assert_eq!(connect(&mut frontend, &inbox), id);
     send(&mut frontend, id, &get("/", false), START + 500);
-    let latencies = frontend.path_facts(START + 500).into_iter().map(|facts| facts.latency_max_ms);
+    let latencies = frontend.path_stats(START + 500).into_iter().map(|facts| facts.latency_max_ms);
     assert_eq!(latencies.collect::<Vec<_>>(), [0, 0]);
 }
 

@@ -33,7 +33,7 @@ fn a_write_is_counted_and_is_a_sign_of_life_whole_or_in_pieces() {
         frontend.receive(id, &write[cut..], START + 10);
         let stats = &frontend.stats;
         assert_eq!((stats.bytes_received.get(), stats.outstanding.get()), (write.len() as u64, 1), "{cut}");
-        assert_eq!(frontend.connection_facts(START)[0].last_heard, START + 10, "{cut}");
+        assert_eq!(frontend.connection_info(START)[0].last_heard, START + 10, "{cut}");
     }
 }
 

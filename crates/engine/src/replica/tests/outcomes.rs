@@ -103,7 +103,7 @@ fn a_write_that_goes_over_a_quota_is_reported_once() {
 fn a_replica_holds_a_command_until_it_is_applied_and_then_nothing() {
     let (mut world, _) = World::with_client();
     let guard = |world: &World| -> Vec<usize> {
-        world.replica.leftovers().into_iter().map(|(_, count)| count).filter(|&count| count > 0).collect()
+        world.replica.leak_check().into_iter().map(|(_, count)| count).filter(|&count| count > 0).collect()
     };
     world.ask_session();
     let commands = world.take_new();

@@ -20,7 +20,9 @@ fn long_multi(server: &mut Server, [first, last]: [Operation<'_>; 2], mut turn: 
         &command,
         &mut Vec::new(),
     );
-    server.inbox.push(Publication { zxid: lock.read().last_zxid(), items: vec![Published::Settled] });
+    server
+        .inbox
+        .push(Publication { zxid: lock.read().last_zxid(), items: vec![Published::CommandCompleted] });
     server.frontend.process_inbox(NOW);
     (0..1_000).for_each(|_| server.frontend.tick(NOW));
 }

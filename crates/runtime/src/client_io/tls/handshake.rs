@@ -343,9 +343,9 @@ impl HandshakeThread {
         dispatcher.give(AcceptedConnection {
             stream: stream.into(),
             peer,
-            place,
+            permit: place,
             is_linearizable,
-            secured,
+            tls_session: secured,
             identities,
         });
         dispatcher.wake();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, SystemTime};
 
-use ostler_platform::tls::{CertificateEnds, tell};
+use ostler_platform::tls::{CertificateExpiry, log_loaded};
 use ostler_tls::rustls::ServerConfig;
 use ostler_tls::{Reloader, TlsError, TlsSettings};
 use parking_lot::Mutex;
@@ -23,18 +23,18 @@ pub struct Keys {
 pub struct KeyWatch {
     keys: Arc<Keys>,
     reloader: Reloader<ServerConfig>,
-    ends: Arc<CertificateEnds>,
+    ends: Arc<CertificateExpiry>,
 }
 
 impl Keys {
     /// Loads the stores, and registers the server's certificates with `ends` for expiry warnings.
     pub fn load(
         settings: &TlsSettings,
-        ends: Arc<CertificateEnds>,
+        ends: Arc<CertificateExpiry>,
     ) -> Result<(Arc<Keys>, KeyWatch), TlsError> {
         let (loaded, reloader) = Reloader::server(settings.clone())?;
-        tell(&loaded, "TLS for clients");
-        ends.shows("clients", &loaded);
+        log_loaded(&loaded, "TLS for clients");
+        ends.track("clients", &loaded);
         let trust_store = settings.trust_store.as_ref().map(|store| store.path.display().to_string());
         let keys = Arc::new(Keys {
             current: Mutex::new(loaded.config),
@@ -64,8 +64,8 @@ impl KeyWatch {
     fn reload(&mut self) {
         match self.reloader.check() {
             Some(Ok(loaded)) => {
-                tell(&loaded, "new connections use the new key and trust stores");
-                self.ends.shows("clients", &loaded);
+                log_loaded(&loaded, "new connections use the new key and trust stores");
+                self.ends.track("clients", &loaded);
                 *self.keys.current.lock() = loaded.config;
             }
             Some(Err(error)) => {

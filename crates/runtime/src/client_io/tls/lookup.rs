@@ -66,9 +66,9 @@ impl NameLookup {
                     dispatcher.give(AcceptedConnection {
                         stream,
                         peer,
-                        place,
+                        permit: place,
                         is_linearizable,
-                        secured,
+                        tls_session: secured,
                         identities,
                     });
                     dispatcher.wake();

@@ -80,7 +80,7 @@ impl ClientVerifier {
         if refusal.is_certificate_error() {
             self.stats.refused.fetch_add(1, Ordering::Relaxed);
             if let Some(audit) = &self.audit {
-                audit.record(AuditEntry::of_stranger(peer.ip(), &cause));
+                audit.record(AuditEntry::sessionless_login(peer.ip(), &cause));
             }
         }
         if let Some(text) = log_rate_limit::due(Line::warning(line)) {

@@ -93,7 +93,10 @@ impl StandbySlot {
     pub(super) fn wait_until_asleep(&self) {
         let since = Instant::now();
         while !self.slot.lock().is_asleep {
-            assert!(since.elapsed() < ostler_platform::testing::FAILED, "the standby thread never sleeps");
+            assert!(
+                since.elapsed() < ostler_platform::testing::TEST_TIMEOUT,
+                "the standby thread never sleeps"
+            );
             std::thread::sleep(TAKEOVER_DELAY);
         }
     }

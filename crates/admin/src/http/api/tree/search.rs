@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ostler_tree::{State, SurveyCursor, ZnodeRef};
+use ostler_tree::{ScanCursor, State, ZnodeRef};
 use ostler_types::Perms;
 use serde::Serialize;
 
@@ -56,7 +56,7 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
         .ok_or_else(|| ApiError::bad_request("the parameter text is missing: specify the search string"))?;
     readable(&context.server.state.read(), &top, caller)?;
     let search = Search { top, text: text.into_bytes(), place, limit };
-    ApiResponse::json(&search.run(context, caller, SurveyCursor::at(after)))
+    ApiResponse::json(&search.run(context, caller, ScanCursor::at(after)))
 }
 
 struct Search {
@@ -67,7 +67,7 @@ struct Search {
 }
 
 impl Search {
-    fn run(&self, context: &Context, caller: &Caller, cursor: SurveyCursor) -> Page {
+    fn run(&self, context: &Context, caller: &Caller, cursor: ScanCursor) -> Page {
         let began = Instant::now();
         let mut page = Page { found: Vec::new(), visited: 0, next: None };
         let mut next = Some(cursor);
@@ -79,7 +79,7 @@ impl Search {
             // The root of the search may have been deleted since the last batch.
             let Some(top) = state.lookup(&self.top) else { return page };
             let mut bytes = 0;
-            next = state.survey(cursor, SLOTS_PER_LOCK, |znode| {
+            next = state.scan(cursor, SLOTS_PER_LOCK, |znode| {
                 page.visited += 1;
                 if self.place != SearchScope::Names {
                     bytes += znode.data().unwrap_or_default().len();

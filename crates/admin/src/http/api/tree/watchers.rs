@@ -1,6 +1,6 @@
 //! The clients that watch a znode.
 
-use ostler_engine::WatchFacts;
+use ostler_engine::WatchInfo;
 use ostler_runtime::messages::WorkerMessage;
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ struct Page<'a> {
 /// Returns the watchers that are connected to this server.
 pub(in super::super) fn local(path: &str, context: &Context) -> Vec<Watcher> {
     let server = context.server.server_id();
-    let watcher = |WatchFacts { path, session, modes }| Watcher {
+    let watcher = |WatchInfo { path, session, modes }| Watcher {
         session: session.to_string(),
         server,
         path,

@@ -11,7 +11,7 @@ use std::sync::mpsc::{SyncSender, channel, sync_channel};
 
 use mio::Events;
 use ostler_engine::{AuthSettings, CHILDREN_AT_ONCE, FrontendSettings, Lease};
-use ostler_platform::testing::{FAILED, Log};
+use ostler_platform::testing::{Log, TEST_TIMEOUT};
 use ostler_tls::rustls::ClientConnection;
 use ostler_tls::{Authority, ClientAuth, StoreFile, TlsSettings};
 use ostler_types::{AuthId, ErrorCode, SessionId, Xid, Zxid};
@@ -53,14 +53,14 @@ fn arrival() -> (AcceptedConnection, Client) {
     // The kernel doubles it.
     SockRef::from(&ours).set_send_buffer_size(FLUSH_BYTES * 3 / 4).unwrap();
     let peer = SocketAddr::from(([127, 0, 0, 1], 7));
-    let place = gate().admit(PortKind::Plain, peer.ip()).unwrap();
+    let place = resources().admit(PortKind::Plain, peer.ip()).unwrap();
     let stream = OwnedFd::from(ours).into();
     let arrival = AcceptedConnection {
         stream,
         peer,
-        place,
+        permit: place,
         is_linearizable: false,
-        secured: None,
+        tls_session: None,
         identities: Vec::new(),
     };
     (arrival, Client { stream: theirs, tls: None, has_ended: false })
@@ -69,12 +69,12 @@ fn arrival() -> (AcceptedConnection, Client) {
 /// Returns a TLS connection after its handshake, and its client. Data sent in `early` arrives with the end of the
 /// handshake.
 fn encrypted(early: impl FnOnce(&mut Client)) -> (AcceptedConnection, Client) {
-    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("test", FAILED * 60).unwrap());
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("test", TEST_TIMEOUT * 60).unwrap());
     let store = |name: &str, pem: &str| {
         std::fs::write(dir.path().join(name), pem).unwrap();
         Some(StoreFile::new(dir.path().join(name)))
     };
-    let keys = authority.server(&["localhost".to_owned()], FAILED * 60).unwrap();
+    let keys = authority.server(&["localhost".to_owned()], TEST_TIMEOUT * 60).unwrap();
     let settings = TlsSettings {
         key_store: store("keys.pem", keys.pem().reveal()),
         trust_store: store("trust.pem", &authority.trust_pem()),
@@ -95,7 +95,7 @@ fn encrypted(early: impl FnOnce(&mut Client)) -> (AcceptedConnection, Client) {
     }
     early(&mut client);
     assert!(secured.encryption.read(&mut arrival.stream, &mut scratch, &mut secured.early).is_ok());
-    arrival.secured = Some(Box::new(secured));
+    arrival.tls_session = Some(Box::new(secured));
     (arrival, client)
 }
 
@@ -104,7 +104,7 @@ fn both() -> [(AcceptedConnection, Client); 2] {
     [arrival(), encrypted(|_| {})]
 }
 
-fn gate() -> Arc<ResourceLimits> {
+fn resources() -> Arc<ResourceLimits> {
     Arc::new(ResourceLimits::new(&crate::limits::admission::tests::listen(), None, 0))
 }
 
@@ -185,7 +185,7 @@ impl Fixture {
             unsent_limit: 64 * LARGE_BYTES,
             sessionless_timeout_ms: TIMEOUT_MS.into(),
             auth: AuthSettings::default(),
-            admission: gate(),
+            admission: resources(),
             lease: Arc::new(Lease::alone()),
             availability_zone: None,
             read_only_mode: false,
@@ -193,7 +193,7 @@ impl Fixture {
             audit: None,
             children_at_once: CHILDREN_AT_ONCE,
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
-            draw_secret: Box::new(|| [1; 16]),
+            generate_secret: Box::new(|| [1; 16]),
         };
         let (id, (to_reporter, four_letter_requests), (to_archive, archive)) =
             (FrontendId(0), channel(), channel());

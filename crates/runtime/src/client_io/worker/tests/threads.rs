@@ -89,11 +89,11 @@ fn a_sleeping_standby_takes_over_a_parked_worker() {
     standby.ended();
     standby.wait_until_asleep();
     standby.leave(worker);
-    assert_eq!(finds.recv_timeout(FAILED), Ok(true));
+    assert_eq!(finds.recv_timeout(TEST_TIMEOUT), Ok(true));
     assert!(standby.take_back().is_none());
     standby.wait_until_asleep();
     standby.dismiss();
-    assert_eq!(finds.recv_timeout(FAILED), Ok(false));
+    assert_eq!(finds.recv_timeout(TEST_TIMEOUT), Ok(false));
 }
 
 #[test]
@@ -130,8 +130,8 @@ fn an_io_thread_takes_over_a_parked_worker_and_all_exit_with_the_last_worker() {
         });
     }
     handle.send(WorkerMessage::Pulse(reply));
-    replies.recv_timeout(FAILED).unwrap();
+    replies.recv_timeout(TEST_TIMEOUT).unwrap();
     standby.wait_until_asleep();
     handle.send(WorkerMessage::Stop);
-    (0..2).for_each(|_| ended.recv_timeout(FAILED).unwrap());
+    (0..2).for_each(|_| ended.recv_timeout(TEST_TIMEOUT).unwrap());
 }

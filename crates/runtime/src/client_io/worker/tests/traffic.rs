@@ -57,7 +57,7 @@ fn a_client_that_does_not_read_is_not_read_from_until_it_does() {
         client.take();
         client.ask(&vec![read("/"); 32]);
         fixture.settle();
-        let received = |fixture: &Fixture| fixture.worker.frontend.connection_facts(fixture.now)[0].received;
+        let received = |fixture: &Fixture| fixture.worker.frontend.connection_info(fixture.now)[0].received;
         let before = received(&fixture);
         client.ask(&[read("/none")]);
         fixture.settle();
@@ -145,7 +145,7 @@ fn lists_tls_clients_and_resets_connection_counters() {
     fixture.handle.send(WorkerMessage::Pulse(reply));
     fixture.iterate();
     assert_eq!((peers.try_recv(), replies.try_iter().count()), (Ok(vec![peer]), 2));
-    assert_eq!(fixture.worker.frontend.connection_facts(fixture.now)[0].received, 0);
+    assert_eq!(fixture.worker.frontend.connection_info(fixture.now)[0].received, 0);
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn a_session_is_counted_as_ended_by_the_leader_and_as_expired_by_the_server_that
         let (stats, counts) = (&server.core.stats, server.core.stats.counts());
         assert_eq!(counts.sessions_expired(), ended);
         assert!(counts.expired().contains(&("unknown".to_owned(), Number::from(expired))), "{counts:?}");
-        assert_eq!((counts.looked, stats.elections.distribution().count), (1, 1));
+        assert_eq!((counts.elections_started, stats.elections.distribution().count), (1, 1));
         assert!(stats.propagation.distribution().count > 0);
     }
 }
@@ -81,7 +81,7 @@ fn writes_do_not_take_a_new_link_before_the_core_knows_of_it_and_are_passed_on_w
     let mut ensemble = Ensemble::serving();
     let follower = &mut ensemble.servers[1];
     let link = follower.core.links[&node(1)];
-    follower.deliver(link_to_leader(u64::MAX, Standing::Member));
+    follower.deliver(link_to_leader(u64::MAX, PeerStatus::Member));
     follower.deliver(new_session());
     // Frames arrive in the order in which they were sent.
     let (peers, _) = follower.core.peers.as_ref().unwrap();
@@ -91,7 +91,7 @@ fn writes_do_not_take_a_new_link_before_the_core_knows_of_it_and_are_passed_on_w
     assert!(leader.last == leader.applied && ensemble.servers[0].sessions().is_empty());
 
     ensemble.servers[1].enqueue(down(1));
-    ensemble.servers[1].enqueue(link_to_leader(link, Standing::Member));
+    ensemble.servers[1].enqueue(link_to_leader(link, PeerStatus::Member));
     ensemble.until("the session", |servers| servers[1].sessions().len() == 1);
 }
 
@@ -99,7 +99,7 @@ fn writes_do_not_take_a_new_link_before_the_core_knows_of_it_and_are_passed_on_w
 fn a_server_learns_from_a_new_link_that_it_was_removed() {
     let mut ensemble = Ensemble::serving();
     let follower = &mut ensemble.servers[1];
-    for (standing, is_removed) in [(Standing::Member, false), (Standing::NotMember { index: 99 }, true)] {
+    for (standing, is_removed) in [(PeerStatus::Member, false), (PeerStatus::NotMember { index: 99 }, true)] {
         follower.core.handle(link_to_leader(1, standing), clock::now());
         assert_eq!(follower.status().removed, is_removed);
     }
@@ -109,9 +109,9 @@ fn a_server_learns_from_a_new_link_that_it_was_removed() {
 fn the_tree_grows_nowhere_while_one_voter_is_short_of_memory() {
     let mut ensemble = Ensemble::serving();
     let (short, limit) = (&ensemble.servers[1].core, MemoryLimit::AtMost(NonZeroU64::new(1 << 20).unwrap()));
-    MemoryWatch::new(limit, short.state.clone(), short.gate.clone()).unwrap();
+    MemoryWatch::new(limit, short.state.clone(), short.resources.clone()).unwrap();
     ensemble.until("the others to know", |servers| {
-        [0, 2].iter().all(|&at| servers[at].core.gate.memory().elsewhere() == Some(2.into()))
+        [0, 2].iter().all(|&at| servers[at].core.resources.memory().elsewhere() == Some(2.into()))
     });
 }
 
@@ -134,6 +134,6 @@ fn dial_targets_follow_the_membership_and_announcements() {
     dials(follower, &[1]);
     // This membership has the same version and size as the previous one.
     *follower.core.state.write() = other;
-    follower.core.handle_news(News::Installed { index: LogIndex(1) });
+    follower.core.handle_news(CoreNotice::Installed { index: LogIndex(1) });
     dials(follower, &[3]);
 }

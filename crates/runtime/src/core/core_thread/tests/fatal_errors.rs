@@ -29,7 +29,7 @@ fn old_copy(ensemble: &Ensemble) -> Server {
 fn a_diverged_server_exits_and_discards_its_data_if_it_has_peers() {
     let mut server = Server::serving();
     for (code, is_given_up) in [(EXIT_DATA, false), (EXIT_FAILURE, true)] {
-        let news = News::Diverged { index: LogIndex(1), ours: 1, expected: 2 };
+        let news = CoreNotice::Diverged { index: LogIndex(1), ours: 1, expected: 2 };
         assert_eq!(exit_code(|| server.core.handle_news(news)), Some(code));
         assert_eq!(server.has_discarded_its_data(), is_given_up);
         server.configure_with_others();
@@ -65,7 +65,7 @@ fn an_entry_that_cannot_be_applied_ends_the_server_and_its_data_stays() {
 fn a_bootstrapped_server_discards_its_data_if_most_peers_are_in_another_cluster() {
     let mut bootstrapped = old_copy(&Ensemble::serving());
     let elsewhere = |id: u8| CoreEvent::Peer(PeerEvent::Elsewhere { server_id: id.into(), cluster_id: 9 });
-    for event in [elsewhere(1), link_to_leader(1, Standing::Member), elsewhere(2)] {
+    for event in [elsewhere(1), link_to_leader(1, PeerStatus::Member), elsewhere(2)] {
         bootstrapped.core.handle(event, clock::now());
     }
     assert_eq!(exit_code(|| bootstrapped.core.handle(elsewhere(1), clock::now())), Some(EXIT_FAILURE));
@@ -77,7 +77,7 @@ fn a_server_that_is_removed_ends_only_if_an_earlier_start_has_asked_for_its_repl
     let mut server = Server::serving();
     for code in [None, Some(EXIT_FAILURE)] {
         server.configure_with_others();
-        assert_eq!(exit_code(|| server.core.handle_news(News::Removed)), code);
+        assert_eq!(exit_code(|| server.core.handle_news(CoreNotice::Removed)), code);
         assert_eq!(server.has_discarded_its_data(), code.is_some());
         lost_data::mark(&server.config.data.data_dir, false, "a bit flipped").unwrap();
     }

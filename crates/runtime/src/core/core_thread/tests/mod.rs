@@ -20,7 +20,7 @@ use ostler_engine::{
 use ostler_node::Recovered;
 use ostler_peers::testing::hello;
 use ostler_peers::{Myself, PeerSettings};
-use ostler_platform::testing::{FAILED, Log};
+use ostler_platform::testing::{Log, TEST_TIMEOUT};
 use ostler_replication::{Nodes, Replicator, Settings};
 use ostler_storage::{DataDir, ExpectIdentity, Identity, LogOptions, SimDisk};
 use ostler_tree::{Command, EndCondition, Member, State};
@@ -93,7 +93,7 @@ pub(crate) fn new_session() -> CoreEvent {
     CoreEvent::Frontend(FrontendRequests { handshakes: vec![create], ..no_requests() })
 }
 
-fn link_to_leader(link: u64, standing: Standing) -> CoreEvent {
+fn link_to_leader(link: u64, standing: PeerStatus) -> CoreEvent {
     CoreEvent::Peer(PeerEvent::Up { hello: hello(1, ""), version: PEER_VERSION, standing, link })
 }
 
@@ -161,16 +161,23 @@ impl Server {
         let options = LogOptions::with_segment_bytes(64 << 10);
         let mut state = state;
         if state.applied_index() > LogIndex(0) {
-            ostler_node::write_founding(&dir, identity, &mut state, options, 1).unwrap();
+            ostler_node::write_initial_state(&dir, identity, &mut state, options, 1).unwrap();
         }
         let data = dir.recover(ExpectIdentity::OrCreate(identity), options).unwrap();
         let Recovered { log, log_tail, snapshots, .. } =
             Recovered::read(dir, data, 7, &mut |_, _| ()).unwrap();
-        let gate = Arc::new(ResourceLimits::new(&config.listen, None, 0));
+        let resources = Arc::new(ResourceLimits::new(&config.listen, None, 0));
         let links = peers.as_ref().map(|(peers, _)| peers.clone());
         let budget = crate::disk::disk_budget::tests::budget(&log, snapshots);
-        let (log_writer, log) =
-            LogWriter::new(log, budget, sender.clone(), links, gate.clone(), Arc::default(), FAILED);
+        let (log_writer, log) = LogWriter::new(
+            log,
+            budget,
+            sender.clone(),
+            links,
+            resources.clone(),
+            Arc::default(),
+            TEST_TIMEOUT,
+        );
 
         let (state, store): (SharedState, _) = (Arc::new(state.into()), store_on(&snapshot_disk));
         if let Some((peers, address_book)) = &peers {
@@ -217,10 +224,10 @@ impl Server {
             core,
             log,
             snapshots,
-            archive: to_archive,
+            downloads: to_archive,
             store,
             state,
-            gate,
+            resources,
             workers: polls.iter().map(|poll| WorkerHandle::waking(poll).0).collect(),
             peers,
             membership: crate::disk::membership_writer::watch(&config, id.into()).0,
@@ -250,7 +257,7 @@ impl Server {
 
     /// Installs the core for inline runs only. Returns the parts that the worker of frontend 0 needs.
     pub(crate) fn for_a_worker(self) -> ((CoreSender, InlineLogWriter), SharedState, Arc<Inbox>) {
-        let (log, state) = (self.core.log.sharer(), self.core.state.clone());
+        let (log, state) = (self.core.log.inline_writer(), self.core.state.clone());
         self.sender.install_core(self.core);
         ((self.sender, log), state, self.inbox)
     }
@@ -267,13 +274,13 @@ impl Server {
 
     /// Runs an iteration with a Raft tick.
     fn tick(&mut self) {
-        self.core.schedule = CoreTurns::new(0, 0);
+        self.core.schedule = CoreSchedule::new(0, 0);
         self.core.iterate(self.by);
-        self.core.schedule = CoreTurns::new(NEVER, clock::now());
+        self.core.schedule = CoreSchedule::new(NEVER, clock::now());
     }
 
     pub(crate) fn write_log(&self) {
-        self.core.log.sharer().begin().unwrap().write();
+        self.core.log.inline_writer().begin().unwrap().write();
     }
 
     /// Iterates and writes the log until everything is durable.
@@ -310,7 +317,7 @@ impl Server {
     fn bootstrapped_by(&self, servers: &[u8]) -> State {
         let state = self.core.state.read();
         let member = |&id: &u8| (id.into(), state.membership().members[&Slot(id)].clone());
-        ostler_node::founded(servers.iter().map(member).collect(), 7, 1)
+        ostler_node::initial_state(servers.iter().map(member).collect(), 7, 1)
     }
 
     pub(crate) fn sessions(&self) -> Vec<SessionId> {
@@ -344,7 +351,7 @@ impl Ensemble {
             let peers =
                 Peers::start(PeerSettings::default(), vec![listener], myself, address_book.clone(), on_event);
             let (state, voters) = if id <= bootstrapping {
-                (ostler_node::founded(members.clone(), 7, 1), (1..=3).map(node).collect())
+                (ostler_node::initial_state(members.clone(), 7, 1), (1..=3).map(node).collect())
             } else {
                 (State::new(), Vec::new())
             };
@@ -356,7 +363,7 @@ impl Ensemble {
             address_book.update_peers(peers);
         }
         while links.load(Ordering::SeqCst) < 6 {
-            ensemble.wakeups.recv_timeout(FAILED).unwrap();
+            ensemble.wakeups.recv_timeout(TEST_TIMEOUT).unwrap();
         }
         ensemble.until("a leader", |servers| servers[0].core.core.is_serving());
         ensemble
@@ -378,7 +385,7 @@ impl Ensemble {
             if holds(&self.servers) {
                 return;
             }
-            assert!(since.elapsed() < FAILED, "waited for {what}");
+            assert!(since.elapsed() < TEST_TIMEOUT, "waited for {what}");
             if self.wakeups.recv_timeout(Duration::from_millis(20)).is_err() {
                 self.servers.iter_mut().for_each(Server::tick);
             }

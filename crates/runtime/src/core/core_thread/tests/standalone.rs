@@ -29,7 +29,7 @@ fn serving_is_signalled_once_and_only_after_the_start_is_durable() {
     server.settle();
     assert_eq!(server.serving.try_iter().count(), 1);
     assert!(server.core.status.lock().serving, "the status is published");
-    assert_eq!(server.core.stats.counts().looked, 0, "a standalone server has no elections");
+    assert_eq!(server.core.stats.counts().elections_started, 0, "a standalone server has no elections");
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn an_inline_worker_handles_the_log_and_its_inbox_and_other_threads_are_woken() 
 #[test]
 fn events_left_by_an_inline_run_do_not_wait_for_a_timer() {
     let mut server = Server::serving();
-    let most = CoreTurns::events(true);
+    let most = CoreSchedule::events(true);
     let (reply, replies) = sync_channel(3 * most);
     (0..3 * most).for_each(|_| server.enqueue(CoreEvent::Pulse(reply.clone())));
     server.core.iterate(RunBy::Inline(None));
@@ -131,7 +131,7 @@ fn a_stop_does_not_wait_for_space_on_a_full_disk() {
         log_writer.run();
         ends.send(())
     });
-    ended.recv_timeout(FAILED).unwrap();
+    ended.recv_timeout(TEST_TIMEOUT).unwrap();
     server.core.iterate(RunBy::OwnThread);
     assert!(server.core.has_stopped() && server.sessions().is_empty());
 }
@@ -142,7 +142,7 @@ fn an_empty_server_gets_the_place_of_a_member_only_if_it_is_trusted() {
         let member = |node, line| Member { node, spec: ServerSpec::parse(line).unwrap() };
         let members =
             [(1.into(), member(Some(node(1)), "a:1:9")), (2.into(), member(None, "b:1:9:observer"))];
-        let state = ostler_node::founded(members.into(), 7, 1);
+        let state = ostler_node::initial_state(members.into(), 7, 1);
         let mut server = Server::new(1, state, vec![node(1)], CoreSender::new(), None);
         server.enqueue(CoreEvent::Peer(PeerEvent::Heard { hello: hello(2, ""), standing: None, is_trusted }));
         server.settle();
@@ -157,7 +157,7 @@ fn news_and_the_end_of_a_session_are_logged_once() {
     server.settle();
     server.enqueue(CoreEvent::Frontend(end(server.sessions()[0], EndCause::Killed)));
     server.settle();
-    server.core.handle_news(News::PeerDiverged { node: node(2), index: LogIndex(1) });
+    server.core.handle_news(CoreNotice::PeerDiverged { node: node(2), index: LogIndex(1) });
     assert_eq!(["session ended", "another server differs"].map(|line| log.count(line)), [1, 1]);
     assert_eq!(server.core.stats.counts().differences, 1);
 }

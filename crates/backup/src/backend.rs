@@ -28,7 +28,7 @@ pub type Result<T, E = PlaceError> = std::result::Result<T, E>;
 
 /// File operations of a storage backend. Paths are separated by `/`. Every method may block, with a timeout
 /// proportional to the amount of data, and must not be called from a tokio task.
-pub trait Place: Send + Sync {
+pub trait StorageBackend: Send + Sync {
     /// The names of the folders in the store.
     fn folders(&self) -> Result<Vec<String>>;
     /// Lists the files in a folder whose names sort after `after`, in order. A missing folder is empty.
@@ -40,7 +40,7 @@ pub trait Place: Send + Sync {
     /// Removes a file if it exists.
     fn remove(&self, name: &str) -> Result<()>;
     /// Removes incomplete files left in a folder by crashed servers, if the backend can list them.
-    fn tidy(&self, _folder: &str) {}
+    fn remove_incomplete(&self, _folder: &str) {}
 }
 
 impl PlaceError {

@@ -100,7 +100,7 @@ def all_workloads(quick, seconds):
         for callers in (1, 16, 256):
             made.append(Workload(f"requests/{operation}-{callers}", (OSTLER, CRATE, C),
                                  ("requests", operation, callers, seconds), REQUESTS, "clients-requests",
-                                 f"{operation}, {callers} under way"))
+                                 f"{operation}, {callers} in flight"))
     rounds, many, sessions = (50, 100, 4) if quick else (200, 1_000, 10)
     # Each holds it for 3 ms: until the other waits again.
     made.append(Workload("contend/lock-2", (OSTLER, CURATOR, KAZOO), ("contend", "lock", 2, 2, rounds, 3), HAND_OVER,

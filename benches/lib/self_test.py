@@ -67,7 +67,7 @@ class Tables(unittest.TestCase):
             {"workload": "requests/get-1", "client": "c", "round": 1, "report": {"operations_per_second": 1234.5}}]}
         made = client_workloads.made_tables(measured)
         self.assertEqual(set(made), {"clients-machine", "clients-requests"})
-        self.assertIn("| get, 1 under way | operations/s | – | – | 1,234 |", made["clients-requests"])
+        self.assertIn("| get, 1 in flight | operations/s | – | – | 1,234 |", made["clients-requests"])
 
     def test_tables_go_between_their_markers(self):
         text = "a\n<!-- compare:x -->\nold\n<!-- /compare:x -->\nb\n"

@@ -127,7 +127,7 @@ def machine(results):
 
 
 PLOTS = {
-    "outstanding": "Rate and latency by requests under way",
+    "outstanding": "Rate and latency by requests in flight",
     "latency": "Latency at a fixed rate",
     "storm-1": "Storms, one server",
     "storm-3": "Storms, three servers",

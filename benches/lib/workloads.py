@@ -61,12 +61,12 @@ OPEN = (
     Figure("max, µs", "latency_us.max"),
 )
 STORM = (
-    Figure("until it is over, s", "storm_seconds", 2, judged=False),
-    Figure("innocents' reads, p99, ms", "reads_storm.p99", 1, 1e-3),
-    Figure("innocents' reads, max, ms", "reads_storm.max", 1, 1e-3),
-    Figure("innocents' heartbeats, p99, ms", "heartbeats_storm.p99", 1, 1e-3),
-    Figure("innocents' heartbeats, max, ms", "heartbeats_storm.max", 1, 1e-3),
-    Figure("innocents lost", "innocents_lost", judged=False),
+    Figure("duration, s", "storm_seconds", 2, judged=False),
+    Figure("other sessions' reads, p99, ms", "reads_storm.p99", 1, 1e-3),
+    Figure("other sessions' reads, max, ms", "reads_storm.max", 1, 1e-3),
+    Figure("other sessions' heartbeats, p99, ms", "heartbeats_storm.p99", 1, 1e-3),
+    Figure("other sessions' heartbeats, max, ms", "heartbeats_storm.max", 1, 1e-3),
+    Figure("other sessions lost", "innocents_lost", judged=False),
 )
 EXPIRY = (Figure("ephemerals gone after their deadline, max, ms", "lateness_ms.max", judged=False),)
 SESSIONS = (
@@ -118,7 +118,7 @@ def all_workloads(quick, seconds):
     """Everything, in the order in which it is measured. `quick` is the same with less of each."""
     made = []
 
-    # Closed loops: the cells of the comparison, and what many requests under way do to the rate.
+    # Closed loops: the cells of the comparison, and what many requests in flight do to the rate.
     for mix, label, cells in (
         ("set", "set", ((1, 1), (16, 16), (128, 64))),
         ("get", "get", ((1, 1), (16, 1), (16, 16), (128, 16), (128, 64))),
@@ -193,7 +193,7 @@ def peers(quick, seconds):
     # ZooKeeper has no linearizable reads.
     for mix, label, kinds in (("set", "write", ("ostler", "zookeeper", "etcd")), ("get", "linearizable read", ("ostler", "etcd"))):
         for sessions, outstanding in ((1, 1), (16, 16)) if quick else ((1, 1), (16, 1), (16, 16)):
-            yield throughput(f"peers/{mix}-{sessions}x{outstanding}", "peers", f"{label}, {sessions * outstanding} under way", mix,
+            yield throughput(f"peers/{mix}-{sessions}x{outstanding}", "peers", f"{label}, {sessions * outstanding} in flight", mix,
                              sessions, outstanding, seconds, "--value-bytes", 256, figures=PEERS, rig="peers", kinds=kinds,
                              strict=True)
 

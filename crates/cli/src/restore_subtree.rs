@@ -1,5 +1,5 @@
 //! `ostler snapshot restore-subtree`: atomically restores one subtree of a running ensemble. The caller reads the
-//! backup; this module computes the diff, prints it, and submits the change (protocol, "Bringing back a subtree").
+//! backup; this module computes the diff, prints it, and submits the change (protocol, "Restoring a subtree").
 
 mod change;
 mod difference;

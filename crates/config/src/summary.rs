@@ -7,7 +7,8 @@ use ostler_tree::acl::AclList;
 use ostler_types::member::Role;
 use serde_json::{Map, Value, json};
 
-use crate::*;
+use crate::model::*;
+use crate::problem::Note;
 
 impl Loaded {
     /// Returns the effective settings under ZooKeeper's names and the notes, without secrets. This is the output of

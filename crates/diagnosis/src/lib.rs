@@ -4,7 +4,7 @@
 //! ```
 //! use ostler_diagnosis::{Life, Record, diagnose, timeline};
 //!
-//! // A server's response (docs/reference/protocol.md, "Records of sessions").
+//! // A server's response (docs/reference/protocol.md, "Session records").
 //! let record: Record = serde_json::from_str(
 //!     r#"{"version": 1, "state": "live", "server": 1, "up_since_ms": 0, "now_ms": 9000, "owner": 1,
 //!         "timeout_ms": 30000, "attached": 1, "stalls": [],

@@ -1,4 +1,4 @@
-//! Session records as servers report them (docs/reference/protocol.md, "Records of sessions"), and their merge into one
+//! Session records as servers report them (docs/reference/protocol.md, "Session records"), and their merge into one
 //! session history.
 
 use std::collections::BTreeMap;

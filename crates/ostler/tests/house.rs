@@ -443,7 +443,7 @@ fn sections_that_comments_name_exist() {
 
 #[test]
 fn invariants_that_comments_name_exist() {
-    let architecture = read(&root().join("ARCHITECTURE.md"));
+    let invariants = read(&root().join("docs/internals/invariants.md"));
     let mut found = 0;
     for path in sources() {
         let comments = comments(&read(&path));
@@ -453,8 +453,8 @@ fn invariants_that_comments_name_exist() {
             if number.starts_with(|c: char| c.is_ascii_digit()) {
                 found += 1;
                 assert!(
-                    architecture.contains(&format!("**{number}** ")),
-                    "{} refers to invariant {number}, which ARCHITECTURE.md has not",
+                    invariants.contains(&format!("**{number}** ")),
+                    "{} refers to invariant {number}, which does not exist",
                     shown(&path)
                 );
             }

@@ -1,5 +1,5 @@
 //! Mutual proof of the shared secret without revealing it: the bytes appended to the Hello and the answer, and the
-//! third handshake message. See `docs/reference/peer-protocol.md`, "Proof".
+//! third handshake message. See `docs/reference/peer-protocol.md`, "Authentication".
 
 use std::fmt;
 

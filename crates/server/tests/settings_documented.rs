@@ -9,7 +9,7 @@ use ostler_server::config::{Class, Overrides, Setting, find, parse, sections};
 /// The names of ZooKeeper's settings.
 const REFERENCE: &str = include_str!("reference_keys.txt");
 
-const BEGIN: &str = "<!-- settings: generated from crates/server/src/config/table, do not edit -->\n";
+const BEGIN: &str = "<!-- settings: generated from crates/config/src/table, do not edit -->\n";
 const END: &str = "<!-- end of settings -->\n";
 
 fn reference_keys() -> impl Iterator<Item = &'static str> {
@@ -85,7 +85,7 @@ fn write_groups(text: &mut String, groups: &[Group]) {
 }
 
 fn generated() -> String {
-    let mut text = format!("{BEGIN}\n## Settings that work\n");
+    let mut text = format!("{BEGIN}\n## Supported settings\n");
     let (mut without_effect, mut refused) = (Vec::new(), Vec::new());
     for (heading, rows) in sections() {
         let _ =
@@ -109,8 +109,8 @@ fn generated() -> String {
     }
     text += "\n## Settings without effect\n\n| settings | reason |\n|---|---|\n";
     write_groups(&mut text, &without_effect);
-    text += "\n## Refused settings\n\nA value in parentheses asks for nothing, and is accepted.\n";
-    text += "\n| settings | reason, and what to do instead |\n|---|---|\n";
+    text += "\n## Refused settings\n\nA value in parentheses leaves the feature off, and is accepted.\n";
+    text += "\n| settings | reason and alternative |\n|---|---|\n";
     write_groups(&mut text, &refused);
     text + "\n" + END
 }

@@ -20,7 +20,7 @@ use crate::state::{MAX_BOOTSTRAP_ZXID, Position, State};
 use crate::tree::Tree;
 use crate::znodes::{Meta, Owner, PathCursor, ZnodeId};
 
-/// Ostler serves this path virtually (protocol, "Records of sessions"), so a stored znode there could not be read or
+/// Ostler serves this path virtually (protocol, "Session records"), so a stored znode there could not be read or
 /// deleted.
 const HIDDEN: &str = "/zookeeper/ostler";
 

@@ -3,7 +3,7 @@
 //! Everything here is deterministic. [`State::apply`] reads only a [`Command`] and the state, never a clock, a random
 //! number, a local setting or the order of a hash map. All servers that apply the same log therefore have the same
 //! state, which they verify by comparing [digests](State::agreement_digest). Numbers in parentheses refer to invariants
-//! in `ARCHITECTURE.md`.
+//! in `docs/internals/invariants.md`.
 //!
 //! * `state` applies commands. `transaction` validates and performs the operations of a write.
 //! * `tree` has the undoable primitives of a transaction, which maintain digests, sizes and ephemerals.

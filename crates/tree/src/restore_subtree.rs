@@ -1,4 +1,4 @@
-//! Restores znodes to their state in a backup (semantics, "Bringing back a subtree").
+//! Restores znodes to their state in a backup (semantics, "Restoring a subtree").
 //!
 //! In other writes the server assigns versions, times and sequence counters. Here the request supplies them, but values
 //! that clients expect to be monotonic never decrease.

@@ -1,4 +1,4 @@
-//! The format in which the super user's client restores a subtree (protocol, "Bringing back a subtree"). The steps of
+//! The format in which the super user's client restores a subtree (protocol, "Restoring a subtree"). The steps of
 //! one restore may exceed the request size limit, so the client first uploads them in pieces as znodes, then sends the
 //! path of those pieces.
 

@@ -271,7 +271,7 @@ fn configurations(seeds: &mut Seeds) -> io::Result<()> {
 fn peers(seeds: &mut Seeds) -> io::Result<()> {
     use ostler_engine::{PeerFrame, Report};
     use ostler_server::peers::{
-        Greeting, Hello, Myself, PROTOCOL, Purpose, Refusal, RefusalCode, Standing, Versions,
+        Greeting, Hello, Myself, PROTOCOL, Purpose, Refusal, RefusalCode, PeerStatus, Versions,
     };
     use ostler_types::{LogIndex, SessionId, Term};
     let from = Myself {
@@ -307,7 +307,7 @@ fn peers(seeds: &mut Seeds) -> io::Result<()> {
     let mut messages: Vec<Vec<u8>> = frames.iter().map(|frame| frame.encode().to_vec()).collect();
     messages.push(Greeting::Hello(hello.clone()).encode());
     messages.push(
-        Greeting::Answer { hello, version: 1, standing: Standing::Replaceable { node_id: 9 } }.encode(),
+        Greeting::Answer { hello, version: 1, standing: PeerStatus::Replaceable { node_id: 9 } }.encode(),
     );
     messages.push(Greeting::Refusal(Refusal { code: RefusalCode::Data, reason: "no".into() }).encode());
     // Consensus messages: version, type, flags, nine numbers, context, entries; with a frame's version and kind, and bare.

@@ -25,7 +25,7 @@ ZOO_DATA_DIR own dataDir -
 ZOO_DATA_LOG_DIR own dataLogDir - directory of the log, [if a volume keeps it](#volumes)
 ZOO_LOG_DIR own - - output of a server that `zkServer.sh start` has put into the background
 ZOO_LOG4J_PROP own - - its first word is the level of the log, as in `ZOO_LOG_LEVEL`
-ZK_SERVER_HEAP none - - there is no JVM: the server takes the memory that its znodes need
+ZK_SERVER_HEAP none - - there is no JVM, and the server allocates memory as needed
 # As in Bitnami's image
 ZOO_SERVER_ID own - - the same as `ZOO_MY_ID`
 ZOO_PORT_NUMBER value clientPort -
@@ -46,19 +46,19 @@ ZOO_ENABLE_PROMETHEUS_METRICS own metricsProvider.className - `yes`: metrics for
 ZOO_PROMETHEUS_METRICS_PORT_NUMBER value metricsProvider.httpPort ZOO_ENABLE_PROMETHEUS_METRICS
 ZOO_LOG_LEVEL own - - `ERROR`, `WARN`, `INFO`, `DEBUG`, `TRACE` or `OFF`
 ZOO_HC_TIMEOUT own - - seconds that `healthcheck.sh` waits for an answer
-ZOO_HEAP_SIZE none - - there is no JVM: the server takes the memory that its znodes need
-ALLOW_ANONYMOUS_LOGIN own - - `no`: `ZOO_ENABLE_AUTH=yes` must say how clients log in. `yes`: they need not
+ZOO_HEAP_SIZE none - - there is no JVM, and the server allocates memory as needed
+ALLOW_ANONYMOUS_LOGIN own - - `no`: `ZOO_ENABLE_AUTH=yes` is required. `yes`: clients need not log in
 ZOO_ENABLE_AUTH own sessionRequireClientSASLAuth - `yes`: clients log in by SASL; only these are served, unless `ALLOW_ANONYMOUS_LOGIN=yes`
 ZOO_SERVER_USERS own ostler.jaasFile ZOO_ENABLE_AUTH their names, separated by commas. In a new tree they own the root (`ostler.rootOwners`)
 ZOO_SERVER_PASSWORDS own ostler.jaasFile ZOO_ENABLE_AUTH their passwords, in the same order
-ZOO_CLIENT_USER own - ZOO_ENABLE_AUTH the user as whom `zkCli.sh` logs in
+ZOO_CLIENT_USER own - ZOO_ENABLE_AUTH user name for `zkCli.sh`
 ZOO_CLIENT_PASSWORD own - ZOO_ENABLE_AUTH that user's password
 ZOO_ENABLE_QUORUM_AUTH own quorum.auth.* - `yes`: servers log in to each other
-ZOO_QUORUM_LEARNER_USER own ostler.jaasFile ZOO_ENABLE_QUORUM_AUTH as whom this server does
-ZOO_QUORUM_LEARNER_PASSWORD own ostler.jaasFile ZOO_ENABLE_QUORUM_AUTH with which password
-ZOO_QUORUM_SERVER_USERS own ostler.jaasFile ZOO_ENABLE_QUORUM_AUTH as whom others may, separated by commas
+ZOO_QUORUM_LEARNER_USER own ostler.jaasFile ZOO_ENABLE_QUORUM_AUTH user name that this server logs in with
+ZOO_QUORUM_LEARNER_PASSWORD own ostler.jaasFile ZOO_ENABLE_QUORUM_AUTH password of that user
+ZOO_QUORUM_SERVER_USERS own ostler.jaasFile ZOO_ENABLE_QUORUM_AUTH comma-separated users that other servers may log in as
 ZOO_QUORUM_SERVER_PASSWORDS own ostler.jaasFile ZOO_ENABLE_QUORUM_AUTH their passwords, in the same order
-ZOO_TLS_CLIENT_ENABLE own secureClientPort - `yes`: clients may come with TLS
+ZOO_TLS_CLIENT_ENABLE own secureClientPort - `yes`: enables TLS for clients
 ZOO_TLS_PORT_NUMBER value secureClientPort ZOO_TLS_CLIENT_ENABLE
 ZOO_TLS_CLIENT_KEYSTORE_FILE value ssl.keyStore.location ZOO_TLS_CLIENT_ENABLE
 ZOO_TLS_CLIENT_KEYSTORE_TYPE value ssl.keyStore.type ZOO_TLS_CLIENT_ENABLE

@@ -1,4 +1,4 @@
-//! The virtual subtree `/zookeeper/ostler`. Clients read session records there (protocol, "Records of sessions"). The
+//! The virtual subtree `/zookeeper/ostler`. Clients read session records there (protocol, "Session records"). The
 //! super user also reads this server's snapshots and requests subtree restores. None of it is stored in the tree, so it
 //! appears in no list of children, count, digest or snapshot, and it cannot be watched.
 

@@ -1,4 +1,4 @@
-//! The recorder's reports, as JSON (protocol, "Records of sessions"). Fields are only added; a change of meaning is a
+//! The recorder's reports, as JSON (protocol, "Session records"). Fields are only added; a change of meaning is a
 //! new version.
 
 use std::sync::atomic::Ordering;

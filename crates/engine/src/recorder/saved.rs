@@ -1,4 +1,4 @@
-//! Persists the recorder's contents across restarts (`docs/reference/log-and-snapshot.md`, "The record of sessions").
+//! Persists the recorder's contents across restarts (`docs/reference/log-and-snapshot.md`, "The sessions file").
 
 use ostler_tree::EndCause;
 use ostler_types::{SessionId, Slot, Zxid};

@@ -9,6 +9,8 @@ use super::{code, crate_directory, files, has_word, manifests, read};
 const LAYERED: [&str; 8] = ["platform", "backup", "config", "peers", "datadir", "runtime", "admin", "server"];
 /// Maximum size of a crate, without tests, comments and blank lines.
 const MAX_CODE_LINES: usize = 15_000;
+/// The simulator has the checkers of all guarantees in addition to the simulated world.
+const MAX_SIM_CODE_LINES: usize = 16_500;
 /// Stands for the items that `lib.rs` defines itself.
 const ROOT: &str = "lib";
 
@@ -131,6 +133,7 @@ fn no_crate_is_too_large() {
     for manifest in manifests() {
         let modules = modules_of(&manifest.name);
         let lines = modules.iter().flat_map(|(_, code)| code.lines()).filter(|line| !line.is_empty()).count();
-        assert!(lines <= MAX_CODE_LINES, "`{}` has {lines} lines of code: split it", manifest.name);
+        let limit = if manifest.name == "sim" { MAX_SIM_CODE_LINES } else { MAX_CODE_LINES };
+        assert!(lines <= limit, "`{}` has {lines} lines of code: split it", manifest.name);
     }
 }

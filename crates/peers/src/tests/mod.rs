@@ -28,7 +28,7 @@ use crate::*;
 pub(crate) fn shared() -> (Shared, Receiver<PeerEvent>) {
     let ((sender, events), trust) =
         (std::sync::mpsc::channel(), Trust::new(Secrets::default(), PROTOCOL).unwrap());
-    let (everybody, links) = (Arc::new(FixedStatus(Ok(Standing::Member))), Arc::new(Links::new(1)));
+    let (everybody, links) = (Arc::new(FixedStatus(Ok(PeerStatus::Member))), Arc::new(Links::new(1)));
     let on_event = Box::new(move |event| drop(sender.send(event)));
     (Shared::new(PeerSettings::default(), (trust, None), myself(1), everybody, on_event, links), events)
 }

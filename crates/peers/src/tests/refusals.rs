@@ -17,7 +17,7 @@ fn refused(log: &Log, dialed: &Server, dialing: &Server, reason: &str) {
 }
 
 fn saying(myself: Myself) -> Server {
-    Server::with(PeerSettings::default(), myself, Standing::Member)
+    Server::with(PeerSettings::default(), myself, PeerStatus::Member)
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn nothing_in_common() {
     refused(
         &log,
         &Server::new(1),
-        &Server::with(settings, myself(2), Standing::Member),
+        &Server::with(settings, myself(2), PeerStatus::Member),
         concat!(
             "server 1 (ostler ",
             env!("CARGO_PKG_VERSION"),

@@ -25,7 +25,7 @@ fn answers_come_to_threads_and_to_tasks() {
 #[test]
 fn a_server_that_cannot_be_asked_is_named_with_the_reason() {
     let older = PeerSettings { versions: Versions { oldest: 1, newest: 3 }, ..PeerSettings::default() };
-    let (old, mut two) = (Server::with(older, myself(1), Standing::Member), Server::new(2));
+    let (old, mut two) = (Server::with(older, myself(1), PeerStatus::Member), Server::new(2));
     assert_eq!(two.peers.ask(1.into(), b"?", SOON).wait(), Err(AskError::NotConnected(1.into())));
     two.peers.set_targets(vec![old.target()]);
     two.wait_up(1);

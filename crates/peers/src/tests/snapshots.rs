@@ -283,7 +283,7 @@ fn a_slow_rate_still_moves() {
     let info = snapshot(&store_of_one, 100 << 10);
     let settings =
         PeerSettings { snapshot_bytes_per_second: NonZeroU64::new(1 << 20), ..PeerSettings::default() };
-    let one = Server::with(settings, myself(1), Standing::Member);
+    let one = Server::with(settings, myself(1), PeerStatus::Member);
     one.peers.serve_snapshots(store_of_one);
     let mut two = Server::new(2);
     two.peers.set_targets(vec![one.target()]);
@@ -298,7 +298,7 @@ fn an_authenticated_snapshot_arrives_in_one_attempt_at_the_configured_rate() {
     let info = snapshot(&store_of_one, 9 << 10);
     // Three chunks of 4 KiB, each of which takes a tenth of a second.
     let settings = PeerSettings { snapshot_bytes_per_second: NonZeroU64::new(40 << 10), ..with_a_secret() };
-    let [one, mut two] = [1, 2].map(|id| Server::with(settings.clone(), myself(id), Standing::Member));
+    let [one, mut two] = [1, 2].map(|id| Server::with(settings.clone(), myself(id), PeerStatus::Member));
     one.peers.serve_snapshots(store_of_one);
     two.peers.set_targets(vec![one.target()]);
     let (store, since) = (store(&SimDisk::new(2)), Instant::now());

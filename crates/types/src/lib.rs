@@ -1,5 +1,5 @@
-//! The types that all other crates share: identifiers, znode paths, ACLs, [`Stat`] and error codes. They can be parsed,
-//! printed and compared, and do nothing else.
+//! The types that all other crates share: identifiers, times, znode paths, ACLs, [`Stat`] and error codes. They can be
+//! parsed, printed and compared, and do no I/O.
 //!
 //! Comments name their sources: `protocol` is `docs/reference/protocol.md`, on ZooKeeper's client protocol, and `semantics` is
 //! `docs/reference/semantics.md`.
@@ -23,6 +23,7 @@ mod path;
 mod stat;
 pub mod text;
 pub mod threshold;
+pub mod time;
 mod watch;
 
 pub use acl::{Acl, AuthId, Perms, open_acl, split_acl_entries};

@@ -4,6 +4,7 @@
 #[path = "../../crates/engine/tests/frontends/world.rs"]
 mod world;
 
+use ostler_types::time::Millis;
 use ostler_wire::OpCode;
 use world::{Options, Peer, World};
 
@@ -31,7 +32,7 @@ pub fn frontend(data: &[u8]) {
                 peers.push(peer);
             }
             2 => world.cut(peer),
-            3 => world.advance(u64::from(pieces.byte()) * 50),
+            3 => world.advance(Millis(50) * u64::from(pieces.byte())),
             4 => {
                 let length = usize::from(pieces.byte());
                 world.send(peer, pieces.take(length));
@@ -52,7 +53,7 @@ pub fn frontend(data: &[u8]) {
         world.frames(peer);
     }
     world.hold_disk = false;
-    world.advance(200);
+    world.advance(Millis(200));
     let state = world.state.read();
     assert_eq!((state.agreement_digest(), state.tree_digest()), state.recompute_digests());
 }

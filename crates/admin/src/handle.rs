@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ostler_config::ServerConfig;
-use ostler_engine::{ConnectionInfo, Millis, Recorder, SharedState, WatchInfo};
+use ostler_engine::{ConnectionInfo, Recorder, SharedState, WatchInfo};
 use ostler_peers::Peers;
 use ostler_platform::clock;
 use ostler_runtime::combiner::CoreSender;
@@ -18,6 +18,7 @@ use ostler_runtime::messages::{CoreEvent, DownloadEvent, WorkerHandle, WorkerMes
 use ostler_runtime::stats::Mode;
 use ostler_storage::{SnapshotInfo, SnapshotStore};
 use ostler_types::SessionId;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::OpCode;
 
 use crate::four_letter::{
@@ -183,7 +184,10 @@ impl ServerHandle {
             Ok(()) => reply.recv_timeout(QUERY_TIMEOUT).unwrap_or_default(),
             Err(_) => Vec::new(),
         };
-        let dated = |(from_now, session)| SessionDeadline { expires_unix_ms: wall_ms + from_now, session };
+        let dated = |(from_now, session): (Millis, _)| SessionDeadline {
+            expires_unix_ms: wall_ms + from_now.get(),
+            session,
+        };
         deadlines.into_iter().map(dated).collect()
     }
 
@@ -216,20 +220,20 @@ impl ServerHandle {
 }
 
 /// Returns the Unix time in milliseconds at which a silent connection is closed: when its session times out.
-fn connection_deadline(facts: &ConnectionInfo, now: Millis, wall_ms: u64) -> u64 {
-    let heard_ago = now.saturating_sub(facts.last_heard);
-    wall_ms + u64::from(facts.timeout_ms).saturating_sub(heard_ago)
+fn connection_deadline(facts: &ConnectionInfo, now: MonoTime, wall_ms: u64) -> u64 {
+    let heard_ago = now.since(facts.last_heard);
+    wall_ms + Millis::from(facts.timeout_ms).saturating_sub(heard_ago).get()
 }
 
-fn connection_report(facts: &ConnectionInfo, now: Millis, wall_ms: i64) -> ConnectionReport {
+fn connection_report(facts: &ConnectionInfo, now: MonoTime, wall_ms: i64) -> ConnectionReport {
     let session = (facts.session != SessionId::NONE).then(|| SessionReport {
         id: facts.session,
         last_operation: facts.last_op.map_or(LastOperation::CreateSession, last_operation),
-        established_unix_ms: (wall_ms as u64).saturating_sub(facts.age_ms),
+        established_unix_ms: (wall_ms as u64).saturating_sub(facts.age_ms.get()),
         timeout_ms: facts.timeout_ms,
         last_cxid: facts.last_xid.map(|xid| xid.0),
         last_zxid: (facts.last_zxid.0 >= 0).then_some(facts.last_zxid),
-        last_response_ms: facts.last_response_ago_ms.map_or(0, |ago| now.saturating_sub(ago)),
+        last_response_ms: facts.last_response_ago_ms.map_or(0, |ago| now.saturating_sub(ago).get()),
         last_latency_ms: facts.last_latency_ms.into(),
         latency_ms: latency_ms(facts),
     });

@@ -7,7 +7,6 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use ostler_config::DataConfig;
-use ostler_engine::Millis;
 use ostler_node::{DataError, DataPaths};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
@@ -15,6 +14,7 @@ use ostler_storage::{
     DataDir, ExpectIdentity, Identity, LogOptions, RealDisk, SUBDIRECTORY, SnapshotInfo, SnapshotReader,
 };
 use ostler_tree::State;
+use ostler_types::time::{Millis, MonoTime};
 
 use crate::IMPORT_WORK_DIR;
 pub use crate::error::RecoveryError;
@@ -107,7 +107,7 @@ fn log_options(config: &DataConfig) -> LogOptions {
 pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Result<Recovered, RecoveryError> {
     let report =
         |read_mib, of_mib| tracing::info!(read_mib, of_mib, "checking the newest snapshot and the log");
-    let data = with_progress(&data_dir, Duration::from_millis(PROGRESS_MS), report, || {
+    let data = with_progress(&data_dir, PROGRESS_MS.to_duration(), report, || {
         data_dir.recover(ExpectIdentity::OrCreate(fresh), log_options(config))
     })?;
     for error in &data.unusable {
@@ -138,7 +138,7 @@ pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Resul
 }
 
 /// Interval between progress lines at startup, in milliseconds.
-pub const PROGRESS_MS: Millis = 2_000;
+pub const PROGRESS_MS: Millis = Millis(2_000);
 
 /// Runs `work`, which checks the data directory, and periodically reports the MiB read and their total.
 fn with_progress<T>(
@@ -176,7 +176,7 @@ fn bytes_to_check(data_dir: &DataDir) -> u64 {
 
 /// Periodically logs the progress of reading a snapshot.
 struct Progress {
-    report_at: Millis,
+    report_at: MonoTime,
 }
 
 impl Progress {
@@ -309,7 +309,7 @@ mod tests {
         let (log, store) =
             (ostler_platform::testing::Log::start(), store_on(&ostler_storage::SimDisk::new(1)));
         let info = SnapshotInfo { raw_bytes: 5 << 20, ..write_snapshot(&store, 1, &[]) };
-        let (mut progress, before) = (Progress { report_at: Millis::MAX }, clock::now());
+        let (mut progress, before) = (Progress { report_at: MonoTime::MAX }, clock::now());
         progress.report(&info, 1 << 20);
         progress.report_at = before;
         progress.report(&info, 2 << 20);

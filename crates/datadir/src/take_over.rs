@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ostler_config::DataConfig;
 use ostler_node::ZooKeeperPosition;
@@ -83,7 +83,7 @@ pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeep
     }
     let mut logged_at = Instant::now();
     let read = read_in_place(&config.data_dir, log_dir(config), &mut |progress| {
-        if logged_at.elapsed() >= Duration::from_millis(PROGRESS_MS) {
+        if logged_at.elapsed() >= PROGRESS_MS.to_duration() {
             logged_at = Instant::now();
             tracing::info!("taking over the data of ZooKeeper: {progress}");
             *waits_for.lock() = format!("this server takes over the data of ZooKeeper: {progress}");
@@ -321,7 +321,7 @@ pub(crate) mod tests {
         assert_eq!(start(&config).unwrap(), Zxid::ZERO);
         fs::rename(&aside, &version_2).unwrap();
         let log = File::create(version_2.join("log.ffff")).unwrap();
-        log.set_modified(std::time::SystemTime::now() + Duration::from_secs(1)).unwrap();
+        log.set_modified(std::time::SystemTime::now() + std::time::Duration::from_secs(1)).unwrap();
         let refused = start(&config).unwrap_err();
         assert!(matches!(refused, RecoveryError::ZooKeeperDataAppeared(_)), "{refused}");
         assert!(!version_2.join(FENCE).exists());

@@ -9,19 +9,20 @@ use std::sync::Arc;
 use divan::Bencher;
 use ostler_engine::{
     Admission, AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, ConnId, Core, CoreEffect, CoreSettings,
-    Effect, ExpirySettings, Frontend, FrontendId, FrontendSettings, FrontendStats, Inbox, Lease, Millis,
-    Recorder, Replica, ReplicaSettings, SharedState,
+    Effect, ExpirySettings, Frontend, FrontendId, FrontendSettings, FrontendStats, Inbox, Lease, Recorder,
+    Replica, ReplicaSettings, SharedState,
 };
 use ostler_replication::{Nodes, Recovered, Replicator, Settings as ConsensusSettings};
 use ostler_testkit::cases::{Case, counted, prepared};
 use ostler_tree::{Settings, State};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Perms, SessionId, Xid, Zxid};
 use ostler_wire::{AclEntry, ConnectRequest, Create, CreateForm, Limits, Request};
 
 const PATH: &str = "/znode-0042";
 const VALUE: [u8; 100] = [b'v'; 100];
-const NOW: Millis = 1_000_000;
-const TIMEOUT_MS: Millis = 30_000;
+const NOW: MonoTime = MonoTime(1_000_000);
+const TIMEOUT_MS: Millis = Millis(30_000);
 const REPLY_HEADER: usize = 20;
 const STAT: usize = 68;
 
@@ -73,7 +74,7 @@ fn recorded_ping() -> Box<dyn FnMut()> {
     let mut bytes = Vec::new();
     Request::Ping.encode(Xid::PING, &mut bytes);
     Box::new(move || {
-        server.now += TIMEOUT_MS / 4 + 1;
+        server.now += TIMEOUT_MS / 4 + Millis(1);
         assert_eq!(server.serve(black_box(&bytes)), REPLY_HEADER);
     })
 }
@@ -86,7 +87,7 @@ impl Admission for Open {
         true
     }
 
-    fn connect_allowed(&self, _renew: bool, _now: Millis) -> bool {
+    fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
         true
     }
 }
@@ -96,14 +97,14 @@ struct Server {
     core: Core,
     frontend: Frontend,
     connection: ConnId,
-    now: Millis,
+    now: MonoTime,
 }
 
 impl Server {
     /// Creates a server with a session and a znode.
     fn new() -> Server {
         let state: SharedState = Arc::new(parking_lot::RwLock::new(State::with_index_seed(7)));
-        let (inbox, lease) = (Arc::new(Inbox::default()), Arc::new(Lease::new(800)));
+        let (inbox, lease) = (Arc::new(Inbox::default()), Arc::new(Lease::new(Millis(800))));
         let recorder = Arc::<Recorder>::default();
         let settings = FrontendSettings {
             server: 1.into(),
@@ -113,7 +114,7 @@ impl Server {
             outstanding_limit: 1_000,
             held_limit: 32 << 20,
             unsent_limit: 256 << 20,
-            sessionless_timeout_ms: 10_000,
+            sessionless_timeout_ms: Millis(10_000),
             auth: AuthSettings::default(),
             admission: Arc::new(Open),
             lease: lease.clone(),
@@ -158,7 +159,7 @@ impl Server {
         ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
-            timeout_ms: TIMEOUT_MS as i32,
+            timeout_ms: TIMEOUT_MS.get() as i32,
             session: SessionId::NONE,
             password: Some(&[0; 16]),
             read_only: Some(false),

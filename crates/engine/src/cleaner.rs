@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use ostler_tree::{CleanerCandidate, CleanerCursor, Command, Moment, State};
 use ostler_types::Zxid;
 use ostler_types::threshold::scaled;
+use ostler_types::time::{Millis, MonoTime};
 
-use crate::Millis;
 use crate::command::CommandBuffer;
 
 /// Number of containers and TTL znodes scanned in one step.
@@ -21,31 +21,31 @@ const MAX_UNLOGGED_MS: i64 = 60_000;
 #[derive(Clone, Debug)]
 pub struct CleanerSettings {
     /// Interval between scans of the tree, in milliseconds (`znode.container.checkIntervalMs`).
-    pub interval_ms: u64,
+    pub interval_ms: Millis,
     /// Maximum number of deletes per minute (`znode.container.maxPerMinute`).
     pub per_minute: u32,
 }
 
 impl Default for CleanerSettings {
     fn default() -> Self {
-        CleanerSettings { interval_ms: 60_000, per_minute: 10_000 }
+        CleanerSettings { interval_ms: Millis(60_000), per_minute: 10_000 }
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Cleaner {
     settings: CleanerSettings,
-    next_scan: Millis,
-    next_removal: Millis,
+    next_scan: MonoTime,
+    next_removal: MonoTime,
     candidates: VecDeque<CleanerCandidate>,
     /// Position at which the current scan continues.
     cursor: Option<CleanerCursor>,
     /// Monotonic time and wall time at the start of the period without a clock jump.
-    clocks: Option<(Millis, i64)>,
+    clocks: Option<(MonoTime, i64)>,
 }
 
 impl Cleaner {
-    pub(crate) fn new(settings: CleanerSettings, now: Millis) -> Self {
+    pub(crate) fn new(settings: CleanerSettings, now: MonoTime) -> Self {
         Cleaner {
             next_scan: now + settings.interval_ms,
             next_removal: now,
@@ -56,17 +56,23 @@ impl Cleaner {
         }
     }
 
-    pub(crate) fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<MonoTime> {
         Some(match (self.candidates.is_empty(), self.cursor) {
             (true, None) => self.next_scan,
-            (true, Some(_)) => 0,
+            (true, Some(_)) => MonoTime::ZERO,
             (false, _) => self.next_removal,
         })
     }
 
     /// Proposes the deletes that are due. `time` is the timestamp of the next entry. Apply checks the ages again with
     /// the entry's actual timestamp.
-    pub(crate) fn propose_due(&mut self, now: Millis, time: Moment, state: &State, out: &mut CommandBuffer) {
+    pub(crate) fn propose_due(
+        &mut self,
+        now: MonoTime,
+        time: Moment,
+        state: &State,
+        out: &mut CommandBuffer,
+    ) {
         if self.cursor.is_none() && self.candidates.is_empty() && now >= self.next_scan {
             self.next_scan = now + self.settings.interval_ms;
             self.cursor = Some(CleanerCursor::default());
@@ -85,7 +91,7 @@ impl Cleaner {
             self.cursor = state.cleaner_candidates(time, cursor, scaled(ROUND_SCAN), &mut found);
             self.candidates = found.into();
         }
-        let spacing_ms = (60_000 / Millis::from(self.settings.per_minute.max(1))).max(1);
+        let spacing_ms = Millis((60_000 / u64::from(self.settings.per_minute.max(1))).max(1));
         while now >= self.next_removal {
             let Some(CleanerCandidate { path, czxid, mzxid }) = self.candidates.pop_front() else { break };
             out.push_command(&Command::Clean { path: &path, czxid, mzxid });
@@ -95,10 +101,10 @@ impl Cleaner {
 
     /// Returns the time for age checks while a member's release cannot read the witnessed time. Ages are then
     /// differences of wall time, capped at the period in which this leader has observed no clock jump.
-    fn without_witness(&mut self, now: Millis, time: Moment, state: &State) -> Moment {
+    fn without_witness(&mut self, now: MonoTime, time: Moment, state: &State) -> Moment {
         let stamp_ms = time.time_ms.max(state.time_ms());
         let (since, stamp_then_ms) = *self.clocks.get_or_insert((now, stamp_ms));
-        let steady_ms = i64::try_from(now - since).unwrap_or(i64::MAX);
+        let steady_ms = i64::try_from((now - since).get()).unwrap_or(i64::MAX);
         if (stamp_ms - stamp_then_ms).abs_diff(steady_ms) > CLOCK_TOLERANCE_MS.unsigned_abs() {
             self.clocks = Some((now, stamp_ms));
             return Moment { time_ms: stamp_ms, witnessed_ms: 0 };
@@ -180,11 +186,11 @@ mod tests {
     /// Minutes until the leader deletes the znode. `clock` maps elapsed minutes to the offset of its wall clock.
     fn removed_after(is_witnessed: bool, clock: impl Fn(i64) -> i64) -> Option<i64> {
         let mut state = state(is_witnessed);
-        let mut cleaner = Cleaner::new(CleanerSettings::default(), 0);
+        let mut cleaner = Cleaner::new(CleanerSettings::default(), MonoTime::ZERO);
         (0..400).find(|minute| {
             let (passed_ms, mut out) = (minute * 60_000, CommandBuffer::default());
             let time = Moment { time_ms: WALL_MS + passed_ms + clock(*minute), witnessed_ms: passed_ms };
-            cleaner.propose_due(passed_ms as Millis, time, &state, &mut out);
+            cleaner.propose_due(MonoTime(passed_ms as u64), time, &state, &mut out);
             begin(&mut state, is_witnessed, passed_ms, clock(*minute));
             let (mut builder, mut cache) = (BatchBuilder::default(), AuthCache::default());
             builder.append(&out.take_bytes());
@@ -225,9 +231,10 @@ mod tests {
         let mut state = state(true);
         let lasting = (0..2 * ROUND_SCAN).map(|number| (format!("/{number}"), HOUR_MS));
         create(&mut state, lasting.chain([("/due".into(), 1)]));
-        let (mut cleaner, mut out) = (Cleaner::new(CleanerSettings::default(), 0), CommandBuffer::default());
+        let (mut cleaner, mut out) =
+            (Cleaner::new(CleanerSettings::default(), MonoTime::ZERO), CommandBuffer::default());
         for _ in 0..3 {
-            cleaner.propose_due(60_000, after(1_000), &state, &mut out);
+            cleaner.propose_due(MonoTime(60_000), after(1_000), &state, &mut out);
         }
         let (due, mut expected) = (state.lookup("/due").unwrap().stat(), CommandBuffer::default());
         expected.push_command(&Command::Clean { path: "/due", czxid: due.czxid, mzxid: due.mzxid });
@@ -244,10 +251,10 @@ mod tests {
     #[test]
     fn witnessed_time_is_logged_without_client_writes() {
         let mut state = state(true);
-        let mut cleaner = Cleaner::new(CleanerSettings::default(), 0);
+        let mut cleaner = Cleaner::new(CleanerSettings::default(), MonoTime::ZERO);
         let mut told = |state: &State, passed_ms: i64| {
             let mut out = CommandBuffer::default();
-            cleaner.propose_due(passed_ms as Millis, after(passed_ms), state, &mut out);
+            cleaner.propose_due(MonoTime(passed_ms as u64), after(passed_ms), state, &mut out);
             !out.is_empty()
         };
         assert!(!told(&state, 59_000));
@@ -264,11 +271,11 @@ mod tests {
             [(19_999, 0, false), (20_001, 0, true), (20_001, 10_000, true), (20_001, 10_001, false)]
         {
             let (mut cleaner, mut out) =
-                (Cleaner::new(CleanerSettings::default(), 0), CommandBuffer::default());
+                (Cleaner::new(CleanerSettings::default(), MonoTime::ZERO), CommandBuffer::default());
             // The leader has observed no clock jump since an hour before the znode was written.
-            cleaner.propose_due(HOUR_MS as Millis, after(-HOUR_MS), &State::new(), &mut out);
-            let now = (3 * HOUR_MS + over_ms) as Millis;
-            cleaner.propose_due(now, after(HOUR_MS + over_ms + set_ms), &state(false), &mut out);
+            cleaner.propose_due(MonoTime(HOUR_MS as u64), after(-HOUR_MS), &State::new(), &mut out);
+            let now = (3 * HOUR_MS + over_ms) as u64;
+            cleaner.propose_due(MonoTime(now), after(HOUR_MS + over_ms + set_ms), &state(false), &mut out);
             assert_eq!(!out.is_empty(), is_due, "{over_ms} ms over its time, clock set by {set_ms} ms");
         }
     }
@@ -277,26 +284,27 @@ mod tests {
     fn removals_are_spread_as_the_operator_has_set() {
         let mut state = state(true);
         create(&mut state, (0..3).map(|number| (format!("/{number}"), 1)));
-        let mut cleaner = Cleaner::new(CleanerSettings { interval_ms: 10_000, per_minute: 120 }, 0);
+        let mut cleaner =
+            Cleaner::new(CleanerSettings { interval_ms: Millis(10_000), per_minute: 120 }, MonoTime::ZERO);
         let mut out = CommandBuffer::default();
         for (now, removals) in [(10_000, 1), (10_500, 2), (11_000, 3)] {
-            assert_eq!(cleaner.next_deadline(), Some(now));
+            assert_eq!(cleaner.next_deadline(), Some(MonoTime(now)));
             for (now, removals) in [(now - 1, removals - 1), (now, removals)] {
-                cleaner.propose_due(now, after(now as i64), &state, &mut out);
+                cleaner.propose_due(MonoTime(now), after(now as i64), &state, &mut out);
                 assert_eq!(out.count(), removals, "at {now}");
             }
         }
-        assert_eq!(cleaner.next_deadline(), Some(20_000));
+        assert_eq!(cleaner.next_deadline(), Some(MonoTime(20_000)));
     }
 
     #[test]
     fn the_leader_cleans_when_the_interval_is_over() {
         let state = state(true);
         let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
-        let mut leader = Leader::new(Slot(1), state.settings(), cleaner, &expiry, &state, 0);
+        let mut leader = Leader::new(Slot(1), state.settings(), cleaner, &expiry, &state, MonoTime::ZERO);
         let (state, mut batch) = (parking_lot::RwLock::new(state), BatchBuilder::default());
         for (now, is_due) in [(59_999, false), (60_000, true)] {
-            leader.tick(&state, true, now, after(2 * HOUR_MS));
+            leader.tick(&state, true, MonoTime(now), after(2 * HOUR_MS));
             leader.collect_own(&mut batch);
             assert_eq!(!batch.is_empty(), is_due, "at {now}");
         }

@@ -26,6 +26,7 @@ use bytes::Bytes;
 use ostler_replication::{EntryKind, LogEntry, Nodes, Output, ProposeError, Replicator, SnapshotOffer};
 use ostler_tree::{Member, Settings, State};
 use ostler_types::threshold::scaled;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term};
 
 use crate::batch::{Batch, BatchBuilder, Proposals};
@@ -35,7 +36,7 @@ use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 use crate::leader::Leader;
 use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd};
-use crate::{BetweenSteps, FrontendId, Lease, Millis};
+use crate::{BetweenSteps, FrontendId, Lease};
 use agreement::Agreement;
 use clock::LogClock;
 use disk_space::DiskSpace;
@@ -232,7 +233,7 @@ pub struct CoreStatus {
     /// Whether sessions can be opened here.
     pub serving: bool,
     /// The last contact with a majority, as [`Lease`] counts it.
-    pub contact: Millis,
+    pub contact: MonoTime,
     /// Factor by which election timeouts are extended for slow disks or high latency.
     pub slowness: u64,
     /// Whether this server's state was found to differ from the others'.
@@ -244,11 +245,11 @@ pub struct CoreStatus {
     /// Number of times that pending commands were forwarded again.
     pub forwarded_again: u64,
     /// Total time credited to sessions for stalls while leading, milliseconds.
-    pub stalled_ms: u64,
+    pub stalled_ms: Millis,
     /// On the leader: sessions that may expire.
     pub expiry: ExpiryStatus,
     /// On the leader: the time at which it became leader.
-    pub leading_since: Option<Millis>,
+    pub leading_since: Option<MonoTime>,
     /// Statistics of this server's proposals.
     pub proposals: Proposals,
     /// Commands that were committed while this server led.
@@ -263,9 +264,9 @@ struct Link {
     version: u16,
     up: bool,
     /// Arrival time of the last frame.
-    heard: Millis,
+    heard: MonoTime,
     /// When the link was last up.
-    was_up: Millis,
+    was_up: MonoTime,
     /// The node's match index at its last failed snapshot fetch, and the number of failures at that index.
     failed_fetches: (LogIndex, u64),
 }
@@ -285,9 +286,9 @@ pub struct Core {
     can_forward: bool,
     links: BTreeMap<NodeId, Link>,
     /// Uninitialized servers that have announced themselves, with the node id and the time of the announcement.
-    unborn: BTreeMap<ServerId, (NodeId, Millis)>,
+    unborn: BTreeMap<ServerId, (NodeId, MonoTime)>,
     /// For each server id, the time when an unauthenticated peer last claimed to be that server, uninitialized.
-    unauthenticated: BTreeMap<ServerId, Millis>,
+    unauthenticated: BTreeMap<ServerId, MonoTime>,
     contact: SessionReports,
     clock: LogClock,
     shortage: Shortage,
@@ -302,7 +303,7 @@ pub struct Core {
     is_snapshot_requested: bool,
     /// Whether the last snapshot could not be written.
     has_snapshot_failed: bool,
-    no_snapshot_before: Millis,
+    no_snapshot_before: MonoTime,
     campaigns: Option<failover::Campaigns>,
     membership: Nodes,
     reconfiguring: leadership::ReconfigProgress,
@@ -325,7 +326,7 @@ impl Core {
         replica: Replica,
         lease: std::sync::Arc<Lease>,
         frontends: usize,
-        now: Millis,
+        now: MonoTime,
     ) -> Core {
         let clock = LogClock::new(&replica.state().read(), now);
         let contact = SessionReports::new(frontends, replica.nonce(), now);
@@ -352,7 +353,7 @@ impl Core {
             snapshot_running: false,
             is_snapshot_requested: false,
             has_snapshot_failed: false,
-            no_snapshot_before: 0,
+            no_snapshot_before: MonoTime::ZERO,
             campaigns: None,
             membership: Nodes::default(),
             reconfiguring: leadership::ReconfigProgress::default(),
@@ -373,7 +374,7 @@ impl Core {
     }
 
     /// Accepts a frontend's commands, handshakes and session activity.
-    pub fn receive(&mut self, requests: FrontendRequests, now: Millis) {
+    pub fn receive(&mut self, requests: FrontendRequests, now: MonoTime) {
         let FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs } =
             requests;
         self.contact.heard(frontend, touches, heard_through, barrier);
@@ -381,12 +382,12 @@ impl Core {
     }
 
     /// Advances the Raft clock by one tick. Missed ticks are not replayed, because that would depose a leader.
-    pub fn tick(&mut self, now: Millis) {
+    pub fn tick(&mut self, now: MonoTime) {
         self.replicator.tick();
         self.lease.set_election_tick(self.replicator.election_tick());
         // A leader with a stalled disk could keep leading without ever completing a write. If all disks are slow,
         // another leader would do no better.
-        let stuck = self.rounds.oldest().map_or(0, |since| now.saturating_sub(since));
+        let stuck = self.rounds.oldest().map_or(Millis::ZERO, |since| now.since(since));
         if stuck > self.lease.longest_election() && self.has_faster_voter() && self.hand_over() {
             self.effects.push(CoreEffect::Notice(CoreNotice::DiskStalled { for_ms: stuck }));
         }
@@ -401,7 +402,7 @@ impl Core {
     }
 
     /// Handles a new link to `node`, which belongs to `server`. `version` is the negotiated peer protocol version.
-    pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: Millis) {
+    pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: MonoTime) {
         let failed_fetches = (LogIndex(0), 0);
         self.links.insert(node, Link { server, version, up: true, heard: now, was_up: now, failed_fetches });
         self.compare_software();
@@ -423,7 +424,7 @@ impl Core {
 
     /// Handles the loss of the link to `node`. `is_gone` means that its port refuses connections, so its process has
     /// exited.
-    pub fn link_down(&mut self, node: NodeId, is_gone: bool, now: Millis) {
+    pub fn link_down(&mut self, node: NodeId, is_gone: bool, now: MonoTime) {
         if let Some(link) = self.links.get_mut(&node) {
             link.up = false;
             link.was_up = now;
@@ -436,16 +437,16 @@ impl Core {
 
     /// Handles the announcement of an uninitialized server. The leader lets it join as a member that has no node yet,
     /// or as the replacement for its own old disk.
-    pub fn uninitialized_peer(&mut self, server: ServerId, node: NodeId, now: Millis) {
+    pub fn uninitialized_peer(&mut self, server: ServerId, node: NodeId, now: MonoTime) {
         self.unborn.insert(server, (node, now));
         self.replace(server, node, now);
     }
 
     /// Records that an unauthenticated peer claims to be `server`, uninitialized. A reconfig may count the peer as
     /// reachable. The peer receives its credentials once the reconfig has begun, and can join only after that.
-    pub fn unauthenticated_peer(&mut self, server: ServerId, now: Millis) {
+    pub fn unauthenticated_peer(&mut self, server: ServerId, now: MonoTime) {
         const MAX_UNAUTHENTICATED: usize = 254;
-        self.unauthenticated.retain(|_, heard| now.saturating_sub(*heard) < leadership::ANNOUNCEMENT_TTL_MS);
+        self.unauthenticated.retain(|_, heard| now.since(*heard) < leadership::ANNOUNCEMENT_TTL_MS);
         if self.unauthenticated.len() < MAX_UNAUTHENTICATED {
             self.unauthenticated.insert(server, now);
         }
@@ -474,7 +475,7 @@ impl Core {
     ///
     /// # Errors
     /// The error is fatal: this server must stop.
-    pub fn frame(&mut self, node: NodeId, bytes: Bytes, now: Millis) -> Result<(), CoreError> {
+    pub fn frame(&mut self, node: NodeId, bytes: Bytes, now: MonoTime) -> Result<(), CoreError> {
         if let Some(link) = self.links.get_mut(&node) {
             link.heard = now;
         }
@@ -517,7 +518,7 @@ impl Core {
     }
 
     /// Kills a session on an operator's request. Returns `false`, without effect, if this server is not the leader.
-    pub fn kill(&mut self, session: SessionId, now: Millis, wall_ms: i64) -> bool {
+    pub fn kill(&mut self, session: SessionId, now: MonoTime, wall_ms: i64) -> bool {
         let wall_ms = self.log_time(now, wall_ms).time_ms;
         let Some(leader) = &mut self.leader else { return false };
         leader.kill(session, now, wall_ms);
@@ -536,13 +537,13 @@ impl Core {
 
     /// Proposes commands, hands rounds to the disk and applies committed entries until no work is left. A long apply
     /// continues in the next call, so that it does not delay messages to other servers.
-    pub fn advance(&mut self, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
+    pub fn advance(&mut self, now: MonoTime, wall_ms: i64) -> Result<(), CoreError> {
         self.advance_with(now, wall_ms, None, None)
     }
 
     /// Like [`advance`](Self::advance), but applies at most `slices` slices of work, each a fraction of a millisecond.
     /// [`has_backlog`](Self::has_backlog) returns whether more work is left.
-    pub fn advance_bounded(&mut self, now: Millis, wall_ms: i64, slices: usize) -> Result<(), CoreError> {
+    pub fn advance_bounded(&mut self, now: MonoTime, wall_ms: i64, slices: usize) -> Result<(), CoreError> {
         self.advance_with(now, wall_ms, Some(slices), None)
     }
 
@@ -550,7 +551,7 @@ impl Core {
     /// that runs the frontends on the same thread.
     pub fn advance_with(
         &mut self,
-        now: Millis,
+        now: MonoTime,
         wall_ms: i64,
         slices: Option<usize>,
         between_steps: BetweenSteps<'_>,
@@ -595,9 +596,9 @@ impl Core {
     }
 
     /// Returns the time at which [`advance`](Self::advance) must be called even without an event.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         let leader = self.leader.as_ref().filter(|_| self.may_propose()).and_then(Leader::next_deadline);
-        let backlog = (!self.committed.is_empty()).then_some(0);
+        let backlog = (!self.committed.is_empty()).then_some(MonoTime::ZERO);
         let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
         [leader, self.contact.next_deadline(), campaign, backlog].into_iter().flatten().min()
     }
@@ -648,7 +649,7 @@ impl Core {
     }
 
     /// Returns the expiry deadline of each session. Empty unless this server leads.
-    pub fn deadlines(&self, now: Millis) -> Vec<(Millis, SessionId)> {
+    pub fn deadlines(&self, now: MonoTime) -> Vec<(MonoTime, SessionId)> {
         self.leader.as_ref().map_or_else(Vec::new, |leader| leader.expiry.deadlines(now))
     }
 
@@ -667,7 +668,7 @@ impl Core {
     }
 
     /// Handles a change of leader, of term, or of the link to the leader.
-    fn observe_leader(&mut self, now: Millis) {
+    fn observe_leader(&mut self, now: MonoTime) {
         let known = (self.replicator.leader(), self.replicator.term());
         if known != self.known {
             let had = std::mem::replace(&mut self.known, known);
@@ -742,7 +743,7 @@ impl Core {
         self.replicator.may_propose() && self.rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT
     }
 
-    fn propose(&mut self, now: Millis, wall_ms: i64) {
+    fn propose(&mut self, now: MonoTime, wall_ms: i64) {
         let is_due = self.rounds.in_flight() == 0 || self.batch.is_due(SECOND_ROUND_BYTES);
         if self.batch.is_empty() || !is_due || !self.may_propose() {
             return;
@@ -759,7 +760,7 @@ impl Core {
         }
     }
 
-    fn perform(&mut self, output: Output, now: Millis) {
+    fn perform(&mut self, output: Output, now: MonoTime) {
         let needs_disk = output.needs_disk();
         let Output { number, messages, install, append, hard_state, must_sync, .. } = output;
         for message in messages {
@@ -797,7 +798,7 @@ impl Core {
     }
 
     /// Applies committed entries until the apply budget is used up.
-    fn apply(&mut self, now: Millis, between_steps: BetweenSteps<'_>) -> Result<(), CoreError> {
+    fn apply(&mut self, now: MonoTime, between_steps: BetweenSteps<'_>) -> Result<(), CoreError> {
         let was_node = self.is_node();
         let mut last = None;
         while self.budget.slices > 0

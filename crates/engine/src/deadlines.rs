@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use ostler_types::SessionId;
-
-use crate::Millis;
+use ostler_types::time::MonoTime;
 
 /// A queue of (deadline, session) with millisecond resolution: nothing is rounded up to a tick.
 ///
@@ -13,17 +12,17 @@ use crate::Millis;
 /// operation per timeout, however often it is heard.
 #[derive(Debug, Default)]
 pub struct Deadlines {
-    queue: BTreeSet<(Millis, SessionId)>,
+    queue: BTreeSet<(MonoTime, SessionId)>,
 }
 
 impl Deadlines {
     /// Schedules a check of `session` at `deadline`.
-    pub fn insert(&mut self, deadline: Millis, session: SessionId) {
+    pub fn insert(&mut self, deadline: MonoTime, session: SessionId) {
         self.queue.insert((deadline, session));
     }
 
     /// Takes the earliest session whose deadline is `now` or before.
-    pub fn pop_due(&mut self, now: Millis) -> Option<(Millis, SessionId)> {
+    pub fn pop_due(&mut self, now: MonoTime) -> Option<(MonoTime, SessionId)> {
         if self.queue.first()?.0 > now {
             return None;
         }
@@ -36,7 +35,7 @@ impl Deadlines {
     }
 
     /// Returns the earliest deadline.
-    pub fn next(&self) -> Option<Millis> {
+    pub fn next(&self) -> Option<MonoTime> {
         self.queue.first().map(|&(deadline, _)| deadline)
     }
 }
@@ -48,14 +47,14 @@ mod tests {
     #[test]
     fn sessions_come_due_in_order_and_not_early() {
         let mut deadlines = Deadlines::default();
-        deadlines.insert(20, SessionId(1));
-        deadlines.insert(10, SessionId(2));
-        deadlines.insert(10, SessionId(3));
-        assert_eq!(deadlines.next(), Some(10));
-        assert_eq!(deadlines.pop_due(9), None);
-        assert_eq!(deadlines.pop_due(10), Some((10, SessionId(2))));
-        assert_eq!(deadlines.pop_due(10), Some((10, SessionId(3))));
-        assert_eq!(deadlines.pop_due(19), None);
-        assert_eq!(deadlines.pop_due(500), Some((20, SessionId(1))));
+        deadlines.insert(MonoTime(20), SessionId(1));
+        deadlines.insert(MonoTime(10), SessionId(2));
+        deadlines.insert(MonoTime(10), SessionId(3));
+        assert_eq!(deadlines.next(), Some(MonoTime(10)));
+        assert_eq!(deadlines.pop_due(MonoTime(9)), None);
+        assert_eq!(deadlines.pop_due(MonoTime(10)), Some((MonoTime(10), SessionId(2))));
+        assert_eq!(deadlines.pop_due(MonoTime(10)), Some((MonoTime(10), SessionId(3))));
+        assert_eq!(deadlines.pop_due(MonoTime(19)), None);
+        assert_eq!(deadlines.pop_due(MonoTime(500)), Some((MonoTime(20), SessionId(1))));
     }
 }

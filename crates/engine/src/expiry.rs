@@ -21,9 +21,9 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ostler_tree::{Command, EndCause, EndCondition};
 use ostler_types::threshold::scaled;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot};
 
-use crate::Millis;
 use crate::command::CommandBuffer;
 use crate::deadlines::Deadlines;
 use crate::sender_clock::SenderClock;
@@ -32,17 +32,17 @@ pub use alarm::ExpiryAlarm;
 use expiry_rate::ExpiryRateLimiter;
 
 /// A gap in the leader's loop longer than this is a stall: two ticks of 50 ms.
-const STALL_MS: Millis = 100;
+const STALL_MS: Millis = Millis(100);
 /// Number of recent stalls kept for correcting late reports.
 const STALLS_KEPT: usize = 16;
 /// After a stall this long, clients have given up on their connections. They get time to reconnect.
-const LONG_STALL_MS: Millis = 1_000;
+const LONG_STALL_MS: Millis = Millis(1_000);
 /// Maximum number of expiries proposed per round, so that other commands can be interleaved.
 const ROUND_EXPIRIES: usize = 128;
 /// Maximum number of sessions checked per round. All sessions that a new leader inherits become due at the same time.
 const ROUND_CHECKS: usize = 1024;
 /// A server's reports count as interrupted after this gap, which is five report intervals.
-const INTERRUPTED_MS: Millis = 500;
+const INTERRUPTED_MS: Millis = Millis(500);
 
 /// Session expiry settings, used while this server leads.
 #[derive(Clone, Debug, Default)]
@@ -79,13 +79,13 @@ enum ExpiryCheck {
 struct Liveness {
     timeout_ms: u32,
     generation: Generation,
-    last_heard: Millis,
+    last_heard: MonoTime,
     /// Total stall time of the leader when the session was last heard.
     stalled_when_heard: Millis,
     /// The server that owns the session.
     server: Slot,
     /// The session's current deadline in the queue. Entries with other deadlines are stale.
-    queued: Millis,
+    queued: MonoTime,
     /// Set when the expiry has been proposed.
     ending: bool,
     /// Whether the session had less than a third of its timeout left at the last check, and has not been heard since.
@@ -96,10 +96,10 @@ struct Liveness {
 #[derive(Debug)]
 struct Reports {
     /// All client activity on that server up to this time has been reported.
-    heard_through: Millis,
-    last: Millis,
+    heard_through: MonoTime,
+    last: MonoTime,
     /// End of the last interruption of reports.
-    interrupted_until: Option<Millis>,
+    interrupted_until: Option<MonoTime>,
 }
 
 #[derive(Debug)]
@@ -118,17 +118,17 @@ pub(crate) struct Expiry {
     late: usize,
     reports: BTreeMap<Slot, Reports>,
     clocks: BTreeMap<Slot, SenderClock>,
-    last_observed: Millis,
+    last_observed: MonoTime,
     stalled: Millis,
     /// Start and end times of recent stalls.
-    last_stalls: VecDeque<(Millis, Millis)>,
+    last_stalls: VecDeque<(MonoTime, MonoTime)>,
     /// Start of the grace period. Sessions not heard since then get 4/3 of their timeout from this time.
-    grace_from: Option<Millis>,
+    grace_from: Option<MonoTime>,
     long_stall: Option<Millis>,
     /// Start of the last confirmed round.
-    confirmed: Millis,
+    confirmed: MonoTime,
     /// Earliest deadline that waits for a later round of confirmation.
-    unconfirmed: Option<Millis>,
+    unconfirmed: Option<MonoTime>,
     /// Minimum lease. A server that has lost contact serves every session for this long, even if a third of its timeout
     /// is less.
     pub(crate) shortest_lease: Millis,
@@ -136,7 +136,7 @@ pub(crate) struct Expiry {
 
 impl Expiry {
     /// Creates the tracker of a new leader. All sessions get 4/3 of their timeout from `now`.
-    pub(crate) fn new(server: Slot, settings: &ExpirySettings, now: Millis) -> Self {
+    pub(crate) fn new(server: Slot, settings: &ExpirySettings, now: MonoTime) -> Self {
         Expiry {
             server,
             sessions: HashMap::default(),
@@ -149,18 +149,18 @@ impl Expiry {
             reports: BTreeMap::new(),
             clocks: BTreeMap::new(),
             last_observed: now,
-            stalled: 0,
+            stalled: Millis::ZERO,
             last_stalls: VecDeque::new(),
             grace_from: Some(now),
             long_stall: None,
-            confirmed: 0,
+            confirmed: MonoTime::ZERO,
             unconfirmed: None,
-            shortest_lease: 0,
+            shortest_lease: Millis::ZERO,
         }
     }
 
     /// Starts a grace period: sessions not heard after `now` get 4/3 of their timeout from `now`.
-    pub(crate) fn grant_all(&mut self, now: Millis) {
+    pub(crate) fn grant_all(&mut self, now: MonoTime) {
         self.grace_from = Some(now);
     }
 
@@ -171,7 +171,7 @@ impl Expiry {
         generation: Generation,
         timeout_ms: u32,
         server: Slot,
-        now: Millis,
+        now: MonoTime,
     ) {
         let queued = now + time_to_be_late(timeout_ms);
         let stalled_when_heard = self.stalled;
@@ -197,7 +197,7 @@ impl Expiry {
         self.late -= usize::from(before.is_some_and(|liveness| liveness.is_late));
     }
 
-    pub(crate) fn touch(&mut self, session: SessionId, at: Millis) {
+    pub(crate) fn touch(&mut self, session: SessionId, at: MonoTime) {
         if let Some(liveness) = self.sessions.get_mut(&session)
             && liveness.last_heard < at
         {
@@ -211,20 +211,20 @@ impl Expiry {
     }
 
     /// Records the activity in a report. Each age is in milliseconds before `sent`.
-    pub(crate) fn touch_all(&mut self, touches: Vec<(SessionId, u32)>, sent: Millis) {
+    pub(crate) fn touch_all(&mut self, touches: Vec<(SessionId, u32)>, sent: MonoTime) {
         for (session, age_ms) in touches {
             self.touch(session, sent.saturating_sub(age_ms.into()));
         }
     }
 
     /// Records a report of `server` that covers all client activity up to `heard_through`.
-    pub(crate) fn reported(&mut self, server: Slot, heard_through: Millis, now: Millis) {
+    pub(crate) fn reported(&mut self, server: Slot, heard_through: MonoTime, now: MonoTime) {
         let reports = self.reports.entry(server).or_insert(Reports {
             heard_through,
             last: now,
             interrupted_until: None,
         });
-        if now.saturating_sub(reports.last) > INTERRUPTED_MS {
+        if now.since(reports.last) > INTERRUPTED_MS {
             reports.interrupted_until = Some(now);
         }
         reports.last = now;
@@ -233,29 +233,29 @@ impl Expiry {
     }
 
     /// Converts the sender's timestamp of a report that arrives now to local time.
-    pub(crate) fn sent_at(&mut self, server: Slot, clock: Millis, now: Millis) -> Millis {
+    pub(crate) fn sent_at(&mut self, server: Slot, clock: MonoTime, now: MonoTime) -> MonoTime {
         self.clocks.entry(server).or_insert_with(|| SenderClock::new(clock, now)).sent_at(clock, now)
     }
 
     /// Records that reports of `server` may have been lost until `now`.
-    pub(crate) fn interrupted(&mut self, server: Slot, now: Millis) {
+    pub(crate) fn interrupted(&mut self, server: Slot, now: MonoTime) {
         if let Some(reports) = self.reports.get_mut(&server) {
             reports.interrupted_until = Some(now);
         }
     }
 
-    pub(crate) fn silent_ms(&self, session: SessionId, now: Millis) -> Option<u64> {
-        Some(now.saturating_sub(self.sessions.get(&session)?.last_heard))
+    pub(crate) fn silent_ms(&self, session: SessionId, now: MonoTime) -> Option<Millis> {
+        Some(now.since(self.sessions.get(&session)?.last_heard))
     }
 
     /// Total stall time since `session` was last heard.
-    pub(crate) fn stalled_ms_of(&self, session: SessionId) -> Option<u64> {
+    pub(crate) fn stalled_ms_of(&self, session: SessionId) -> Option<Millis> {
         Some(self.stalled - self.sessions.get(&session)?.stalled_when_heard)
     }
 
     /// Records an iteration of the event loop. A long gap since the last call is a stall.
-    pub(crate) fn observe(&mut self, now: Millis) {
-        let gap = now.saturating_sub(self.last_observed);
+    pub(crate) fn observe(&mut self, now: MonoTime) {
+        let gap = now.since(self.last_observed);
         self.last_observed = now;
         if gap > STALL_MS {
             if self.last_stalls.len() == STALLS_KEPT {
@@ -274,7 +274,7 @@ impl Expiry {
         }
     }
 
-    pub(crate) fn stalled_ms(&self) -> u64 {
+    pub(crate) fn stalled_ms(&self) -> Millis {
         self.stalled
     }
 
@@ -284,7 +284,7 @@ impl Expiry {
     }
 
     /// Records that a majority has confirmed this leader in a round that started at `started`.
-    pub(crate) fn confirmed(&mut self, started: Millis) {
+    pub(crate) fn confirmed(&mut self, started: MonoTime) {
         self.confirmed = self.confirmed.max(started);
         if self.unconfirmed.is_some_and(|deadline| deadline <= self.confirmed) {
             self.unconfirmed = None;
@@ -292,12 +292,12 @@ impl Expiry {
     }
 
     /// Whether an overdue session needs a new confirmation round.
-    pub(crate) fn needs_confirmation(&self, now: Millis) -> bool {
+    pub(crate) fn needs_confirmation(&self, now: MonoTime) -> bool {
         self.unconfirmed.is_some_and(|deadline| deadline <= now)
     }
 
     /// Proposes the expiry of overdue sessions.
-    pub(crate) fn propose_due(&mut self, now: Millis, wall_ms: i64, out: &mut CommandBuffer) {
+    pub(crate) fn propose_due(&mut self, now: MonoTime, wall_ms: i64, out: &mut CommandBuffer) {
         self.check_due(now);
         debug_assert!(self.late <= self.sessions.len(), "invariant 8: only tracked sessions count as late");
         let mut available = self.rate_limit.available(now).min(ROUND_EXPIRIES);
@@ -324,7 +324,7 @@ impl Expiry {
     }
 
     /// Checks the sessions that are due, and queues the overdue ones for expiry.
-    fn check_due(&mut self, now: Millis) {
+    fn check_due(&mut self, now: MonoTime) {
         for _ in 0..scaled(ROUND_CHECKS) {
             let Some((due, session)) = self.deadlines.pop_due(now) else { return };
             if self.check_session(due, session, now) == Some(ExpiryCheck::Overdue)
@@ -337,7 +337,7 @@ impl Expiry {
 
     /// Checks a session that was queued for `due`, and requeues it unless it is overdue. Returns `None` if the queue
     /// entry is stale.
-    fn check_session(&mut self, due: Millis, session: SessionId, now: Millis) -> Option<ExpiryCheck> {
+    fn check_session(&mut self, due: MonoTime, session: SessionId, now: MonoTime) -> Option<ExpiryCheck> {
         let liveness = self.sessions.get(&session)?;
         if liveness.queued != due || liveness.ending {
             return None;
@@ -372,15 +372,15 @@ impl Expiry {
     }
 
     /// Returns a change of the alarm: `Some(Some(_))` when it is raised, `Some(None)` when it is cleared.
-    pub(crate) fn take_alarm(&mut self, now: Millis) -> Option<Option<ExpiryAlarm>> {
+    pub(crate) fn take_alarm(&mut self, now: MonoTime) -> Option<Option<ExpiryAlarm>> {
         let is_up = self.alarm.changes(self.late, self.sessions.len())?;
         Some(is_up.then(|| {
             let late = self.sessions.values().filter(|liveness| liveness.is_late);
-            let longest = late.map(|liveness| now.saturating_sub(liveness.last_heard)).max();
+            let longest = late.map(|liveness| now.since(liveness.last_heard)).max();
             ExpiryAlarm {
                 sessions: self.late,
                 of: self.sessions.len(),
-                longest_silence_ms: longest.unwrap_or(0),
+                longest_silence_ms: longest.unwrap_or(Millis::ZERO),
             }
         }))
     }
@@ -401,22 +401,22 @@ impl Expiry {
         condition: EndCondition,
         cause: EndCause,
         owner: Slot,
-        now: Millis,
+        now: MonoTime,
         wall_ms: i64,
         out: &mut CommandBuffer,
     ) {
-        let last_heard_ms = wall_ms - self.silent_ms(session, now).unwrap_or(0) as i64;
+        let last_heard_ms = wall_ms - self.silent_ms(session, now).unwrap_or_default().get() as i64;
         out.push_command(&Command::EndSession { session, condition, cause, last_heard_ms, owner });
     }
 
     /// Writes the unconditional end of `session` into `out`.
-    pub(crate) fn kill(&self, session: SessionId, now: Millis, wall_ms: i64, out: &mut CommandBuffer) {
+    pub(crate) fn kill(&self, session: SessionId, now: MonoTime, wall_ms: i64, out: &mut CommandBuffer) {
         let owner = self.sessions.get(&session).map_or(self.server, |liveness| liveness.server);
         self.push_end(session, EndCondition::Always, EndCause::Killed, owner, now, wall_ms, out);
     }
 
     /// Requeues a session whose proposed expiry had no effect because it was attached again.
-    pub(crate) fn end_was_void(&mut self, session: SessionId, now: Millis) {
+    pub(crate) fn end_was_void(&mut self, session: SessionId, now: MonoTime) {
         if let Some(liveness) = self.sessions.get_mut(&session)
             && liveness.ending
         {
@@ -427,14 +427,14 @@ impl Expiry {
     }
 
     /// Returns a session's deadline, and the time up to which its silence is known.
-    fn deadline(&self, session: SessionId, liveness: &Liveness, now: Millis) -> (Millis, Millis) {
+    fn deadline(&self, session: SessionId, liveness: &Liveness, now: MonoTime) -> (MonoTime, MonoTime) {
         let timeout = Millis::from(liveness.timeout_ms);
         let mut silent_until = liveness.last_heard + timeout + (self.stalled - liveness.stalled_when_heard);
         let mut known_through = now;
         let granted = timeout + (timeout / 3).max(self.shortest_lease);
         match self.reports.get(&liveness.server) {
             Some(reports) => {
-                let out_of_touch = now.saturating_sub(reports.last) > INTERRUPTED_MS;
+                let out_of_touch = now.since(reports.last) > INTERRUPTED_MS;
                 let was_interrupted =
                     reports.interrupted_until.is_some_and(|until| until > liveness.last_heard);
                 if out_of_touch || was_interrupted {
@@ -457,18 +457,18 @@ impl Expiry {
         let clock_since = self.clocks.get(&liveness.server).map(SenderClock::since);
         let grants = [self.grace_from, clock_since].into_iter().flatten();
         let grants = grants.filter(|&from| liveness.last_heard <= from).map(|from| from + granted);
-        let earliest = grants.fold(silent_until, Millis::max);
+        let earliest = grants.fold(silent_until, MonoTime::max);
         (earliest + jitter_ms(session, liveness.timeout_ms, self.jitter_percent), known_through)
     }
 
     /// Returns the time of the next check or expiry.
-    pub(crate) fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<MonoTime> {
         let over = self.over.next().map(|due| due.max(self.rate_limit.next()));
         [self.deadlines.next(), over].into_iter().flatten().min()
     }
 
     /// Returns all sessions with their deadlines, earliest first.
-    pub(crate) fn deadlines(&self, now: Millis) -> Vec<(Millis, SessionId)> {
+    pub(crate) fn deadlines(&self, now: MonoTime) -> Vec<(MonoTime, SessionId)> {
         let mut deadlines: Vec<_> = self
             .sessions
             .iter()
@@ -490,7 +490,7 @@ fn jitter_ms(session: SessionId, timeout_ms: u32, percent: u32) -> Millis {
     // Session ids are sequential. Fibonacci hashing spreads them evenly.
     let place = (session.0 as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
     let most = u64::from(timeout_ms) * u64::from(percent) / 100;
-    ((u128::from(most + 1) * u128::from(place)) >> 32) as Millis
+    Millis(((u128::from(most + 1) * u128::from(place)) >> 32) as u64)
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ostler_tree::State;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ErrorCode, ServerId, SessionId};
 use ostler_wire::{Limits, frame};
 
@@ -52,7 +53,7 @@ use crate::inbox::Inbox;
 use crate::recorder::Recorder;
 use crate::replica::{FrontendRequests, Handshake};
 use crate::watches::{Modes, WatchTable};
-use crate::{ConnId, ConnToken, FrontendId, Lease, Millis, SharedState};
+use crate::{ConnId, ConnToken, FrontendId, Lease, SharedState};
 
 use barriers::Barriers;
 use budget::Budget;
@@ -71,7 +72,7 @@ pub use snapshots::{SnapshotName, SnapshotRead};
 pub use stats::{ConnectionInfo, FrontendStats, Gauge, WatchInfo};
 
 /// Interval of the lease check while the lease does not hold for all connections.
-const LEASE_CHECK_INTERVAL_MS: Millis = 10;
+const LEASE_CHECK_INTERVAL_MS: Millis = Millis(10);
 /// A connection is closed when its unsent output exceeds this many bytes. Only watch events can add that much, because
 /// a connection is paused at [`flow_control::OUTPUT_HIGH_WATER`].
 const OUTPUT_LIMIT: usize = 64 << 20;
@@ -154,7 +155,7 @@ pub trait Admission: Send + Sync {
         true
     }
     /// Whether another client may connect now. `renew` is set if the client already has a session.
-    fn connect_allowed(&self, renew: bool, now: Millis) -> bool;
+    fn connect_allowed(&self, renew: bool, now: MonoTime) -> bool;
     /// Whether the four-letter word `stmk` is answered. If so, the frontend waits for its argument.
     fn takes_trace_mask(&self) -> bool {
         true
@@ -191,7 +192,7 @@ pub struct Frontend {
     heartbeats: Heartbeats,
     read_only: read_only::ReadOnly,
     /// Time at which this frontend was created.
-    started_at: Millis,
+    started_at: MonoTime,
     watches: WatchTable,
     commands: CommandBuffer,
     handshakes: Vec<Handshake>,
@@ -203,7 +204,7 @@ pub struct Frontend {
     /// Number of snapshots from the leader that have replaced the state. Each one closed all connections.
     installs: u64,
     /// Time of the next lease check, while some leases have expired.
-    next_lease_check: Millis,
+    next_lease_check: MonoTime,
 
     long_replies: long_reply::LongReplies,
 
@@ -221,7 +222,7 @@ impl Frontend {
         state: SharedState,
         inbox: Arc<Inbox>,
         stats: Arc<FrontendStats>,
-        now: Millis,
+        now: MonoTime,
     ) -> Self {
         Frontend {
             id,
@@ -243,7 +244,7 @@ impl Frontend {
             effects: Vec::new(),
             notified: Vec::new(),
             installs: 0,
-            next_lease_check: 0,
+            next_lease_check: MonoTime::ZERO,
             long_replies: long_reply::LongReplies::default(),
             path_sampler: PathSampler::default(),
             buffer_pool: BufferPool::default(),
@@ -252,7 +253,7 @@ impl Frontend {
     }
 
     /// Registers a newly accepted connection.
-    pub fn open(&mut self, peer: SocketAddr, now: Millis) -> ConnId {
+    pub fn open(&mut self, peer: SocketAddr, now: MonoTime) -> ConnId {
         let id = self.connections.insert(peer, self.settings.sessionless_timeout_ms, now);
         self.stats.connections.set(self.connections.len() as u64);
         id
@@ -260,7 +261,7 @@ impl Frontend {
 
     /// Registers a connection to the port for linearizable reads. Its reads reflect every write that was committed
     /// before they arrived.
-    pub fn open_linearizable(&mut self, peer: SocketAddr, now: Millis) -> ConnId {
+    pub fn open_linearizable(&mut self, peer: SocketAddr, now: MonoTime) -> ConnId {
         let id = self.open(peer, now);
         self.connections[id].is_linearizable = true;
         id
@@ -273,7 +274,7 @@ impl Frontend {
     }
 
     /// Processes bytes that were read from a connection's socket.
-    pub fn receive(&mut self, id: ConnId, bytes: &[u8], now: Millis) {
+    pub fn receive(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) {
         if self.receive_translated(id, bytes, now) {
             return;
         }
@@ -298,14 +299,14 @@ impl Frontend {
     }
 
     /// Processes pending publications from the replica.
-    pub fn process_inbox(&mut self, now: Millis) {
+    pub fn process_inbox(&mut self, now: MonoTime) {
         if self.inbox.is_waiting() {
             self.resume(now);
         }
     }
 
     /// Enforces timeouts and advances incremental work, such as long replies.
-    pub fn tick(&mut self, now: Millis) {
+    pub fn tick(&mut self, now: MonoTime) {
         self.enforce_lease(now);
         self.expire_read_only(now);
         self.evict_stalled_input(now);
@@ -327,7 +328,7 @@ impl Frontend {
 
     /// Takes the pending commands, handshakes, heartbeats and barrier for the core. All input that arrived before
     /// `heard_through` must have been read.
-    pub fn take_requests(&mut self, heard_through: Millis, now: Millis) -> Option<FrontendRequests> {
+    pub fn take_requests(&mut self, heard_through: MonoTime, now: MonoTime) -> Option<FrontendRequests> {
         if cfg!(debug_assertions) {
             self.check_invariants();
         }
@@ -370,9 +371,9 @@ impl Frontend {
     }
 
     /// Returns the time at which [`tick`](Self::tick) or [`take_requests`](Self::take_requests) next has work.
-    pub fn next_deadline(&self) -> Millis {
+    pub fn next_deadline(&self) -> MonoTime {
         if !self.watches.is_swept() || self.has_long_reply_work() {
-            return 0;
+            return MonoTime::ZERO;
         }
         let report = self.heartbeats.next_report();
         self.connections.next_handshake_deadline().map_or(report, |deadline| deadline.min(report))
@@ -406,7 +407,7 @@ impl Frontend {
     }
 
     /// Call this after writing to a connection's socket, or after finding that the write would block.
-    pub fn output_progress(&mut self, id: ConnId, now: Millis) {
+    pub fn output_progress(&mut self, id: ConnId, now: MonoTime) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         connection.is_in_flush = false;
         if connection.output.unsent().is_empty() {
@@ -452,7 +453,7 @@ impl Frontend {
 
     /// Removes a connection whose socket is closed or about to be. `end` is the reason, unless the frontend has already
     /// set one.
-    pub fn remove(&mut self, id: ConnId, end: ConnectionEnd, now: Millis) -> Option<ClosedConnection> {
+    pub fn remove(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) -> Option<ClosedConnection> {
         self.connections.get(id)?;
         self.path_sampler.connection_closed(id);
         let mut connection = self.flow.remove(&mut self.connections, id);
@@ -460,7 +461,7 @@ impl Frontend {
         self.stats.close(end);
         self.heartbeats.connection_removed(&connection);
         if connection.has_replicated_session() {
-            let silent = now.saturating_sub(connection.activity.last_heard());
+            let silent = now.since(connection.activity.last_heard());
             let (session, generation) = (connection.session, connection.generation);
             connection.record_refused(&self.settings.recorder);
             self.settings.recorder.disconnected(session, generation, end, silent, now);
@@ -476,7 +477,7 @@ impl Frontend {
             peer: connection.peer,
             session: (connection.session != SessionId::NONE).then_some(connection.session),
             end,
-            silent_ms: now.saturating_sub(connection.activity.last_heard()),
+            silent_ms: now.since(connection.activity.last_heard()),
             oversized: connection.oversized,
         })
     }
@@ -490,7 +491,7 @@ impl Frontend {
     }
 
     /// Returns the statistics of every connection, for `cons` and `stat`.
-    pub fn connection_info(&self, now: Millis) -> Vec<ConnectionInfo> {
+    pub fn connection_info(&self, now: MonoTime) -> Vec<ConnectionInfo> {
         self.connections.iter().map(|c| c.facts(now)).collect()
     }
 
@@ -528,7 +529,7 @@ impl Frontend {
     }
 
     /// Returns sampled statistics of recent requests, by path.
-    pub fn path_stats(&mut self, now: Millis) -> Vec<PathStats> {
+    pub fn path_stats(&mut self, now: MonoTime) -> Vec<PathStats> {
         self.path_sampler.facts(now)
     }
 
@@ -557,7 +558,7 @@ impl Frontend {
         }
     }
 
-    fn record_heartbeat(&mut self, id: ConnId, now: Millis) {
+    fn record_heartbeat(&mut self, id: ConnId, now: MonoTime) {
         self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now);
     }
 
@@ -614,7 +615,7 @@ impl Frontend {
     }
 
     /// Splits received bytes into frames and handles them until the connection is paused.
-    fn feed(&mut self, id: ConnId, bytes: &[u8], state: &State, now: Millis) {
+    fn feed(&mut self, id: ConnId, bytes: &[u8], state: &State, now: MonoTime) {
         if !self.connections.contains(id) {
             return;
         }
@@ -674,7 +675,7 @@ impl Frontend {
     }
 
     /// Handles the frame at the front of `rest`. Returns its length, or `None` if it is incomplete.
-    fn take_frame(&mut self, id: ConnId, rest: &[u8], state: &State, now: Millis) -> Option<usize> {
+    fn take_frame(&mut self, id: ConnId, rest: &[u8], state: &State, now: MonoTime) -> Option<usize> {
         match &self.connections[id].phase {
             Phase::Fresh => self.take_first_frame(id, rest, state, now),
             // Requests that follow the ConnectRequest wait for its response.
@@ -685,7 +686,7 @@ impl Frontend {
         }
     }
 
-    fn take_request(&mut self, id: ConnId, rest: &[u8], state: &State, now: Millis) -> Option<usize> {
+    fn take_request(&mut self, id: ConnId, rest: &[u8], state: &State, now: MonoTime) -> Option<usize> {
         if self.connections[id].arriving_watches.is_some() {
             return self.take_watches(id, rest, state, now);
         }
@@ -736,7 +737,7 @@ impl Frontend {
     }
 
     /// Closes connections that hold an input reservation without making progress while others wait for one.
-    fn evict_stalled_input(&mut self, now: Millis) {
+    fn evict_stalled_input(&mut self, now: MonoTime) {
         let Some(stalled) = self.flow.find_stalled_input(&self.connections, now) else { return };
         stalled.into_iter().for_each(|id| self.close(id, ConnectionEnd::Throttled));
         if self.can_resume() {
@@ -745,7 +746,7 @@ impl Frontend {
     }
 
     /// Drains the inbox and serves the requests that this unblocks.
-    fn resume(&mut self, now: Millis) {
+    fn resume(&mut self, now: MonoTime) {
         let state = self.state.clone();
         let state = state.read();
         self.drain_inbox(&state, now);
@@ -753,7 +754,7 @@ impl Frontend {
     }
 
     /// Whether this connection may still be served.
-    fn lease_holds(&self, id: ConnId, now: Millis) -> bool {
+    fn lease_holds(&self, id: ConnId, now: MonoTime) -> bool {
         if self.settings.lease.holds_for_all(now) {
             return true;
         }
@@ -773,7 +774,7 @@ impl Frontend {
 
     /// Closes connections whose lease has expired (invariant 8b). Call this after reading all available input, so that
     /// it counts as heartbeats.
-    fn enforce_lease(&mut self, now: Millis) {
+    fn enforce_lease(&mut self, now: MonoTime) {
         if self.settings.lease.holds_for_all(now) || now < self.next_lease_check {
             return;
         }
@@ -786,7 +787,7 @@ impl Frontend {
     }
 
     /// Serves all requests that can make progress, in the order of [`FlowControl::next_ready`].
-    fn run_ready(&mut self, state: &State, now: Millis) {
+    fn run_ready(&mut self, state: &State, now: MonoTime) {
         while let Some(ready) =
             self.flow.next_ready(&mut self.connections, &self.settings, self.long_replies.len(), now)
         {
@@ -799,7 +800,7 @@ impl Frontend {
     }
 
     /// Processes a connection's buffered input and resumes reading, unless the connection must stay paused.
-    fn resume_input(&mut self, id: ConnId, state: &State, now: Millis) {
+    fn resume_input(&mut self, id: ConnId, state: &State, now: MonoTime) {
         let connection = &self.connections[id];
         if connection.end.is_some() || connection.flow.paused() == Some(Pause::Shutdown) {
             return;

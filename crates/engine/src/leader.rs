@@ -2,9 +2,9 @@
 
 use ostler_tree::{Command, Moment, Settings, State};
 use ostler_types::threshold::scaled;
+use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot};
 
-use crate::Millis;
 use crate::batch::BatchBuilder;
 use crate::cleaner::{Cleaner, CleanerSettings};
 use crate::command::CommandBuffer;
@@ -34,7 +34,7 @@ impl Leader {
         cleaner: CleanerSettings,
         expiry: &ExpirySettings,
         state: &State,
-        now: Millis,
+        now: MonoTime,
     ) -> Leader {
         let expiry = Expiry::new(server, expiry, now);
         let next_session = state.sessions().next().map(|(session, _)| session);
@@ -48,7 +48,7 @@ impl Leader {
     }
 
     /// Loads the next inherited sessions into `expiry`. They count as heard now.
-    fn load_sessions(&mut self, state: &State, now: Millis) {
+    fn load_sessions(&mut self, state: &State, now: MonoTime) {
         let Some(next) = self.next_session else { return };
         let mut rows = state.sessions_from(next);
         for (session, row) in rows.by_ref().take(scaled(SESSIONS_PER_ITERATION)) {
@@ -64,7 +64,7 @@ impl Leader {
         &mut self,
         state: &parking_lot::RwLock<State>,
         may_propose: bool,
-        now: Millis,
+        now: MonoTime,
         time: Moment,
     ) {
         if self.next_session.is_some() {
@@ -80,13 +80,13 @@ impl Leader {
     }
 
     /// Returns the time at which [`tick`](Self::tick) next has work.
-    pub(crate) fn next_deadline(&self) -> Option<Millis> {
-        let at_once = self.next_session.map(|_| 0);
+    pub(crate) fn next_deadline(&self) -> Option<MonoTime> {
+        let at_once = self.next_session.map(|_| MonoTime::ZERO);
         [at_once, self.expiry.next_deadline(), self.cleaner.next_deadline()].into_iter().flatten().min()
     }
 
     /// Kills a session on an operator's request.
-    pub(crate) fn kill(&mut self, session: SessionId, now: Millis, wall_ms: i64) {
+    pub(crate) fn kill(&mut self, session: SessionId, now: MonoTime, wall_ms: i64) {
         self.expiry.kill(session, now, wall_ms, &mut self.own);
     }
 
@@ -108,6 +108,8 @@ impl Leader {
 
 #[cfg(test)]
 mod tests {
+    use ostler_types::time::Millis;
+
     use super::*;
     use ostler_tree::Outcome;
     use ostler_types::{Generation, LogIndex, Term};
@@ -116,9 +118,10 @@ mod tests {
     fn a_session_heard_while_the_disk_is_busy_survives() {
         let state = parking_lot::RwLock::new(State::with_index_seed(7));
         let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
-        let mut leader = Leader::new(Slot(1), &Settings::default(), cleaner, &expiry, &state.read(), 0);
+        let mut leader =
+            Leader::new(Slot(1), &Settings::default(), cleaner, &expiry, &state.read(), MonoTime::ZERO);
         leader.own.take_bytes();
-        leader.expiry.add(SessionId(5), Generation(1), 1_000, Slot(1), 0);
+        leader.expiry.add(SessionId(5), Generation(1), 1_000, Slot(1), MonoTime::ZERO);
         let turn = |leader: &mut Leader, now, may_propose| {
             leader.expiry.reported(Slot(1), now, now);
             leader.expiry.confirmed(now);
@@ -126,13 +129,13 @@ mod tests {
             !leader.own.is_empty()
         };
         for now in (0..3_000).step_by(50) {
-            assert!(!turn(&mut leader, now, now < 1_000), "{now}");
+            assert!(!turn(&mut leader, MonoTime(now), now < 1_000), "{now}");
         }
-        leader.expiry.touch(SessionId(5), 2_990);
+        leader.expiry.touch(SessionId(5), MonoTime(2_990));
         for now in (3_000..3_950).step_by(50) {
-            assert!(!turn(&mut leader, now, true), "{now}");
+            assert!(!turn(&mut leader, MonoTime(now), true), "{now}");
         }
-        assert!(turn(&mut leader, 4_000, true));
+        assert!(turn(&mut leader, MonoTime(4_000), true));
     }
 
     #[test]
@@ -150,21 +153,21 @@ mod tests {
         let first = state.sessions().next().unwrap().0;
         let last = state.sessions().last().unwrap().0;
         let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
-        let mut leader = Leader::new(Slot(1), state.settings(), cleaner, &expiry, &state, 0);
+        let mut leader = Leader::new(Slot(1), state.settings(), cleaner, &expiry, &state, MonoTime::ZERO);
         let state = parking_lot::RwLock::new(state);
         let time = Moment { time_ms: 0, witnessed_ms: 0 };
-        assert_eq!(leader.expiry.silent_ms(last, 0), None);
-        assert_eq!(leader.next_deadline(), Some(0));
+        assert_eq!(leader.expiry.silent_ms(last, MonoTime::ZERO), None);
+        assert_eq!(leader.next_deadline(), Some(MonoTime::ZERO));
         for now in [10, 20] {
-            leader.tick(&state, true, now, time);
+            leader.tick(&state, true, MonoTime(now), time);
         }
         assert_eq!(
-            (leader.expiry.silent_ms(first, 20), leader.expiry.silent_ms(last, 20)),
-            (Some(20), Some(0))
+            (leader.expiry.silent_ms(first, MonoTime(20)), leader.expiry.silent_ms(last, MonoTime(20))),
+            (Some(Millis(20)), Some(Millis::ZERO))
         );
-        assert!(leader.next_deadline() > Some(0));
+        assert!(leader.next_deadline() > Some(MonoTime::ZERO));
         // All sessions get 4/3 of their timeout from the time when the last one was loaded.
-        let ends = leader.expiry.deadlines(20);
-        assert_eq!((ends.len(), ends[0].0), (SESSIONS, 1_353));
+        let ends = leader.expiry.deadlines(MonoTime(20));
+        assert_eq!((ends.len(), ends[0].0), (SESSIONS, MonoTime(1_353)));
     }
 }

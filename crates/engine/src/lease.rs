@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::Millis;
+use ostler_types::time::{Millis, MonoTime};
 
 /// Safety margin for the frontends' polling interval, so that a lease expires early rather than late.
-const MARGIN_MS: Millis = 20;
+const MARGIN_MS: Millis = Millis(20);
 
 /// The serving lease. The core renews it, and the frontends check it.
 ///
@@ -30,12 +30,12 @@ pub struct Lease {
 }
 
 /// The contact value of a standalone server.
-const ALONE: Millis = Millis::MAX;
+const ALONE: MonoTime = MonoTime::MAX;
 /// The contact value of a removed server: earlier than any clock reading.
-const ENDED: Millis = 1;
+const ENDED: MonoTime = MonoTime(1);
 /// Minimum time without contact before a server serves clients read-only. Until then it waits for the next leader, as
 /// ZooKeeper does with its usual tickTime.
-const CUT_OFF_MS: Millis = 2_000;
+const CUT_OFF_MS: Millis = Millis(2_000);
 
 impl Lease {
     /// Creates a lease without contact. `election_ms` is the maximum election timeout.
@@ -54,7 +54,7 @@ impl Lease {
 
     /// Creates the lease of a standalone server, which never expires.
     pub fn alone() -> Lease {
-        Lease { contact: AtomicU64::new(ALONE), ..Lease::new(0) }
+        Lease { contact: AtomicU64::new(ALONE.get()), ..Lease::new(Millis::ZERO) }
     }
 
     /// Whether this server is the only one, so that its applied state is always the newest.
@@ -78,14 +78,14 @@ impl Lease {
     }
 
     /// Whether a session of this timeout may be served now.
-    pub fn holds(&self, timeout_ms: u32, now: Millis) -> bool {
+    pub fn holds(&self, timeout_ms: u32, now: MonoTime) -> bool {
         let contact = self.contact();
         let ends = contact.saturating_add(self.length(timeout_ms));
         !self.is_draining() && (contact == ALONE || (contact > ENDED && now + MARGIN_MS < ends))
     }
 
     /// Whether every session may be served now, whatever its timeout.
-    pub fn holds_for_all(&self, now: Millis) -> bool {
+    pub fn holds_for_all(&self, now: MonoTime) -> bool {
         !self.is_draining() && self.has_recent_contact(now)
     }
 
@@ -100,14 +100,14 @@ impl Lease {
     }
 
     /// Whether the last contact is recent enough for every session.
-    pub fn has_recent_contact(&self, now: Millis) -> bool {
+    pub fn has_recent_contact(&self, now: MonoTime) -> bool {
         let contact = self.contact();
         contact == ALONE || (contact > ENDED && now + MARGIN_MS < contact.saturating_add(self.election_ms))
     }
 
     /// Whether this server has had no contact with a quorum for so long that every session's lease has expired. Without
     /// any contact, the time counts from `started_at`. Always `false` for a removed server.
-    pub fn is_cut_off(&self, started_at: Millis, now: Millis) -> bool {
+    pub fn is_cut_off(&self, started_at: MonoTime, now: MonoTime) -> bool {
         let contact = self.contact();
         contact != ALONE
             && contact != ENDED
@@ -130,29 +130,29 @@ impl Lease {
         self.is_node.store(is_node, Ordering::Relaxed);
     }
 
-    /// Returns the time of the last contact, or 0 if there has been none.
-    pub fn contact(&self) -> Millis {
-        self.contact.load(Ordering::Acquire)
+    /// Returns the time of the last contact, or [`MonoTime::ZERO`] if there has been none.
+    pub fn contact(&self) -> MonoTime {
+        MonoTime(self.contact.load(Ordering::Acquire))
     }
 
     /// Ends the lease because this server was removed from the ensemble. No sessions are served until there is new
     /// contact.
     pub(crate) fn end(&self) {
-        self.contact.store(ENDED, Ordering::Release);
+        self.contact.store(ENDED.get(), Ordering::Release);
     }
 
     /// Records contact with a quorum at time `at`.
-    pub(crate) fn renew(&self, at: Millis) {
+    pub(crate) fn renew(&self, at: MonoTime) {
         let known = self.contact();
         if known == ALONE || at > known {
-            self.contact.store(at, Ordering::Release);
+            self.contact.store(at.get(), Ordering::Release);
         }
     }
 
     /// Sets whether this server is standalone. When it stops being standalone, the last contact is `now`.
-    pub(crate) fn set_alone(&self, alone: bool, now: Millis) {
+    pub(crate) fn set_alone(&self, alone: bool, now: MonoTime) {
         if alone != self.is_alone() {
-            self.contact.store(if alone { ALONE } else { now }, Ordering::Release);
+            self.contact.store(if alone { ALONE } else { now }.get(), Ordering::Release);
         }
     }
 }
@@ -163,47 +163,58 @@ mod tests {
 
     #[test]
     fn a_lease_lasts_a_third_of_the_timeout_within_one_and_three_elections() {
-        let lease = Lease::new(800);
-        assert_eq!([300, 3_000, 6_000, 40_000].map(|t| lease.length(t)), [800, 1_000, 2_000, 2_400]);
-        assert!(!lease.holds(40_000, 5), "there has been no contact yet");
-        lease.renew(1_000);
-        assert!(lease.holds(3_000, 1_900) && !lease.holds(3_000, 2_000));
-        assert!(lease.holds_for_all(1_779) && !lease.holds_for_all(1_780));
-        lease.renew(900);
-        assert_eq!(lease.contact(), 1_000, "the contact time never decreases");
+        let lease = Lease::new(Millis(800));
+        assert_eq!([300, 3_000, 6_000, 40_000].map(|t| lease.length(t).get()), [800, 1_000, 2_000, 2_400]);
+        assert!(!lease.holds(40_000, MonoTime(5)), "there has been no contact yet");
+        lease.renew(MonoTime(1_000));
+        assert!(lease.holds(3_000, MonoTime(1_900)) && !lease.holds(3_000, MonoTime(2_000)));
+        assert!(lease.holds_for_all(MonoTime(1_779)) && !lease.holds_for_all(MonoTime(1_780)));
+        lease.renew(MonoTime(900));
+        assert_eq!(lease.contact(), MonoTime(1_000), "the contact time never decreases");
     }
 
     #[test]
     fn where_elections_take_longer_sessions_that_can_wait_are_served_for_longer() {
-        let lease = Lease::new(800);
+        let lease = Lease::new(Millis(800));
         lease.set_election_tick(2);
-        assert_eq!([300, 3_000, 6_000, 40_000].map(|t| lease.length(t)), [800, 1_000, 2_000, 4_800]);
+        assert_eq!([300, 3_000, 6_000, 40_000].map(|t| lease.length(t).get()), [800, 1_000, 2_000, 4_800]);
     }
 
     #[test]
     fn a_server_is_cut_off_when_every_lease_is_over_and_never_when_it_is_removed() {
-        let lease = Lease::new(800);
-        assert!(!lease.is_cut_off(5_000, 7_379) && lease.is_cut_off(5_000, 7_380), "never in touch");
-        lease.renew(10_000);
-        assert!(!lease.is_cut_off(5_000, 12_379) && lease.is_cut_off(5_000, 12_380));
-        assert!(lease.holds(u32::MAX, 12_379) && !lease.holds(u32::MAX, 12_380));
+        let lease = Lease::new(Millis(800));
+        assert!(
+            !lease.is_cut_off(MonoTime(5_000), MonoTime(7_379))
+                && lease.is_cut_off(MonoTime(5_000), MonoTime(7_380)),
+            "never in touch"
+        );
+        lease.renew(MonoTime(10_000));
+        assert!(
+            !lease.is_cut_off(MonoTime(5_000), MonoTime(12_379))
+                && lease.is_cut_off(MonoTime(5_000), MonoTime(12_380))
+        );
+        assert!(lease.holds(u32::MAX, MonoTime(12_379)) && !lease.holds(u32::MAX, MonoTime(12_380)));
         lease.end();
-        assert!(!lease.is_cut_off(5_000, 99_000) && !lease.holds(30_000, 10) && !lease.holds_for_all(10));
-        lease.renew(100_000);
-        assert!(lease.holds(30_000, 100_001));
+        assert!(
+            !lease.is_cut_off(MonoTime(5_000), MonoTime(99_000))
+                && !lease.holds(30_000, MonoTime(10))
+                && !lease.holds_for_all(MonoTime(10))
+        );
+        lease.renew(MonoTime(100_000));
+        assert!(lease.holds(30_000, MonoTime(100_001)));
     }
 
     #[test]
     fn a_standalone_server_needs_no_contact() {
         let lease = Lease::alone();
-        assert!(lease.is_alone() && lease.holds(1, Millis::MAX - 1));
-        lease.set_alone(false, 7);
-        assert!(!lease.is_alone() && lease.contact() == 7);
+        assert!(lease.is_alone() && lease.holds(1, MonoTime::MAX - Millis(1)));
+        lease.set_alone(false, MonoTime(7));
+        assert!(!lease.is_alone() && lease.contact() == MonoTime(7));
     }
 
     #[test]
     fn any_server_id_is_allowed_until_an_older_server_is_seen() {
-        let lease = Lease::new(800);
+        let lease = Lease::new(Millis(800));
         assert!(lease.is_any_id_known());
         lease.set_any_id_known(false);
         assert!(!lease.is_any_id_known());

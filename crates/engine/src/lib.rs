@@ -60,9 +60,6 @@ pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
 pub use watches::Modes;
 
-/// Milliseconds of the server's monotonic clock.
-pub type Millis = u64;
-
 /// Index of a connection in its frontend. Indexes are reused; [`ConnToken`] identifies a connection uniquely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u32);

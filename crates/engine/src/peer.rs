@@ -2,9 +2,9 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ostler_replication::{MessageError, PeerMessage};
+use ostler_types::time::MonoTime;
 use ostler_types::{LogIndex, SessionId, Term};
 
-use crate::Millis;
 use crate::command::{CommandBuffer, CommandError};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
@@ -111,7 +111,7 @@ pub struct Report {
     /// Sequence number of the report.
     pub number: u64,
     /// The sender's monotonic clock at send time. Absent in protocol version 1.
-    pub clock: Option<Millis>,
+    pub clock: Option<MonoTime>,
     /// Age of the heard-through time: all client activity before it is in this report or an earlier one.
     pub heard_through_age_ms: u32,
     /// Last entry applied.
@@ -165,7 +165,7 @@ impl PeerFrame {
                 out.put_u8(kind::REPORT);
                 out.put_u64(report.number);
                 if let Some(clock) = report.clock {
-                    out.put_u64(clock);
+                    out.put_u64(clock.get());
                 }
                 out.put_u32(report.heard_through_age_ms);
                 out.put_u64(report.applied.0);
@@ -251,7 +251,7 @@ impl PeerFrame {
                 let checkpoint = (index != 0).then_some((LogIndex(index), digest));
                 PeerFrame::Report(Report {
                     number,
-                    clock,
+                    clock: clock.map(MonoTime),
                     heard_through_age_ms,
                     applied,
                     checkpoint,
@@ -304,7 +304,7 @@ mod tests {
             PeerFrame::Forward { term: Term(3), commands: commands.take_bytes() },
             PeerFrame::NotLeading { term: Term(3) },
             PeerFrame::Report(report.clone()),
-            PeerFrame::Report(Report { clock: Some(u64::MAX - 1), ..report }),
+            PeerFrame::Report(Report { clock: Some(MonoTime(u64::MAX - 1)), ..report }),
             PeerFrame::ReportAck { number: 7, commit: LogIndex(9) },
             PeerFrame::SnapshotFailed { index: LogIndex(4) },
             PeerFrame::Diverged { index: LogIndex(4), expected: 1 },

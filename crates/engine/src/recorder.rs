@@ -20,10 +20,11 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ostler_tree::{EndCause, State};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Generation, ServerId, SessionId};
 use parking_lot::Mutex;
 
-use crate::{ConnectionEnd, Millis};
+use crate::ConnectionEnd;
 use connection::{Connection, ConnectionHistory};
 pub(crate) use connection::{ENDS, SERVER_ENDED, end_index};
 pub(crate) use ended::Ended;
@@ -32,15 +33,15 @@ pub(crate) use report::Part;
 pub use report::{ListedSession, parse_session};
 
 /// A gap in the core's loop longer than this is recorded as a stall of the server. Heartbeats are seconds apart.
-const STALL_MS: Millis = 500;
+const STALL_MS: Millis = Millis(500);
 /// Minimum interval between observations of the core's loop, which may run thousands of times a second.
-const OBSERVE_INTERVAL_MS: Millis = 20;
+const OBSERVE_INTERVAL_MS: Millis = Millis(20);
 /// Number of stalls kept.
 const STALLS: usize = 64;
 /// A change of the wall clock's offset from the monotonic clock above this value is a clock jump.
 const CLOCK_JUMP_MS: u64 = 60_000;
 /// Time after a clock jump during which the wall clock is not trusted.
-const STEADY_MS: Millis = 600_000;
+const STEADY_MS: Millis = Millis(600_000);
 
 /// Retention settings of the flight recorder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,17 +109,17 @@ impl Recorder {
     }
 
     /// Records an iteration of the core's loop, and detects clock jumps and stalls.
-    pub(crate) fn observe(&self, now: Millis, wall_ms: i64) {
+    pub(crate) fn observe(&self, now: MonoTime, wall_ms: i64) {
         let before = self.observed.load(Ordering::Relaxed);
-        let gap = now.saturating_sub(before);
+        let gap = now.since(MonoTime(before));
         if gap < OBSERVE_INTERVAL_MS {
             return;
         }
-        self.observed.store(now, Ordering::Relaxed);
-        let offset_ms = wall_ms - now as i64;
+        self.observed.store(now.get(), Ordering::Relaxed);
+        let offset_ms = wall_ms - now.get() as i64;
         let moved_ms = offset_ms.abs_diff(self.offset_ms.swap(offset_ms, Ordering::Relaxed));
         if before == 0 || moved_ms > CLOCK_JUMP_MS {
-            self.set_at.store(now, Ordering::Relaxed);
+            self.set_at.store(now.get(), Ordering::Relaxed);
         }
         if before == 0 {
             self.since_ms.store(wall_ms, Ordering::Relaxed);
@@ -128,10 +129,10 @@ impl Recorder {
             if records.stalls.len() == STALLS {
                 records.stalls.pop_front();
             }
-            records.stalls.push_back(Stall { until_ms: wall_ms, for_ms: clamp(gap) });
+            records.stalls.push_back(Stall { until_ms: wall_ms, for_ms: clamp(gap.get()) });
         }
         // A wrong clock must not make all ended sessions look old.
-        let is_steady = now.saturating_sub(self.set_at.load(Ordering::Relaxed)) >= STEADY_MS;
+        let is_steady = now.since(MonoTime(self.set_at.load(Ordering::Relaxed))) >= STEADY_MS;
         records.evict(&self.settings, is_steady.then_some(wall_ms));
     }
 
@@ -148,8 +149,8 @@ impl Recorder {
         others.range(first..).filter(|session| ended[*session].cause == Some(EndCause::Expired)).count()
     }
 
-    fn wall_ms(&self, now: Millis) -> i64 {
-        now as i64 + self.offset_ms.load(Ordering::Relaxed)
+    fn wall_ms(&self, now: MonoTime) -> i64 {
+        now.get() as i64 + self.offset_ms.load(Ordering::Relaxed)
     }
 
     /// Returns a counter that increases with every change that [`save`](Self::save) would write.
@@ -165,7 +166,7 @@ impl Recorder {
         peer: SocketAddr,
         timeout_ms: u32,
         auth: &[AuthId],
-        now: Millis,
+        now: MonoTime,
     ) {
         let opened_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
@@ -188,12 +189,12 @@ impl Recorder {
         generation: Generation,
         peer: SocketAddr,
         timeout_ms: u32,
-        now: Millis,
+        now: MonoTime,
     ) {
         if self.records.lock().connection(session, generation).is_none() {
             self.connected(session, generation, peer, timeout_ms, &[], now);
         }
-        self.disconnected(session, generation, ConnectionEnd::ClientAhead, 0, now);
+        self.disconnected(session, generation, ConnectionEnd::ClientAhead, Millis::ZERO, now);
     }
 
     /// Records the client's identities after authentication.
@@ -204,7 +205,7 @@ impl Recorder {
     }
 
     /// Records client activity after a silence of `gap`.
-    pub(crate) fn heard(&self, session: SessionId, generation: Generation, gap: Millis, now: Millis) {
+    pub(crate) fn heard(&self, session: SessionId, generation: Generation, gap: Millis, now: MonoTime) {
         let at_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
         // A heartbeat alone is no reason to save the record.
@@ -228,7 +229,7 @@ impl Recorder {
         generation: Generation,
         end: ConnectionEnd,
         silent: Millis,
-        now: Millis,
+        now: MonoTime,
     ) {
         let at_ms = self.wall_ms(now);
         self.records.lock().change(session, generation, |connection| connection.close(end, silent, at_ms));
@@ -264,7 +265,7 @@ impl Recorder {
     }
 
     /// Records a client's attempt to reconnect to a session that has ended.
-    pub(crate) fn late_reconnect(&self, session: SessionId, now: Millis) {
+    pub(crate) fn late_reconnect(&self, session: SessionId, now: MonoTime) {
         let at_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
         if let Some(ended) = records.ended.get_mut(&session) {

@@ -5,19 +5,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ostler_replication::{EntryKind, LogEntry, MembershipEntry};
 use ostler_tree::State;
+use ostler_types::time::MonoTime;
 
+use crate::SharedState;
 use crate::batch::{Batch, split_entry};
 use crate::command::parse_membership_context;
 use crate::core::{CoreError, to_tree};
 use crate::replica::{ApplyBudget, Replica, ReplicaSettings};
-use crate::{Millis, SharedState};
 
 /// Applies `entries`, which must follow `state`. The caller decides which entries count as committed.
 ///
 /// # Errors
 /// An entry cannot be read. The earlier ones are applied.
 pub fn replay(state: &SharedState, entries: &[LogEntry]) -> Result<(), CoreError> {
-    const NEVER: Millis = 0;
+    const NEVER: MonoTime = MonoTime::ZERO;
     let recorder = Arc::default();
     let settings = ReplicaSettings {
         server: 0.into(),

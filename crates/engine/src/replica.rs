@@ -20,6 +20,7 @@ use ostler_tree::{
     SessionEnded, State, Verdict, Void, incremental_apply,
 };
 use ostler_types::threshold::scaled;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Generation, LogIndex, ServerId, SessionId, Slot, Term, WriteId, Zxid};
 
 use crate::apply_guard::{ApplyGuard, BetweenSteps};
@@ -32,7 +33,7 @@ use crate::packed::PackedChanges;
 use crate::pending::{Key, Pending, Waiter};
 use crate::recorder::{Ended, Recorder};
 use crate::reply;
-use crate::{CommandError, ConnToken, FrontendId, Millis, SharedState};
+use crate::{CommandError, ConnToken, FrontendId, SharedState};
 
 /// Commands that are applied under one hold of the state's write lock; each operation of a multi and each ephemeral of
 /// an ending session counts as one. They take one to three microseconds each, so readers wait a fraction of a
@@ -41,7 +42,7 @@ const SLICE: usize = incremental_apply::STEP;
 /// Maximum number of sessions per boot. The number takes 32 bits of a session id.
 const LANE_NUMBERS: u64 = u32::MAX as u64;
 /// A ConnectRequest that has waited longer than this, or a third of its timeout, is discarded (invariant 5a).
-const STALE_HANDSHAKE_MS: Millis = 5_000;
+const STALE_HANDSHAKE_MS: Millis = Millis(5_000);
 /// Servers compare their digests after entries whose index is a multiple of this.
 const CHECKPOINT_ENTRIES: u64 = 64;
 /// Checkpoints kept for comparison.
@@ -74,9 +75,9 @@ pub struct FrontendRequests {
     /// Requests to create or attach a session.
     pub handshakes: Vec<Handshake>,
     /// Active sessions, each with the time of its last activity.
-    pub touches: Vec<(SessionId, Millis)>,
+    pub touches: Vec<(SessionId, MonoTime)>,
     /// All client activity up to this time is in this message or an earlier one.
-    pub heard_through: Millis,
+    pub heard_through: MonoTime,
     /// The frontend's newest barrier, if it is new. It is passed when everything that was committed anywhere by now is
     /// applied here.
     pub barrier: Option<u64>,
@@ -95,7 +96,7 @@ pub enum Handshake {
         /// Hash of the secret that the frontend generated.
         secret_hash: [u8; 32],
         /// When the request was read.
-        received: Millis,
+        received: MonoTime,
     },
     /// An existing session whose secret has been verified.
     Attach {
@@ -108,7 +109,7 @@ pub enum Handshake {
         /// Negotiated session timeout.
         timeout_ms: u32,
         /// When the request was read.
-        received: Millis,
+        received: MonoTime,
     },
 }
 
@@ -124,9 +125,9 @@ pub struct SessionEnd {
     /// Negotiated timeout; unknown for one that ended during recovery.
     pub timeout_ms: Option<u32>,
     /// Duration of the client's silence when the end was proposed, by the leader's wall clock.
-    pub silent_ms: u64,
+    pub silent_ms: Millis,
     /// Part of the silence that was discounted for leader stalls. Known only on the leader.
-    pub stalled_ms: Option<u64>,
+    pub stalled_ms: Option<Millis>,
     /// Number of ephemeral znodes deleted with the session.
     pub ephemerals: usize,
 }
@@ -296,7 +297,7 @@ impl Replica {
         mut commands: CommandBuffer,
         handshakes: Vec<Handshake>,
         installs: u64,
-        now: Millis,
+        now: MonoTime,
     ) {
         // These commands and handshakes come from connections that a snapshot installation has closed. Their
         // predecessors were discarded, so apply would never accept them, and they would block all later commands.
@@ -317,7 +318,7 @@ impl Replica {
     }
 
     /// Numbers waiting handshakes while the lane is open.
-    fn number_handshakes(&mut self, now: Millis) {
+    fn number_handshakes(&mut self, now: MonoTime) {
         while self.is_registered()
             && let Some((frontend, handshake)) = self.early.pop_front()
         {
@@ -325,12 +326,12 @@ impl Replica {
         }
     }
 
-    fn number_handshake(&mut self, frontend: FrontendId, handshake: Handshake, now: Millis) {
+    fn number_handshake(&mut self, frontend: FrontendId, handshake: Handshake, now: MonoTime) {
         let (Handshake::Create { connection, timeout_ms, received, .. }
         | Handshake::Attach { connection, timeout_ms, received, .. }) = handshake;
         let waiter = Waiter { frontend, connection };
         // The client has given up on this connection by now. Its next connection must not lose the session to this one.
-        if now.saturating_sub(received) > STALE_HANDSHAKE_MS.min(Millis::from(timeout_ms) / 3) {
+        if now.since(received) > STALE_HANDSHAKE_MS.min(Millis::from(timeout_ms) / 3) {
             return self.refuse_session(Some(waiter), true);
         }
         let server = self.slot;
@@ -409,7 +410,7 @@ impl Replica {
         data: &[u8],
         (budget, between_steps): (&mut ApplyBudget, BetweenSteps<'_>),
         mut leader: Option<&mut Leader>,
-        now: Millis,
+        now: MonoTime,
         woken: &mut Vec<FrontendId>,
     ) -> Result<bool, CommandError> {
         let shared = self.state.clone();
@@ -523,7 +524,7 @@ impl Replica {
         guard: &mut ApplyGuard<'_>,
         command: &DecodedCommand<'_>,
         leader: Option<&mut Leader>,
-        now: Millis,
+        now: MonoTime,
     ) -> Result<(), CommandError> {
         let zxid_before = guard.state.last_zxid();
         let audited = self.begin_audit(guard, command);
@@ -625,7 +626,7 @@ impl Replica {
         Origin { key, is_ours, waiter }: Origin,
         state: &State,
         leader: Option<&mut Leader>,
-        now: Millis,
+        now: MonoTime,
     ) {
         match (outcome, key) {
             (Outcome::Write(verdict), Some(Key::Write(id))) if is_ours => self.reply(id, verdict),
@@ -673,7 +674,7 @@ impl Replica {
         timeout_ms: u32,
         waiter: Option<Waiter>,
         leader: Option<&mut Leader>,
-        now: Millis,
+        now: MonoTime,
     ) {
         let before = match waiter {
             Some(waiter) => self.attached.insert(session, (generation, waiter.frontend)),
@@ -740,7 +741,7 @@ impl Replica {
             owner,
             timeout_ms,
             attached: generation.0,
-            stalled_ms: stalled_ms.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX)),
+            stalled_ms: stalled_ms.map(|ms| u32::try_from(ms.get()).unwrap_or(u32::MAX)),
             ephemerals: u32::try_from(ephemerals).unwrap_or(u32::MAX),
             ..Ended::unknown(state.time_ms())
         };
@@ -751,7 +752,7 @@ impl Replica {
             zxid,
             owner: state.membership().id_of(owner),
             timeout_ms: Some(timeout_ms),
-            silent_ms: u64::try_from(state.time_ms() - last_heard_ms).unwrap_or(0),
+            silent_ms: Millis(u64::try_from(state.time_ms() - last_heard_ms).unwrap_or(0)),
             stalled_ms,
             ephemerals,
         });

@@ -4,7 +4,7 @@
 //! was slower than the first. Each report therefore carries its sender's clock, and the fastest report determines the
 //! offset between the two clocks.
 
-use crate::Millis;
+use ostler_types::time::{Millis, MonoTime};
 
 /// Maximum assumed drift between two clocks, in microseconds per second. Quartz clocks drift less. Persistently slower
 /// reports shift the offset by at most 1/5,000 of the elapsed time.
@@ -19,21 +19,21 @@ pub(crate) struct SenderClock {
     /// Local clock minus the sender's clock, from the fastest report, in microseconds.
     ahead_us: i64,
     /// Local time of the last report.
-    at: Millis,
+    at: MonoTime,
     /// Local time of the first report. Times converted before it are not comparable with later ones.
-    since: Millis,
+    since: MonoTime,
 }
 
 impl SenderClock {
     /// Starts an estimate from a report that was sent at the sender's time `clock` and arrives now.
-    pub(crate) fn new(clock: Millis, now: Millis) -> SenderClock {
+    pub(crate) fn new(clock: MonoTime, now: MonoTime) -> SenderClock {
         SenderClock { ahead_us: difference_us(now, clock), at: now, since: now }
     }
 
     /// Returns the local send time of a report that arrives now. The result is never later than `now`.
-    pub(crate) fn sent_at(&mut self, clock: Millis, now: Millis) -> Millis {
+    pub(crate) fn sent_at(&mut self, clock: MonoTime, now: MonoTime) -> MonoTime {
         let seen = difference_us(now, clock);
-        let elapsed = i64::try_from(now.saturating_sub(self.at)).unwrap_or(i64::MAX);
+        let elapsed = i64::try_from(now.since(self.at).get()).unwrap_or(i64::MAX);
         let drifted = self.ahead_us.saturating_add(elapsed.saturating_mul(DRIFT_US_PER_S) / 1_000);
         if seen.saturating_sub(drifted) > CLOCK_JUMP_US {
             *self = SenderClock::new(clock, now);
@@ -42,18 +42,18 @@ impl SenderClock {
         }
         // Subtract the delay of this report relative to the fastest one.
         let late_ms = seen.saturating_sub(self.ahead_us) / 1_000;
-        now.saturating_sub(late_ms.unsigned_abs())
+        now.saturating_sub(Millis(late_ms.unsigned_abs()))
     }
 
     /// Returns the local time since which this estimate has been in use.
-    pub(crate) fn since(&self) -> Millis {
+    pub(crate) fn since(&self) -> MonoTime {
         self.since
     }
 }
 
 /// The sender's clock can have any value, so the difference saturates.
-fn difference_us(ours: Millis, theirs: Millis) -> i64 {
-    let us = (i128::from(ours) - i128::from(theirs)) * 1_000;
+fn difference_us(ours: MonoTime, theirs: MonoTime) -> i64 {
+    let us = (i128::from(ours.get()) - i128::from(theirs.get())) * 1_000;
     us.clamp(i64::MIN.into(), i64::MAX.into()) as i64
 }
 
@@ -64,39 +64,43 @@ mod tests {
     #[test]
     fn the_fastest_report_determines_the_delay_of_the_others() {
         // Their clock is 700 ms ahead of ours; the first report takes 30 ms.
-        let mut clock = SenderClock::new(1_700, 1_030);
-        assert_eq!(clock.sent_at(1_700, 1_030), 1_030);
-        assert_eq!(clock.sent_at(1_800, 1_105), 1_105, "5 ms, the new measure");
-        assert_eq!(clock.sent_at(1_900, 1_205), 1_205);
-        assert_eq!(clock.sent_at(2_000, 2_305), 1_306, "a second longer than usual, but for the drift");
-        assert_eq!(clock.since(), 1_030);
+        let mut clock = SenderClock::new(MonoTime(1_700), MonoTime(1_030));
+        assert_eq!(clock.sent_at(MonoTime(1_700), MonoTime(1_030)), MonoTime(1_030));
+        assert_eq!(clock.sent_at(MonoTime(1_800), MonoTime(1_105)), MonoTime(1_105), "5 ms, the new measure");
+        assert_eq!(clock.sent_at(MonoTime(1_900), MonoTime(1_205)), MonoTime(1_205));
+        assert_eq!(
+            clock.sent_at(MonoTime(2_000), MonoTime(2_305)),
+            MonoTime(1_306),
+            "a second longer than usual, but for the drift"
+        );
+        assert_eq!(clock.since(), MonoTime(1_030));
     }
 
     #[test]
     fn a_clock_that_drifts_is_followed() {
-        let mut clock = SenderClock::new(0, 1_000);
+        let mut clock = SenderClock::new(MonoTime::ZERO, MonoTime(1_000));
         // It loses 100 us a second.
         for second in 1..=10_000 {
             let now = 1_000 + second * 1_000;
             let theirs = second * 1_000 - second / 10;
-            assert!(now - clock.sent_at(theirs, now) <= 1);
+            assert!(MonoTime(now) - clock.sent_at(MonoTime(theirs), MonoTime(now)) <= Millis(1));
         }
     }
 
     #[test]
     fn a_restarted_clock_resets_the_estimate() {
-        let mut clock = SenderClock::new(90_000_000, 50_000);
-        assert_eq!(clock.sent_at(20_000, 60_000), 60_000);
-        assert_eq!(clock.sent_at(20_100, 60_200), 60_101);
-        assert_eq!(clock.since(), 60_000);
+        let mut clock = SenderClock::new(MonoTime(90_000_000), MonoTime(50_000));
+        assert_eq!(clock.sent_at(MonoTime(20_000), MonoTime(60_000)), MonoTime(60_000));
+        assert_eq!(clock.sent_at(MonoTime(20_100), MonoTime(60_200)), MonoTime(60_101));
+        assert_eq!(clock.since(), MonoTime(60_000));
     }
 
     #[test]
     fn any_clock_will_do() {
         for clock in [0, 1, u64::MAX / 2, u64::MAX] {
             for next in [0, 1, u64::MAX / 2, u64::MAX] {
-                let mut known = SenderClock::new(clock, 5_000);
-                assert!(known.sent_at(next, 6_000) <= 6_000);
+                let mut known = SenderClock::new(MonoTime(clock), MonoTime(5_000));
+                assert!(known.sent_at(MonoTime(next), MonoTime(6_000)) <= MonoTime(6_000));
             }
         }
     }

@@ -22,10 +22,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use ostler_engine::Millis;
 use ostler_storage::Identity;
 use ostler_tree::{Member, State};
 use ostler_types::member::ServerSpec;
+use ostler_types::time::Millis;
 use ostler_types::{NodeId, ServerId};
 
 pub use self::discovery::Discovery;
@@ -46,10 +46,10 @@ const NEW_ENSEMBLE_ITEM: &str = "new";
 /// itself.
 const NOMINEE_PREFIX: &str = "first=";
 /// Time that a majority waits for more servers before it bootstraps a cluster.
-const GRACE_PERIOD_MS: Millis = 5_000;
+const GRACE_PERIOD_MS: Millis = Millis(5_000);
 /// A server counts as unresponsive after this long without an announcement. Servers announce themselves several times a
 /// second.
-const UNRESPONSIVE_AFTER_MS: Millis = 2_000;
+const UNRESPONSIVE_AFTER_MS: Millis = Millis(2_000);
 
 /// The way in which a server became a member of a cluster.
 #[derive(Debug, PartialEq, Eq)]

@@ -4,7 +4,8 @@
 //! The core has its own thread. A thread that produces an event may also run an iteration *inline*, which is faster
 //! than waking the core's thread. Inline iterations are short, because that thread has other work, and they never tick.
 
-use ostler_engine::{BetweenSteps, Core, CoreError, Millis};
+use ostler_engine::{BetweenSteps, Core, CoreError};
+use ostler_types::time::{Millis, MonoTime};
 
 /// Maximum events handled in one iteration before the log and the frontends are served.
 const MAX_EVENTS: usize = 4_096;
@@ -15,12 +16,12 @@ const MAX_INLINE_SLICES: usize = 4;
 /// Schedules the iterations and ticks of a core.
 pub struct CoreSchedule {
     tick_ms: Millis,
-    next_tick: Millis,
+    next_tick: MonoTime,
 }
 
 impl CoreSchedule {
     /// `tick_ms` is the length of a Raft tick.
-    pub fn new(tick_ms: Millis, now: Millis) -> CoreSchedule {
+    pub fn new(tick_ms: Millis, now: MonoTime) -> CoreSchedule {
         CoreSchedule { tick_ms, next_tick: now + tick_ms }
     }
 
@@ -30,7 +31,7 @@ impl CoreSchedule {
     }
 
     /// Ticks the core if a tick is due, and returns whether it did. Call this after handling the events.
-    pub fn tick(&mut self, core: &mut Core, is_inline: bool, now: Millis) -> bool {
+    pub fn tick(&mut self, core: &mut Core, is_inline: bool, now: MonoTime) -> bool {
         let is_tick = !is_inline && now >= self.next_tick;
         if is_tick {
             core.tick(now);
@@ -44,7 +45,7 @@ impl CoreSchedule {
     ///
     /// # Errors
     /// Any error is fatal: continuing would be unsafe.
-    pub fn advance(core: &mut Core, is_inline: bool, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
+    pub fn advance(core: &mut Core, is_inline: bool, now: MonoTime, wall_ms: i64) -> Result<(), CoreError> {
         CoreSchedule::advance_with(core, is_inline, now, wall_ms, None)
     }
 
@@ -55,7 +56,7 @@ impl CoreSchedule {
     pub fn advance_with(
         core: &mut Core,
         is_inline: bool,
-        now: Millis,
+        now: MonoTime,
         wall_ms: i64,
         between_steps: BetweenSteps<'_>,
     ) -> Result<(), CoreError> {
@@ -63,11 +64,11 @@ impl CoreSchedule {
     }
 
     /// Returns the time at which the core's thread must wake up even without events. 0 means immediately.
-    pub fn next(&self, core: &Core, now: Millis) -> Millis {
+    pub fn next(&self, core: &Core, now: MonoTime) -> MonoTime {
         if core.has_backlog() {
-            return 0;
+            return MonoTime::ZERO;
         }
-        core.next_deadline().map_or(self.next_tick, |at| at.max(now + 1).min(self.next_tick))
+        core.next_deadline().map_or(self.next_tick, |at| at.max(now + Millis(1)).min(self.next_tick))
     }
 }
 
@@ -82,7 +83,7 @@ mod tests {
 
     use super::*;
 
-    const START_MS: Millis = 1_000;
+    const START_MS: MonoTime = MonoTime(1_000);
 
     /// Returns the new core of a standalone server.
     fn core() -> Core {
@@ -110,14 +111,15 @@ mod tests {
             is_standalone: true,
             queue_bytes: 0,
         };
-        Core::new(settings, replicator, replica, Arc::new(Lease::new(800)), 1, START_MS)
+        Core::new(settings, replicator, replica, Arc::new(Lease::new(Millis(800))), 1, START_MS)
     }
 
     #[test]
     fn only_the_core_thread_ticks_and_missed_ticks_are_skipped() {
-        let (mut core, mut turns) = (core(), CoreSchedule::new(50, START_MS));
-        assert!(!turns.tick(&mut core, true, START_MS + 50));
-        let ticks = [49, 50, 50, 500, 549, 550].map(|after| turns.tick(&mut core, false, START_MS + after));
+        let (mut core, mut turns) = (core(), CoreSchedule::new(Millis(50), START_MS));
+        assert!(!turns.tick(&mut core, true, START_MS + Millis(50)));
+        let ticks =
+            [49, 50, 50, 500, 549, 550].map(|after| turns.tick(&mut core, false, START_MS + Millis(after)));
         assert_eq!(ticks, [false, true, false, true, false, true]);
     }
 
@@ -135,24 +137,24 @@ mod tests {
     #[test]
     fn expired_deadline_does_not_cause_a_busy_loop() {
         let core = core();
-        let late = core.next_deadline().unwrap().max(START_MS) + 10;
-        assert_eq!(CoreSchedule::new(50, late).next(&core, late), late + 1);
-        assert_eq!(CoreSchedule::new(50, late - 50).next(&core, late), late, "a tick is due");
+        let late = core.next_deadline().unwrap().max(START_MS) + Millis(10);
+        assert_eq!(CoreSchedule::new(Millis(50), late).next(&core, late), late + Millis(1));
+        assert_eq!(CoreSchedule::new(Millis(50), late - Millis(50)).next(&core, late), late, "a tick is due");
     }
 
     #[test]
     fn ticks_trigger_an_election() {
-        let (mut core, mut turns) = (core_with(vec![NodeId(2)]), CoreSchedule::new(50, START_MS));
+        let (mut core, mut turns) = (core_with(vec![NodeId(2)]), CoreSchedule::new(Millis(50), START_MS));
         assert!(!core.is_leader());
         for tick in 1..=16 {
-            turns.tick(&mut core, false, START_MS + 50 * tick);
+            turns.tick(&mut core, false, START_MS + Millis(50 * tick));
         }
         assert!(core.is_leader());
     }
 
     #[test]
     fn thread_does_not_sleep_while_committed_entries_are_pending() {
-        let (mut core, turns) = (core(), CoreSchedule::new(50, START_MS));
+        let (mut core, turns) = (core(), CoreSchedule::new(Millis(50), START_MS));
         CoreSchedule::advance(&mut core, false, START_MS, 1).unwrap();
         for effect in core.take_effects() {
             if let CoreEffect::Persist(round) = effect {
@@ -160,6 +162,6 @@ mod tests {
             }
         }
         core.advance_bounded(START_MS, 1, 0).unwrap();
-        assert_eq!(turns.next(&core, START_MS), 0);
+        assert_eq!(turns.next(&core, START_MS), MonoTime::ZERO);
     }
 }

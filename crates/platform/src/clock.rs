@@ -4,20 +4,19 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::ClockId;
 
+use ostler_types::time::MonoTime;
+
 #[cfg(target_os = "linux")]
 const CLOCK: ClockId = ClockId::Boottime;
 /// On macOS this clock also runs while the machine sleeps.
 #[cfg(not(target_os = "linux"))]
 const CLOCK: ClockId = ClockId::Monotonic;
 
-/// Milliseconds on the clock of [`now`].
-type Millis = u64;
-
-/// Milliseconds since boot, including suspends, so that a suspend does not extend sessions. Linux's monotonic clock
+/// Returns the time since boot, including suspends, so that a suspend does not extend sessions. Linux's monotonic clock
 /// stops during a suspend.
-pub fn now() -> Millis {
+pub fn now() -> MonoTime {
     let time = rustix::time::clock_gettime(CLOCK);
-    time.tv_sec as Millis * 1_000 + time.tv_nsec as Millis / 1_000_000
+    MonoTime(time.tv_sec as u64 * 1_000 + time.tv_nsec as u64 / 1_000_000)
 }
 
 /// Unix milliseconds; 0 for a clock set before 1970.
@@ -26,6 +25,6 @@ pub fn wall_ms() -> i64 {
 }
 
 /// Returns the time from `now` until `deadline`, or zero if it has passed.
-pub fn until(deadline: Millis, now: Millis) -> Duration {
-    Duration::from_millis(deadline.saturating_sub(now))
+pub fn until(deadline: MonoTime, now: MonoTime) -> Duration {
+    deadline.since(now).to_duration()
 }

@@ -10,8 +10,9 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 
-use ostler_engine::{FrontendId, Millis};
+use ostler_engine::FrontendId;
 use ostler_platform::clock;
+use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 
 use crate::messages::CoreEvent;
@@ -65,7 +66,7 @@ pub trait CoreTask: Send + 'static {
     fn iterate(&mut self, by: RunBy) -> FollowUp;
 
     /// Returns the time at which the core thread must run the next iteration, even without an event.
-    fn next_iteration(&self) -> Millis;
+    fn next_iteration(&self) -> MonoTime;
 
     /// Returns whether a stop was requested and the log has been flushed or abandoned.
     fn has_stopped(&mut self) -> bool;
@@ -121,9 +122,9 @@ impl CoreSender {
             pending.has_inbox_work |= follow_up.has_inbox_work;
             pending.has_rounds |= follow_up.has_rounds;
             let deadline = core.next_iteration();
-            let is_earlier = deadline < shared.wakes_at.load(Ordering::Relaxed);
+            let is_earlier = deadline.get() < shared.wakes_at.load(Ordering::Relaxed);
             if is_earlier {
-                shared.wakes_at.store(deadline, Ordering::Relaxed);
+                shared.wakes_at.store(deadline.get(), Ordering::Relaxed);
             }
             drop(guard);
             if is_earlier {
@@ -156,7 +157,7 @@ impl CoreSender {
                 return;
             }
             let deadline = core.next_iteration();
-            shared.wakes_at.store(deadline, Ordering::Relaxed);
+            shared.wakes_at.store(deadline.get(), Ordering::Relaxed);
             drop(guard);
             if !shared.has_new_events() {
                 std::thread::park_timeout(clock::until(deadline, clock::now()));
@@ -273,7 +274,7 @@ pub(crate) mod tests {
     fn an_inline_run_wakes_the_core_thread_for_deferred_work() {
         let Server { core, sender, .. } = Server::serving();
         sender.install_core(core);
-        sender.shared.wakes_at.store(clock::now(), Ordering::Relaxed);
+        sender.shared.wakes_at.store(clock::now().get(), Ordering::Relaxed);
         let thread = sender.sleeper();
         sender.enqueue(CoreEvent::Deadlines(sync_channel(1).0)).unwrap();
         sender.run_inline(None);

@@ -7,12 +7,12 @@ use std::sync::mpsc::{Sender, SyncSender};
 
 use mio::Waker;
 use ostler_engine::{
-    ConnToken, ConnectionInfo, FrontendId, FrontendRequests, LoginAnswer, Millis, PathStats, SnapshotRead,
-    WatchInfo,
+    ConnToken, ConnectionInfo, FrontendId, FrontendRequests, LoginAnswer, PathStats, SnapshotRead, WatchInfo,
 };
 use ostler_peers::PeerEvent;
 use ostler_replication::SnapshotOffer;
 use ostler_tree::State;
+use ostler_types::time::Millis;
 use ostler_types::{AuthId, ErrorCode, LogIndex, SessionId};
 use tokio::sync::oneshot;
 

@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 
 use ostler_datadir::recovery::PROGRESS_MS;
-use ostler_engine::{ClosedConnection, ConnectionEnd, CoreNotice, ExpiryAlarm, Millis, SessionEnd};
+use ostler_engine::{ClosedConnection, ConnectionEnd, CoreNotice, ExpiryAlarm, SessionEnd};
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_sasl::Failure;
 use ostler_tree::{EndCause, QuotaExceeded};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, ServerId};
 
 /// Logs the end of a session with its cause and details. Rate-limited; the session records have every session.
@@ -23,6 +24,7 @@ pub(crate) fn session_ended(end: &SessionEnd) {
         return;
     }
     let owner = owner.get();
+    let (silent_ms, stalled_ms) = (silent_ms.get(), stalled_ms.map(Millis::get));
     tracing::info!(%session, cause, %zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals, "session ended");
 }
 
@@ -37,7 +39,7 @@ pub fn news(news: &CoreNotice) {
             tracing::warn!(%term, "there is no leader: writes wait for the next one");
         }
         CoreNotice::SessionEnded(end) => session_ended(end),
-        CoreNotice::Stalled(gap_ms) => tracing::warn!(
+        CoreNotice::Stalled(Millis(gap_ms)) => tracing::warn!(
             gap_ms,
             "this server stalled: the machine was suspended or is overloaded; the stall does not count \
              towards session timeouts"
@@ -46,7 +48,7 @@ pub fn news(news: &CoreNotice) {
             sessions,
             of,
             percent = sessions * 100 / of.max(&1),
-            longest_silence_ms,
+            longest_silence_ms = longest_silence_ms.get(),
             "a large share of all sessions is about to expire: less than a third of their timeouts is \
              left. This is probably a network fault, not client crashes: check the network between clients \
              and servers, and the client machines"
@@ -89,7 +91,7 @@ pub fn news(news: &CoreNotice) {
              has its myid, empty its dataDir and dataLogDir (keep myid) and restart it"
         ),
         CoreNotice::DiskStalled { for_ms } => tracing::error!(
-            for_ms,
+            for_ms = for_ms.get(),
             "the disk of dataLogDir is unresponsive or full: transferring leadership to another server. \
              Check the disk"
         ),
@@ -105,7 +107,7 @@ pub fn news(news: &CoreNotice) {
 #[derive(Debug, Default)]
 pub struct ReplayProgress {
     /// Time of the next log line; `None` before the first call.
-    log_at: Option<Millis>,
+    log_at: Option<MonoTime>,
     /// Applied index at the last check.
     applied: LogIndex,
 }
@@ -113,7 +115,7 @@ pub struct ReplayProgress {
 impl ReplayProgress {
     /// Logs the progress periodically, if there is any. Without a quorum, a server may wait at the last committed
     /// entry.
-    pub fn log(&mut self, applied: LogIndex, last: LogIndex, now: Millis) {
+    pub fn log(&mut self, applied: LogIndex, last: LogIndex, now: MonoTime) {
         let log_at = *self.log_at.get_or_insert(now + PROGRESS_MS);
         if now < log_at {
             return;
@@ -128,7 +130,7 @@ impl ReplayProgress {
 /// Rate limit for quota warnings over all paths; further ones are only counted.
 const OVER_QUOTA: Line = Line::event("a write went over a quota");
 /// Time between two lines about the same quota, milliseconds.
-const QUOTA_PAUSE_MS: Millis = 60_000;
+const QUOTA_PAUSE_MS: Millis = Millis(60_000);
 /// Maximum number of quotas logged in that time.
 const MAX_QUOTAS: usize = 1_000;
 
@@ -136,11 +138,11 @@ const MAX_QUOTAS: usize = 1_000;
 #[derive(Debug, Default)]
 pub(crate) struct QuotaLog {
     /// Time at which each path was last logged.
-    logged_at: HashMap<Box<str>, Millis>,
+    logged_at: HashMap<Box<str>, MonoTime>,
 }
 
 impl QuotaLog {
-    pub fn exceeded(&mut self, all: &[QuotaExceeded], now: Millis) {
+    pub fn exceeded(&mut self, all: &[QuotaExceeded], now: MonoTime) {
         for QuotaExceeded { path, resource, hard, limit, value } in all {
             if self.is_time_for(path, now) && log_rate_limit::due(OVER_QUOTA).is_some() {
                 tracing::warn!(%path, ?resource, hard, limit, value, "a write went over a quota");
@@ -148,14 +150,14 @@ impl QuotaLog {
         }
     }
 
-    fn is_time_for(&mut self, path: &str, now: Millis) -> bool {
+    fn is_time_for(&mut self, path: &str, now: MonoTime) -> bool {
         if let Some(&logged_at) = self.logged_at.get(path)
-            && now.saturating_sub(logged_at) < QUOTA_PAUSE_MS
+            && now.since(logged_at) < QUOTA_PAUSE_MS
         {
             return false;
         }
         if self.logged_at.len() >= MAX_QUOTAS {
-            self.logged_at.retain(|_, &mut logged_at| now.saturating_sub(logged_at) < QUOTA_PAUSE_MS);
+            self.logged_at.retain(|_, &mut logged_at| now.since(logged_at) < QUOTA_PAUSE_MS);
         }
         if self.logged_at.len() >= MAX_QUOTAS {
             return false;
@@ -174,7 +176,7 @@ pub fn login_failed(peer: SocketAddr, failure: &Failure) {
 
 /// Logs a closed connection: as a warning if an operator may have to explain it, otherwise at debug level.
 pub(crate) fn connection_closed(closed: &ClosedConnection) {
-    let ClosedConnection { peer, session, end, silent_ms, oversized } = closed;
+    let ClosedConnection { peer, session, end, silent_ms: Millis(silent_ms), oversized } = closed;
     let session = session.map(|s| s.to_string());
     let why = match end {
         ConnectionEnd::PeerClosed => "closed by the client",
@@ -236,10 +238,10 @@ mod tests {
     #[test]
     fn a_quota_is_logged_once_a_minute_and_the_total_is_bounded() {
         let mut log = QuotaLog::default();
-        let times = [0, 1, 59_999, 60_000, 60_001].map(|now| log.is_time_for("/a", now));
+        let times = [0, 1, 59_999, 60_000, 60_001].map(|now| log.is_time_for("/a", MonoTime(now)));
         assert_eq!(times, [true, false, false, true, false]);
-        let logged_at = (0..5_000).filter(|i| log.is_time_for(&format!("/n{i}"), 60_001)).count();
+        let logged_at = (0..5_000).filter(|i| log.is_time_for(&format!("/n{i}"), MonoTime(60_001))).count();
         assert_eq!(logged_at, MAX_QUOTAS - 1);
-        assert!(log.is_time_for("/b", 120_001));
+        assert!(log.is_time_for("/b", MonoTime(120_001)));
     }
 }

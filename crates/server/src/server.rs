@@ -36,7 +36,6 @@ use ostler_admin::not_serving::NotServingResponder;
 use ostler_config::ServerConfig;
 use ostler_datadir::lost_data;
 use ostler_datadir::recovery::{Recovered, RecoveryError};
-use ostler_engine::Millis;
 use ostler_node::DataError;
 use ostler_peers::{Peers, SecretError};
 use ostler_platform::bandwidth_limit::BandwidthLimit;
@@ -57,6 +56,7 @@ use ostler_runtime::limits::memory::{MemoryWatch, Sizes};
 use ostler_runtime::messages::{CoreEvent, DownloadEvent, WorkerHandle, WorkerMessage};
 use ostler_runtime::session_log::ReplayProgress;
 use ostler_storage::{Identity, WriteFailureKind};
+use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 
 use self::core::{Channels, Consensus, RecoveredState};
@@ -248,7 +248,7 @@ impl Server {
         (ports, secure, access): (Ports, Option<TlsParts>, Access),
         Opened { recovered, peers, membership }: Opened,
         (core, events): (CoreSender, Receiver<CoreEvent>),
-        started: Millis,
+        started: MonoTime,
     ) -> Result<(Server, Parts), StartError> {
         let Recovered { data, snapshot_took } = recovered;
         let ostler_node::Recovered { data_dir, identity, state, log, log_tail, snapshots: store, snapshot } =

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use ostler_engine::{Admission, Millis};
+use ostler_engine::Admission;
 use ostler_storage::Space;
+use ostler_types::time::MonoTime;
 
 #[derive(Debug)]
 pub(crate) struct AdmissionGate {
@@ -58,7 +59,7 @@ impl Admission for AdmissionGate {
         self.has_memory.load(Ordering::Relaxed)
     }
 
-    fn connect_allowed(&self, renew: bool, _now: Millis) -> bool {
+    fn connect_allowed(&self, renew: bool, _now: MonoTime) -> bool {
         renew || self.deletes_allowed()
     }
 }

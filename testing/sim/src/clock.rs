@@ -1,6 +1,6 @@
 //! The clock of a server. No two servers agree on the time.
 
-use ostler_engine::Millis;
+use ostler_types::time::MonoTime;
 
 use crate::{Micros, Random};
 
@@ -71,8 +71,8 @@ impl Clock {
     }
 
     /// Returns the monotonic time.
-    pub fn now(&self, at: Micros) -> Millis {
-        self.now_us(at) / 1_000
+    pub fn now(&self, at: Micros) -> MonoTime {
+        MonoTime(self.now_us(at) / 1_000)
     }
 
     /// Unix milliseconds.
@@ -81,8 +81,8 @@ impl Clock {
     }
 
     /// Returns the virtual time at which, or just before which, the clock reads `shown`.
-    pub fn when(&self, shown: Millis, at: Micros) -> Micros {
-        at + shown.saturating_sub(self.now(at)).saturating_mul(1_000).max(50)
+    pub fn when(&self, shown: MonoTime, at: Micros) -> Micros {
+        at + shown.since(self.now(at)).get().saturating_mul(1_000).max(50)
     }
 }
 
@@ -97,6 +97,6 @@ mod tests {
         clock.change_rate(10_000_000, 2_000_000);
         assert_eq!(clock.now(10_000_000), before);
         let passed = clock.now(1_010_000_000) - before;
-        assert!((1_001_999..=1_002_001).contains(&passed), "{passed}");
+        assert!((1_001_999..=1_002_001).contains(&passed.get()), "{passed}");
     }
 }

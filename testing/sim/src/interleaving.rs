@@ -4,8 +4,9 @@
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 
-use ostler_engine::{Core, CoreError, Millis};
+use ostler_engine::{Core, CoreError};
 use ostler_node::CoreSchedule;
+use ostler_types::time::MonoTime;
 
 use crate::world::World;
 
@@ -41,7 +42,7 @@ impl World {
         &mut self,
         server: usize,
         is_inline: bool,
-        now: Millis,
+        now: MonoTime,
         wall_ms: i64,
     ) -> Result<(), CoreError> {
         let mut core = self.core_slot(server).take().expect("turns do not nest");
@@ -68,7 +69,7 @@ impl World {
     ///
     /// Virtual time does not advance during an iteration of the core, so one client is made to read now, and requests
     /// are delivered early.
-    fn run_frontends(&mut self, server: usize, now: Millis) {
+    fn run_frontends(&mut self, server: usize, now: MonoTime) {
         if !self.random.chance(READ_PERCENT) {
             return;
         }

@@ -5,6 +5,7 @@ mod product;
 use bytes::Bytes;
 
 use ostler_engine::Persist;
+use ostler_types::time::Millis;
 use ostler_types::{EventType, NodeId};
 use ostler_wire::{ReplyHeader, WatchEvent};
 
@@ -331,9 +332,9 @@ impl World {
 /// Time at which server 1 panics.
 const PANIC_US: crate::Micros = 5_000_000;
 /// A lease that outlasts any run.
-const ENDLESS_MS: u64 = 1_000_000;
+const ENDLESS_MS: Millis = Millis(1_000_000);
 /// A lease shorter than the interval between two reports to the leader.
-const SHORT_MS: u64 = 30;
+const SHORT_MS: Millis = Millis(30);
 /// Layout of consensus messages: the frame kind, the code of a vote response, and the offset of its rejection flag.
 const CONSENSUS: u8 = 1;
 const VOTE_ANSWER: u8 = 6;

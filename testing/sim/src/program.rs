@@ -196,7 +196,7 @@ impl World {
     fn run_process(&mut self, program: usize) {
         let (now, is_quiet) = (self.now, self.is_quiet);
         let state = &mut self.programs[program];
-        let shown = Duration::from_millis(state.clock.now(now));
+        let shown = Duration::from_millis(state.clock.now(now).get());
         // Sometimes the socket accepts only part of the written data.
         let room = if state.random.chance(10) { state.random.between(1, 200) as usize } else { 1 << 20 };
         let process = state.process.as_mut().expect("the process is running");

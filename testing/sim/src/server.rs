@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ostler_engine::{
     AuthSettings, CleanerSettings, Core, CoreSettings, Frontend, FrontendId, FrontendRequests,
-    FrontendSettings, FrontendStats, Inbox, Lease, Millis, Recorder, Replica, ReplicaSettings, SharedState,
+    FrontendSettings, FrontendStats, Inbox, Lease, Recorder, Replica, ReplicaSettings, SharedState,
 };
 use ostler_node::{AppendQueue, CoreSchedule, DataPaths, LostData, Recovered, Rejoin, SnapshotInProgress};
 use ostler_replication::{EntryKind, LogEntry, Nodes, Recovered as LogTail, Replicator, SnapshotOffer};
@@ -16,6 +16,7 @@ use ostler_storage::{
     SnapshotTicket,
 };
 use ostler_tree::{Member, Settings, State};
+use ostler_types::time::Millis;
 use ostler_types::{LogIndex, NodeId};
 use ostler_wire::Limits;
 
@@ -29,13 +30,13 @@ use crate::wakeup::NextTurn;
 use crate::{Clock, Micros, Random};
 
 /// Length of a consensus tick, as in a real server.
-const TICK_MS: Millis = 50;
+const TICK_MS: Millis = Millis(50);
 /// Longest election timeout, as in a real server with 8 ticks of 50 ms.
-pub(crate) const ELECTION_MS: Millis = 800;
+pub(crate) const ELECTION_MS: Millis = Millis(800);
 
 /// Returns the serving lease H of a session when elections are slowed by the factor `slowness` (invariant 8b).
 pub(crate) fn lease_us(timeout_ms: u32, slowness: u64) -> Micros {
-    (u64::from(timeout_ms) / 3).clamp(ELECTION_MS, 3 * ELECTION_MS * slowness) * 1_000
+    (Millis::from(timeout_ms) / 3).clamp(ELECTION_MS, 3 * ELECTION_MS * slowness).get() * 1_000
 }
 /// Small, so that segments change often.
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -391,7 +392,7 @@ impl Server {
             audit: None,
         };
         let replica = Replica::new(settings, state.clone(), inboxes);
-        let cleaner = CleanerSettings { interval_ms: CLEANER_MS, ..CleanerSettings::default() };
+        let cleaner = CleanerSettings { interval_ms: Millis(CLEANER_MS), ..CleanerSettings::default() };
         let settings = CoreSettings {
             replicated,
             cleaner,
@@ -477,7 +478,7 @@ impl Server {
             outstanding_limit: self.bounds.outstanding,
             held_limit: self.bounds.held_bytes,
             unsent_limit: self.bounds.unsent_bytes + max_frame,
-            sessionless_timeout_ms: 10_000,
+            sessionless_timeout_ms: Millis(10_000),
             auth: AuthSettings { super_digest: Some(SUPER.to_owned()), ..AuthSettings::default() },
             admission: gate,
             lease,

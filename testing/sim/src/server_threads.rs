@@ -8,6 +8,7 @@ use ostler_engine::{
 };
 use ostler_node::{CoreSchedule, DurableRounds};
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, SessionId};
 
 use crate::faults::{Kind, Trigger};
@@ -95,7 +96,8 @@ impl World {
         }
         let Server { clock, incarnation, process, .. } = &mut self.servers[server];
         let (Some(process), incarnation) = (process, *incarnation) else { return };
-        let deadline = if process.messages.is_empty() { process.turns.next(&process.core, now) } else { 0 };
+        let deadline =
+            if process.messages.is_empty() { process.turns.next(&process.core, now) } else { MonoTime::ZERO };
         if let Some(next) = process.next_turn.plan_timer(deadline, clock, at) {
             self.at_time(next, Event::CoreTurn { server, incarnation });
         }
@@ -122,7 +124,12 @@ impl World {
         is_over
     }
 
-    fn handle_message(&mut self, server: usize, message: CoreMessage, now: u64) -> Result<(), CoreError> {
+    fn handle_message(
+        &mut self,
+        server: usize,
+        message: CoreMessage,
+        now: MonoTime,
+    ) -> Result<(), CoreError> {
         let id_of = |world: &World, peer: usize| world.servers[peer].id;
         let id = if let CoreMessage::LinkUp { peer, .. } = &message { id_of(self, *peer) } else { 0 };
         let process = self.servers[server].process.as_mut().expect("the process is running");
@@ -547,8 +554,11 @@ impl World {
             &mut process.as_mut().expect("the process is running").workers[frontend].next_turn,
             *incarnation,
         );
-        let next =
-            if is_busy { turn.plan(at + 20) } else { turn.plan_timer(deadline.max(now + 1), clock, at) };
+        let next = if is_busy {
+            turn.plan(at + 20)
+        } else {
+            turn.plan_timer(deadline.max(now + Millis(1)), clock, at)
+        };
         if let Some(next) = next {
             self.at_time(next, Event::FrontendTurn { server, incarnation, frontend });
         }
@@ -568,7 +578,7 @@ impl World {
         }
     }
 
-    fn flush(&mut self, server: usize, frontend: usize, id: ConnId, now: u64) {
+    fn flush(&mut self, server: usize, frontend: usize, id: ConnId, now: MonoTime) {
         let process = self.servers[server].process.as_mut().expect("the process is running");
         let Some(&socket) = process.workers[frontend].sockets.get(&id.0) else { return };
         let room = self.room(socket);

@@ -1,6 +1,6 @@
 //! Schedules the next iteration of a server's thread.
 
-use ostler_engine::Millis;
+use ostler_types::time::MonoTime;
 
 use crate::{Clock, Micros};
 
@@ -10,7 +10,7 @@ use crate::{Clock, Micros};
 pub(crate) struct NextTurn {
     at: Option<Micros>,
     /// The deadline for which an event was last put into the queue, and the time of that event.
-    timer: (Millis, Micros),
+    timer: (MonoTime, Micros),
 }
 
 impl NextTurn {
@@ -22,7 +22,7 @@ impl NextTurn {
 
     /// Like [`plan`](Self::plan), for the time when the clock reads `deadline`. Most iterations end with an unchanged
     /// deadline, whose event is already queued.
-    pub(crate) fn plan_timer(&mut self, deadline: Millis, clock: &Clock, now: Micros) -> Option<Micros> {
+    pub(crate) fn plan_timer(&mut self, deadline: MonoTime, clock: &Clock, now: Micros) -> Option<Micros> {
         if self.timer.0 == deadline && self.timer.1 > now {
             self.plan(self.timer.1);
             return None;

@@ -295,7 +295,7 @@ impl World {
     pub(crate) fn rare_of(&mut self, status: &CoreStatus) {
         for (what, count) in [
             ("pending commands passed on again", status.forwarded_again),
-            ("milliseconds of stalls credited", status.stalled_ms),
+            ("milliseconds of stalls credited", status.stalled_ms.get()),
         ] {
             *self.outcome.rare.entry(what).or_default() += count;
         }

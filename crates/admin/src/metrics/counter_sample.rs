@@ -1,15 +1,15 @@
 //! Samples of the server's counters. Rates are computed from two samples.
 
-use ostler_engine::Millis;
 use ostler_platform::clock;
 use ostler_types::Zxid;
+use ostler_types::time::MonoTime;
 
 use super::Metrics;
 
 /// The server's counters at one instant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CounterSample {
-    pub at: Millis,
+    pub at: MonoTime,
     pub(crate) received: u64,
     pub(crate) sent: u64,
     /// Number of requests answered, and the sum of their latencies.
@@ -32,7 +32,7 @@ pub(crate) struct Rates {
 impl CounterSample {
     /// Returns the rates since `before`, or `None` if no time has passed or the counters were reset in between.
     pub(crate) fn since(&self, before: &CounterSample) -> Option<Rates> {
-        let seconds = self.at.checked_sub(before.at).filter(|&ms| ms > 0)? as f64 / 1_000.0;
+        let seconds = (self.at > before.at).then(|| self.at - before.at)?.get() as f64 / 1_000.0;
         let (answered, latency) = (
             self.answered.checked_sub(before.answered)?,
             self.latency_total_ms.checked_sub(before.latency_total_ms)?,
@@ -86,10 +86,14 @@ mod tests {
 
     #[test]
     fn rates_are_computed_from_two_samples() {
-        let before =
-            CounterSample { at: 1_000, received: 10, zxid: Zxid(1 << 32 | 5), ..CounterSample::default() };
+        let before = CounterSample {
+            at: MonoTime(1_000),
+            received: 10,
+            zxid: Zxid(1 << 32 | 5),
+            ..CounterSample::default()
+        };
         let after = CounterSample {
-            at: 3_000,
+            at: MonoTime(3_000),
             received: 30,
             answered: 4,
             latency_total_ms: 6,

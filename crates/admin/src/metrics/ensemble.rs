@@ -1,9 +1,10 @@
 //! Metrics about the ensemble and this server's role in it.
 
-use ostler_engine::{CoreStatus, Millis};
+use ostler_engine::CoreStatus;
 use ostler_platform::clock;
 use ostler_replication::PeerProgress;
 use ostler_runtime::stats::{Metric, Mode, Value};
+use ostler_types::time::MonoTime;
 
 use super::Metrics;
 
@@ -58,7 +59,7 @@ impl Metrics {
             }
         }
         drop(state);
-        let uptime = status.leading_since.map_or(0, |since| clock::now().saturating_sub(since));
+        let uptime = status.leading_since.map_or(0, |since| clock::now().since(since).get());
         let sizes = status.proposals.sizes.map(|sizes| [sizes.last, sizes.max, sizes.min]);
         let [last, max, min] = sizes.map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
         vec![
@@ -102,8 +103,8 @@ impl Metrics {
             });
         }
         let since_contact = match self.sources.lease.contact() {
-            0 | Millis::MAX => 0,
-            at => clock::now().saturating_sub(at),
+            MonoTime::ZERO | MonoTime::MAX => 0,
+            at => clock::now().since(at).get(),
         };
         rows.extend([
             Metric::gauge("quorum_size", "Number of voting servers", status.membership.voters.len() as u64),

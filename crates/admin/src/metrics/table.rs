@@ -7,9 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use ostler_datadir::lost_data::SetAside;
 use ostler_diagnosis::health::Notes;
-use ostler_engine::{
-    CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Millis, Recorder, SharedState,
-};
+use ostler_engine::{CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Recorder, SharedState};
 use ostler_platform::clock;
 use ostler_platform::tls::CertificateExpiry;
 use ostler_runtime::audit::AuditStats;
@@ -22,6 +20,7 @@ use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_runtime::stats::{CoreStats, DiskSpace, Metric, Mode, Series, ServerStatus, Value, top_level};
 use ostler_tree::{Quota, State};
 use ostler_types::LogIndex;
+use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 
 use super::process::{self, file_descriptors};
@@ -65,7 +64,7 @@ pub struct Sources {
 pub struct Metrics {
     pub(super) sources: Sources,
     /// The server's start time, on the monotonic clock and in Unix time.
-    started: Millis,
+    started: MonoTime,
     pub(super) started_unix_ms: i64,
     /// The time at which the server started serving, or [`NOT_YET`].
     serving_since: AtomicU64,
@@ -75,15 +74,15 @@ pub struct Metrics {
     startup_snapshot: Series,
 }
 
-const NOT_YET: Millis = Millis::MAX;
+const NOT_YET: MonoTime = MonoTime::MAX;
 /// Number of quotas read per acquisition of the state lock.
 const QUOTAS_PER_LOCK: usize = 256;
 
 impl Metrics {
     /// `started` is the server's start time on the monotonic clock.
-    pub fn new(sources: Sources, started: Millis) -> Metrics {
-        let started_unix_ms = clock::wall_ms() - clock::now().saturating_sub(started) as i64;
-        let serving_since = AtomicU64::new(NOT_YET);
+    pub fn new(sources: Sources, started: MonoTime) -> Metrics {
+        let started_unix_ms = clock::wall_ms() - clock::now().since(started).get() as i64;
+        let serving_since = AtomicU64::new(NOT_YET.get());
         let (startup, startup_snapshot) = Default::default();
         Metrics { sources, started, started_unix_ms, serving_since, startup, startup_snapshot }
     }
@@ -96,8 +95,8 @@ impl Metrics {
     /// Records that the server has started serving.
     pub fn serving(&self) {
         let now = clock::now();
-        self.startup.record(Duration::from_millis(now.saturating_sub(self.started)));
-        self.serving_since.store(now, Ordering::Relaxed);
+        self.startup.record(now.since(self.started).to_duration());
+        self.serving_since.store(now.get(), Ordering::Relaxed);
     }
 
     /// Returns this server's role and replication state.
@@ -177,7 +176,7 @@ impl Metrics {
         };
         let ServerReport { latency_ms, received, sent, connections, outstanding, nodes, .. } = server;
         let tls = &self.sources.tls;
-        let uptime = clock::now().saturating_sub(self.serving_since.load(Ordering::Relaxed));
+        let uptime = clock::now().since(MonoTime(self.serving_since.load(Ordering::Relaxed))).get();
         let [last_reply, max_reply, min_reply] = self.reply_sizes();
 
         let mut rows = vec![Metric::text(
@@ -608,7 +607,7 @@ pub(super) mod tests {
         let sources = Sources {
             state: Arc::new(parking_lot::RwLock::new(State::with_index_seed(1))),
             frontends: vec![Arc::default(), Arc::default()],
-            resources: Arc::new(ResourceLimits::new(&config.listen, None, 0)),
+            resources: Arc::new(ResourceLimits::new(&config.listen, None, MonoTime::ZERO)),
             tls: Arc::default(),
             audit: Arc::default(),
             certificates: Arc::default(),

@@ -11,50 +11,50 @@
 use std::collections::BTreeMap;
 
 use ostler_tree::{Moment, State};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Term};
 
 use super::{Core, CoreEffect, CoreNotice};
-use crate::Millis;
 use crate::peer::{PeerFrame, TIME_REPORT_VERSION};
 
 /// Maximum normal skew between synchronised clocks, including message delay. The leader uses its own clock while it is
 /// within this distance of the majority's. If the clock steps back by less than this, log time holds still instead.
 const MAX_SKEW_MS: i64 = 5_000;
 /// Interval at which a server reports its wall clock.
-const REPORT_INTERVAL_MS: Millis = 1_000;
+const REPORT_INTERVAL_MS: Millis = Millis(1_000);
 /// Validity period of a clock report.
-const REPORT_TTL_MS: Millis = 5_000;
+const REPORT_TTL_MS: Millis = Millis(5_000);
 /// A pause longer than this is a stall. Clock reports that were queued during a stall are stale.
-const STALL_MS: Millis = 2_000;
+const STALL_MS: Millis = Millis(2_000);
 /// Time allowed after a stall for reading the stale reports.
-const BACKLOG_MS: Millis = 500;
+const BACKLOG_MS: Millis = Millis(500);
 
 /// Tracks the log's time and the wall clocks of the other servers.
 #[derive(Debug)]
 pub(super) struct LogClock {
     /// The witnessed time at `at`. May be an underestimate, but never an overestimate.
     witnessed_ms: i64,
-    at: Millis,
+    at: MonoTime,
     /// Wall time of the newest known entry, or of this server's election, and the monotonic time at that moment.
     newest_ms: i64,
-    newest_at: Millis,
+    newest_at: MonoTime,
     /// Whether entries carry the witnessed time. Once set, every member can read it.
     has_begun: bool,
     /// For each node: the offset of its wall clock from this server's monotonic clock, and the time of its report.
-    others: BTreeMap<NodeId, (i64, Millis)>,
+    others: BTreeMap<NodeId, (i64, MonoTime)>,
     /// The time at which this server last ran, and the time until which it ignores clock reports.
-    ran: Millis,
-    ignore_until: Millis,
+    ran: MonoTime,
+    ignore_until: MonoTime,
     /// This server's last clock report: the leader and term, the time, and the offset of the wall clock from the
     /// monotonic clock.
-    last_report: Option<((Option<NodeId>, Term), Millis, i64)>,
+    last_report: Option<((Option<NodeId>, Term), MonoTime, i64)>,
     /// The last term in which this server became leader.
     noted_in: Option<Term>,
     is_alarmed: bool,
 }
 
 impl LogClock {
-    pub(super) fn new(state: &State, now: Millis) -> LogClock {
+    pub(super) fn new(state: &State, now: MonoTime) -> LogClock {
         let witnessed_ms = state.witnessed_ms().unwrap_or(0);
         LogClock {
             witnessed_ms,
@@ -72,7 +72,7 @@ impl LogClock {
     }
 
     /// Updates the clock after entries were applied. A leader may already have stamped newer entries.
-    pub(super) fn applied(&mut self, state: &State, is_leader: bool, now: Millis) {
+    pub(super) fn applied(&mut self, state: &State, is_leader: bool, now: MonoTime) {
         let logged_ms = state.witnessed_ms();
         // A leader's stamped entries may still be in flight. Those of a former leader may have been lost.
         self.has_begun = logged_ms.is_some() || (is_leader && self.has_begun);
@@ -96,26 +96,26 @@ impl LogClock {
     }
 
     /// Detects a stall of this server and discards the clock reports that it made stale.
-    fn run(&mut self, now: Millis) {
-        if now.saturating_sub(self.ran) > STALL_MS {
+    fn run(&mut self, now: MonoTime) {
+        if now.since(self.ran) > STALL_MS {
             self.others.clear();
             self.ignore_until = now + BACKLOG_MS;
         }
         self.ran = now;
     }
 
-    fn witnessed(&self, now: Millis) -> i64 {
+    fn witnessed(&self, now: MonoTime) -> i64 {
         if !self.has_begun {
             return 0;
         }
-        self.witnessed_ms.saturating_add_unsigned(now.saturating_sub(self.at))
+        self.witnessed_ms.saturating_add_unsigned(now.since(self.at).get())
     }
 
     /// Returns the timestamp for a new entry, and the offset of this server's wall clock from the majority's.
     /// `can_report` selects the voters that have reported their clocks or will do so.
     fn choose_time(
         &self,
-        now: Millis,
+        now: MonoTime,
         wall_ms: i64,
         voters: &[NodeId],
         can_report: impl Fn(NodeId) -> bool,
@@ -123,13 +123,13 @@ impl LogClock {
         let witnessed_ms = self.witnessed(now);
         let majority = voters.len() / 2 + 1;
         let fresh = voters.iter().filter_map(|node| self.others.get(node));
-        let fresh = fresh.filter(|&&(_, at)| now.saturating_sub(at) <= REPORT_TTL_MS);
+        let fresh = fresh.filter(|&&(_, at)| now.since(at) <= REPORT_TTL_MS);
         let mut clocks: Vec<i64> =
-            fresh.map(|&(ahead_ms, _)| ahead_ms.saturating_add_unsigned(now)).collect();
+            fresh.map(|&(ahead_ms, _)| ahead_ms.saturating_add_unsigned(now.get())).collect();
         clocks.push(wall_ms);
         clocks.sort_unstable();
         // The current time, assuming that no clock has jumped since the newest entry.
-        let log_ms = self.newest_ms.saturating_add_unsigned(now.saturating_sub(self.newest_at));
+        let log_ms = self.newest_ms.saturating_add_unsigned(now.since(self.newest_at).get());
         let agreed_ms = if clocks.len() >= majority {
             // The candidates lie between the highest value that a majority of clocks reaches and the lowest that a
             // majority does not exceed. With all voters' clocks, this is the median. Choose the candidate closest to
@@ -152,7 +152,7 @@ impl LogClock {
     }
 
     /// Records the timestamp of a new entry. `begins` is set for the first entry that carries the witnessed time.
-    fn stamped(&mut self, stamp: Moment, begins: bool, now: Millis) {
+    fn stamped(&mut self, stamp: Moment, begins: bool, now: MonoTime) {
         if begins {
             (self.has_begun, self.witnessed_ms, self.at) = (true, stamp.witnessed_ms, now);
         }
@@ -162,7 +162,7 @@ impl LogClock {
 
 impl Core {
     /// Returns the timestamp for an entry proposed now, and raises the clock alarm if needed.
-    pub(super) fn log_time(&mut self, now: Millis, wall_ms: i64) -> Moment {
+    pub(super) fn log_time(&mut self, now: MonoTime, wall_ms: i64) -> Moment {
         let (own, links) = (self.replicator.node_id(), &self.links);
         let can_report = |node| {
             node == own || links.get(&node).is_some_and(|link| link.up && link.version >= TIME_REPORT_VERSION)
@@ -179,7 +179,7 @@ impl Core {
     /// Records the timestamp of a new entry, and returns the witnessed time if the entry must carry it. Every member
     /// must be able to read such entries, so the first is written only after all have shown a recent enough protocol
     /// version.
-    pub(super) fn stamped(&mut self, stamp: Moment, now: Millis) -> Option<i64> {
+    pub(super) fn stamped(&mut self, stamp: Moment, now: MonoTime) -> Option<i64> {
         let own = self.replicator.node_id();
         let can_read = |node: &NodeId| {
             *node == own || self.links.get(node).is_some_and(|link| link.version >= TIME_REPORT_VERSION)
@@ -193,9 +193,9 @@ impl Core {
     }
 
     /// Records another server's clock report.
-    pub(super) fn handle_clock_report(&mut self, node: NodeId, wall_ms: i64, now: Millis) {
+    pub(super) fn handle_clock_report(&mut self, node: NodeId, wall_ms: i64, now: MonoTime) {
         self.clock.run(now);
-        let now_ms = i64::try_from(now).unwrap_or(i64::MAX);
+        let now_ms = i64::try_from(now.get()).unwrap_or(i64::MAX);
         let voters = &self.membership.voters;
         self.clock.others.retain(|other, _| voters.contains(other));
         if voters.contains(&node) && now >= self.clock.ignore_until {
@@ -205,7 +205,7 @@ impl Core {
 
     /// Records the voters' agreed time once per term on a new leader, because the voters may change before it stamps an
     /// entry.
-    fn note_time(&mut self, now: Millis, wall_ms: i64) {
+    fn note_time(&mut self, now: MonoTime, wall_ms: i64) {
         let term = self.replicator.term();
         if self.clock.noted_in.replace(term) != Some(term) {
             let time = self.log_time(now, wall_ms);
@@ -219,13 +219,13 @@ impl Core {
     /// Without a leader, the report goes to every voter, ahead of this server's vote. A new leader thus has the
     /// majority's time before its first entry. The log cannot supply it, because it does not record time without a
     /// leader.
-    pub(super) fn report_clock(&mut self, now: Millis, wall_ms: i64) {
+    pub(super) fn report_clock(&mut self, now: MonoTime, wall_ms: i64) {
         self.clock.run(now);
         if self.replicator.is_leader() {
             self.clock.last_report = None;
             return self.note_time(now, wall_ms);
         }
-        let ahead_ms = wall_ms.saturating_sub(i64::try_from(now).unwrap_or(i64::MAX));
+        let ahead_ms = wall_ms.saturating_sub(i64::try_from(now.get()).unwrap_or(i64::MAX));
         let is_known = self.clock.last_report.is_some_and(|(under, at, reported_ms)| {
             under == self.known
                 && now < at + REPORT_INTERVAL_MS
@@ -255,10 +255,10 @@ mod tests {
 
     /// The clock of a server that became leader and stamped an entry at time 1,000.
     fn clock(others: &[(u64, i64)]) -> LogClock {
-        let mut clock = LogClock::new(&State::new(), 1_000);
-        clock.stamped(Moment { time_ms: WALL_MS, witnessed_ms: 0 }, true, 1_000);
+        let mut clock = LogClock::new(&State::new(), MonoTime(1_000));
+        clock.stamped(Moment { time_ms: WALL_MS, witnessed_ms: 0 }, true, MonoTime(1_000));
         for &(node, ahead_ms) in others {
-            clock.others.insert(NodeId(node), (WALL_MS - 1_000 + ahead_ms, 1_000));
+            clock.others.insert(NodeId(node), (WALL_MS - 1_000 + ahead_ms, MonoTime(1_000)));
         }
         clock
     }
@@ -268,7 +268,7 @@ mod tests {
     }
 
     fn time(clock: &LogClock, wall_ms: i64, voters: &[u64]) -> (i64, i64) {
-        let (stamp, off_ms) = clock.choose_time(2_000, wall_ms, &nodes(voters), |_| true);
+        let (stamp, off_ms) = clock.choose_time(MonoTime(2_000), wall_ms, &nodes(voters), |_| true);
         assert_eq!(stamp.witnessed_ms, 1_000);
         (stamp.time_ms - WALL_MS, off_ms)
     }
@@ -323,8 +323,8 @@ mod tests {
             let (mut clock, mut state) = (clock(&[]), State::new());
             let stamp = Moment { time_ms: WALL_MS, witnessed_ms };
             state.begin_witnessed_entry(Term(1), ostler_types::LogIndex(1), stamp);
-            clock.applied(&state, true, 2_000);
-            assert_eq!(clock.witnessed(3_000), expected);
+            clock.applied(&state, true, MonoTime(2_000));
+            assert_eq!(clock.witnessed(MonoTime(3_000)), expected);
         }
     }
 
@@ -334,7 +334,8 @@ mod tests {
             assert_eq!(time(&clock(&[]), WALL_MS + day, &[1]), (day, 0));
         }
         let (stamp, _) =
-            clock(&[]).choose_time(2_000, WALL_MS + DAY_MS, &nodes(&[1, 2, 3]), |node| node == NodeId(1));
+            clock(&[])
+                .choose_time(MonoTime(2_000), WALL_MS + DAY_MS, &nodes(&[1, 2, 3]), |node| node == NodeId(1));
         assert_eq!(stamp.time_ms, WALL_MS + DAY_MS, "the others are of a release that does not tell");
     }
 

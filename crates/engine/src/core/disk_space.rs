@@ -4,28 +4,28 @@
 //! no server could take their writes, so all keep their clients and serve reads. All of them then refuse writes, because a
 //! voter that has used up its log's reserve stops answering heartbeats, and the ensemble would lose its leader.
 
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId};
 
 use super::Core;
 use super::memory::Shortage;
-use crate::Millis;
 use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
 
 /// Delay before draining. Disks of equal size fill at the same time, and a new link brings its first report within a second.
-const DRAIN_AFTER_MS: Millis = 2_000;
+const DRAIN_AFTER_MS: Millis = Millis(2_000);
 
 #[derive(Debug, Default)]
 pub(super) struct DiskSpace {
     pub(super) shortage: Shortage,
     /// Time since which this server has been full while a quorum had space.
-    full_alone_since: Option<Millis>,
+    full_alone_since: Option<MonoTime>,
     full_voter_in_quorum: Option<NodeId>,
 }
 
 impl Core {
     /// Records whether this server's log is out of space, and reports it to the other servers. Call on every tick.
     /// Returns the new draining state if it has changed.
-    pub fn update_disk_space(&mut self, is_full: bool, now: Millis) -> Option<bool> {
+    pub fn update_disk_space(&mut self, is_full: bool, now: MonoTime) -> Option<bool> {
         if self.disk_space.shortage.should_report(is_full, now) {
             let up = self.links.iter().filter(|(_, link)| link.up && link.version >= DISK_REPORT_VERSION);
             for node in up.map(|(&node, _)| node).collect::<Vec<_>>() {

@@ -2,14 +2,14 @@
 
 use std::collections::VecDeque;
 
-use crate::Millis;
+use ostler_types::time::MonoTime;
 
 /// Rounds that are not yet reported as durable, in order. A round with nothing to write becomes durable together with
 /// its predecessor, because reporting it earlier would report the predecessor too.
 #[derive(Debug, Default)]
 pub(super) struct PendingRounds {
     /// Each round's number and the time when it was submitted to the disk, or `None` if it has nothing to write.
-    waiting: VecDeque<(u64, Option<Millis>)>,
+    waiting: VecDeque<(u64, Option<MonoTime>)>,
 }
 
 impl PendingRounds {
@@ -23,12 +23,12 @@ impl PendingRounds {
     }
 
     /// Submission time of the oldest round in flight.
-    pub(super) fn oldest(&self) -> Option<Millis> {
+    pub(super) fn oldest(&self) -> Option<MonoTime> {
         self.waiting.iter().find_map(|&(_, since)| since)
     }
 
     /// Records that round `number` was submitted to the disk.
-    pub(super) fn sent(&mut self, number: u64, now: Millis) {
+    pub(super) fn sent(&mut self, number: u64, now: MonoTime) {
         self.assert_is_newest(number);
         self.waiting.push_back((number, Some(now)));
     }
@@ -71,11 +71,11 @@ mod tests {
     fn a_round_without_work_for_the_disk_is_durable_with_the_one_before_it() {
         let mut rounds = PendingRounds::default();
         assert!(rounds.skipped(1));
-        rounds.sent(2, 20);
+        rounds.sent(2, MonoTime(20));
         assert!(!rounds.skipped(3));
-        rounds.sent(4, 40);
+        rounds.sent(4, MonoTime(40));
         assert!(!rounds.skipped(5));
-        assert_eq!((rounds.in_flight(), rounds.oldest()), (2, Some(20)));
+        assert_eq!((rounds.in_flight(), rounds.oldest()), (2, Some(MonoTime(20))));
         assert_eq!(rounds.persisted(2), 3);
         assert_eq!((rounds.in_flight(), rounds.are_durable()), (1, false));
         assert_eq!(rounds.persisted(4), 5);

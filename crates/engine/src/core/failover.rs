@@ -1,13 +1,13 @@
 //! Fast elections after the leader's process has exited, and leadership transfer before shutdown.
 
 use super::CoreError;
-use crate::Millis;
 use ostler_replication::PeerMessage;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Term};
 
 /// Delay between the campaigns of successive servers when latency is low. Otherwise the delay is the shortest election
 /// timeout.
-const CAMPAIGN_STAGGER_MS: Millis = 30;
+const CAMPAIGN_STAGGER_MS: Millis = Millis(30);
 /// Number of campaigns per server. An early candidate gets no votes from servers that have not yet detected the
 /// leader's exit, and the next candidate's log may be too short. After these attempts the normal election timeouts
 /// apply.
@@ -18,13 +18,13 @@ pub(super) struct Campaigns {
     /// The leader that exited.
     gone: NodeId,
     /// Time of this server's next campaign.
-    pub(super) next: Millis,
+    pub(super) next: MonoTime,
     left: u8,
 }
 
 impl super::Core {
     /// Schedules this server's campaigns. The servers campaign one after another to avoid split votes.
-    pub(super) fn leader_is_gone(&mut self, leader: NodeId, now: Millis) {
+    pub(super) fn leader_is_gone(&mut self, leader: NodeId, now: MonoTime) {
         self.replicator.leader_exited();
         let me = self.replicator.node_id();
         let mut voters = self.replicator.membership().voters;
@@ -32,7 +32,7 @@ impl super::Core {
         if let Some(rank) = voters.iter().position(|&node| node == me) {
             // Rotate the order with each term.
             let position = (rank + self.replicator.term().0 as usize) % voters.len();
-            let next = now + position as Millis * self.campaign_stagger();
+            let next = now + position as u64 * self.campaign_stagger();
             self.campaigns = Some(Campaigns { gone: leader, next, left: CAMPAIGNS });
             self.campaign_if_due(now);
         }
@@ -71,9 +71,9 @@ impl super::Core {
     }
 
     /// Starts an election if a scheduled campaign is due.
-    pub(super) fn campaign_if_due(&mut self, now: Millis) {
+    pub(super) fn campaign_if_due(&mut self, now: MonoTime) {
         let Some(due) = self.campaigns.take_if(|campaigns| campaigns.next <= now) else { return };
-        let turns = self.membership.voters.len().max(1) as Millis;
+        let turns = self.membership.voters.len().max(1) as u64;
         let next = now + turns * self.campaign_stagger();
         self.campaigns = (due.left > 1).then_some(Campaigns { next, left: due.left - 1, ..due });
         if self.replicator.leader().is_none() {

@@ -2,17 +2,17 @@
 
 use ostler_replication::{PeerMessage, SnapshotOffer};
 use ostler_tree::State;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId};
 
 use super::{Core, CoreEffect, CoreError, CoreNotice};
-use crate::Millis;
 use crate::peer::PeerFrame;
 
 /// A follower that fetches a snapshot and has been silent for this long is offered another one.
-const SNAPSHOT_SILENCE_MS: Millis = 30_000;
+const SNAPSHOT_SILENCE_MS: Millis = Millis(30_000);
 
 /// Backoff after a failed snapshot write.
-const SNAPSHOT_PAUSE_MS: Millis = 1_000;
+const SNAPSHOT_PAUSE_MS: Millis = Millis(1_000);
 
 /// A snapshot being installed.
 pub(super) enum Install {
@@ -184,13 +184,10 @@ impl Core {
     }
 
     /// Offers a snapshot again to followers that should be fetching one and are silent.
-    pub(super) fn retry_silent_fetchers(&mut self, now: Millis) {
+    pub(super) fn retry_silent_fetchers(&mut self, now: MonoTime) {
         for peer in self.replicator.progress() {
             if peer.in_snapshot
-                && self
-                    .links
-                    .get(&peer.node)
-                    .is_none_or(|link| now.saturating_sub(link.heard) > SNAPSHOT_SILENCE_MS)
+                && self.links.get(&peer.node).is_none_or(|link| now.since(link.heard) > SNAPSHOT_SILENCE_MS)
             {
                 self.replicator.snapshot_failed(peer.node);
             }
@@ -213,7 +210,7 @@ impl Core {
 
     /// Begins a snapshot if one is due, or if a follower needs a newer one. The caller must begin to walk the state
     /// before anything else is applied.
-    pub(super) fn start_snapshot_if_due(&mut self, now: Millis) {
+    pub(super) fn start_snapshot_if_due(&mut self, now: MonoTime) {
         if std::mem::take(&mut self.has_snapshot_failed) {
             // Without a backoff, a nearly full disk would be filled and cleared continuously.
             self.no_snapshot_before = now + SNAPSHOT_PAUSE_MS;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_replication::{MembershipEntry, Nodes};
 use ostler_tree::{Command, Membership, MembershipChange, Settings, Step as NextStep};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, LogIndex, NodeId, ServerId, Slot};
 
 use super::Core;
-use crate::Millis;
 use crate::command::membership_context;
 use crate::leader::Leader;
 use crate::peer::{CERTIFICATES_VERSION, LARGE_REMOVALS_VERSION};
@@ -15,33 +15,33 @@ use crate::peer::{CERTIFICATES_VERSION, LARGE_REMOVALS_VERSION};
 /// Maximum lag, in entries, at which a learner may be promoted to voter.
 const CAUGHT_UP_ENTRIES: u64 = 1_024;
 /// Time that a reconfig waits for missing servers before it is abandoned.
-const RECONFIG_TIMEOUT_MS: Millis = 30_000;
+const RECONFIG_TIMEOUT_MS: Millis = Millis(30_000);
 /// Time after an election during which the leader may not have links to all running servers yet.
-const NEW_LEADER_MS: Millis = 2_000;
+const NEW_LEADER_MS: Millis = Millis(2_000);
 /// Time that a reconfig waits for all its servers. After that, a majority of them is enough.
-const AWAIT_ABSENT_MS: Millis = 5_000;
+const AWAIT_ABSENT_MS: Millis = Millis(5_000);
 /// Validity period of an uninitialized server's announcement.
-pub(super) const ANNOUNCEMENT_TTL_MS: Millis = 5_000;
+pub(super) const ANNOUNCEMENT_TTL_MS: Millis = Millis(5_000);
 /// Time for which a server's old disk must be disconnected before an empty disk may replace it.
-const REPLACE_AFTER_MS: Millis = 5_000;
+const REPLACE_AFTER_MS: Millis = Millis(5_000);
 /// Interval between checks for pending membership changes.
-const CHECK_INTERVAL_MS: Millis = 50;
+const CHECK_INTERVAL_MS: Millis = Millis(50);
 /// A proposed step of membership that has not applied after this time is proposed again.
-const STEP_TIMEOUT_MS: Millis = 2_000;
+const STEP_TIMEOUT_MS: Millis = Millis(2_000);
 
 /// The leader's progress with a membership change.
 #[derive(Debug, Default)]
 pub(super) struct ReconfigProgress {
     /// When the last step was proposed, and the log index that must be passed before the next one.
-    proposed: Option<(Millis, LogIndex)>,
+    proposed: Option<(MonoTime, LogIndex)>,
     /// Time since which servers have been missing.
-    waiting_since: Option<Millis>,
+    waiting_since: Option<MonoTime>,
     /// Time at which this server became leader.
-    pub(super) since: Millis,
+    pub(super) since: MonoTime,
     /// The pending change, if enough of its servers were connected when it began.
     accepted: Option<LogIndex>,
     /// Time of the next periodic check, and the applied index at the last check.
-    next_check: Millis,
+    next_check: MonoTime,
     seen: LogIndex,
     /// Whether the last check found work. If so, the next applied entry triggers another check.
     is_in_progress: bool,
@@ -74,7 +74,7 @@ impl Core {
     }
 
     /// Starts the leader's tasks. Called when the first entry of the term is applied.
-    pub(super) fn become_leader(&mut self, now: Millis) {
+    pub(super) fn become_leader(&mut self, now: MonoTime) {
         let feature_level = self.feature_level();
         let state = self.replica.state().read();
         let mut leader = Leader::new(
@@ -128,7 +128,7 @@ impl Core {
     }
 
     /// Runs one iteration of the leader's tasks: session expiry, the cleaner and membership changes.
-    pub(super) fn run_leader_tasks(&mut self, now: Millis, wall_ms: i64) {
+    pub(super) fn run_leader_tasks(&mut self, now: MonoTime, wall_ms: i64) {
         let state = self.replica.state().clone();
         let may_propose = self.may_propose();
         if self.leader.is_none() {
@@ -148,7 +148,7 @@ impl Core {
     }
 
     /// Takes the next step toward the target membership, one step at a time.
-    fn change_membership(&mut self, now: Millis) {
+    fn change_membership(&mut self, now: MonoTime) {
         if !self.is_membership_due(now) {
             return;
         }
@@ -167,7 +167,7 @@ impl Core {
         drop(state);
         self.reconfiguring.is_in_progress = begun.is_some() || step != NextStep::Idle;
         if is_new_change && !has_quorum {
-            if now.saturating_sub(self.reconfiguring.since) >= NEW_LEADER_MS {
+            if now.since(self.reconfiguring.since) >= NEW_LEADER_MS {
                 self.abandon(begun, now);
             }
             return;
@@ -182,10 +182,10 @@ impl Core {
 
     /// Whether to check the membership now: the last step is complete, and new entries were applied or the interval has
     /// passed.
-    fn is_membership_due(&mut self, now: Millis) -> bool {
+    fn is_membership_due(&mut self, now: MonoTime) -> bool {
         let applied = self.applied();
         if let Some((since, at)) = self.reconfiguring.proposed {
-            if applied <= at && now.saturating_sub(since) < STEP_TIMEOUT_MS {
+            if applied <= at && now.since(since) < STEP_TIMEOUT_MS {
                 return false;
             }
             self.reconfiguring.proposed = None;
@@ -199,10 +199,10 @@ impl Core {
         true
     }
 
-    fn next_step(&self, members: &Membership, now: Millis) -> NextStep {
+    fn next_step(&self, members: &Membership, now: MonoTime) -> NextStep {
         let last = self.replicator.last().0;
         let matched = self.matched();
-        let waited = self.reconfiguring.waiting_since.map_or(0, |since| now.saturating_sub(since));
+        let waited = self.reconfiguring.waiting_since.map_or(Millis::ZERO, |since| now.since(since));
         members.next_step(
             self.replicator.node_id(),
             |slot| self.node_of(members.id_of(slot), now),
@@ -221,7 +221,7 @@ impl Core {
     }
 
     /// Performs one step of a membership change. Returns `false` if servers must connect first.
-    fn take_step(&mut self, step: NextStep, begun: Option<LogIndex>, now: Millis) -> bool {
+    fn take_step(&mut self, step: NextStep, begun: Option<LogIndex>, now: MonoTime) -> bool {
         let is_up = |node: &NodeId| self.links.get(node).is_some_and(|link| link.up);
         match step {
             NextStep::Idle => self.replace_by_linked(now),
@@ -256,22 +256,22 @@ impl Core {
     }
 
     /// Returns the node id of a server that is connected, or that has recently announced itself as uninitialized.
-    fn node_of(&self, server: ServerId, now: Millis) -> Option<NodeId> {
+    fn node_of(&self, server: ServerId, now: MonoTime) -> Option<NodeId> {
         let linked = self.links.iter().find(|(_, link)| link.up && link.server == server);
         let unborn = self.unborn.get(&server);
-        let unborn = unborn.filter(|(_, heard)| now.saturating_sub(*heard) < ANNOUNCEMENT_TTL_MS);
+        let unborn = unborn.filter(|(_, heard)| now.since(*heard) < ANNOUNCEMENT_TTL_MS);
         linked.map(|(&node, _)| node).or(unborn.map(|&(node, _)| node))
     }
 
     /// Whether a member is connected with the disk that holds its vote. An empty disk with the same server id cannot
     /// vote.
-    pub(super) fn is_reachable(&self, members: &Membership, slot: Slot, now: Millis) -> bool {
+    pub(super) fn is_reachable(&self, members: &Membership, slot: Slot, now: MonoTime) -> bool {
         match members.members.get(&slot).and_then(|member| member.node) {
             Some(node) => self.is_connected(node),
             None => {
                 let server = members.id_of(slot);
                 let claimed_at = self.unauthenticated.get(&server);
-                claimed_at.is_some_and(|heard| now.saturating_sub(*heard) < ANNOUNCEMENT_TTL_MS)
+                claimed_at.is_some_and(|heard| now.since(*heard) < ANNOUNCEMENT_TTL_MS)
                     || self.node_of(server, now).is_some()
             }
         }
@@ -296,14 +296,14 @@ impl Core {
     }
 
     /// Abandons a change if its servers are missing for too long.
-    fn wait_for_servers(&mut self, begun: Option<LogIndex>, now: Millis) {
+    fn wait_for_servers(&mut self, begun: Option<LogIndex>, now: MonoTime) {
         let since = *self.reconfiguring.waiting_since.get_or_insert(now);
-        if now.saturating_sub(since) > RECONFIG_TIMEOUT_MS {
+        if now.since(since) > RECONFIG_TIMEOUT_MS {
             self.abandon(begun, now);
         }
     }
 
-    fn abandon(&mut self, begun: Option<LogIndex>, now: Millis) {
+    fn abandon(&mut self, begun: Option<LogIndex>, now: MonoTime) {
         let Some(begun) = begun else { return };
         self.own_command(&Command::AbandonReconfig { begun, error: ErrorCode::NewConfigNoQuorum });
         self.reconfiguring.proposed = Some((now, self.replicator.last().0));
@@ -312,7 +312,7 @@ impl Core {
 
     /// Proposes that connected non-member nodes replace their servers' old disks. Such a node joined in a change that
     /// was later abandoned, so it no longer announces itself as uninitialized.
-    fn replace_by_linked(&mut self, now: Millis) {
+    fn replace_by_linked(&mut self, now: MonoTime) {
         let up = self.links.iter().filter(|(_, link)| link.up);
         for (node, server) in up.map(|(&node, link)| (node, link.server)).collect::<Vec<_>>() {
             self.replace(server, node, now);
@@ -321,7 +321,7 @@ impl Core {
 
     /// Proposes that `node` replaces the old disk of `server`, if that disk has been disconnected long enough. The
     /// delay keeps a restarting server from being replaced by an empty one that has the same server id by mistake.
-    pub(super) fn replace(&mut self, server: ServerId, node: NodeId, now: Millis) {
+    pub(super) fn replace(&mut self, server: ServerId, node: NodeId, now: MonoTime) {
         let state = self.replica.state().read();
         let Some(server) = state.membership().slot_of(server) else { return };
         let old = state.membership().members.get(&server).and_then(|member| member.node);
@@ -331,7 +331,7 @@ impl Core {
             let away_since = self.links.get(&old).map_or(self.reconfiguring.since, |link| {
                 if link.up { now } else { link.was_up.max(self.reconfiguring.since) }
             });
-            old == self.replicator.node_id() || now.saturating_sub(away_since) < REPLACE_AFTER_MS
+            old == self.replicator.node_id() || now.since(away_since) < REPLACE_AFTER_MS
         });
         if old.is_some() && may_replace && !is_reachable {
             self.own_command(&Command::BeginReplace { server, node });

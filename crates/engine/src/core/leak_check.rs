@@ -1,5 +1,7 @@
 //! Leak check of the core, for tests.
 
+use ostler_types::time::MonoTime;
+
 use super::Core;
 
 impl Core {
@@ -46,7 +48,8 @@ impl Core {
             status: _,
         } = self;
         let sessions = replica.state().read().sessions().len();
-        let expiring = leader.as_ref().map_or(sessions, |leader| leader.expiry.deadlines(0).len());
+        let expiring =
+            leader.as_ref().map_or(sessions, |leader| leader.expiry.deadlines(MonoTime::ZERO).len());
         let own = [
             ("commands to be proposed", usize::from(!batch.is_empty())),
             ("deadlines too many or too few", expiring.abs_diff(sessions)),

@@ -6,29 +6,29 @@
 
 use std::collections::BTreeMap;
 
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId};
 
 use super::Core;
-use crate::Millis;
 use crate::peer::{MEMORY_REPORT_VERSION, PeerFrame};
 
 /// Interval at which a server repeats its shortage report.
-const REPORT_INTERVAL_MS: Millis = 1_000;
+const REPORT_INTERVAL_MS: Millis = Millis(1_000);
 /// Validity period of a shortage report. A server that is down cannot withdraw its report.
-const REPORT_TTL_MS: Millis = 3_000;
+const REPORT_TTL_MS: Millis = Millis(3_000);
 
 /// The servers that are short of one resource: memory, or disk space.
 #[derive(Debug, Default)]
 pub(super) struct Shortage {
     /// Time of this server's next report, while its shortage lasts.
-    next_report: Option<Millis>,
+    next_report: Option<MonoTime>,
     /// Other servers with a shortage, and the time of their last report.
-    others: BTreeMap<NodeId, Millis>,
+    others: BTreeMap<NodeId, MonoTime>,
 }
 
 impl Shortage {
     /// Records another server's report.
-    pub(super) fn record_report(&mut self, node: NodeId, is_short: bool, now: Millis) {
+    pub(super) fn record_report(&mut self, node: NodeId, is_short: bool, now: MonoTime) {
         if is_short {
             self.others.insert(node, now);
         } else {
@@ -37,7 +37,7 @@ impl Shortage {
     }
 
     /// Returns whether this server must report its state now, and schedules the next report.
-    pub(super) fn should_report(&mut self, is_short: bool, now: Millis) -> bool {
+    pub(super) fn should_report(&mut self, is_short: bool, now: MonoTime) -> bool {
         let should_report = match self.next_report {
             Some(at) => !is_short || now >= at,
             None => is_short,
@@ -49,22 +49,22 @@ impl Shortage {
     }
 
     /// Whether another server has recently reported a shortage.
-    pub(super) fn is_reported_by(&self, node: NodeId, now: Millis) -> bool {
-        self.others.get(&node).is_some_and(|&at| now.saturating_sub(at) <= REPORT_TTL_MS)
+    pub(super) fn is_reported_by(&self, node: NodeId, now: MonoTime) -> bool {
+        self.others.get(&node).is_some_and(|&at| now.since(at) <= REPORT_TTL_MS)
     }
 }
 
 impl Core {
     /// Records whether this server lacks memory for a larger tree, and reports it to the other servers. Call on every
     /// tick.
-    pub fn update_memory_shortage(&mut self, is_short: bool, now: Millis) {
+    pub fn update_memory_shortage(&mut self, is_short: bool, now: MonoTime) {
         if self.shortage.should_report(is_short, now) {
             let up = self.links.iter().filter(|(_, link)| link.up && link.version >= MEMORY_REPORT_VERSION);
             for node in up.map(|(&node, _)| node).collect::<Vec<_>>() {
                 self.send(node, &PeerFrame::Memory { is_short }, false);
             }
         }
-        self.shortage.others.retain(|_, at| now.saturating_sub(*at) <= REPORT_TTL_MS);
+        self.shortage.others.retain(|_, at| now.since(*at) <= REPORT_TTL_MS);
     }
 
     /// Sets the memory, in bytes, that a restart will have for replaying the log after the newest snapshot. A snapshot

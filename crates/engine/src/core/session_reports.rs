@@ -14,17 +14,18 @@ use std::collections::{BTreeMap, VecDeque};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, SessionId};
 
 use super::Core;
+use crate::FrontendId;
 use crate::peer::{NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report};
-use crate::{FrontendId, Millis};
 
 /// Interval between reports, and between the leader's confirmation rounds when none is requested.
-const REPORT_MS: Millis = 100;
+const REPORT_MS: Millis = Millis(100);
 /// Minimum interval between the starts of overlapping rounds. If replies are faster, the next round starts as soon as
 /// the previous one is confirmed.
-const ROUND_PAUSE_MS: Millis = 20;
+const ROUND_PAUSE_MS: Millis = Millis(20);
 /// Maximum number of unacknowledged reports kept. The contents of older ones are reported again. At the usual interval
 /// this covers a latency of six seconds.
 const MAX_UNACKNOWLEDGED: usize = 64;
@@ -38,17 +39,17 @@ type Barriers = BTreeMap<u16, u64>;
 #[derive(Debug)]
 struct SentReport {
     number: u64,
-    at: Millis,
+    at: MonoTime,
     /// Send time in Raft ticks.
     tick: u64,
-    touches: Vec<(SessionId, Millis)>,
+    touches: Vec<(SessionId, MonoTime)>,
     barriers: Barriers,
 }
 
 /// A confirmed contact at time `at`, which takes effect once `commit` is applied locally.
 #[derive(Debug)]
 struct ConfirmedContact {
-    at: Millis,
+    at: MonoTime,
     commit: LogIndex,
     barriers: Barriers,
 }
@@ -56,7 +57,7 @@ struct ConfirmedContact {
 #[derive(Debug)]
 struct ConfirmationRound {
     number: u64,
-    started: Millis,
+    started: MonoTime,
     /// Start time in Raft ticks.
     tick: u64,
     barriers: Barriers,
@@ -76,11 +77,11 @@ impl ConfirmationRound {
 /// State of session reports and leadership confirmation rounds. See the module documentation.
 #[derive(Debug)]
 pub(super) struct SessionReports {
-    heard_through: Vec<Millis>,
+    heard_through: Vec<MonoTime>,
     /// Session activity that is not reported yet.
-    touches: HashMap<SessionId, Millis, FixedState>,
+    touches: HashMap<SessionId, MonoTime, FixedState>,
     barriers: Barriers,
-    next_report: Millis,
+    next_report: MonoTime,
     /// Number of the last report. Each process starts at a random number, so that an acknowledgement meant for the
     /// previous process matches none of its reports.
     last_number: u64,
@@ -95,7 +96,7 @@ pub(super) struct SessionReports {
 
 impl SessionReports {
     /// `nonce` is a random number of this process.
-    pub(super) fn new(frontends: usize, nonce: u64, now: Millis) -> SessionReports {
+    pub(super) fn new(frontends: usize, nonce: u64, now: MonoTime) -> SessionReports {
         SessionReports {
             heard_through: vec![now; frontends],
             touches: HashMap::default(),
@@ -114,8 +115,8 @@ impl SessionReports {
     pub(super) fn heard(
         &mut self,
         frontend: FrontendId,
-        touches: Vec<(SessionId, Millis)>,
-        heard_through: Millis,
+        touches: Vec<(SessionId, MonoTime)>,
+        heard_through: MonoTime,
         barrier: Option<u64>,
     ) {
         for (session, at) in touches {
@@ -134,13 +135,13 @@ impl SessionReports {
         self.barriers.len()
     }
 
-    fn touch(&mut self, session: SessionId, at: Millis) {
+    fn touch(&mut self, session: SessionId, at: MonoTime) {
         let last = self.touches.entry(session).or_insert(at);
         *last = at.max(*last);
     }
 
     /// Returns the time up to which every frontend has reported all client activity.
-    fn heard_through(&self, now: Millis) -> Millis {
+    fn heard_through(&self, now: MonoTime) -> MonoTime {
         self.heard_through.iter().copied().min().unwrap_or(now).min(now)
     }
 
@@ -184,7 +185,7 @@ impl SessionReports {
             merge(&mut self.barriers, round.barriers);
         }
         self.counted.clear();
-        self.next_report = 0;
+        self.next_report = MonoTime::ZERO;
     }
 
     fn report_again(&mut self, sent: SentReport) {
@@ -195,11 +196,11 @@ impl SessionReports {
     }
 
     /// Returns the earliest start time of the next round.
-    fn next_round(&self) -> Millis {
-        self.rounds.back().map_or(0, |last| last.started + ROUND_PAUSE_MS)
+    fn next_round(&self) -> MonoTime {
+        self.rounds.back().map_or(MonoTime::ZERO, |last| last.started + ROUND_PAUSE_MS)
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Millis> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         let is_wanted = !self.counted.is_empty() || !self.barriers.is_empty();
         let waits_for_pause = is_wanted && !self.rounds.is_empty();
         Some(if waits_for_pause { self.next_report.min(self.next_round()) } else { self.next_report })
@@ -216,7 +217,7 @@ fn merge(into: &mut Barriers, from: Barriers) {
 
 impl Core {
     /// Sends reports, starts confirmation rounds, and releases barriers.
-    pub(super) fn drive_reports(&mut self, now: Millis) {
+    pub(super) fn drive_reports(&mut self, now: MonoTime) {
         if self.replicator.is_leader() {
             self.drive_confirmations(now);
         } else {
@@ -247,7 +248,7 @@ impl Core {
         }
     }
 
-    fn drive_confirmations(&mut self, now: Millis) {
+    fn drive_confirmations(&mut self, now: MonoTime) {
         let Some(leader) = &mut self.leader else {
             // The first entry of the term is not applied yet.
             self.contact.next_report = now + REPORT_MS;
@@ -318,7 +319,7 @@ impl Core {
     }
 
     /// Handles a follower's report.
-    pub(super) fn handle_report(&mut self, node: NodeId, report: Report, now: Millis) {
+    pub(super) fn handle_report(&mut self, node: NodeId, report: Report, now: MonoTime) {
         // After a stall, reports are handled before the leader's own tasks. Record the stall first, so that it does not
         // count as silence of the reported sessions.
         if let Some(leader) = &mut self.leader {
@@ -355,7 +356,7 @@ impl Core {
     }
 
     /// Sends a report to the leader if one is due and the leader is reachable.
-    fn report(&mut self, now: Millis) {
+    fn report(&mut self, now: MonoTime) {
         let contact = &mut self.contact;
         let is_asked = !contact.barriers.is_empty() && contact.sent.len() < MANY_UNACKNOWLEDGED;
         if now < contact.next_report && !is_asked {
@@ -373,9 +374,9 @@ impl Core {
         contact.next_report = now + REPORT_MS;
         contact.last_number = contact.last_number.wrapping_add(1);
         let heard_through = contact.heard_through(now);
-        let mut touches: Vec<(SessionId, Millis)> = contact.touches.drain().collect();
+        let mut touches: Vec<(SessionId, MonoTime)> = contact.touches.drain().collect();
         touches.sort_unstable();
-        let age = |at: Millis| u32::try_from(now.saturating_sub(at)).unwrap_or(u32::MAX);
+        let age = |at: MonoTime| u32::try_from(now.since(at).get()).unwrap_or(u32::MAX);
         let report = Report {
             number: contact.last_number,
             clock: self.links.get(&leader).filter(|link| link.version >= REPORT_CLOCK_VERSION).map(|_| now),

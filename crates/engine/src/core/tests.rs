@@ -23,6 +23,7 @@ use bytes::Bytes;
 use ostler_replication::{EntryKind, HardState, LogEntry, Nodes, Recovered, Replicator, SnapshotOffer};
 use ostler_tree::{Command, EndCause, EndCondition, Member, MembershipChange, Settings, State};
 use ostler_types::member::ServerSpec;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{
     ErrorCode, Generation, LogIndex, NodeId, Sequence, ServerId, SessionId, Slot, Term, WriteId,
 };
@@ -34,14 +35,14 @@ use crate::expiry::ExpirySettings;
 use crate::inbox::Inbox;
 use crate::peer::{PeerFrame, Report, VERSION as PEER_VERSION};
 use crate::replica::{FrontendRequests, Handshake, Replica, ReplicaSettings};
-use crate::{ConnId, ConnToken, FrontendId, Lease, Millis};
+use crate::{ConnId, ConnToken, FrontendId, Lease};
 
-const TICK_MS: Millis = 50;
+const TICK_MS: Millis = Millis(50);
 /// Entries between two snapshots: more than most tests have.
 const SNAP_COUNT: u64 = 20;
 
 struct World {
-    now: Millis,
+    now: MonoTime,
     cores: Vec<Core>,
     inboxes: Vec<Arc<Inbox>>,
     /// Nodes whose outgoing frames are silently dropped.
@@ -104,8 +105,8 @@ fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<I
         is_standalone: false,
         queue_bytes: 64 << 20,
     };
-    let lease = Arc::new(Lease::new(800));
-    (Core::new(settings, replicator, replica, lease, 1, 1_000), inbox)
+    let lease = Arc::new(Lease::new(Millis(800)));
+    (Core::new(settings, replicator, replica, lease, 1, MonoTime(1_000)), inbox)
 }
 
 impl World {
@@ -119,7 +120,7 @@ impl World {
             inboxes.push(inbox);
         }
         let mut world = World {
-            now: 1_000,
+            now: MonoTime(1_000),
             cores,
             inboxes,
             muted: BTreeSet::new(),
@@ -134,7 +135,7 @@ impl World {
         };
         for a in &ids {
             for b in ids.iter().filter(|b| *b != a) {
-                world.core(*a).link_up(NodeId(*b), (*b as u8).into(), PEER_VERSION, 1_000);
+                world.core(*a).link_up(NodeId(*b), (*b as u8).into(), PEER_VERSION, MonoTime(1_000));
             }
         }
         world
@@ -154,7 +155,7 @@ impl World {
                 let now = self.now;
                 let ahead = self.ahead.get(&node).copied().unwrap_or(0);
                 let slices = if self.behind.contains(&node) { 0 } else { APPLY_BUDGET_SLICES };
-                self.core(node).advance_bounded(now, now as i64 + ahead, slices).unwrap();
+                self.core(node).advance_bounded(now, now.get() as i64 + ahead, slices).unwrap();
                 for effect in self.core(node).take_effects() {
                     is_busy = true;
                     match effect {
@@ -185,7 +186,7 @@ impl World {
     }
 
     fn pass(&mut self, ms: Millis) {
-        for _ in 0..ms / TICK_MS {
+        for _ in 0..ms.get() / TICK_MS.get() {
             self.now += TICK_MS;
             let now = self.now;
             for node in
@@ -223,7 +224,7 @@ impl World {
         }
         world.core(1).replicator.campaign();
         world.settle();
-        world.pass(500);
+        world.pass(Millis(500));
         for node in 1..=nodes {
             assert_eq!(world.core(node).known.0, Some(NodeId(1)));
             assert!(world.core(node).is_serving());
@@ -288,7 +289,7 @@ fn while_the_disk_writes_few_commands_wait_for_more_and_many_do_not() {
         (0..sessions).for_each(|_| world.ask_session(1));
         done.into_iter().for_each(|number| world.core(1).persisted(number));
         let now = world.now;
-        world.core(1).advance(now, now as i64).unwrap();
+        world.core(1).advance(now, now.get() as i64).unwrap();
         let number = |effect| if let CoreEffect::Persist(round) = effect { Some(round.number) } else { None };
         world.core(1).take_effects().into_iter().filter_map(number).collect()
     };
@@ -311,7 +312,7 @@ fn the_end_of_a_session_does_not_wait_for_more_commands() {
     world.ask_session(1);
     world.settle();
     assert!(world.core(1).may_propose());
-    assert!(world.core(1).kill(session, now, now as i64));
+    assert!(world.core(1).kill(session, now, now.get() as i64));
     world.settle();
     assert_eq!(world.core(1).rounds.in_flight(), 2);
     assert!(!world.core(1).may_propose(), "no other is ended meanwhile, whose client may come back");
@@ -329,7 +330,7 @@ fn every_follower_campaigns_after_the_leader_exits() {
         world.settle();
         // Less than the shortest election timeout.
         for _ in 0..12 {
-            world.now += 10;
+            world.now += Millis(10);
             world.settle();
         }
         assert_eq!(
@@ -350,13 +351,13 @@ fn a_candidate_that_was_too_early_campaigns_again() {
         // The other follower still considers the leader alive, and does not vote.
         for _ in 0..4 {
             world.settle();
-            world.now += 10;
+            world.now += Millis(10);
         }
         assert_eq!(world.core(early).known.0, None);
         world.core(5 - early).replicator.leader_exited();
         for _ in 0..12 {
             world.settle();
-            world.now += 10;
+            world.now += Millis(10);
         }
         assert_eq!(world.core(early).known.0, Some(NodeId(early)));
     }
@@ -369,22 +370,22 @@ fn a_new_disk_replaces_an_absent_one_and_votes_only_after_catching_up() {
     let now = world.now;
     world.core(1).link_down(NodeId(3), true, now);
     world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert_eq!(
         world.core(1).membership.voters,
         [NodeId(1), NodeId(2), NodeId(3)],
         "the old disk may only be restarting"
     );
-    world.pass(5_000);
+    world.pass(Millis(5_000));
     let now = world.now;
     world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     world.settle();
-    world.pass(300);
+    world.pass(Millis(300));
     let expected = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![NodeId(4)] };
     assert_eq!(world.core(1).membership, expected, "two steps in a quiet ensemble");
     let now = world.now;
     world.core(1).link_up(NodeId(4), 3.into(), PEER_VERSION, now);
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert_eq!(world.core(1).membership, expected, "it has acknowledged nothing");
 }
 
@@ -402,7 +403,7 @@ fn a_snapshot_that_could_not_be_written_is_not_begun_again_at_once() {
     world.core(1).snapshot_failed();
     write(&mut world);
     assert_eq!(world.snapshots, 1, "one is due again, and the disk may still be full");
-    world.pass(2_000);
+    world.pass(Millis(2_000));
     assert_eq!(world.snapshots, 2);
 }
 
@@ -428,7 +429,7 @@ fn a_snapshot_request_is_served_by_a_later_snapshot() {
     world.settle();
     assert_eq!(world.snapshots, 2);
     world.core(1).snapshot_failed();
-    world.pass(2_000);
+    world.pass(Millis(2_000));
     assert_eq!(world.snapshots, 2, "a failed request is not retried");
 }
 
@@ -440,13 +441,13 @@ fn a_linked_disk_from_an_abandoned_replacement_is_proposed_again() {
     world.core(1).link_down(NodeId(3), true, now);
     // The node joined in a replacement that was then abandoned, so it is initialized but not a member.
     world.core(1).link_up(NodeId(4), 3.into(), PEER_VERSION, now);
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert_eq!(
         world.core(1).membership.voters,
         [NodeId(1), NodeId(2), NodeId(3)],
         "the old disk may only be restarting"
     );
-    world.pass(6_000);
+    world.pass(Millis(6_000));
     let expected = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![NodeId(4)] };
     assert_eq!(world.core(1).membership, expected);
 }
@@ -458,20 +459,20 @@ fn the_reconfig_timeout_restarts_each_time_a_server_is_missing() {
     world.dead.extend([3, 4]);
     let now = world.now;
     world.core(1).link_down(NodeId(3), true, now);
-    world.pass(6_000);
+    world.pass(Millis(6_000));
     let now = world.now;
     world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     // The new disk connects late, and takes long to catch up.
     let now = world.now;
     world.core(1).link_up(NodeId(4), 3.into(), PEER_VERSION, now);
-    world.pass(31_000);
+    world.pass(Millis(31_000));
     assert!(is_pending(&mut world));
     let now = world.now;
     world.core(1).link_down(NodeId(4), false, now);
-    world.pass(29_000);
+    world.pass(Millis(29_000));
     assert!(is_pending(&mut world), "the first wait does not count");
-    world.pass(2_000);
+    world.pass(Millis(2_000));
     assert!(!is_pending(&mut world));
 }
 
@@ -507,10 +508,10 @@ fn an_unauthenticated_peer_counts_as_reachable_but_replaces_no_disk() {
         let now = world.now;
         world.core(1).unauthenticated_peer(3.into(), now);
         assert!(world.core(1).is_reachable(&members, Slot(3), now));
-        world.pass(1_000);
+        world.pass(Millis(1_000));
     }
     assert_eq!(world.core(1).membership.voters, [1, 2, 3].map(NodeId), "the old disk keeps its place");
-    let later = world.now + 6_000;
+    let later = world.now + Millis(6_000);
     assert!(!world.core(1).is_reachable(&members, Slot(3), later));
 }
 
@@ -524,7 +525,7 @@ fn a_leader_whose_disk_has_stopped_hands_over() {
         world.settle();
     }
     assert!(world.sessions(2) < 5);
-    world.pass(3_000);
+    world.pass(Millis(3_000));
     assert!(
         world.news.iter().any(|(node, news)| *node == 1 && matches!(news, CoreNotice::DiskStalled { .. }))
     );
@@ -695,7 +696,7 @@ fn a_snapshot_in_the_middle_of_an_entry_leaves_the_next_entry_whole() {
     world.behind.insert(2);
     (0..2_000).for_each(|_| world.ask_session(1));
     world.settle();
-    world.core(2).advance_bounded(now, now as i64, 1).unwrap();
+    world.core(2).advance_bounded(now, now.get() as i64, 1).unwrap();
     assert!(world.core(2).budget.done > 0, "a part of the entry is applied");
     // It misses an entry, and gets a snapshot instead.
     world.dead.insert(2);
@@ -789,7 +790,7 @@ fn a_server_with_a_stale_log_copy_detects_the_loss_before_it_catches_up() {
     world.ask_session(1);
     world.settle();
     // After one heartbeat, the leader has recorded that all nodes have the entry.
-    world.pass(200);
+    world.pass(Millis(200));
     let now = world.now;
     world.core(1).link_down(NodeId(2), true, now);
     // Frames in flight are lost.
@@ -840,13 +841,13 @@ fn a_reconnect_extends_that_servers_sessions_by_a_third() {
     let mut world = World::led_by_first(3);
     world.ask_session(2);
     world.settle();
-    world.pass(100);
+    world.pass(Millis(100));
     let now = world.now;
     let [(before, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
     // The process restarts within two report intervals, and has lost the session activity of that time.
     world.core(1).link_down(NodeId(2), false, now);
     world.core(1).link_up(NodeId(2), 2.into(), PEER_VERSION, now);
-    assert_eq!(world.core(1).deadlines(now), [(before + 4_000 / 3, session)]);
+    assert_eq!(world.core(1).deadlines(now), [(before + Millis(4_000 / 3), session)]);
 }
 
 #[test]
@@ -893,7 +894,7 @@ fn unproposed_leader_commands_are_dropped_at_step_down() {
         world.core(1).batch.mark_urgent();
         world.settle();
     }
-    assert!(world.core(1).kill(session, now, now as i64));
+    assert!(world.core(1).kill(session, now, now.get() as i64));
     world.settle();
     assert!(!world.core(1).batch.is_empty(), "it is decided, and waits");
     world.stuck.clear();
@@ -902,7 +903,7 @@ fn unproposed_leader_commands_are_dropped_at_step_down() {
     }
     world.core(1).replicator.campaign();
     world.settle();
-    world.pass(200);
+    world.pass(Millis(200));
     assert!(world.core(1).replicator.is_leader());
     // Its client may have been heard, or have moved, under another leader meanwhile.
     let state = world.core(2).replica.state().clone();
@@ -936,7 +937,7 @@ fn a_server_that_missed_its_removal_is_notified_when_it_reports() {
     // The node keeps reporting periodically, not in reaction to each notice.
     let told = PeerFrame::NotMember { index: LogIndex(world.core(3).applied().0 + 1) };
     world.core(3).frame(NodeId(1), told.encode(), now).unwrap();
-    world.core(3).advance(now, now as i64).unwrap();
+    world.core(3).advance(now, now.get() as i64).unwrap();
     let reports = world.core(3).take_effects();
     assert!(!reports.iter().any(|effect| matches!(effect, CoreEffect::Send { .. })));
 }

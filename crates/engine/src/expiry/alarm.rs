@@ -1,5 +1,7 @@
 //! The mass expiry alarm, raised when a large share of all sessions is about to expire.
 
+use ostler_types::time::Millis;
+
 /// Minimum number of sessions about to expire that can raise the alarm.
 const MIN_SESSIONS: usize = 100;
 
@@ -11,7 +13,7 @@ pub struct ExpiryAlarm {
     /// Total number of sessions.
     pub of: usize,
     /// Longest silence among the sessions about to expire, in milliseconds.
-    pub longest_silence_ms: u64,
+    pub longest_silence_ms: Millis,
 }
 
 /// An alarm with hysteresis: raised at the threshold, and cleared below half of it.

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use crate::Millis;
+use ostler_types::time::{Millis, MonoTime};
 
 /// Bucket capacity, in milliseconds of refill. A burst is needed because the leader's loop does not run every
 /// millisecond.
@@ -15,11 +15,11 @@ const TOKENS_PER_EXPIRY: u64 = 1_000;
 pub(super) struct ExpiryRateLimiter {
     per_second: Option<NonZeroU32>,
     tokens: u64,
-    filled: Millis,
+    filled: MonoTime,
 }
 
 impl ExpiryRateLimiter {
-    pub(super) fn new(per_second: Option<NonZeroU32>, now: Millis) -> Self {
+    pub(super) fn new(per_second: Option<NonZeroU32>, now: MonoTime) -> Self {
         let mut rate_limit = ExpiryRateLimiter { per_second, tokens: 0, filled: now };
         rate_limit.tokens = rate_limit.capacity();
         rate_limit
@@ -30,11 +30,11 @@ impl ExpiryRateLimiter {
     }
 
     /// Refills the bucket and returns the number of sessions that may expire now.
-    pub(super) fn available(&mut self, now: Millis) -> usize {
+    pub(super) fn available(&mut self, now: MonoTime) -> usize {
         let Some(rate) = self.per_second else { return usize::MAX };
-        let passed = now.saturating_sub(self.filled);
+        let passed = now.since(self.filled);
         self.filled = self.filled.max(now);
-        let gained = u64::from(rate.get()).saturating_mul(passed);
+        let gained = u64::from(rate.get()).saturating_mul(passed.get());
         self.tokens = self.tokens.saturating_add(gained).min(self.capacity());
         usize::try_from(self.tokens / TOKENS_PER_EXPIRY).unwrap_or(usize::MAX)
     }
@@ -45,27 +45,28 @@ impl ExpiryRateLimiter {
     }
 
     /// Returns the time at which the next session may expire.
-    pub(super) fn next(&self) -> Millis {
-        let Some(rate) = self.per_second else { return 0 };
-        self.filled + TOKENS_PER_EXPIRY.saturating_sub(self.tokens).div_ceil(rate.get().into())
+    pub(super) fn next(&self) -> MonoTime {
+        let Some(rate) = self.per_second else { return MonoTime::ZERO };
+        self.filled + Millis(TOKENS_PER_EXPIRY.saturating_sub(self.tokens).div_ceil(rate.get().into()))
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     /// Times of the first `count` expiries when polling every `step` ms.
-    fn times(per_second: u32, step: Millis, count: usize) -> Vec<Millis> {
-        let mut rate_limit = ExpiryRateLimiter::new(NonZeroU32::new(per_second), 0);
+    fn times(per_second: u32, step: u64, count: usize) -> Vec<u64> {
+        let mut rate_limit = ExpiryRateLimiter::new(NonZeroU32::new(per_second), MonoTime::ZERO);
         let mut times = Vec::new();
         let mut now = 0;
         while times.len() < count {
-            for _ in 0..rate_limit.available(now) {
+            for _ in 0..rate_limit.available(MonoTime(now)) {
                 rate_limit.take();
                 times.push(now);
             }
-            assert!(rate_limit.next() > now, "there is no room left");
+            assert!(rate_limit.next() > MonoTime(now), "there is no room left");
             now += step;
         }
         times
@@ -87,17 +88,20 @@ mod tests {
 
     #[test]
     fn next_returns_the_time_of_the_next_permit() {
-        let mut rate_limit = ExpiryRateLimiter::new(NonZeroU32::new(3), 500);
-        assert_eq!(rate_limit.available(500), 1);
+        let mut rate_limit = ExpiryRateLimiter::new(NonZeroU32::new(3), MonoTime(500));
+        assert_eq!(rate_limit.available(MonoTime(500)), 1);
         rate_limit.take();
-        assert_eq!((rate_limit.next(), rate_limit.available(833), rate_limit.available(834)), (834, 0, 1));
+        assert_eq!(
+            (rate_limit.next(), rate_limit.available(MonoTime(833)), rate_limit.available(MonoTime(834))),
+            (MonoTime(834), 0, 1)
+        );
     }
 
     #[test]
     fn without_a_limit_permits_are_always_available() {
-        assert_eq!(ExpiryRateLimiter::new(None, 0).available(0), usize::MAX);
+        assert_eq!(ExpiryRateLimiter::new(None, MonoTime::ZERO).available(MonoTime::ZERO), usize::MAX);
         // The highest rate and the longest pause must not overflow.
-        let mut rate_limit = ExpiryRateLimiter::new(Some(NonZeroU32::MAX), 0);
-        assert_eq!(rate_limit.available(Millis::MAX) as u64, u64::from(u32::MAX) / 20);
+        let mut rate_limit = ExpiryRateLimiter::new(Some(NonZeroU32::MAX), MonoTime::ZERO);
+        assert_eq!(rate_limit.available(MonoTime::MAX) as u64, u64::from(u32::MAX) / 20);
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ostler_tree::EndCause;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ErrorCode, Generation, Sequence, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::keeper::{self, KeeperOp, Transport};
 use ostler_wire::{OpCode, ReplyWriter, in_doubt};
@@ -17,10 +18,10 @@ use super::login::Login;
 use super::long_reply::LongRequest;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
+use crate::ConnToken;
 use crate::auth::address_identity;
 use crate::command::{EncodedAuth, NumberedWrite, ProgramAnnouncement};
 use crate::recorder::Recorder;
-use crate::{ConnToken, Millis};
 
 /// Output buffers up to this many bytes stay with their connection between replies.
 const KEPT_OUTPUT_BYTES: usize = 512;
@@ -73,7 +74,7 @@ pub(super) struct Checking {
 /// A ConnectRequest that awaits its response.
 pub(super) struct Connecting {
     /// Time at which the ConnectRequest was read. Latency is measured from here.
-    pub(super) received: Millis,
+    pub(super) received: MonoTime,
     /// The secret of the new session, or the secret that a reconnecting client presented.
     pub(super) secret: [u8; 16],
     /// The new secret that is offered to a reconnecting client.
@@ -120,7 +121,7 @@ pub(super) struct InFlight {
     pub(super) xid: Xid,
     pub(super) op: OpCode,
     pub(super) sequence: Sequence,
-    pub(super) received: Millis,
+    pub(super) received: MonoTime,
     pub(super) bytes: usize,
 }
 
@@ -128,7 +129,7 @@ pub(super) struct InFlight {
 #[derive(Debug)]
 pub(super) struct Deferred {
     pub(super) xid: Xid,
-    pub(super) received: Millis,
+    pub(super) received: MonoTime,
     pub(super) kind: DeferredKind,
 }
 
@@ -175,7 +176,7 @@ pub struct Output {
     /// complete.
     held_back: Option<Vec<u8>>,
     /// Time since which writes to the socket have blocked.
-    pub(super) blocked_since: Option<Millis>,
+    pub(super) blocked_since: Option<MonoTime>,
 }
 
 impl Output {
@@ -344,7 +345,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(token: ConnToken, peer: SocketAddr, now: Millis) -> Self {
+    pub(super) fn new(token: ConnToken, peer: SocketAddr, now: MonoTime) -> Self {
         let auth: Arc<[AuthId]> = address_identity(peer.ip()).into_iter().collect();
         Connection {
             token,

@@ -7,10 +7,11 @@ use std::ops::{Index, IndexMut};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ostler_types::SessionId;
+use ostler_types::time::{Millis, MonoTime};
 use slab::Slab;
 
 use super::connection::Connection;
-use crate::{ConnId, ConnToken, Millis};
+use crate::{ConnId, ConnToken};
 
 /// The connections of a frontend, by id and by session.
 ///
@@ -25,12 +26,12 @@ pub(super) struct Connections {
     /// The connection that serves each replicated session.
     sessions: HashMap<SessionId, ConnId, FixedState>,
     /// Deadlines for the first frame, oldest first. An entry stays until its deadline, even if the frame has arrived.
-    handshake_deadlines: VecDeque<(Millis, ConnToken)>,
+    handshake_deadlines: VecDeque<(MonoTime, ConnToken)>,
 }
 
 impl Connections {
     /// Adds a connection that must send its first frame within `timeout_ms`.
-    pub(super) fn insert(&mut self, peer: SocketAddr, timeout_ms: Millis, now: Millis) -> ConnId {
+    pub(super) fn insert(&mut self, peer: SocketAddr, timeout_ms: Millis, now: MonoTime) -> ConnId {
         self.last_serial += 1;
         let token = ConnToken { id: ConnId(self.table.vacant_key() as u32), serial: self.last_serial };
         self.table.insert(Connection::new(token, peer, now));
@@ -110,12 +111,12 @@ impl Connections {
         self.sessions.clear();
     }
 
-    pub(super) fn next_handshake_deadline(&self) -> Option<Millis> {
+    pub(super) fn next_handshake_deadline(&self) -> Option<MonoTime> {
         self.handshake_deadlines.front().map(|&(deadline, _)| deadline)
     }
 
     /// Returns the next connection that has not sent its first frame in time.
-    pub(super) fn pop_handshake_timeout(&mut self, now: Millis) -> Option<ConnId> {
+    pub(super) fn pop_handshake_timeout(&mut self, now: MonoTime) -> Option<ConnId> {
         while let Some((_, token)) = self.handshake_deadlines.pop_front_if(|(deadline, _)| *deadline <= now) {
             if self.by_token(token).is_some_and(|connection| connection.phase.is_sessionless()) {
                 return Some(token.id);
@@ -132,7 +133,7 @@ impl Connections {
     }
 
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) fn leak_check(&self, now: Millis) -> [(&'static str, usize); 2] {
+    pub(super) fn leak_check(&self, now: MonoTime) -> [(&'static str, usize); 2] {
         let Connections { table: _, last_serial: _, sessions, handshake_deadlines } = self;
         let overdue = handshake_deadlines.iter().filter(|(deadline, _)| *deadline < now);
         [

@@ -9,11 +9,12 @@ mod input;
 use std::collections::VecDeque;
 
 use ostler_types::ErrorCode;
+use ostler_types::time::MonoTime;
 
 use super::FrontendSettings;
 use super::connection::{Connection, Deferred, DeferredKind, InFlight, Pause};
 use super::connections::Connections;
-use crate::{ConnId, ConnToken, Millis};
+use crate::{ConnId, ConnToken};
 
 pub(super) use input::STALLED_MS;
 use input::{InputBudget, InputShare};
@@ -313,7 +314,7 @@ impl FlowControl {
     }
 
     /// Ends a pause. The timeout of the connection's input reservation restarts.
-    pub(super) fn resume(&mut self, connections: &mut Connections, id: ConnId, now: Millis) {
+    pub(super) fn resume(&mut self, connections: &mut Connections, id: ConnId, now: MonoTime) {
         self.unpause(connections, id);
         connections[id].flow.input.restart_timeout(now);
     }
@@ -378,7 +379,7 @@ impl FlowControl {
         connections: &mut Connections,
         settings: &FrontendSettings,
         long_replies: usize,
-        now: Millis,
+        now: MonoTime,
     ) -> Option<Ready> {
         loop {
             if let Some(id) = self.runnable.pop() {

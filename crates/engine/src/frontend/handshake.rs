@@ -1,6 +1,7 @@
 //! The handshake: from the first bytes of a connection to an established session (protocol, "Handshake"; invariant 5).
 
 use ostler_tree::{NextSecret, SecretChange, Session, State};
+use ostler_types::time::MonoTime;
 use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, keeper};
 use sha2::Digest as _;
@@ -11,7 +12,7 @@ use super::connection::{Checking, Connecting, ConnectionEnd, Phase};
 use super::read_only::is_read_only_id;
 use crate::frontend::Effect;
 use crate::replica::Handshake;
-use crate::{ConnId, ConnToken, Millis};
+use crate::{ConnId, ConnToken};
 
 /// Largest ConnectRequest accepted: the record is 45 bytes with a 16-byte password.
 const MAX_CONNECT_REQUEST: usize = 1024;
@@ -32,7 +33,7 @@ impl Frontend {
         id: ConnId,
         rest: &[u8],
         state: &State,
-        now: Millis,
+        now: MonoTime,
     ) -> Option<usize> {
         if rest.len() < WORD_BYTES {
             return None;
@@ -88,7 +89,7 @@ impl Frontend {
         matches!(self.connections[id].phase, Phase::Text)
     }
 
-    pub(super) fn handle_connect(&mut self, id: ConnId, payload: &[u8], state: &State, now: Millis) {
+    pub(super) fn handle_connect(&mut self, id: ConnId, payload: &[u8], state: &State, now: MonoTime) {
         let Ok(request) = ConnectRequest::decode(payload) else {
             return self.close(id, ConnectionEnd::BadHandshake);
         };
@@ -237,7 +238,7 @@ impl Frontend {
         timeout_ms: u32,
         zxid: Zxid,
         state: &State,
-        now: Millis,
+        now: MonoTime,
     ) {
         let id = token.id;
         // The client may have disconnected in the meantime. Its session then waits for a reconnect.

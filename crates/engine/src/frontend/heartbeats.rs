@@ -2,37 +2,38 @@
 //! heartbeat.
 
 use ostler_types::SessionId;
+use ostler_types::time::{Millis, MonoTime};
 
 use super::connection::Connection;
 use super::connections::Connections;
+use crate::ConnId;
 use crate::recorder::Recorder;
-use crate::{ConnId, Millis};
 
 /// Interval between two reports.
-const REPORT_MS: Millis = 100;
+const REPORT_MS: Millis = Millis(100);
 
 /// The heartbeat state of one connection.
 #[derive(Debug)]
 pub(super) struct Activity {
-    last_heard: Millis,
+    last_heard: MonoTime,
     /// Time of the last heartbeat that was passed to the flight recorder.
-    last_recorded: Millis,
+    last_recorded: MonoTime,
     /// Set from a heartbeat until the next report.
     is_unreported: bool,
 }
 
 impl Activity {
-    pub(super) fn new(now: Millis) -> Self {
+    pub(super) fn new(now: MonoTime) -> Self {
         Activity { last_heard: now, last_recorded: now, is_unreported: false }
     }
 
     /// Time of the client's last heartbeat.
-    pub(super) fn last_heard(&self) -> Millis {
+    pub(super) fn last_heard(&self) -> MonoTime {
         self.last_heard
     }
 
     /// Restarts the idle time when the session is established.
-    pub(super) fn restart(&mut self, now: Millis) {
+    pub(super) fn restart(&mut self, now: MonoTime) {
         self.last_heard = now;
     }
 }
@@ -50,37 +51,37 @@ pub(super) struct Heartbeats {
     /// Connections with a heartbeat since the last report.
     active: Vec<ConnId>,
     /// Unreported heartbeats of removed connections.
-    departed: Vec<(SessionId, Millis)>,
-    next_report: Millis,
+    departed: Vec<(SessionId, MonoTime)>,
+    next_report: MonoTime,
     /// The `heard_through` of the last report.
-    reported_through: Millis,
+    reported_through: MonoTime,
 }
 
 impl Heartbeats {
-    pub(super) fn new(now: Millis) -> Self {
+    pub(super) fn new(now: MonoTime) -> Self {
         Heartbeats { active: Vec::new(), departed: Vec::new(), next_report: now, reported_through: now }
     }
 
-    pub(super) fn next_report(&self) -> Millis {
+    pub(super) fn next_report(&self) -> MonoTime {
         self.next_report
     }
 
-    pub(super) fn is_report_due(&self, now: Millis) -> bool {
+    pub(super) fn is_report_due(&self, now: MonoTime) -> bool {
         now >= self.next_report
     }
 
-    pub(super) fn reported_through(&self) -> Millis {
+    pub(super) fn reported_through(&self) -> MonoTime {
         self.reported_through
     }
 
     /// Records a heartbeat. The flight recorder gets only a few in each session timeout, however much the client sends.
-    pub(super) fn record(&mut self, connection: &mut Connection, recorder: &Recorder, now: Millis) {
-        if now.saturating_sub(connection.activity.last_recorded) > Millis::from(connection.timeout_ms) / 4 {
+    pub(super) fn record(&mut self, connection: &mut Connection, recorder: &Recorder, now: MonoTime) {
+        if now.since(connection.activity.last_recorded) > Millis::from(connection.timeout_ms) / 4 {
             // A gap that includes a pause is not the client's: its socket was not read.
             let was_paused = connection.flow.take_was_paused();
             connection.activity.last_recorded = now;
             if connection.has_replicated_session() {
-                let gap = if was_paused { 0 } else { now.saturating_sub(connection.activity.last_heard) };
+                let gap = if was_paused { Millis::ZERO } else { now.since(connection.activity.last_heard) };
                 recorder.heard(connection.session, connection.generation, gap, now);
             }
         }
@@ -104,9 +105,9 @@ impl Heartbeats {
         &mut self,
         connections: &mut Connections,
         paused: &[ConnId],
-        heard_through: Millis,
-        now: Millis,
-    ) -> Vec<(SessionId, Millis)> {
+        heard_through: MonoTime,
+        now: MonoTime,
+    ) -> Vec<(SessionId, MonoTime)> {
         self.next_report = now + REPORT_MS;
         self.reported_through = heard_through;
         let mut touches = std::mem::take(&mut self.departed);
@@ -122,7 +123,7 @@ impl Heartbeats {
         // stopped reading its output.
         for &id in paused {
             let connection = &connections[id];
-            let is_recent = |since| now.saturating_sub(since) < Millis::from(connection.timeout_ms);
+            let is_recent = |since| now.since(since) < Millis::from(connection.timeout_ms);
             if connection.has_replicated_session() && connection.output.blocked_since.is_none_or(is_recent) {
                 touches.push((connection.session, heard_through));
             }

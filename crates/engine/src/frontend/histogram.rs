@@ -1,11 +1,12 @@
 //! Histograms, for example of latencies. Recording a value takes no lock and only a few stores, because it happens for
 //! every request.
 
+use ostler_types::time::{Millis, MonoTime};
+
 use super::stats::Gauge;
-use crate::Millis;
 
 /// Length of a window. Quantiles cover the current and the previous window.
-const WINDOW_MS: Millis = 300_000;
+const WINDOW_MS: Millis = Millis(300_000);
 /// Values below 16 have a bucket each; above that there are eight buckets per doubling. The last bucket also holds all
 /// values from 4,000,000, which is about an hour in milliseconds.
 const BUCKETS: usize = 160;
@@ -34,7 +35,7 @@ impl Default for Histogram {
 
 impl Histogram {
     /// Records a value. Only one thread may call this.
-    pub fn record(&self, number: u64, now: Millis) {
+    pub fn record(&self, number: u64, now: MonoTime) {
         self.count.add(1);
         self.sum.add(number);
         self.max.raise_to(number);
@@ -42,7 +43,7 @@ impl Histogram {
         if min == 0 || number < min - 1 {
             self.min_plus_one.set(number + 1);
         }
-        let window = now / WINDOW_MS;
+        let window = now.get() / WINDOW_MS.get();
         if window != self.window.get() {
             self.begin(window);
         }
@@ -81,14 +82,14 @@ pub struct HistogramSnapshot {
 
 impl HistogramSnapshot {
     /// Merges the histograms.
-    pub fn of<'a>(tallies: impl IntoIterator<Item = &'a Histogram>, now: Millis) -> HistogramSnapshot {
+    pub fn of<'a>(tallies: impl IntoIterator<Item = &'a Histogram>, now: MonoTime) -> HistogramSnapshot {
         let mut all = HistogramSnapshot { count: 0, sum: 0, min: None, max: 0, recent: [0; BUCKETS] };
         for tally in tallies {
             all.count += tally.count.get();
             all.sum += tally.sum.get();
             all.max = all.max.max(tally.max.get());
             all.min = all.min.into_iter().chain(tally.min_plus_one.get().checked_sub(1)).min();
-            let (window, last) = (now / WINDOW_MS, tally.window.get());
+            let (window, last) = (now.get() / WINDOW_MS.get(), tally.window.get());
             let windows = match window.saturating_sub(last) {
                 0 => &tally.recent[..],
                 1 => &tally.recent[(last % 2) as usize..][..1],
@@ -149,10 +150,10 @@ mod tests {
     #[test]
     fn quantiles_are_recent_and_sums_are_cumulative() {
         let tallies = [Histogram::default(), Histogram::default()];
-        let begin = 7 * WINDOW_MS;
+        let begin = MonoTime::ZERO + 7 * WINDOW_MS;
         assert_eq!(HistogramSnapshot::of(&tallies, begin).quantile(0.5), None);
         for number in 1..=100 {
-            tallies[number as usize % 2].record(number, begin + number);
+            tallies[number as usize % 2].record(number, begin + Millis(number));
         }
         let spread = HistogramSnapshot::of(&tallies, begin + WINDOW_MS / 2);
         assert_eq!((spread.count, spread.sum, spread.min, spread.max), (100, 5050, Some(1), 100));
@@ -177,8 +178,8 @@ mod tests {
     fn the_minimum_is_independent_of_order() {
         let tally = Histogram::default();
         for (number, least) in [(5, 5), (6, 5), (3, 3), (0, 0), (1, 0)] {
-            tally.record(number, 0);
-            assert_eq!(HistogramSnapshot::of([&tally], 0).min, Some(least));
+            tally.record(number, MonoTime::ZERO);
+            assert_eq!(HistogramSnapshot::of([&tally], MonoTime::ZERO).min, Some(least));
         }
     }
 
@@ -186,9 +187,9 @@ mod tests {
     fn a_new_window_keeps_only_the_previous_one() {
         let tally = Histogram::default();
         for (window, number, least) in [(1, 1, 1), (2, 2, 1), (3, 3, 2), (6, 6, 6)] {
-            tally.record(number, window * WINDOW_MS);
+            tally.record(number, MonoTime::ZERO + window * WINDOW_MS);
             assert_eq!(
-                HistogramSnapshot::of([&tally], window * WINDOW_MS).quantile(0.0),
+                HistogramSnapshot::of([&tally], MonoTime::ZERO + window * WINDOW_MS).quantile(0.0),
                 Some(least),
                 "{window}"
             );
@@ -198,7 +199,7 @@ mod tests {
     #[test]
     fn a_value_beyond_all_buckets_is_not_underreported() {
         let tally = Histogram::default();
-        tally.record(1 << 40, 0);
-        assert_eq!(HistogramSnapshot::of([&tally], 0).quantile(1.0), Some(1 << 40));
+        tally.record(1 << 40, MonoTime::ZERO);
+        assert_eq!(HistogramSnapshot::of([&tally], MonoTime::ZERO).quantile(1.0), Some(1 << 40));
     }
 }

@@ -1,14 +1,15 @@
 //! Leak check for tests: lists the resources that a frontend holds.
 
+use ostler_types::time::MonoTime;
+
 use super::{Frontend, Phase};
-use crate::Millis;
 
 impl Frontend {
     /// Returns the named counts of everything held besides open connections with their sessions and watches. The list
     /// becomes empty shortly after clients stop sending requests.
     ///
     /// The pattern lists every field, so that a new queue cannot be forgotten.
-    pub fn leak_check(&self, now: Millis) -> Vec<(&'static str, usize)> {
+    pub fn leak_check(&self, now: MonoTime) -> Vec<(&'static str, usize)> {
         let Frontend {
             id: _,
             settings: _,

@@ -4,12 +4,13 @@
 use std::fmt;
 
 use ostler_sasl::{Failure, ServerSession, Step};
+use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
 use ostler_wire::keeper::FEATURE_FLAGS;
 use ostler_wire::{OpCode, ReplyWriter, Request, RequestHeader, frame};
 
 use super::{ConnectionEnd, Effect, Frontend};
-use crate::{ConnId, ConnToken, Millis};
+use crate::{ConnId, ConnToken};
 
 /// The SASL state of a connection.
 #[derive(Debug)]
@@ -54,7 +55,7 @@ impl LoginStep {
 
 impl Frontend {
     /// Handles the next SASL token of a client. A connection can log in once; later tokens fail.
-    pub(super) fn take_login(&mut self, id: ConnId, xid: Xid, token: &[u8], now: Millis) {
+    pub(super) fn take_login(&mut self, id: ConnId, xid: Xid, token: &[u8], now: MonoTime) {
         let Some(sasl) = &self.settings.auth.sasl else {
             // This is ZooKeeper's reply when SASL is not configured. The client gets no user.
             return self.answer_login_token(id, xid, None, None, now);
@@ -79,7 +80,7 @@ impl Frontend {
     }
 
     /// Delivers the result of an [`Effect::Login`].
-    pub fn answer_login(&mut self, answer: LoginAnswer, now: Millis) {
+    pub fn answer_login(&mut self, answer: LoginAnswer, now: MonoTime) {
         let LoginAnswer { connection: token, login, step } = answer;
         if !self.connections.is_open(token) {
             return;
@@ -90,7 +91,7 @@ impl Frontend {
         }
     }
 
-    fn continue_login(&mut self, id: ConnId, xid: Xid, step: Step, now: Millis) {
+    fn continue_login(&mut self, id: ConnId, xid: Xid, step: Step, now: MonoTime) {
         match step {
             Step::Continue(token) => self.answer_login_token(id, xid, None, Some(&token), now),
             Step::Done { token, user } => {
@@ -118,7 +119,7 @@ impl Frontend {
 
     /// Rejects the request at the start of `rest` and closes the connection, unless the client is
     /// [authenticated](Self::is_known) or the request is part of a login. Returns whether the request was rejected.
-    pub(super) fn refuse_unauthenticated(&mut self, id: ConnId, rest: &[u8], now: Millis) -> bool {
+    pub(super) fn refuse_unauthenticated(&mut self, id: ConnId, rest: &[u8], now: MonoTime) -> bool {
         if self.is_authenticated(id) {
             return false;
         }
@@ -141,7 +142,7 @@ impl Frontend {
         true
     }
 
-    fn fail_login(&mut self, id: ConnId, xid: Xid, failure: Failure, now: Millis) {
+    fn fail_login(&mut self, id: ConnId, xid: Xid, failure: Failure, now: MonoTime) {
         self.audit_login(id, &failure);
         self.effects.push(Effect::LoginFailed(self.connections[id].peer, failure));
         let keeps_failed = self.settings.auth.sasl.as_ref().is_some_and(|sasl| sasl.allows_failed_clients);
@@ -153,7 +154,7 @@ impl Frontend {
         }
     }
 
-    fn refuse_login(&mut self, id: ConnId, xid: Xid, now: Millis) {
+    fn refuse_login(&mut self, id: ConnId, xid: Xid, now: MonoTime) {
         let is_required = self.requires_sasl();
         let error = if is_required { ErrorCode::SessionClosedRequireSaslAuth } else { ErrorCode::AuthFailed };
         self.stats.auth_failed.add(1);
@@ -172,7 +173,7 @@ impl Frontend {
         xid: Xid,
         error: Option<ErrorCode>,
         token: Option<&[u8]>,
-        now: Millis,
+        now: MonoTime,
     ) {
         let output = self.connections[id].output.bytes();
         ReplyWriter::begin(output, xid, Zxid(0), error).token(token);

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use ostler_tree::{Pin, State};
 use ostler_types::threshold::scaled;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
 use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, Reads, ReplyForm, reply_head};
 use ostler_wire::{OpCode, ReplyWriter, Request};
@@ -25,7 +26,7 @@ use ostler_wire::{OpCode, ReplyWriter, Request};
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind};
 use super::request::RequestContext;
-use crate::{ConnId, ConnToken, Millis};
+use crate::{ConnId, ConnToken};
 
 use encoder::{Encoder, Part};
 pub(super) use long_request::LongRequest;
@@ -250,7 +251,7 @@ impl Frontend {
 
     /// Closes connections that have read nothing of a long reply for a session timeout. A client that only sends pings
     /// would otherwise keep its pin and its reservation forever.
-    pub(super) fn close_stalled_readers(&mut self, now: Millis) {
+    pub(super) fn close_stalled_readers(&mut self, now: MonoTime) {
         if !self.heartbeats.is_report_due(now) {
             return;
         }
@@ -264,9 +265,7 @@ impl Frontend {
         let is_stalled = |token: &ConnToken| {
             self.connections.is_open(*token) && {
                 let Connection { output, timeout_ms, .. } = &self.connections[token.id];
-                output
-                    .blocked_since
-                    .is_some_and(|since| now.saturating_sub(since) > Millis::from(*timeout_ms))
+                output.blocked_since.is_some_and(|since| now.since(since) > Millis::from(*timeout_ms))
             }
         };
         let stalled: Vec<_> = self
@@ -280,7 +279,7 @@ impl Frontend {
     }
 
     /// Starts the oldest queued reply if possible, and builds one part of one reply.
-    pub(super) fn advance_long_replies(&mut self, now: Millis) {
+    pub(super) fn advance_long_replies(&mut self, now: MonoTime) {
         let state = self.state.clone();
         let state = state.read();
         // Events for changes that a reply shows must be in the output before it.
@@ -329,7 +328,7 @@ impl Frontend {
         });
     }
 
-    fn advance_reply(&mut self, mut active: ActiveReply, state: &State, now: Millis) {
+    fn advance_reply(&mut self, mut active: ActiveReply, state: &State, now: MonoTime) {
         let id = active.request.connection.id;
         if !self.lease_holds(id, now) {
             return self.close(id, ConnectionEnd::LeaseOver);

@@ -13,13 +13,14 @@
 
 use ostler_tree::State;
 use ostler_types::Xid;
+use ostler_types::time::MonoTime;
 use ostler_wire::OpCode;
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind, Pause};
 use super::flow_control::OUTPUT_HIGH_WATER;
 use super::request::{RequestContext, is_read};
-use crate::{ConnId, Millis};
+use crate::ConnId;
 
 impl Connection {
     /// Whether a request that has just arrived must be deferred (rules 1 to 3).
@@ -65,7 +66,7 @@ pub(super) fn can_share_barrier(kind: &DeferredKind) -> bool {
 
 impl Frontend {
     /// Queues a request that has just arrived.
-    pub(super) fn defer(&mut self, id: ConnId, xid: Xid, kind: DeferredKind, now: Millis) {
+    pub(super) fn defer(&mut self, id: ConnId, xid: Xid, kind: DeferredKind, now: MonoTime) {
         self.flow.push_deferred(&mut self.connections[id], Deferred { xid, received: now, kind });
     }
 
@@ -116,7 +117,7 @@ impl Frontend {
     }
 
     /// Serves a connection's deferred requests, up to the first that has to wait.
-    pub(super) fn run_deferred(&mut self, id: ConnId, state: &State, now: Millis) {
+    pub(super) fn run_deferred(&mut self, id: ConnId, state: &State, now: MonoTime) {
         if !self.lease_holds(id, now) {
             return self.close(id, ConnectionEnd::LeaseOver);
         }

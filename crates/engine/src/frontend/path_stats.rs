@@ -7,16 +7,17 @@
 use compact_str::CompactString;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Xid, ZnodePath};
 use ostler_wire::multi::ReadOp;
 use ostler_wire::{Limits, OpCode, Request};
 use serde::{Deserialize, Serialize};
 
 use super::request::is_write;
-use crate::{ConnId, Millis};
+use crate::ConnId;
 
 /// Length of a window. Statistics cover the current and the previous window.
-const WINDOW_MS: Millis = 10_000;
+const WINDOW_MS: Millis = Millis(10_000);
 /// Target number of samples per window.
 const SAMPLES_PER_WINDOW: u64 = 1_000;
 /// Maximum number of sampled requests that await a reply. Further samples are counted without their latency.
@@ -44,7 +45,7 @@ pub struct PathStats {
     /// Mean latency from arrival to reply, in milliseconds.
     pub latency_avg_ms: f64,
     /// Maximum latency in the sample, in milliseconds.
-    pub latency_max_ms: Millis,
+    pub latency_max_ms: u64,
 }
 
 #[derive(Debug, Default)]
@@ -56,7 +57,7 @@ pub(super) struct PathSampler {
     skipped: u32,
     pending: Vec<PendingSample>,
     /// Start of the current window.
-    since: Millis,
+    since: MonoTime,
     current: PathTable,
     previous: PathTable,
 }
@@ -77,14 +78,14 @@ struct PathCounters {
 struct PendingSample {
     connection: ConnId,
     xid: Xid,
-    received: Millis,
+    received: MonoTime,
     paths: Vec<CompactString>,
 }
 
 impl PathSampler {
     /// Counts a request, and samples it if it is selected.
     #[inline]
-    pub(super) fn arrived(&mut self, connection: ConnId, xid: Xid, op: OpCode, body: &[u8], now: Millis) {
+    pub(super) fn arrived(&mut self, connection: ConnId, xid: Xid, op: OpCode, body: &[u8], now: MonoTime) {
         if op == OpCode::Ping {
             return;
         }
@@ -94,7 +95,7 @@ impl PathSampler {
         }
     }
 
-    fn sample(&mut self, connection: ConnId, xid: Xid, op: OpCode, body: &[u8], now: Millis) {
+    fn sample(&mut self, connection: ConnId, xid: Xid, op: OpCode, body: &[u8], now: MonoTime) {
         self.rotate_window(now);
         let paths = paths(op, body);
         if paths.is_empty() {
@@ -118,18 +119,18 @@ impl PathSampler {
 
     /// Records the latency of a request if it was sampled.
     #[inline]
-    pub(super) fn answered(&mut self, connection: ConnId, xid: Xid, now: Millis) {
+    pub(super) fn answered(&mut self, connection: ConnId, xid: Xid, now: MonoTime) {
         if !self.pending.is_empty() {
             self.finish(connection, xid, now);
         }
     }
 
-    fn finish(&mut self, connection: ConnId, xid: Xid, now: Millis) {
+    fn finish(&mut self, connection: ConnId, xid: Xid, now: MonoTime) {
         let is_match = |pending: &PendingSample| (pending.connection, pending.xid) == (connection, xid);
         let Some(at) = self.pending.iter().position(is_match) else { return };
         // Preserve the order, because a client may reuse an xid while an earlier request with it is outstanding.
         let PendingSample { received, paths, .. } = self.pending.remove(at);
-        let latency = now.saturating_sub(received);
+        let latency = now.since(received);
         for path in &paths {
             if let Some(counters) = of_path(&mut self.current, path) {
                 counters.answered += 1;
@@ -145,8 +146,8 @@ impl PathSampler {
     }
 
     /// Starts a new window if the current one has ended.
-    fn rotate_window(&mut self, now: Millis) {
-        let age = now.saturating_sub(self.since);
+    fn rotate_window(&mut self, now: MonoTime) {
+        let age = now.since(self.since);
         if age < WINDOW_MS {
             return;
         }
@@ -161,10 +162,10 @@ impl PathSampler {
     }
 
     /// Returns the statistics of the last 10 to 20 seconds, unordered.
-    pub(super) fn facts(&mut self, now: Millis) -> Vec<PathStats> {
+    pub(super) fn facts(&mut self, now: MonoTime) -> Vec<PathStats> {
         self.rotate_window(now);
-        let before_ms = if self.previous.is_empty() { 0 } else { WINDOW_MS };
-        let seconds = (now.saturating_sub(self.since) + before_ms).max(1_000) as f64 / 1_000.0;
+        let before_ms = if self.previous.is_empty() { Millis::ZERO } else { WINDOW_MS };
+        let seconds = (now.since(self.since) + before_ms).max(Millis(1_000)).get() as f64 / 1_000.0;
         let mut all = self.previous.clone();
         for (path, counters) in &self.current {
             let sum = all.entry(path.clone()).or_default();
@@ -178,8 +179,8 @@ impl PathSampler {
             path: path.into(),
             reads_per_s: counters.reads / seconds,
             writes_per_s: counters.writes / seconds,
-            latency_avg_ms: counters.latency_total_ms as f64 / counters.answered.max(1) as f64,
-            latency_max_ms: counters.latency_max_ms,
+            latency_avg_ms: counters.latency_total_ms.get() as f64 / counters.answered.max(1) as f64,
+            latency_max_ms: counters.latency_max_ms.get(),
         };
         all.into_iter().map(facts).collect()
     }
@@ -236,7 +237,7 @@ mod tests {
         body(&Request::Exists { path: path.into(), watch: false })
     }
 
-    fn of(sampler: &mut PathSampler, path: &str, now: Millis) -> Option<PathStats> {
+    fn of(sampler: &mut PathSampler, path: &str, now: MonoTime) -> Option<PathStats> {
         sampler.facts(now).into_iter().find(|facts| facts.path == path)
     }
 
@@ -244,52 +245,60 @@ mod tests {
     fn a_quiet_server_counts_everything() {
         let (mut sampler, body) = (PathSampler::default(), read("/a"));
         for number in 0..20 {
-            sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, 0);
+            sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, MonoTime::ZERO);
         }
         // This reply belongs to another connection.
-        sampler.answered(ConnId(2), Xid(3), 500);
-        sampler.answered(ConnId(1), Xid(3), 30);
-        sampler.answered(ConnId(1), Xid(4), 10);
-        sampler.arrived(ConnId(1), Xid::PING, OpCode::Ping, &[], 0);
-        let facts = of(&mut sampler, "/a", 2_000).unwrap();
+        sampler.answered(ConnId(2), Xid(3), MonoTime(500));
+        sampler.answered(ConnId(1), Xid(3), MonoTime(30));
+        sampler.answered(ConnId(1), Xid(4), MonoTime(10));
+        sampler.arrived(ConnId(1), Xid::PING, OpCode::Ping, &[], MonoTime::ZERO);
+        let facts = of(&mut sampler, "/a", MonoTime(2_000)).unwrap();
         assert_eq!((facts.reads_per_s, facts.writes_per_s), (10.0, 0.0));
         assert_eq!((facts.latency_avg_ms, facts.latency_max_ms), (20.0, 30));
         // The previous window counts; older windows do not.
-        assert_eq!(of(&mut sampler, "/a", WINDOW_MS).unwrap().reads_per_s, 2.0);
-        assert_eq!(of(&mut sampler, "/a", 2 * WINDOW_MS), None);
+        assert_eq!(of(&mut sampler, "/a", MonoTime::ZERO + WINDOW_MS).unwrap().reads_per_s, 2.0);
+        assert_eq!(of(&mut sampler, "/a", MonoTime::ZERO + 2 * WINDOW_MS), None);
     }
 
     #[test]
     fn a_window_counts_although_the_next_one_begins_late() {
         let mut sampler = PathSampler::default();
         let delete = body(&Request::Delete { path: "/a".into(), version: -1 });
-        (0..20).for_each(|number| sampler.arrived(ConnId(1), Xid(number), OpCode::Delete, &delete, 0));
-        assert_eq!(of(&mut sampler, "/a", 2 * WINDOW_MS - 1).unwrap().writes_per_s, 2.0);
+        (0..20).for_each(|number| {
+            sampler.arrived(ConnId(1), Xid(number), OpCode::Delete, &delete, MonoTime::ZERO)
+        });
+        assert_eq!(
+            of(&mut sampler, "/a", MonoTime::ZERO + 2 * WINDOW_MS - Millis(1)).unwrap().writes_per_s,
+            2.0
+        );
     }
 
     #[test]
     fn a_server_that_gets_busy_follows_fewer_requests_at_once() {
         let (mut sampler, body) = (PathSampler::default(), read("/a"));
-        (0..3_000).for_each(|number| sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, 0));
-        let rate = of(&mut sampler, "/a", 1_000).unwrap().reads_per_s;
+        (0..3_000).for_each(|number| {
+            sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, MonoTime::ZERO)
+        });
+        let rate = of(&mut sampler, "/a", MonoTime(1_000)).unwrap().reads_per_s;
         assert!(sampler.taken < 2_100 && (2_900.0..3_100.0).contains(&rate), "{} for {rate}", sampler.taken);
     }
 
     #[test]
     fn samples_expire_after_a_long_idle_period() {
         let mut sampler = PathSampler::default();
-        sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &read("/a"), 0);
-        assert_eq!(sampler.facts(2 * WINDOW_MS), []);
+        sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &read("/a"), MonoTime::ZERO);
+        assert_eq!(sampler.facts(MonoTime::ZERO + 2 * WINDOW_MS), []);
     }
 
     #[test]
     fn the_requests_of_a_window_decide_how_many_are_followed_in_the_next_and_pings_do_not() {
         for (op, pending) in [(OpCode::Ping, 100..=100), (OpCode::WhoAmI, 20..=30)] {
             let (mut sampler, body) = (PathSampler::default(), read("/a"));
-            (0..4_000).for_each(|number| sampler.arrived(ConnId(1), Xid(number), op, &[], 0));
+            (0..4_000).for_each(|number| sampler.arrived(ConnId(1), Xid(number), op, &[], MonoTime::ZERO));
             assert!(sampler.pending.is_empty(), "they have no path");
-            (0..100)
-                .for_each(|number| sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, WINDOW_MS));
+            (0..100).for_each(|number| {
+                sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, MonoTime::ZERO + WINDOW_MS)
+            });
             assert!(pending.contains(&sampler.taken), "{} after {op:?}", sampler.taken);
         }
     }
@@ -308,9 +317,9 @@ mod tests {
         let check = |path: &'static str| WriteOp::Check { path: path.into(), version: -1 };
         let body = body(&Request::Multi(vec![check("/a"), check("/b"), check("/a")]));
         let mut sampler = PathSampler::default();
-        sampler.arrived(ConnId(1), Xid(1), OpCode::Multi, &body, 0);
+        sampler.arrived(ConnId(1), Xid(1), OpCode::Multi, &body, MonoTime::ZERO);
         for path in ["/a", "/b"] {
-            assert_eq!(of(&mut sampler, path, 1_000).unwrap().writes_per_s, 1.0);
+            assert_eq!(of(&mut sampler, path, MonoTime(1_000)).unwrap().writes_per_s, 1.0);
         }
     }
 
@@ -323,12 +332,12 @@ mod tests {
             for number in 0..100_000_u64 {
                 let (body, now) =
                     (if number % 4 == 0 { &rare } else { &busy }, second * 1_000 + number / 100);
-                sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, body, now);
-                sampler.answered(ConnId(1), Xid(1), now);
+                sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, body, MonoTime(now));
+                sampler.answered(ConnId(1), Xid(1), MonoTime(now));
             }
         }
         assert!(sampler.taken < 2 * SAMPLES_PER_WINDOW, "{}", sampler.taken);
-        let rate = |sampler: &mut PathSampler, path| of(sampler, path, 40_000).unwrap().reads_per_s;
+        let rate = |sampler: &mut PathSampler, path| of(sampler, path, MonoTime(40_000)).unwrap().reads_per_s;
         let (busy, rare) = (rate(&mut sampler, "/busy"), rate(&mut sampler, "/rare"));
         assert!(
             (70_000.0..80_000.0).contains(&busy) && (22_000.0..28_000.0).contains(&rare),
@@ -340,23 +349,23 @@ mod tests {
     fn the_maximum_latency_is_recorded_despite_other_requests() {
         let (slow, fast) = (read("/slow"), read("/fast"));
         let mut sampler = PathSampler::default();
-        sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &slow, 0);
+        sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &slow, MonoTime::ZERO);
         for now in 0..1_000 {
-            sampler.arrived(ConnId(2), Xid(1), OpCode::Exists, &fast, now);
-            sampler.answered(ConnId(2), Xid(1), now);
+            sampler.arrived(ConnId(2), Xid(1), OpCode::Exists, &fast, MonoTime(now));
+            sampler.answered(ConnId(2), Xid(1), MonoTime(now));
         }
-        sampler.answered(ConnId(1), Xid(1), 1_000);
-        assert_eq!(of(&mut sampler, "/slow", 1_000).unwrap().latency_max_ms, 1_000);
-        assert_eq!(of(&mut sampler, "/fast", 1_000).unwrap().latency_max_ms, 0);
+        sampler.answered(ConnId(1), Xid(1), MonoTime(1_000));
+        assert_eq!(of(&mut sampler, "/slow", MonoTime(1_000)).unwrap().latency_max_ms, 1_000);
+        assert_eq!(of(&mut sampler, "/fast", MonoTime(1_000)).unwrap().latency_max_ms, 0);
     }
 
     #[test]
     fn invalid_paths_are_not_counted() {
         let mut sampler = PathSampler::default();
         for path in ["/a\n\u{1b}[2J", "a", &format!("/{}", "a".repeat(MAX_PATH_BYTES))] {
-            sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &read(path), 0);
+            sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &read(path), MonoTime::ZERO);
         }
-        assert_eq!(sampler.facts(0), []);
+        assert_eq!(sampler.facts(MonoTime::ZERO), []);
     }
 
     #[test]
@@ -364,7 +373,7 @@ mod tests {
         let mut sampler = PathSampler::default();
         for number in 0..3_000 {
             let body = read(&format!("/{number}"));
-            sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, 0);
+            sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, MonoTime::ZERO);
         }
         assert_eq!((sampler.current.len(), sampler.pending.len()), (MAX_PATHS, MAX_PENDING_SAMPLES));
         sampler.connection_closed(ConnId(1));

@@ -1,6 +1,7 @@
 //! Turns the replica's publications into replies and watch events, preserving their order (invariants 7 and 7a).
 
 use ostler_tree::{Change, EndCause, OpResult, State, Verdict};
+use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Perms, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
@@ -11,12 +12,12 @@ use super::{Frontend, OUTPUT_LIMIT};
 use crate::command::CommandBuffer;
 use crate::inbox::Published;
 use crate::reply::{encode_result, to_restore_result};
-use crate::{ConnId, ConnToken, Millis};
+use crate::{ConnId, ConnToken};
 
 impl Frontend {
     /// Handles everything in the inbox. `state` proves that the read lock is held. Afterwards every event up to the
     /// state's zxid is in its connection's output.
-    pub(super) fn drain_inbox(&mut self, state: &State, now: Millis) {
+    pub(super) fn drain_inbox(&mut self, state: &State, now: MonoTime) {
         for publication in self.inbox.take() {
             for item in publication.items {
                 self.handle_published(item, publication.zxid, state, now);
@@ -24,7 +25,7 @@ impl Frontend {
         }
     }
 
-    fn handle_published(&mut self, item: Published, zxid: Zxid, state: &State, now: Millis) {
+    fn handle_published(&mut self, item: Published, zxid: Zxid, state: &State, now: MonoTime) {
         match item {
             Published::Changed(change) => self.notify(&change, state, now),
             Published::ChangedMany(changes) => {
@@ -100,7 +101,7 @@ impl Frontend {
     }
 
     /// Sends an event to every connection that watches and may read the znode.
-    fn notify(&mut self, change: &Change, state: &State, now: Millis) {
+    fn notify(&mut self, change: &Change, state: &State, now: MonoTime) {
         let mut notified = std::mem::take(&mut self.notified);
         self.watches.trigger(change.event, &change.path, &mut notified);
         if !notified.is_empty() {
@@ -139,7 +140,7 @@ impl Frontend {
                 && own > limit / self.connections.len()
     }
 
-    fn answer_write(&mut self, write: WriteId, verdict: Verdict, now: Millis) {
+    fn answer_write(&mut self, write: WriteId, verdict: Verdict, now: MonoTime) {
         let WriteId { session, generation, sequence } = write;
         let Some(id) = self.connections.of_session(session) else { return };
         let connection = &mut self.connections[id];
@@ -193,7 +194,7 @@ impl Frontend {
         cause: EndCause,
         zxid: Zxid,
         closed_by: Option<WriteId>,
-        now: Millis,
+        now: MonoTime,
     ) {
         let Some(id) = self.connections.unbind_session(session) else { return };
         let connection = &mut self.connections[id];
@@ -225,8 +226,8 @@ impl Frontend {
         op: OpCode,
         xid: Xid,
         zxid: Zxid,
-        received: Millis,
-        now: Millis,
+        received: MonoTime,
+        now: MonoTime,
     ) {
         let connection = &self.connections[id];
         let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
@@ -245,10 +246,10 @@ impl Frontend {
         (op, bytes): (OpCode, usize),
         xid: Xid,
         zxid: Zxid,
-        received: Millis,
-        now: Millis,
+        received: MonoTime,
+        now: MonoTime,
     ) {
-        let latency = now.saturating_sub(received);
+        let latency = now.since(received);
         self.stats.answered(op, latency, now);
         self.path_sampler.answered(id, xid, now);
         let connection = &mut self.connections[id];

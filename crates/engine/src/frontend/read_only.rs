@@ -7,13 +7,14 @@
 //! the clients resume their sessions or open normal ones.
 
 use ostler_tree::{EndCause, State};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, SessionId, Xid};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyWriter};
 
 use super::Frontend;
 use super::connection::{ConnectionEnd, DeferredKind, Phase};
 use super::request::{RequestContext, is_write};
-use crate::{ConnId, ConnToken, Millis};
+use crate::{ConnId, ConnToken};
 
 /// This bit marks the ids of read-only sessions. Other ids have a server's slot, from 1, in the top byte.
 const RESERVED_BIT: i64 = 1 << 55;
@@ -32,7 +33,7 @@ pub(super) fn is_read_only_id(session: SessionId) -> bool {
 
 impl Frontend {
     /// Whether clients are given read-only sessions now.
-    fn is_read_only(&self, state: &State, now: Millis) -> bool {
+    fn is_read_only(&self, state: &State, now: MonoTime) -> bool {
         self.settings.read_only_mode
             && state.applied_index().0 > 0
             && self.settings.lease.is_cut_off(self.started_at, now)
@@ -45,7 +46,7 @@ impl Frontend {
         request: &ConnectRequest<'_>,
         timeout_ms: u32,
         state: &State,
-        now: Millis,
+        now: MonoTime,
     ) -> bool {
         let connection = &self.connections[id];
         let is_wanted = request.read_only == Some(true)
@@ -138,7 +139,7 @@ impl Frontend {
     }
 
     /// Closes read-only connections that have been idle for their timeout, and all of them once the quorum is back.
-    pub(super) fn expire_read_only(&mut self, now: Millis) {
+    pub(super) fn expire_read_only(&mut self, now: MonoTime) {
         if self.read_only.connections.is_empty() {
             return;
         }
@@ -149,8 +150,7 @@ impl Frontend {
                 return false;
             }
             let connection = &self.connections[token.id];
-            let is_silent =
-                now.saturating_sub(connection.activity.last_heard()) > Millis::from(connection.timeout_ms);
+            let is_silent = now.since(connection.activity.last_heard()) > Millis::from(connection.timeout_ms);
             if is_over {
                 self.close(token.id, ConnectionEnd::ReadOnlyOver);
             } else if is_silent && connection.flow.paused().is_none() {

@@ -4,6 +4,7 @@
 use std::ops::ControlFlow;
 
 use ostler_tree::{Command, EndCause, EndCondition, Operation, State};
+use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode, Slot, Xid, Zxid};
 use ostler_wire::keeper::KeeperOp;
 use ostler_wire::multi::WriteOp;
@@ -16,10 +17,10 @@ use super::growth::{Cost, WriteRequest};
 use super::read_only::is_read_only_id;
 use super::records::RecordsWrite;
 use super::{Frontend, acl_entries};
+use crate::ConnId;
 use crate::command::NumberedWrite;
 use crate::operation::to_operation;
 use crate::replica::restore_subtree;
-use crate::{ConnId, Millis};
 
 /// The `addauth` scheme that selects the read consistency. It grants no identity.
 const OWN_SCHEME: &str = "ostler";
@@ -34,15 +35,15 @@ pub(super) struct RequestContext<'s> {
     pub(super) id: ConnId,
     pub(super) xid: Xid,
     /// Time at which the request was read. Latency is measured from here.
-    pub(super) received: Millis,
+    pub(super) received: MonoTime,
     /// The replicated state. The read lock is held and the inbox is drained.
     pub(super) state: &'s State,
-    pub(super) now: Millis,
+    pub(super) now: MonoTime,
 }
 
 impl<'s> RequestContext<'s> {
     /// The context of a request that has just arrived.
-    pub(super) fn new(id: ConnId, xid: Xid, state: &'s State, now: Millis) -> Self {
+    pub(super) fn new(id: ConnId, xid: Xid, state: &'s State, now: MonoTime) -> Self {
         RequestContext { id, xid, received: now, state, now }
     }
 }
@@ -143,7 +144,7 @@ fn null_path_error(op: OpCode, error: &DecodeError) -> Option<ErrorCode> {
 
 impl Frontend {
     /// Handles one complete frame.
-    pub(super) fn handle_request(&mut self, id: ConnId, payload: &[u8], state: &State, now: Millis) {
+    pub(super) fn handle_request(&mut self, id: ConnId, payload: &[u8], state: &State, now: MonoTime) {
         self.stats.received.add(1);
         let connection = &mut self.connections[id];
         debug_assert!(connection.end.is_none(), "a closing connection takes no requests");
@@ -195,7 +196,7 @@ impl Frontend {
         id: ConnId,
         rest: &[u8],
         len: usize,
-        now: Millis,
+        now: MonoTime,
     ) -> Option<usize> {
         if len < RequestHeader::BYTES {
             // Possible only if the limit is below the size of a header.
@@ -396,7 +397,7 @@ impl Frontend {
         id: ConnId,
         xid: Xid,
         op: OpCode,
-        received: Millis,
+        received: MonoTime,
         before: usize,
         cost: Cost,
     ) {
@@ -413,7 +414,7 @@ impl Frontend {
     /// The fast path: submits the writes at the front of `bytes` that do not depend on the replicated state, as most do
     /// not. It takes no lock, so these writes do not wait for the thread that applies entries. Returns the number of
     /// bytes consumed; [`feed`](Self::feed) handles the rest.
-    pub(super) fn take_fast_path_writes(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> usize {
+    pub(super) fn take_fast_path_writes(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) -> usize {
         let at = self.submit_fast_path_writes(id, bytes, now);
         if at > 0 {
             self.stats.bytes_received.add(at as u64);
@@ -425,7 +426,7 @@ impl Frontend {
 
     /// The fast path for a write that arrived in several pieces, if `bytes` complete it: decoding a long multi is slow.
     /// Returns whether `bytes` were consumed, even if the write was only buffered.
-    pub(super) fn take_long_write(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> bool {
+    pub(super) fn take_long_write(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) -> bool {
         let Some(connection) = self.connections.get_mut(id) else { return false };
         let Some((length, rest)) = connection.input.split_first_chunk() else { return false };
         let is_write = RequestHeader::decode(rest)
@@ -447,7 +448,7 @@ impl Frontend {
         true
     }
 
-    fn submit_fast_path_writes(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> usize {
+    fn submit_fast_path_writes(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) -> usize {
         let mut at = 0;
         while self.allows_fast_path(id) {
             let frame::Scan::Frame(range) = frame::scan(&bytes[at..], self.settings.max_frame) else { break };
@@ -535,7 +536,7 @@ impl Frontend {
         true
     }
 
-    fn authenticate(&mut self, id: ConnId, xid: Xid, op: OpCode, body: &[u8], now: Millis) {
+    fn authenticate(&mut self, id: ConnId, xid: Xid, op: OpCode, body: &[u8], now: MonoTime) {
         match Request::decode(op, body, self.settings.limits) {
             Ok(Request::Auth { scheme: Some(scheme), auth }) if &*scheme == OWN_SCHEME => {
                 let known = self.take_own_auth(id, auth.unwrap_or_default());

@@ -11,14 +11,15 @@
 
 use ostler_tree::State;
 use ostler_types::threshold::scaled;
+use ostler_types::time::MonoTime;
 use ostler_types::{EventType, Xid, Zxid};
 use ostler_wire::{OpCode, RequestHeader, SetWatches, SetWatchesReader, WatchList, event, frame};
 
 use super::Frontend;
 use super::connection::{ConnectionEnd, Pause};
 use super::request::RequestContext;
+use crate::ConnId;
 use crate::watches::Modes;
-use crate::{ConnId, Millis};
 
 /// zxid of events found while serving setWatches: no single transaction caused them.
 pub(super) const CATCH_UP_ZXID: Zxid = Zxid(-1);
@@ -32,7 +33,7 @@ const NO_WATCHES: [u8; 28] = [0; 28];
 pub(super) struct ArrivingWatches {
     xid: Xid,
     op: OpCode,
-    received: Millis,
+    received: MonoTime,
     reader: SetWatchesReader,
 }
 
@@ -56,7 +57,7 @@ impl Frontend {
         header: RequestHeader,
         body_len: usize,
         state: &State,
-        now: Millis,
+        now: MonoTime,
     ) -> Option<usize> {
         if self.connections[id].flow.outstanding() > 0 {
             self.pause(id, Pause::LongRequest);
@@ -83,7 +84,7 @@ impl Frontend {
         id: ConnId,
         rest: &[u8],
         state: &State,
-        now: Millis,
+        now: MonoTime,
     ) -> Option<usize> {
         if !state.is_settled() {
             self.barriers.block(self.connections[id].token);

@@ -3,13 +3,14 @@
 
 use std::fmt;
 
+use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, LogIndex, Stat};
 use ostler_wire::{OpCode, ReplyWriter};
 
 use super::connection::DeferredKind;
 use super::request::RequestContext;
 use super::{Effect, Frontend};
-use crate::{ConnToken, Millis};
+use crate::ConnToken;
 
 /// Identifies a snapshot file of a server. Two snapshots at the same index are different files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +74,7 @@ impl Frontend {
         &mut self,
         connection: ConnToken,
         answer: Result<Vec<u8>, ErrorCode>,
-        now: Millis,
+        now: MonoTime,
     ) {
         // The client may have disconnected in the meantime.
         let Some(connection) = self.connections.by_token_mut(connection) else { return };

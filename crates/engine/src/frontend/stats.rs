@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{EventType, SessionId, Xid, Zxid};
 use ostler_wire::OpCode;
 
 use super::connection::ConnectionEnd;
 use super::histogram::Histogram;
 use super::request::is_write;
-use crate::Millis;
 use crate::recorder::{ENDS, SERVER_ENDED, end_index};
 use crate::watches::Modes;
 
@@ -129,24 +129,24 @@ impl FrontendStats {
         self.closed[end_index(end)].add(1);
     }
 
-    pub(super) fn answered(&self, op: OpCode, latency: Millis, now: Millis) {
+    pub(super) fn answered(&self, op: OpCode, latency: Millis, now: MonoTime) {
         self.sent.add(1);
         let is_logged = is_write(op) || matches!(op, OpCode::CreateSession | OpCode::CloseSession);
-        if is_logged { &self.write_ms } else { &self.read_ms }.record(latency, now);
+        if is_logged { &self.write_ms } else { &self.read_ms }.record(latency.get(), now);
     }
 
     /// Records the size of a reply or event. `bytes` includes the length prefix.
-    pub(super) fn record_frame(&self, bytes: usize, now: Millis) {
+    pub(super) fn record_frame(&self, bytes: usize, now: MonoTime) {
         let bytes = bytes.saturating_sub(4) as u64;
         self.last_frame.0.set(bytes);
-        self.last_frame.1.set(now);
+        self.last_frame.1.set(now.get());
         self.max_frame.raise_to(bytes);
         if bytes < self.min_frame.get() || self.min_frame.get() == 0 {
             self.min_frame.set(bytes);
         }
     }
 
-    pub(super) fn record_notified(&self, event: EventType, connections: usize, now: Millis) {
+    pub(super) fn record_notified(&self, event: EventType, connections: usize, now: MonoTime) {
         self.notified[event as usize - 1].record(connections as u64, now);
     }
 }
@@ -154,13 +154,13 @@ impl FrontendStats {
 /// The counters of one connection. 32-bit latencies keep an idle connection small.
 #[derive(Debug)]
 pub(super) struct ConnectionStats {
-    pub(super) established: Millis,
+    pub(super) established: MonoTime,
     pub(super) received: u64,
     pub(super) sent: u64,
     pub(super) last_op: Option<OpCode>,
     pub(super) last_xid: Option<Xid>,
     pub(super) last_zxid: Zxid,
-    pub(super) last_response: Millis,
+    pub(super) last_response: MonoTime,
     last_latency_ms: u32,
     min_latency_ms: Option<u32>,
     max_latency_ms: u32,
@@ -169,7 +169,7 @@ pub(super) struct ConnectionStats {
 }
 
 impl ConnectionStats {
-    pub(super) fn new(now: Millis) -> Self {
+    pub(super) fn new(now: MonoTime) -> Self {
         ConnectionStats {
             established: now,
             received: 0,
@@ -177,7 +177,7 @@ impl ConnectionStats {
             last_op: None,
             last_xid: None,
             last_zxid: Zxid(-1),
-            last_response: 0,
+            last_response: MonoTime::ZERO,
             last_latency_ms: 0,
             min_latency_ms: None,
             max_latency_ms: 0,
@@ -190,8 +190,8 @@ impl ConnectionStats {
         *self = ConnectionStats { last_op: None, ..ConnectionStats::new(self.established) };
     }
 
-    pub(super) fn answered(&mut self, op: OpCode, xid: Xid, zxid: Zxid, latency: Millis, now: Millis) {
-        let latency_ms = u32::try_from(latency).unwrap_or(u32::MAX);
+    pub(super) fn answered(&mut self, op: OpCode, xid: Xid, zxid: Zxid, latency: Millis, now: MonoTime) {
+        let latency_ms = u32::try_from(latency.get()).unwrap_or(u32::MAX);
         self.sent += 1;
         self.answered += 1;
         self.last_op = Some(op);
@@ -205,7 +205,7 @@ impl ConnectionStats {
         self.last_latency_ms = latency_ms;
         self.min_latency_ms = Some(self.min_latency_ms.map_or(latency_ms, |min| min.min(latency_ms)));
         self.max_latency_ms = self.max_latency_ms.max(latency_ms);
-        self.total_latency_ms += latency;
+        self.total_latency_ms += latency.get();
     }
 }
 
@@ -251,7 +251,7 @@ pub struct ConnectionInfo {
     /// Number of requests in the latency statistics.
     pub answered: u64,
     /// Time of the client's last heartbeat.
-    pub last_heard: Millis,
+    pub last_heard: MonoTime,
     /// Largest latency.
     pub max_latency_ms: u32,
     /// Whether the server currently reads from the connection.
@@ -261,7 +261,7 @@ pub struct ConnectionInfo {
 }
 
 impl super::Connection {
-    pub(super) fn facts(&self, now: Millis) -> ConnectionInfo {
+    pub(super) fn facts(&self, now: MonoTime) -> ConnectionInfo {
         let stats = &self.stats;
         ConnectionInfo {
             peer: self.peer,
@@ -270,11 +270,11 @@ impl super::Connection {
             outstanding: self.flow.outstanding(),
             received: stats.received,
             sent: stats.sent,
-            age_ms: now.saturating_sub(stats.established),
+            age_ms: now.since(stats.established),
             last_op: stats.last_op,
             last_xid: stats.last_xid,
             last_zxid: stats.last_zxid,
-            last_response_ago_ms: (stats.answered > 0).then(|| now.saturating_sub(stats.last_response)),
+            last_response_ago_ms: (stats.answered > 0).then(|| now.since(stats.last_response)),
             last_latency_ms: stats.last_latency_ms,
             min_latency_ms: stats.min_latency_ms.unwrap_or(0),
             total_latency_ms: stats.total_latency_ms,

@@ -13,16 +13,17 @@ use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettin
 use crate::audit::{Audit, AuditEntry, AuditResult};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::replica::Handshake;
-use crate::{AuthSettings, ConnId, FrontendId, Lease, Millis, SharedState};
+use crate::{AuthSettings, ConnId, FrontendId, Lease, SharedState};
 use ostler_tree::{Command, EndCause, State};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, LogIndex, Sequence, SessionId, Slot, Term, WriteId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, Limits, ReplyHeader, Request, frame};
 use std::sync::Arc;
 
-pub(super) const START: Millis = 1_000_000;
+pub(super) const START: MonoTime = MonoTime(1_000_000);
 const TIMEOUT_MS: u32 = 6_000;
 /// A third of the timeout.
-const LEASE_MS: Millis = 2_000;
+const LEASE_MS: Millis = Millis(2_000);
 const S: SessionId = SessionId(0x0300_0001_0000_0001);
 
 struct Open;
@@ -32,7 +33,7 @@ impl Admission for Open {
         true
     }
 
-    fn connect_allowed(&self, _renew: bool, _now: Millis) -> bool {
+    fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
         true
     }
 }
@@ -72,7 +73,7 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
         None,
     );
     let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
-    let lease = Arc::new(Lease::new(800));
+    let lease = Arc::new(Lease::new(Millis(800)));
     lease.renew(START);
     let settings = FrontendSettings {
         server: 3.into(),
@@ -82,7 +83,7 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
         outstanding_limit: 1000,
         held_limit: 32 << 20,
         unsent_limit: 1 << 20,
-        sessionless_timeout_ms: 10_000,
+        sessionless_timeout_ms: Millis(10_000),
         auth: AuthSettings::default(),
         admission: Arc::new(Open),
         lease,
@@ -99,7 +100,7 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
     (frontend, inbox)
 }
 
-fn publish(frontend: &mut Frontend, inbox: &Inbox, zxid: i64, item: Published, now: Millis) {
+fn publish(frontend: &mut Frontend, inbox: &Inbox, zxid: i64, item: Published, now: MonoTime) {
     inbox.push(Publication { zxid: Zxid(zxid), items: vec![item] });
     frontend.process_inbox(now);
 }
@@ -130,7 +131,7 @@ fn ask_session(frontend: &mut Frontend, session: SessionId, last_zxid_seen: Zxid
 }
 
 /// Publishes a session for the one client that has requested it.
-fn grant(frontend: &mut Frontend, inbox: &Inbox, now: Millis) {
+fn grant(frontend: &mut Frontend, inbox: &Inbox, now: MonoTime) {
     let handshakes = frontend.take_requests(now, now).unwrap().handshakes;
     let [Handshake::Create { connection, .. } | Handshake::Attach { connection, .. }] = handshakes[..] else {
         panic!("one handshake")
@@ -197,11 +198,11 @@ fn take_output(frontend: &mut Frontend, id: ConnId) -> usize {
     length
 }
 
-pub(super) fn send(frontend: &mut Frontend, id: ConnId, request: &Request<'_>, now: Millis) {
+pub(super) fn send(frontend: &mut Frontend, id: ConnId, request: &Request<'_>, now: MonoTime) {
     frontend.receive(id, &encoded(request), now);
 }
 
-pub(super) fn end(frontend: &mut Frontend, id: ConnId, now: Millis) -> Option<ConnectionEnd> {
+pub(super) fn end(frontend: &mut Frontend, id: ConnId, now: MonoTime) -> Option<ConnectionEnd> {
     Some(frontend.remove(id, ConnectionEnd::PeerClosed, now)?.end)
 }
 
@@ -209,7 +210,7 @@ pub(super) fn end(frontend: &mut Frontend, id: ConnId, now: Millis) -> Option<Co
 fn nothing_is_read_when_the_lease_is_over() {
     let (mut frontend, _inbox, id) = with_session();
     let read = Request::GetData { path: "/".into(), watch: false };
-    send(&mut frontend, id, &read, START + LEASE_MS - 30);
+    send(&mut frontend, id, &read, START + LEASE_MS - Millis(30));
     assert!(take_output(&mut frontend, id) > 0);
     let now = START + LEASE_MS;
     send(&mut frontend, id, &read, now);
@@ -242,7 +243,7 @@ fn a_read_at_the_port_for_linearizable_reads_waits_for_a_barrier() {
 #[test]
 fn an_idle_connection_is_closed_when_the_lease_expires() {
     let (mut frontend, _inbox, id) = with_session();
-    frontend.tick(START + LEASE_MS - 30);
+    frontend.tick(START + LEASE_MS - Millis(30));
     assert!(!frontend.is_closing(id));
     let now = START + LEASE_MS;
     frontend.tick(now);
@@ -253,8 +254,8 @@ fn an_idle_connection_is_closed_when_the_lease_expires() {
 #[test]
 fn deferred_requests_are_not_served_after_lease_expiry() {
     let (mut frontend, inbox, id) = with_session();
-    send(&mut frontend, id, &Request::Sync { path: Some("/".into()) }, START + 10);
-    let ticket = frontend.take_requests(START + 10, START + 10).unwrap().barrier.unwrap();
+    send(&mut frontend, id, &Request::Sync { path: Some("/".into()) }, START + Millis(10));
+    let ticket = frontend.take_requests(START + Millis(10), START + Millis(10)).unwrap().barrier.unwrap();
     let now = START + LEASE_MS;
     publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), now);
     assert_eq!(take_output(&mut frontend, id), 0);
@@ -325,7 +326,7 @@ fn requests_from_before_a_snapshot_install_are_dropped() {
     let other = ask_session(&mut frontend, SessionId::NONE, Zxid::ZERO);
     publish(&mut frontend, &inbox, 9, Published::SnapshotInstalled, START);
     // A report is due by then in any case.
-    let requests = frontend.take_requests(START, START + 1_000).unwrap();
+    let requests = frontend.take_requests(START, START + Millis(1_000)).unwrap();
     assert_eq!(requests.installs, 1);
     assert!(requests.commands.is_empty() && requests.handshakes.is_empty());
     assert_eq!(end(&mut frontend, id, START), Some(ConnectionEnd::SnapshotInstalled));

@@ -4,9 +4,10 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use ostler_tree::EndCause;
 use ostler_types::Generation;
+use ostler_types::time::Millis;
 
 use super::{clamp, identities::IdentityId};
-use crate::{ConnectionEnd, Millis};
+use crate::ConnectionEnd;
 
 /// Number of connections kept per session: the first and the most recent ones.
 const KEPT: usize = 3;
@@ -85,8 +86,8 @@ impl Connection {
             return false;
         }
         self.gaps = self.gaps.saturating_add(1);
-        if clamp(gap) >= self.longest_gap_ms {
-            self.longest_gap_ms = clamp(gap);
+        if clamp(gap.get()) >= self.longest_gap_ms {
+            self.longest_gap_ms = clamp(gap.get());
             let after_ms = at_ms.saturating_sub(self.opened_ms);
             self.gap_over_cs = clamp(u64::try_from(after_ms).unwrap_or(0) / 10);
         }
@@ -95,7 +96,7 @@ impl Connection {
 
     pub(super) fn close(&mut self, end: ConnectionEnd, silent: Millis, at_ms: i64) {
         self.end = end_index(end) as u8 + 1;
-        self.silent_ms = clamp(silent);
+        self.silent_ms = clamp(silent.get());
         self.closed_ms = at_ms;
     }
 

@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use ostler_tree::{EndCause, Session, State};
+use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot};
 use serde::Serialize;
 
@@ -11,7 +12,6 @@ use super::connection::Connection;
 use super::ended::Ended;
 use super::identities::IdentityTable;
 use super::{Recorder, Records, Stall, clamp};
-use crate::Millis;
 
 /// Version of the documents.
 const VERSION: u32 = 1;
@@ -196,7 +196,7 @@ fn id_of(state: &State, slot: Slot) -> i64 {
 
 impl Recorder {
     /// Returns the full record of a session as JSON, or `None` if the session is unknown.
-    pub fn describe(&self, session: SessionId, state: &State, now: Millis) -> Option<Vec<u8>> {
+    pub fn describe(&self, session: SessionId, state: &State, now: MonoTime) -> Option<Vec<u8>> {
         let records = self.records.lock();
         let row = state.session(session);
         let known = records.ended.get(&session);
@@ -270,7 +270,7 @@ impl Recorder {
     }
 
     /// Returns this server's id and time as JSON.
-    pub(crate) fn describe_server(&self, now: Millis) -> Vec<u8> {
+    pub(crate) fn describe_server(&self, now: MonoTime) -> Vec<u8> {
         let report =
             ServerReport { version: VERSION, server: self.settings.server.get(), now_ms: self.wall_ms(now) };
         serde_json::to_vec(&report).expect("reports always serialize")
@@ -286,7 +286,7 @@ impl Recorder {
     }
 
     /// Returns one page of session summaries as JSON.
-    pub(crate) fn list(&self, part: Part, state: &State, now: Millis) -> Vec<u8> {
+    pub(crate) fn list(&self, part: Part, state: &State, now: MonoTime) -> Vec<u8> {
         let records = self.records.lock();
         let mut past = records.past.oldest_first(&records.ended);
         let past_len = past.len();

@@ -1,20 +1,20 @@
 //! Persists the recorder's contents across restarts (`docs/reference/log-and-snapshot.md`, "The sessions file").
 
 use ostler_tree::EndCause;
+use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot, Zxid};
 
 use super::connection::{Connection, ConnectionHistory, SERVER_ENDED};
 use super::ended::Ended;
 use super::identities::{IdentityId, IdentityTable};
 use super::{Recorder, Records};
-use crate::Millis;
 use crate::command::{CommandError, Fields};
 
 const VERSION: u8 = 1;
 
 impl Recorder {
     /// Serializes all records except the stalls.
-    pub fn save(&self, now: Millis) -> Vec<u8> {
+    pub fn save(&self, now: MonoTime) -> Vec<u8> {
         let records = &mut *self.records.lock();
         // This scans every connection, which is acceptable because saves are infrequent.
         if records.names.is_full() {

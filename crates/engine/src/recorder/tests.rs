@@ -15,11 +15,11 @@ const HOUR_MS: i64 = 3_600_000;
 /// A recorder whose wall clock is `T0` at monotonic time 1,000.
 fn recorder(ended: usize) -> Recorder {
     let recorder = Recorder::new(RecorderSettings { server: 3.into(), ended, ended_ms: HOUR_MS });
-    recorder.observe(1_000, T0);
+    recorder.observe(MonoTime(1_000), T0);
     recorder
 }
 
-fn connect(recorder: &Recorder, session: i64, generation: u64, now: Millis) {
+fn connect(recorder: &Recorder, session: i64, generation: u64, now: MonoTime) {
     let peer = "10.0.0.7:4711".parse().unwrap();
     let auth = [AuthId::new("ip", "10.0.0.7"), AuthId::new("digest", "alice:secret=")];
     recorder.connected(SessionId(session), Generation(generation), peer, 9_000, &auth, now);
@@ -61,33 +61,46 @@ fn with_sessions(count: u64) -> (State, Vec<SessionId>) {
 /// A connection whose address and identity are as long as they can be.
 fn connect_at_length(recorder: &Recorder, session: SessionId) {
     let peer = SocketAddr::from(([0x2001; 8], 65_535));
-    recorder.connected(session, Generation(1), peer, 9_000, &[AuthId::new("x".repeat(300), "")], 1_000);
+    recorder.connected(
+        session,
+        Generation(1),
+        peer,
+        9_000,
+        &[AuthId::new("x".repeat(300), "")],
+        MonoTime(1_000),
+    );
 }
 
 fn described(recorder: &Recorder, session: i64) -> Option<Value> {
-    let bytes = recorder.describe(SessionId(session), &State::new(), 2_000)?;
+    let bytes = recorder.describe(SessionId(session), &State::new(), MonoTime(2_000))?;
     Some(serde_json::from_slice(&bytes).unwrap())
 }
 
 #[test]
 fn the_report_of_an_ended_session() {
     let recorder = recorder(10);
-    connect(&recorder, 1, 1, 1_000);
-    recorder.heard(SessionId(1), Generation(1), 6_000, 8_000);
-    recorder.heard(SessionId(1), Generation(1), 3_000, 8_500);
+    connect(&recorder, 1, 1, MonoTime(1_000));
+    recorder.heard(SessionId(1), Generation(1), Millis(6_000), MonoTime(8_000));
+    recorder.heard(SessionId(1), Generation(1), Millis(3_000), MonoTime(8_500));
     recorder.refused(SessionId(1), Generation(1), 2, 0);
-    recorder.disconnected(SessionId(1), Generation(1), ConnectionEnd::PeerClosed, 10, 9_000);
-    connect(&recorder, 1, 2, 9_500);
+    recorder.disconnected(
+        SessionId(1),
+        Generation(1),
+        ConnectionEnd::PeerClosed,
+        Millis(10),
+        MonoTime(9_000),
+    );
+    connect(&recorder, 1, 2, MonoTime(9_500));
     end(&recorder, 1, T0 + 20_000);
     recorder.disconnected(
         SessionId(1),
         Generation(2),
         ConnectionEnd::SessionEnded(EndCause::Expired),
-        9_100,
-        21_001,
+        Millis(9_100),
+        MonoTime(21_001),
     );
-    recorder.late_reconnect(SessionId(1), 22_000);
-    recorder.late_reconnect(SessionId(1), 23_000);
+    recorder.late_reconnect(SessionId(1), MonoTime(22_000));
+    recorder.late_reconnect(SessionId(1), MonoTime(23_000));
     let mut told = described(&recorder, 1).unwrap();
     let paths = told["end"]["ephemeral_paths"].take();
     assert_eq!(paths[0], "/a");
@@ -135,7 +148,7 @@ fn only_of_an_expired_session_it_matters_how_long_it_was_silent() {
 fn the_first_connection_and_the_newest_are_kept() {
     let recorder = recorder(10);
     for generation in 1..=9 {
-        connect(&recorder, 1, generation, 1_000 + generation);
+        connect(&recorder, 1, generation, MonoTime(1_000 + generation));
     }
     end(&recorder, 1, T0 + 100);
     let told = described(&recorder, 1).unwrap();
@@ -155,11 +168,11 @@ fn ended_sessions_are_forgotten_when_they_are_too_many_or_too_old() {
     let known =
         |recorder: &Recorder| (1..=5).filter(|&s| described(recorder, s).is_some()).collect::<Vec<_>>();
     assert_eq!(known(&recorder), [3, 4, 5]);
-    recorder.observe(HOUR_MS as u64, T0 + HOUR_MS + 4);
+    recorder.observe(MonoTime(HOUR_MS as u64), T0 + HOUR_MS + 4);
     assert_eq!(known(&recorder), [4, 5]);
     // The clock is wrong for a moment.
     for (now, ahead_ms) in [(HOUR_MS + 1_000, 100 * HOUR_MS), (HOUR_MS + 9_000, 0)] {
-        recorder.observe(now as u64, T0 + now + ahead_ms);
+        recorder.observe(MonoTime(now as u64), T0 + now + ahead_ms);
     }
     assert_eq!(known(&recorder), [4, 5]);
 }
@@ -191,17 +204,17 @@ fn only_sessions_that_expired_count_as_such() {
 #[test]
 fn stalls_are_reported_for_the_sessions_that_they_overlap() {
     let recorder = recorder(10);
-    connect(&recorder, 1, 1, 1_000);
+    connect(&recorder, 1, 1, MonoTime(1_000));
     end(&recorder, 1, T0 + 500);
-    recorder.observe(1_400, T0 + 400);
-    recorder.observe(8_000, T0 + 7_000);
-    connect(&recorder, 2, 1, 8_000 + 1);
+    recorder.observe(MonoTime(1_400), T0 + 400);
+    recorder.observe(MonoTime(8_000), T0 + 7_000);
+    connect(&recorder, 2, 1, MonoTime(8_000 + 1));
     end(&recorder, 2, T0 + 9_000);
     let stalls = |session| described(&recorder, session).unwrap()["stalls"].clone();
     assert_eq!(stalls(1), json!([{ "until_ms": T0 + 7_000, "for_ms": 6_600 }]));
     assert_eq!(stalls(2), json!([]));
-    recorder.observe(10_100, T0 + 9_100);
-    recorder.observe(20_000, T0 + 19_000);
+    recorder.observe(MonoTime(10_100), T0 + 9_100);
+    recorder.observe(MonoTime(20_000), T0 + 19_000);
     assert_eq!(
         stalls(2),
         json!([{ "until_ms": T0 + 9_100, "for_ms": 2_100 }]),
@@ -212,11 +225,11 @@ fn stalls_are_reported_for_the_sessions_that_they_overlap() {
 #[test]
 fn the_newest_64_gaps_of_more_than_half_a_second_are_kept_as_stalls() {
     let recorder = recorder(10);
-    connect(&recorder, 1, 1, 1_000);
+    connect(&recorder, 1, 1, MonoTime(1_000));
     let mut passed_ms = 0;
     for gap_ms in (501..=570).chain([500]) {
         passed_ms += gap_ms;
-        recorder.observe(1_000 + passed_ms as Millis, T0 + passed_ms);
+        recorder.observe(MonoTime(1_000 + passed_ms as u64), T0 + passed_ms);
     }
     end(&recorder, 1, T0 + passed_ms);
     let told = described(&recorder, 1).unwrap();
@@ -228,11 +241,11 @@ fn the_newest_64_gaps_of_more_than_half_a_second_are_kept_as_stalls() {
 #[test]
 fn an_open_connection_reports_its_last_activity() {
     let recorder = recorder(10);
-    connect(&recorder, 1, 1, 1_000);
-    recorder.disconnected(SessionId(1), Generation(1), ConnectionEnd::Moved, 0, 2_000);
-    connect(&recorder, 1, 2, 2_000);
+    connect(&recorder, 1, 1, MonoTime(1_000));
+    recorder.disconnected(SessionId(1), Generation(1), ConnectionEnd::Moved, Millis::ZERO, MonoTime(2_000));
+    connect(&recorder, 1, 2, MonoTime(2_000));
     for generation in [1, 2] {
-        recorder.heard(SessionId(1), Generation(generation), 10, 3_000);
+        recorder.heard(SessionId(1), Generation(generation), Millis(10), MonoTime(3_000));
     }
     end(&recorder, 1, T0 + 9_000);
     let told = &described(&recorder, 1).unwrap()["connections"];
@@ -246,11 +259,11 @@ fn an_open_connection_reports_its_last_activity() {
 fn the_end_of_the_last_connection_is_known_also_when_the_session_is_over() {
     let (recorder, session) = (recorder(10), SessionId(1));
     assert_eq!(recorder.last_end(session), None);
-    connect(&recorder, 1, 1, 1_000);
+    connect(&recorder, 1, 1, MonoTime(1_000));
     assert_eq!(recorder.last_end(session), Some(None));
-    recorder.disconnected(session, Generation(1), ConnectionEnd::PeerClosed, 0, 2_000);
+    recorder.disconnected(session, Generation(1), ConnectionEnd::PeerClosed, Millis::ZERO, MonoTime(2_000));
     assert_eq!(recorder.last_end(session), Some(Some("peer_closed")));
-    recorder.client_ahead(session, Generation(2), "10.0.0.7:4712".parse().unwrap(), 9_000, 3_000);
+    recorder.client_ahead(session, Generation(2), "10.0.0.7:4712".parse().unwrap(), 9_000, MonoTime(3_000));
     end(&recorder, 1, T0 + 9_000);
     assert_eq!(recorder.last_end(session), Some(Some("client_ahead")));
 }
@@ -259,7 +272,7 @@ fn the_end_of_the_last_connection_is_known_also_when_the_session_is_over() {
 fn a_replayed_end_does_not_overwrite_the_record() {
     let recorder = recorder(10);
     end(&recorder, 1, T0);
-    recorder.late_reconnect(SessionId(1), 2_000);
+    recorder.late_reconnect(SessionId(1), MonoTime(2_000));
     let before = described(&recorder, 1);
     end(&recorder, 1, T0);
     assert_eq!(described(&recorder, 1), before);
@@ -270,17 +283,17 @@ fn everything_but_a_punctual_heartbeat_is_a_reason_to_save() {
     let (recorder, session, generation) = (recorder(10), SessionId(1), Generation(1));
     let mut before = recorder.changes();
     let mut has_changed = || std::mem::replace(&mut before, recorder.changes()) < recorder.changes();
-    connect(&recorder, 1, 1, 1_000);
+    connect(&recorder, 1, 1, MonoTime(1_000));
     assert!(has_changed());
-    recorder.heard(session, generation, 4_500, 5_500);
+    recorder.heard(session, generation, Millis(4_500), MonoTime(5_500));
     assert!(!has_changed());
-    recorder.heard(session, generation, 4_501, 10_001);
+    recorder.heard(session, generation, Millis(4_501), MonoTime(10_001));
     assert!(has_changed());
-    recorder.disconnected(session, generation, ConnectionEnd::PeerClosed, 0, 11_000);
+    recorder.disconnected(session, generation, ConnectionEnd::PeerClosed, Millis::ZERO, MonoTime(11_000));
     assert!(has_changed());
     end(&recorder, 1, T0 + 20_000);
     assert!(has_changed());
-    recorder.late_reconnect(session, 22_000);
+    recorder.late_reconnect(session, MonoTime(22_000));
     assert!(has_changed());
 }
 
@@ -293,7 +306,7 @@ fn a_list_fits_into_the_buffers_of_stock_clients() {
     }
     let (mut parts, mut listed) = (vec![Part::First], BTreeSet::new());
     while let Some(part) = parts.pop() {
-        let list = recorder.list(part, &state, 1_000);
+        let list = recorder.list(part, &state, MonoTime(1_000));
         assert!(list.len() <= 1_000_000, "{} bytes", list.len());
         let list: Value = serde_json::from_slice(&list).unwrap();
         let sessions = list["sessions"].as_array().unwrap();
@@ -305,7 +318,7 @@ fn a_list_fits_into_the_buffers_of_stock_clients() {
         parts.extend(next.map(|name| Part::parse(name.as_str().unwrap()).unwrap()));
     }
     assert_eq!(listed.len(), 10_000);
-    let forgotten = recorder.list(Part::Ended(SessionId(77)), &state, 1_000);
+    let forgotten = recorder.list(Part::Ended(SessionId(77)), &state, MonoTime(1_000));
     assert_eq!(serde_json::from_slice::<Value>(&forgotten).unwrap()["sessions"], json!([]));
 }
 
@@ -324,7 +337,7 @@ fn a_live_session_takes_at_most_256_bytes() {
 #[test]
 fn an_address_is_not_reported_as_an_identity() {
     let recorder = recorder(10);
-    connect(&recorder, 1, 1, 1_000);
+    connect(&recorder, 1, 1, MonoTime(1_000));
     recorder.identified(SessionId(1), Generation(1), &[AuthId::new("ip", "10.0.0.7")]);
     end(&recorder, 1, T0);
     assert_eq!(described(&recorder, 1).unwrap()["connections"][0].get("identities"), None);
@@ -333,7 +346,7 @@ fn an_address_is_not_reported_as_an_identity() {
 #[test]
 fn a_name_cannot_pass_for_something_else() {
     let recorder = recorder(10);
-    connect(&recorder, 1, 1, 1_000);
+    connect(&recorder, 1, 1, MonoTime(1_000));
     let auth = [AuthId::new("digest", "x super\n\u{1b}[2J\u{9b}2J:secret=")];
     recorder.identified(SessionId(1), Generation(1), &auth);
     end(&recorder, 1, T0);
@@ -349,14 +362,14 @@ fn unused_identities_are_dropped_when_the_table_is_full() {
         let identity = list.histories[&SessionId(session)].0[0].identity;
         list.names.text(identity).unwrap().to_owned()
     };
-    connect(&recorder, 1, 1, 1_000);
-    connect(&recorder, 2, 1, 1_000);
-    connect(&recorder, 3, 1, 1_000);
+    connect(&recorder, 1, 1, MonoTime(1_000));
+    connect(&recorder, 2, 1, MonoTime(1_000));
+    connect(&recorder, 3, 1, MonoTime(1_000));
     for number in 0..2_000 {
         name_of(1, format!("{number}"));
     }
     assert!(name_of(1, "late".to_owned()).contains("too many"));
-    recorder.save(2_000);
+    recorder.save(MonoTime(2_000));
     assert_eq!(name_of(2, "bob".to_owned()), "digest:bob");
     end(&recorder, 3, T0 + 1_500);
     assert_eq!(described(&recorder, 3).unwrap()["connections"][0]["identities"], "digest:alice");
@@ -365,12 +378,12 @@ fn unused_identities_are_dropped_when_the_table_is_full() {
 #[test]
 fn saved_records_are_loaded_by_the_next_run() {
     let old = recorder(10);
-    connect(&old, 1, 1, 1_000);
+    connect(&old, 1, 1, MonoTime(1_000));
     end(&old, 1, T0 + 500);
-    old.late_reconnect(SessionId(1), 2_000);
-    connect(&old, 2, 1, 1_500);
+    old.late_reconnect(SessionId(1), MonoTime(2_000));
+    connect(&old, 2, 1, MonoTime(1_500));
     end(&old, 3, T0 + 600);
-    let saved = old.save(3_000);
+    let saved = old.save(MonoTime(3_000));
 
     let new = recorder(10);
     new.load(&saved).unwrap();

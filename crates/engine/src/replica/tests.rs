@@ -15,7 +15,7 @@ use crate::command::{EncodedAuth, NumberedWrite};
 use ostler_types::{Perms, Sequence, Slot, Xid};
 use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request};
 
-const NOW: Millis = 1_000;
+const NOW: MonoTime = MonoTime(1_000);
 
 #[derive(Debug, Default)]
 struct AuditLog(parking_lot::Mutex<Vec<AuditEntry>>);
@@ -135,7 +135,7 @@ impl World {
     }
 
     fn ask_session(&mut self) {
-        self.ask_session_late(4_000, 0);
+        self.ask_session_late(4_000, Millis::ZERO);
     }
 
     /// Delivers the request to the replica with the given delay after it was read.

@@ -1,5 +1,6 @@
 //! The entries of the audit log.
 
+use ostler_types::time::Millis;
 use ostler_types::{ErrorCode, Perms};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, OpCode, Request};
@@ -121,6 +122,6 @@ fn a_reconfig_is_audited_when_it_is_complete() {
     world.settle();
     assert_eq!(world.audited.take(), [""; 0]);
     // The observer never connects, but all voters are present.
-    world.advance(6_000);
+    world.advance(Millis(6_000));
     assert_eq!(world.audited.take(), ["[ip] reconfig /zookeeper/config: success"]);
 }

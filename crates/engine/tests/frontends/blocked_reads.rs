@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ostler_engine::{ConnId, ConnectionEnd, Frontend, Inbox, Lease, Publication, Published, SharedState};
 use ostler_tree::incremental_apply::{self, StateLock};
 use ostler_tree::{AclEntry, Change, Command, Operation, State};
+use ostler_types::time::Millis;
 use ostler_types::{Generation, NodeKind, Sequence, SessionId, WatcherKind, WriteId, Xid};
 use ostler_wire::multi::ReadOp;
 use ostler_wire::{OpCode, ReplyHeader, Request, Response, SetWatches};
@@ -44,7 +45,7 @@ impl<F: FnMut()> StateLock for Between<'_, F> {
 fn ask(frontend: &mut Frontend, id: ConnId, request: &Request<'_>) {
     let mut bytes = Vec::new();
     request.encode(Xid(7), &mut bytes);
-    frontend.receive(id, &bytes, START + 5_000);
+    frontend.receive(id, &bytes, START + Millis(5_000));
 }
 
 fn children(bytes: &[u8]) -> usize {
@@ -58,9 +59,9 @@ fn a_long_multi_blocks_only_reads_of_znodes_that_it_changes() {
     let (state, session) = with_session();
     let state: SharedState = Arc::new(RwLock::new(state));
     let inbox = Arc::new(Inbox::default());
-    let mut frontend = frontend_on(state.clone(), true, inbox.clone(), Arc::new(Lease::new(800)));
+    let mut frontend = frontend_on(state.clone(), true, inbox.clone(), Arc::new(Lease::new(Millis(800))));
     let [other, changed, several, all, watching, behind, gone] = [(); 7].map(|()| {
-        let id = connect(&mut frontend, SessionId::NONE, true, START + 5_000);
+        let id = connect(&mut frontend, SessionId::NONE, true, START + Millis(5_000));
         answer(&mut frontend, id);
         id
     });
@@ -95,10 +96,10 @@ fn a_long_multi_blocks_only_reads_of_znodes_that_it_changes() {
             // This read is served when the preceding list is complete.
             ask(&mut frontend, behind, &Request::GetChildren { path: "/zookeeper".into(), watch: false });
             ask(&mut frontend, behind, &reads(["/mine", "/"]));
-            (0..10).for_each(|_| frontend.tick(START + 5_000));
+            (0..10).for_each(|_| frontend.tick(START + Millis(5_000)));
             assert!(!answer(&mut frontend, behind).is_empty());
             ask(&mut frontend, gone, &reads(["/mine", "/"]));
-            frontend.remove(gone, ConnectionEnd::PeerClosed, START + 5_000);
+            frontend.remove(gone, ConnectionEnd::PeerClosed, START + Millis(5_000));
             let exist = (0..10_000).map(|i| format!("/n{i}").into()).collect();
             ask(&mut frontend, watching, &Request::SetWatches(SetWatches { exist, ..SetWatches::default() }));
         }
@@ -113,9 +114,9 @@ fn a_long_multi_blocks_only_reads_of_znodes_that_it_changes() {
     assert!(pauses > 10);
 
     inbox.push(Publication { zxid: state.read().last_zxid(), items: vec![Published::CommandCompleted] });
-    frontend.process_inbox(START + 5_000);
+    frontend.process_inbox(START + Millis(5_000));
     // One child in each.
-    (0..2_000).for_each(|_| frontend.tick(START + 5_000));
+    (0..2_000).for_each(|_| frontend.tick(START + Millis(5_000)));
     assert_eq!(children(&answer(&mut frontend, changed)), 2 + names.len());
     for waiting in [several, all, behind] {
         assert!(!answer(&mut frontend, waiting).is_empty());

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use ostler_engine::ConnectionEnd;
+use ostler_types::time::Millis;
 use ostler_types::{AddWatchMode, ErrorCode, EventType, Xid};
 use ostler_wire::{Request, SetWatches};
 
@@ -76,7 +77,7 @@ fn partial_requests_stay_in_their_sockets_and_stalled_ones_are_evicted() {
     let mut frame = Vec::new();
     set("/", &vec![b'x'; 1_000_000]).encode(Xid(1), &mut frame);
     world.send(stalled[0], &frame[..900_000]);
-    world.advance(5_000);
+    world.advance(Millis(5_000));
     assert_eq!(world.closed(stalled[0]), None, "no other connection waits");
     world.send(stalled[0], &frame[900_000..900_001]);
     for peer in &stalled[1..] {
@@ -86,7 +87,7 @@ fn partial_requests_stay_in_their_sockets_and_stalled_ones_are_evicted() {
     world.settle();
     assert_eq!(stalled.map(|peer| world.unread(peer) > 800_000), [false, true, true, true]);
     world.must(small, &create("/a", 0));
-    world.advance(5_000);
+    world.advance(Millis(5_000));
     assert_eq!(stalled.map(|peer| world.closed(peer)), [Some(ConnectionEnd::Throttled); 4]);
     assert_eq!(world.frames(large).iter().map(|frame| frame.err).collect::<Vec<_>>(), [0]);
 }
@@ -100,7 +101,7 @@ fn pipelined_large_writes_are_taken_one_by_one_and_all_succeed() {
     for peer in peers {
         (0..3).for_each(|xid| world.ask(peer, xid, &set("/", &data)));
     }
-    world.advance(3_000);
+    world.advance(Millis(3_000));
     let unread: usize = peers.iter().map(|&peer| world.unread(peer)).sum();
     assert!(unread > 20 * data.len(), "{unread}");
     world.hold_disk = false;

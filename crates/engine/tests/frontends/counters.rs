@@ -1,6 +1,7 @@
 //! Connection and request statistics for operators: `cons`, `srvr` and `mntr`.
 
 use ostler_engine::{ConnectionEnd, ConnectionInfo, HistogramSnapshot};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_wire::{OpCode, Request, SetWatches};
 
@@ -61,7 +62,7 @@ fn writes_and_keepers_reads_count_for_their_paths() {
     world.ask(peer, 1, &set("/", b""));
     world.ask_raw(peer, 2, 500, &body("/zookeeper", &[0, 0]));
     world.settle();
-    world.stall(30);
+    world.stall(Millis(30));
     world.hold_disk = false;
     world.settle();
     let mut paths = world.frontends[0].path_stats(world.now);
@@ -79,7 +80,7 @@ fn a_connection_reports_its_last_reply_and_latencies_until_reset() {
         world.hold_disk = true;
         world.ask(peer, xid, &set("/", b""));
         world.settle();
-        world.stall(latency);
+        world.stall(Millis(latency));
         world.hold_disk = false;
         world.settle();
     }
@@ -88,16 +89,19 @@ fn a_connection_reports_its_last_reply_and_latencies_until_reset() {
     // The reply to an unknown operation has no zxid, and this xid is a reserved one.
     world.ask_raw(peer, Xid::PING.0, 999, b"");
     world.settle();
-    world.stall(7);
+    world.stall(Millis(7));
     let told = facts(&world);
-    assert_eq!((told.last_xid, told.last_zxid, told.last_response_ago_ms), (Some(Xid(2)), zxid, Some(7)));
+    assert_eq!(
+        (told.last_xid, told.last_zxid, told.last_response_ago_ms),
+        (Some(Xid(2)), zxid, Some(Millis(7)))
+    );
     assert_eq!((told.answered, told.total_latency_ms, told.max_latency_ms), (3, 50, 30));
     assert_eq!((told.reading, told.writing), (true, false));
 
     world.frontends[0].reset_connection_stats();
     let told = facts(&world);
     assert_eq!((told.received, told.sent, told.last_op, told.last_response_ago_ms), (0, 0, None, None));
-    assert_eq!(told.age_ms, 57);
+    assert_eq!(told.age_ms, Millis(57));
     world.takes(peer, 0);
     world.call(peer, 3, &get("/", false));
     assert_eq!((facts(&world).last_op, facts(&world).writing), (Some(OpCode::GetData), true));
@@ -122,12 +126,12 @@ fn sizes_of_frames_events_and_ends_are_counted_until_they_are_reset() {
     world.must(first, &get("/a", true));
     world.must(second, &get("/a", true));
     world.call(first, 1, &set("/a", b""));
-    assert_eq!(stats.last_frame.1.get(), world.now);
+    assert_eq!(stats.last_frame.1.get(), world.now.get());
     let told = || {
         stats
             .notified
             .each_ref()
-            .map(|tally| HistogramSnapshot::of([tally], 0))
+            .map(|tally| HistogramSnapshot::of([tally], MonoTime::ZERO))
             .map(|spread| (spread.count, spread.sum))
     };
     assert_eq!((told(), stats.watches.get()), ([(0, 0), (0, 0), (1, 2), (0, 0)], 0));

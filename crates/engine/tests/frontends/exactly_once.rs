@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ostler_client::machine::{Action, Backoff, Caller, Config, Effect, Machine, Reply, Retry, Submission};
 use ostler_client::{Error, LossCause, ServerAddress};
+use ostler_types::time::MonoTime;
 use ostler_types::{Xid, Zxid};
 use ostler_wire::multi::{OpResult, WriteOp};
 use ostler_wire::{Request, Response};
@@ -64,12 +65,12 @@ impl Client<'_> {
             seed: 1,
             plants: (),
         };
-        let core = Machine::new(config, Duration::from_millis(world.now));
+        let core = Machine::new(config, Duration::from_millis(world.now.get()));
         Client { world, core, connection: None, cuts, up: 0, down: 0, answers: Vec::new() }
     }
 
     fn now(&self) -> Duration {
-        Duration::from_millis(self.world.now)
+        Duration::from_millis(self.world.now.get())
     }
 
     fn submit(&mut self, number: usize, request: &Request<'_>) {
@@ -117,7 +118,7 @@ impl Client<'_> {
         let Some(peer) = self.connection else {
             // Only a client that is closing its session pauses between attempts.
             let next = self.core.deadline().unwrap_or_default();
-            self.world.now = self.world.now.max(next.as_millis() as u64 + 1);
+            self.world.now = self.world.now.max(MonoTime(next.as_millis() as u64 + 1));
             return self.core.tick(self.now());
         };
         let cut = self.cuts.first().copied();

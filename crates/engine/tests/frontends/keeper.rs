@@ -1,5 +1,6 @@
 //! ClickHouse Keeper clients, alongside ZooKeeper clients.
 
+use ostler_types::time::Millis;
 use ostler_types::{ErrorCode, EventType};
 use ostler_wire::multi::{OpResult, ReadOp};
 use ostler_wire::{AclEntry, OpCode, Request, Response};
@@ -254,10 +255,10 @@ fn others_are_served_during_long_reads_which_show_one_state() {
     let asked = items(&[(4, body("/p/0", &[0])), list, (507, body("/p", &u32::MAX.to_be_bytes()))]);
     world.ask_raw(reader.peer, 5, MULTI_READ, &asked);
     world.ask(reader.peer, 6, &get("/p", false));
-    world.turn_after(0);
+    world.turn_after(Millis::ZERO);
     assert_eq!(world.frames(reader.peer), []);
     world.ask(other.peer, 1, &set("/p/0", b"new"));
-    world.turn_after(0);
+    world.turn_after(Millis::ZERO);
     assert_eq!(world.frames(reader.peer), []);
     world.settle();
     assert_eq!(world.frames(other.peer).len(), 1);

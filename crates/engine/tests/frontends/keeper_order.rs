@@ -1,5 +1,6 @@
 //! The order of Keeper requests within a connection, and the znodes that describe the server.
 
+use ostler_types::time::Millis;
 use ostler_types::{Acl, ErrorCode, Perms, Stat};
 use ostler_wire::{OpCode, Request, Response};
 
@@ -29,7 +30,7 @@ fn a_list_of_some_hundred_children_is_answered_at_once() {
     world.settle();
     world.frames(peer);
     world.ask_raw(peer, 2, 500, &body("/p", &[0, 0]));
-    world.turn_after(0);
+    world.turn_after(Millis::ZERO);
     assert_eq!(world.frames(peer).len(), 1);
 }
 

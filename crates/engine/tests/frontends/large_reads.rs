@@ -1,6 +1,7 @@
 //! Requests and replies of reads that are far longer than `jute.maxbuffer`, and their limits.
 
 use ostler_engine::{ConnectionEnd, ReadMemory};
+use ostler_types::time::Millis;
 use ostler_types::{ErrorCode, EventType, Xid};
 use ostler_wire::keeper::{Children, OUT_OF_MEMORY};
 use ostler_wire::multi::OpResult;
@@ -49,12 +50,12 @@ fn a_reply_of_40_mb_is_made_as_the_client_takes_it_and_shows_one_state() {
     world.must(writer, &set("/p/79", b"new"));
     world.must(writer, &delete("/p/40"));
     for _ in 0..10 {
-        world.advance(10);
+        world.advance(Millis(10));
         assert!(world.unsent(reader) <= UNSENT_LIMIT / 8, "{} bytes", world.unsent(reader));
     }
     assert!(world.unsent(reader) > 0 && world.frames(reader).is_empty());
     world.takes(reader, usize::MAX);
-    world.advance(10);
+    world.advance(Millis(10));
     let frames = world.frames(reader);
     assert_eq!(frames.iter().map(|frame| frame.xid).collect::<Vec<_>>(), [5, Xid::PING.0, -1]);
     assert!(frames.is_sorted_by_key(|frame| frame.zxid));
@@ -89,12 +90,12 @@ fn a_reply_is_cut_off_when_the_old_versions_that_it_needs_exceed_their_limit() {
     let reader = clickhouse(&mut world).peer;
     world.takes(reader, 1_000);
     world.ask_raw(reader, 5, MULTI_READ, &items(&each_child(8)));
-    world.advance(10);
+    world.advance(Millis(10));
     for child in 0..8 {
         world.must(writer, &delete(&format!("/p/{child}")));
     }
     world.takes(reader, usize::MAX);
-    world.advance(10);
+    world.advance(Millis(10));
     assert_eq!((world.frames(reader), world.closed(reader)), (vec![], Some(ConnectionEnd::ReadTooLarge)));
 }
 
@@ -104,7 +105,7 @@ fn before_its_first_byte_such_a_reply_is_an_error_for_keepers_client() {
     let reader = world.connect(1, 40_000).peer;
     world.must(reader, &get(FLAGS, false));
     world.ask_raw(reader, 5, MULTI_READ, &items(&each_child(8)));
-    world.turn_after(0);
+    world.turn_after(Millis::ZERO);
     world.asleep[1] = true;
     for child in 0..8 {
         world.must(writer, &delete(&format!("/p/{child}")));
@@ -146,10 +147,10 @@ fn long_requests_of_all_frontends_wait_for_one_budget() {
     world.send(first, &[3_000_000, 1, MULTI_READ].map(i32::to_be_bytes).concat());
     world.settle();
     world.ask_raw(second, 1, MULTI_READ, &long_request(2_000_000));
-    world.advance(500);
+    world.advance(Millis(500));
     assert_eq!(world.frames(second), []);
     world.cut(first);
-    world.advance(100);
+    world.advance(Millis(100));
     assert_eq!(world.frames(second)[0].err, 0);
 }
 
@@ -190,7 +191,7 @@ fn a_client_that_stalls_in_a_long_request_or_reply_is_closed_after_its_session_t
         assert_eq!([world.closed(sender), world.closed(reader)], [None; 2]);
         world.send(sender, &[0]);
         world.ask(reader, Xid::PING.0, &Request::Ping);
-        world.advance(450);
+        world.advance(Millis(450));
     }
     world.send(sender, &[0]);
     world.settle();
@@ -211,7 +212,7 @@ fn requests_behind_a_long_reply_stay_in_the_socket_and_are_answered_later() {
     }
     assert!(world.unread(reader) > 0);
     world.takes(reader, usize::MAX);
-    world.advance(200);
+    world.advance(Millis(200));
     assert!(world.frames(reader).iter().map(|frame| frame.xid).eq(1..100));
 }
 
@@ -227,7 +228,7 @@ fn old_versions_may_use_spare_memory() {
         world.must(writer, &set(&format!("/p/{child}"), b"new"));
     }
     world.takes(reader, usize::MAX);
-    world.advance(200);
+    world.advance(Millis(200));
     assert!(
         data_of_results(&world.frames(reader)[0]).into_iter().eq((0..20).map(|child| vec![child; 500_000]))
     );
@@ -238,10 +239,10 @@ fn a_client_that_stalls_inside_a_long_request_is_evicted() {
     let (mut world, _) = with_children(1, 10);
     let [stalled, waiting] = [0, 1].map(|frontend| world.connect(frontend, 40_000).peer);
     world.send(stalled, &[4 << 20, 1, MULTI_READ].map(i32::to_be_bytes).concat());
-    world.advance(3_000);
+    world.advance(Millis(3_000));
     assert_eq!(world.closed(stalled), None, "no other request waits");
     world.ask_raw(waiting, 1, MULTI_READ, &items(&vec![data(&format!("/{}", "x".repeat(1_000))); 1_100]));
-    world.advance(1_000);
+    world.advance(Millis(1_000));
     assert_eq!(world.closed(stalled), Some(ConnectionEnd::Throttled));
     assert_eq!(world.frames(waiting).len(), 1);
 }

@@ -2,6 +2,7 @@
 
 use ostler_engine::ConnectionEnd;
 use ostler_tree::EndCause;
+use ostler_types::time::Millis;
 use ostler_types::{AddWatchMode, ErrorCode};
 use ostler_wire::{OpCode, Request};
 
@@ -133,7 +134,7 @@ fn past_the_outstanding_limit_sockets_are_paused_and_no_client_starves() {
     // No session expires while its socket is not read.
     for _ in 0..100 {
         world.ask(modest.peer, -2, &Request::Ping);
-        world.advance(100);
+        world.advance(Millis(100));
     }
     assert!(world.has_session(&greedy));
     world.hold_disk = false;
@@ -243,7 +244,7 @@ fn answers_to_requests_that_waited_are_made_no_faster_than_they_are_taken() {
         world.settle();
         assert!(world.unsent(s.peer) < 2 << 20, "{} bytes wait for the client", world.unsent(s.peer));
         world.takes(s.peer, 700_000);
-        world.advance(500);
+        world.advance(Millis(500));
         assert!(world.unsent(s.peer) < 2 << 20, "{} bytes wait for the client", world.unsent(s.peer));
         world.takes(s.peer, usize::MAX);
         world.settle();
@@ -269,7 +270,7 @@ fn a_slow_reader_is_paused_and_resumes_when_it_catches_up() {
     // The client reads slowly for longer than its timeout, and its session does not expire.
     world.takes(s.peer, 50_000);
     for _ in 0..100 {
-        world.advance(100);
+        world.advance(Millis(100));
     }
     world.takes(s.peer, usize::MAX);
     world.settle();
@@ -286,7 +287,7 @@ fn one_answer_that_takes_longer_than_the_timeout_does_not_expire_its_session() {
     world.must(s.peer, &create_with("/a", &vec![b'x'; 20 << 20], 0));
     world.takes(s.peer, 100_000);
     world.ask(s.peer, 1, &get("/a", false));
-    world.advance(8_000);
+    world.advance(Millis(8_000));
     assert!(world.has_session(&s), "it takes 2 MB a second without a pause");
     world.takes(s.peer, usize::MAX);
     world.settle();
@@ -304,7 +305,7 @@ fn a_client_that_takes_nothing_expires_although_it_is_not_read_from() {
     }
     for _ in 0..10 {
         world.ask(other.peer, -2, &Request::Ping);
-        world.advance(500);
+        world.advance(Millis(500));
     }
     assert!(!world.has_session(&s) && world.has_session(&other));
 }

@@ -1,6 +1,7 @@
 //! Lists of children that are too long to be built in one step.
 
 use ostler_types::EventType;
+use ostler_types::time::Millis;
 use ostler_wire::{OpCode, Request, Response};
 
 use crate::world::{EPHEMERAL, Frame, Options, Session, World, create, delete, get};
@@ -40,10 +41,10 @@ fn others_are_served_while_a_long_list_is_made() {
     let (mut world, lister, other) = crowded();
     world.ask(lister.peer, 5, &list(false));
     world.ask(lister.peer, 6, &get("/p", false));
-    world.turn_after(0);
+    world.turn_after(Millis::ZERO);
     assert_eq!(world.frames(lister.peer), []);
     world.ask(other.peer, 1, &get("/p", false));
-    world.turn_after(0);
+    world.turn_after(Millis::ZERO);
     assert_eq!(world.frames(other.peer).len(), 1);
     assert_eq!(world.frames(lister.peer), [], "its later requests wait as well");
     world.settle();
@@ -59,7 +60,7 @@ fn a_long_list_and_its_watch_are_of_one_moment() {
     for change in [create("/p/new", EPHEMERAL), delete("/p/3"), delete("/p/21000")] {
         let (mut world, lister, other) = crowded();
         world.ask(lister.peer, 5, &list(true));
-        world.turn_after(0);
+        world.turn_after(Millis::ZERO);
         world.ask(other.peer, 1, &change);
         world.settle();
         let frames = world.frames(lister.peer);
@@ -75,7 +76,7 @@ fn a_znode_that_loses_children_all_the_time_is_listed_all_the_same() {
     world.ask(lister.peer, 5, &list(false));
     for child in 0.. {
         world.ask(other.peer, 1, &delete(&format!("/p/{child}")));
-        world.turn_after(0);
+        world.turn_after(Millis::ZERO);
         if let Some(frame) = world.frames(lister.peer).first() {
             assert!(names(frame).len() > CHILDREN - 50);
             break;
@@ -89,7 +90,7 @@ fn a_list_outlives_its_znode_and_ends_with_its_connection() {
     let (mut world, lister, _) = crowded();
     let elsewhere = world.connect(1, 40_000);
     world.ask(lister.peer, 5, &list(false));
-    world.turn_after(0);
+    world.turn_after(Millis::ZERO);
     world.asleep[0] = true;
     for child in 0..CHILDREN {
         world.ask(elsewhere.peer, 1, &delete(&format!("/p/{child}")));
@@ -102,7 +103,7 @@ fn a_list_outlives_its_znode_and_ends_with_its_connection() {
 
     let (mut world, lister, other) = crowded();
     world.ask(lister.peer, 5, &list(false));
-    world.turn_after(0);
+    world.turn_after(Millis::ZERO);
     world.cut(lister.peer);
     world.settle();
     assert_eq!(names(&world.must(other.peer, &list(false))).len(), CHILDREN);

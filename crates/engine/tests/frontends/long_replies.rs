@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use ostler_engine::{
-    ConnId, ConnectionEnd, Frontend, Inbox, Lease, Millis, Publication, Published, SharedState,
-};
+use ostler_engine::{ConnId, ConnectionEnd, Frontend, Inbox, Lease, Publication, Published, SharedState};
 use ostler_tree::{AclEntry, Command, Operation};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Generation, NodeKind, Sequence, SessionId, WriteId};
 use ostler_wire::{OpCode, ReplyHeader};
 
@@ -13,7 +12,7 @@ use crate::keeper::{MULTI_READ, body, create_body, items};
 use crate::read_only::{START, answer, connect, frontend_on, with_session};
 use crate::world::code;
 
-pub const NOW: Millis = START + 5_000;
+pub const NOW: MonoTime = START.saturating_add(Millis(5_000));
 
 /// The opcode and the body of a read.
 pub type Read = (i32, Vec<u8>);
@@ -64,7 +63,7 @@ impl Server {
     pub fn with(paths: &[&str]) -> Server {
         let (state, session) = with_session();
         let (state, inbox) = (Arc::new(parking_lot::RwLock::new(state)), Arc::<Inbox>::default());
-        let frontend = frontend_on(state.clone(), true, inbox.clone(), Arc::new(Lease::new(800)));
+        let frontend = frontend_on(state.clone(), true, inbox.clone(), Arc::new(Lease::new(Millis(800))));
         let last_write = WriteId { session, generation: Generation(1), sequence: Sequence(1) };
         let mut server = Server { frontend, state, inbox, last_write };
         paths.iter().for_each(|path| server.write(create(path)));
@@ -205,7 +204,7 @@ fn the_long_reply_of_a_disconnected_client_is_dropped() {
     let id = server.ask(&names("/p"));
     server.frontend.remove(id, ConnectionEnd::PeerClosed, NOW);
     server.frontend.tick(NOW);
-    assert_ne!(server.frontend.next_deadline(), 0, "there is nothing left to do");
+    assert_ne!(server.frontend.next_deadline(), MonoTime::ZERO, "there is nothing left to do");
     assert!(!server.inbox.is_watching());
 }
 

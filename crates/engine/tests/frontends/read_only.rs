@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use ostler_engine::{
     Admission, AuthSettings, ConnId, ConnectionEnd, Frontend, FrontendId, FrontendSettings, FrontendStats,
-    Inbox, Lease, Millis, Publication, Published, SharedState, hash_secret,
+    Inbox, Lease, Publication, Published, SharedState, hash_secret,
 };
 use ostler_tree::{AclEntry, Command, Operation, Outcome, State};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, LogIndex, NodeKind, Sequence, SessionId, Slot, Term, WriteId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, Limits, ReplyHeader, Request, frame};
 
 use crate::keeper::greeting;
 
-pub const START: Millis = 1_000_000;
+pub const START: MonoTime = MonoTime(1_000_000);
 
 struct Open;
 
@@ -21,7 +22,7 @@ impl Admission for Open {
         true
     }
 
-    fn connect_allowed(&self, _renew: bool, _now: Millis) -> bool {
+    fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
         true
     }
 }
@@ -34,7 +35,7 @@ fn frontend(read_only_mode: bool) -> Frontend {
 fn frontend_with(read_only_mode: bool, inbox: Arc<Inbox>) -> Frontend {
     let mut state = State::with_index_seed(7);
     state.begin_entry(Term(1), LogIndex(1), 0);
-    frontend_of(state, read_only_mode, inbox, Arc::new(Lease::new(800)))
+    frontend_of(state, read_only_mode, inbox, Arc::new(Lease::new(Millis(800))))
 }
 
 fn frontend_of(state: State, read_only_mode: bool, inbox: Arc<Inbox>, lease: Arc<Lease>) -> Frontend {
@@ -55,7 +56,7 @@ pub fn frontend_on(
         outstanding_limit: 1000,
         held_limit: 32 << 20,
         unsent_limit: 1 << 20,
-        sessionless_timeout_ms: 10_000,
+        sessionless_timeout_ms: Millis(10_000),
         auth: AuthSettings::default(),
         admission: Arc::new(Open),
         lease,
@@ -70,7 +71,7 @@ pub fn frontend_on(
     Frontend::new(FrontendId(1), settings, state, inbox, Arc::new(FrontendStats::default()), START)
 }
 
-pub fn connect(frontend: &mut Frontend, session: SessionId, read_only: bool, now: Millis) -> ConnId {
+pub fn connect(frontend: &mut Frontend, session: SessionId, read_only: bool, now: MonoTime) -> ConnId {
     let mut bytes = Vec::new();
     let password = [9; 16];
     ConnectRequest {
@@ -114,7 +115,7 @@ pub fn answer(frontend: &mut Frontend, id: ConnId) -> Vec<u8> {
 }
 
 /// The error of the answer to a request.
-fn ask(frontend: &mut Frontend, id: ConnId, request: &Request<'_>, now: Millis) -> i32 {
+fn ask(frontend: &mut Frontend, id: ConnId, request: &Request<'_>, now: MonoTime) -> i32 {
     let mut bytes = Vec::new();
     request.encode(Xid(5), &mut bytes);
     frontend.receive(id, &bytes, now);
@@ -127,7 +128,7 @@ fn ask(frontend: &mut Frontend, id: ConnId, request: &Request<'_>, now: Millis) 
 /// A frontend with a read-only session.
 fn read_only() -> (Frontend, ConnId, SessionId) {
     let mut frontend = frontend(true);
-    let id = connect(&mut frontend, SessionId::NONE, true, START + 5_000);
+    let id = connect(&mut frontend, SessionId::NONE, true, START + Millis(5_000));
     let bytes = answer(&mut frontend, id);
     let response = ConnectResponse::decode(&bytes).unwrap();
     assert_eq!((response.read_only, response.timeout_ms), (Some(true), 6_000));
@@ -139,7 +140,7 @@ fn read_only() -> (Frontend, ConnId, SessionId) {
 fn only_a_client_that_allows_it_gets_one_and_only_when_the_server_is_cut_off() {
     let (mut frontend, _, session) = read_only();
     assert!(session.0 > 0 && session.0 >> 56 == 0, "the id is in no server's range");
-    let now = START + 5_000;
+    let now = START + Millis(5_000);
     let (global, stale) = (SessionId(0x0100_0000_0000_0001), session);
     let strict = connect(&mut frontend, SessionId::NONE, false, now);
     assert!(frontend.is_closing(strict) && answer(&mut frontend, strict).is_empty());
@@ -153,23 +154,24 @@ fn only_a_client_that_allows_it_gets_one_and_only_when_the_server_is_cut_off() {
     assert!(ConnectResponse::decode(&answer(&mut frontend, again)).unwrap().is_expired());
 
     let mut early = self::frontend(true);
-    let id = connect(&mut early, SessionId::NONE, true, START + 1_900);
+    let id = connect(&mut early, SessionId::NONE, true, START + Millis(1_900));
     assert!(
         early.is_closing(id) && answer(&mut early, id).is_empty(),
         "an election may still be in progress"
     );
     let mut off = self::frontend(false);
-    let id = connect(&mut off, SessionId::NONE, true, START + 5_000);
+    let id = connect(&mut off, SessionId::NONE, true, START + Millis(5_000));
     assert!(off.is_closing(id));
-    let mut empty = frontend_of(State::with_index_seed(7), true, Arc::default(), Arc::new(Lease::new(800)));
-    let id = connect(&mut empty, SessionId::NONE, true, START + 5_000);
+    let mut empty =
+        frontend_of(State::with_index_seed(7), true, Arc::default(), Arc::new(Lease::new(Millis(800))));
+    let id = connect(&mut empty, SessionId::NONE, true, START + Millis(5_000));
     assert!(empty.is_closing(id), "it has no data to show");
 }
 
 #[test]
 fn its_id_is_made_of_the_server_the_frontend_and_a_count() {
     let (mut frontend, _, first) = read_only();
-    let id = connect(&mut frontend, SessionId::NONE, true, START + 5_000);
+    let id = connect(&mut frontend, SessionId::NONE, true, START + Millis(5_000));
     let second = ConnectResponse::decode(&answer(&mut frontend, id)).unwrap().session;
     assert_eq!([first.0, second.0], [0x0081_8001_0000_0001, 0x0081_8001_0000_0002]);
 }
@@ -180,15 +182,15 @@ fn a_client_that_asks_for_linearizable_reads_can_only_close_it() {
     let wish = Request::Auth { scheme: Some("ostler".into()), auth: Some(b"reads=linearizable") };
     let read = Request::GetData { path: "/".into(), watch: false };
     for (request, err) in [(wish, 0), (read, -119), (Request::CloseSession, 0)] {
-        assert_eq!(ask(&mut frontend, id, &request, START + 5_000), err, "{request:?}");
+        assert_eq!(ask(&mut frontend, id, &request, START + Millis(5_000)), err, "{request:?}");
     }
 }
 
 #[test]
 fn a_client_with_a_session_is_served_under_its_id() {
     let (state, session) = with_session();
-    let mut frontend = frontend_of(state, true, Arc::default(), Arc::new(Lease::new(800)));
-    let now = START + 5_000;
+    let mut frontend = frontend_of(state, true, Arc::default(), Arc::new(Lease::new(Millis(800))));
+    let now = START + Millis(5_000);
     let strict = connect(&mut frontend, session, false, now);
     assert!(frontend.is_closing(strict) && answer(&mut frontend, strict).is_empty());
     let id = connect(&mut frontend, session, true, now);
@@ -211,7 +213,7 @@ fn a_client_with_a_session_is_served_under_its_id() {
         requests.touches.is_empty() && requests.commands.is_empty(),
         "the session is not reported to the core"
     );
-    frontend.tick(now + 6_001);
+    frontend.tick(now + Millis(6_001));
     let closed = frontend.remove(id, ConnectionEnd::PeerClosed, now).unwrap();
     assert_eq!(closed.end, ConnectionEnd::PeerClosed, "whether the session has ended is not known here");
 }
@@ -219,10 +221,10 @@ fn a_client_with_a_session_is_served_under_its_id() {
 #[test]
 fn read_only_starts_after_the_last_lease_and_requires_the_secret() {
     let (state, session) = with_session();
-    let lease = Arc::new(Lease::new(800));
+    let lease = Arc::new(Lease::new(Millis(800)));
     let mut frontend = frontend_of(state, true, Arc::default(), lease.clone());
     // The longest that any session is served without contact.
-    let end = (START..START + 9_000).find(|&now| lease.is_cut_off(START, now)).unwrap();
+    let end = (0..9_000).map(|ms| START + Millis(ms)).find(|&now| lease.is_cut_off(START, now)).unwrap();
     let id = connect(&mut frontend, session, true, end);
     assert!(!frontend.is_closing(id) && !answer(&mut frontend, id).is_empty());
     let wrong = frontend.open("127.0.0.1:1".parse().unwrap(), end);
@@ -243,7 +245,7 @@ fn read_only_starts_after_the_last_lease_and_requires_the_secret() {
 #[test]
 fn it_reads_and_changes_nothing() {
     let (mut frontend, id, _) = read_only();
-    let now = START + 5_100;
+    let now = START + Millis(5_100);
     let read = Request::GetData { path: "/zookeeper".into(), watch: true };
     assert_eq!(ask(&mut frontend, id, &read, now), 0);
     let delete = Request::Delete { path: "/a".into(), version: -1 };
@@ -263,7 +265,7 @@ fn it_reads_and_changes_nothing() {
 fn a_session_ends_when_a_snapshot_replaces_the_state() {
     let inbox = Arc::new(Inbox::default());
     let mut frontend = frontend_with(true, inbox.clone());
-    let now = START + 5_000;
+    let now = START + Millis(5_000);
     let publish = |frontend: &mut Frontend, item| {
         inbox.push(Publication { zxid: Zxid::ZERO, items: vec![item] });
         frontend.process_inbox(now);
@@ -279,7 +281,7 @@ fn a_session_ends_when_a_snapshot_replaces_the_state() {
 #[test]
 fn a_session_closes_after_its_earlier_requests() {
     let (mut frontend, id, _) = read_only();
-    let now = START + 5_000;
+    let now = START + Millis(5_000);
     let mut bytes = Vec::new();
     // Two children are listed in two parts.
     Request::GetChildren { path: "/zookeeper".into(), watch: false }.encode(Xid(1), &mut bytes);
@@ -299,23 +301,23 @@ fn a_session_lives_as_long_as_its_client_sends_heartbeats() {
     let (mut frontend, id, _) = read_only();
     let mut ping = Vec::new();
     Request::Ping.encode(Xid::PING, &mut ping);
-    for now in (START + 8_000..START + 40_000).step_by(3_000) {
+    for now in (8_000..40_000).step_by(3_000).map(|ms| START + Millis(ms)) {
         frontend.tick(now);
         frontend.receive(id, &ping, now);
         assert!(!frontend.is_closing(id));
     }
-    let last = START + 38_000;
-    frontend.tick(last + 6_000);
+    let last = START + Millis(38_000);
+    frontend.tick(last + Millis(6_000));
     assert!(!frontend.is_closing(id));
-    frontend.tick(last + 6_001);
+    frontend.tick(last + Millis(6_001));
     assert!(frontend.is_closing(id));
 }
 
 #[test]
 fn a_client_of_keeper_is_sent_to_another_server() {
     let mut frontend = frontend(true);
-    let id = frontend.open("127.0.0.1:4000".parse().unwrap(), START + 5_000);
-    frontend.receive(id, &greeting(11, &[0]), START + 5_000);
+    let id = frontend.open("127.0.0.1:4000".parse().unwrap(), START + Millis(5_000));
+    frontend.receive(id, &greeting(11, &[0]), START + Millis(5_000));
     assert_eq!(answer(&mut frontend, id)[..4], 42i32.to_be_bytes());
     assert!(frontend.is_closing(id));
 }

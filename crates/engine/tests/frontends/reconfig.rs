@@ -1,5 +1,6 @@
 //! A reconfig is answered when the leader has completed it. Its session waits for that; other sessions do not.
 
+use ostler_types::time::Millis;
 use ostler_types::{ErrorCode, EventType, Xid};
 use ostler_wire::Request;
 
@@ -20,7 +21,7 @@ fn reconfig(joining: &str) -> Request<'_> {
 /// Lets time pass while the clients send their heartbeats.
 fn keep_alive(world: &mut World, sessions: &[&Session], ms: u64) {
     for _ in 0..ms / 1_000 {
-        world.advance(1_000);
+        world.advance(Millis(1_000));
         for session in sessions {
             world.ask(session.peer, Xid::PING.0, &Request::Ping);
         }

@@ -2,6 +2,7 @@
 
 use ostler_engine::{ConnectionEnd, SnapshotRead};
 use ostler_tree::EndCause;
+use ostler_types::time::Millis;
 use ostler_types::{AddWatchMode, ErrorCode};
 use ostler_wire::multi::{OpResult, ReadOp, WriteOp};
 use ostler_wire::{OpCode, Request, Response, in_doubt};
@@ -37,11 +38,11 @@ fn error(world: &mut World, peer: Peer, request: &Request<'_>) -> Option<ErrorCo
 #[test]
 fn a_session_is_recorded_from_creation_to_end() {
     let mut world = World::new();
-    world.advance(100);
+    world.advance(Millis(100));
     let admin = connect_as(&mut world, b"ops:ops");
     let first = world.connect(0, 4_000);
     world.must(first.peer, &create("/e", EPHEMERAL));
-    world.advance(3_000);
+    world.advance(Millis(3_000));
     world.ask(first.peer, -2, &Request::Ping);
     world.settle();
     let second = world.resume(1, &first).unwrap();
@@ -56,7 +57,7 @@ fn a_session_is_recorded_from_creation_to_end() {
 
     while world.has_session(&second) {
         world.ask(admin, -2, &Request::Ping);
-        world.advance(100);
+        world.advance(Millis(100));
     }
     world.frames(admin);
     assert!(world.resume(0, &second).is_none());

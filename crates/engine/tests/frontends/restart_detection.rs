@@ -2,6 +2,7 @@
 
 use ostler_engine::ConnectionEnd;
 use ostler_tree::EndCause;
+use ostler_types::time::Millis;
 use ostler_types::{SessionId, Zxid};
 use ostler_wire::{ConnectRequest, Request};
 
@@ -64,7 +65,7 @@ fn holder(world: &mut World, client: Client, dies: bool) -> Session {
     if dies {
         world.cut(session.peer);
     }
-    world.advance(200);
+    world.advance(Millis(200));
     session
 }
 
@@ -92,7 +93,7 @@ fn other_clients_cannot_end_a_session() {
         let mut world = world();
         let former = holder(&mut world, STARTED, true);
         begin(&mut world, 1, next);
-        world.advance(1_000);
+        world.advance(Millis(1_000));
         assert!(world.exists("/lock") && world.has_session(&former), "{case}");
     }
     let mut world = world();
@@ -109,12 +110,12 @@ fn a_running_server_keeps_its_session_beside_a_copy_of_itself() {
         let copy = begin(&mut world, 1, STARTED);
         assert!(world.exists("/lock") && world.has_session(&running));
         world.cut(copy.peer);
-        world.advance(200);
+        world.advance(Millis(200));
     }
     assert_eq!(world.ended.len(), 1, "of the copies the first had ended");
     // Its connection closes after the copy has started. That does not indicate a restart.
     world.cut(running.peer);
-    world.advance(1_000);
+    world.advance(Millis(1_000));
     assert!(world.exists("/lock"));
 }
 

@@ -1,5 +1,6 @@
 //! Large numbers: many ephemerals of one session, many sessions at once.
 
+use ostler_types::time::Millis;
 use ostler_wire::{OpCode, Request, Response};
 
 use crate::world::{EPHEMERAL, Options, World, create, set};
@@ -40,14 +41,14 @@ fn ten_thousand_expiries_let_a_writer_through() {
     assert_eq!(world.state.read().ephemeral_count(), 10_000);
     // All sessions go silent at once, while the writer keeps sending one write after another.
     world.must(writer.peer, &set("/w", b"x"));
-    world.advance(1_500);
+    world.advance(Millis(1_500));
     let (mut xid, mut written) = (1, vec![]);
     world.ask(writer.peer, xid, &set("/w", b"x"));
     for _ in 0..10_000 {
         if world.state.read().sessions().len() == 1 {
             break;
         }
-        world.turn_after(1);
+        world.turn_after(Millis(1));
         for frame in world.frames(writer.peer) {
             assert_eq!((frame.xid, frame.err), (xid, 0));
             written.push(frame.zxid);

@@ -9,6 +9,7 @@
 //! * a watch fires at the first change after it was set, before any frame that shows that change or a later one;
 //! * every event is in the history.
 
+use ostler_types::time::Millis;
 use ostler_types::{AddWatchMode, ErrorCode, EventType};
 use ostler_wire::{OpCode, Request, Response};
 use proptest::prelude::*;
@@ -152,7 +153,7 @@ impl Clients {
             Step::HoldDisk(hold) => self.world.hold_disk = hold,
             Step::Sleep { frontend, asleep } => self.world.asleep[frontend] = asleep,
             Step::Settle => self.world.settle(),
-            Step::Time => self.world.advance(150),
+            Step::Time => self.world.advance(Millis(150)),
         }
         for line in &mut self.lines {
             line.frames.extend(self.world.frames(line.session.peer));

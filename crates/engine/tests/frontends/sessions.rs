@@ -1,7 +1,8 @@
 //! Sessions: opened, moved, silent, ended.
 
-use ostler_engine::{ConnectionEnd, HistogramSnapshot, Millis};
+use ostler_engine::{ConnectionEnd, HistogramSnapshot};
 use ostler_tree::{Command, EndCause, SecretChange};
+use ostler_types::time::Millis;
 use ostler_types::{ErrorCode, Generation, Slot};
 use ostler_wire::{OpCode, Request, Response};
 
@@ -28,7 +29,7 @@ fn the_timeout_is_clamped_and_renegotiated_when_the_session_is_attached_again() 
     let mut s = world.connect(0, 5_000);
     s.timeout_ms = 20_000;
     assert_eq!(world.resume(1, &s).unwrap().timeout_ms, 20_000);
-    world.advance(19_000);
+    world.advance(Millis(19_000));
     assert!(world.has_session(&s));
 }
 
@@ -37,39 +38,39 @@ fn a_silent_session_expires_after_its_timeout_and_not_before() {
     let mut world = World::new();
     let (silent, alive) = (world.connect(0, 4_000), world.connect(1, 4_000));
     // Move past the initial grace period, which gives every session a timeout and a third.
-    world.advance(100);
+    world.advance(Millis(100));
     world.must(silent.peer, &create("/e", EPHEMERAL));
     let heard = world.now;
     while world.has_session(&silent) {
-        assert!(world.now - heard < 8_000, "it never expires");
-        keep_alive(&mut world, &[alive.peer], 50, 50);
+        assert!(world.now - heard < Millis(8_000), "it never expires");
+        keep_alive(&mut world, &[alive.peer], Millis(50), Millis(50));
     }
     let lived = world.now - heard;
-    assert!((4_000..4_300).contains(&lived), "{lived} ms");
+    assert!((4_000..4_300).contains(&lived.get()), "{lived} ms");
     assert!(!world.exists("/e"));
     assert_eq!(world.closed(silent.peer), Some(ConnectionEnd::SessionEnded(EndCause::Expired)));
     assert!(world.has_session(&alive));
     let end = &world.ended[0];
     assert_eq!((end.session, end.cause, end.ephemerals), (silent.id, EndCause::Expired, 1));
-    assert!(end.silent_ms >= 4_000);
+    assert!(end.silent_ms >= Millis(4_000));
     assert!(world.resume(0, &silent).is_none());
 }
 
 #[test]
 fn the_last_word_before_a_connection_breaks_counts() {
     let mut world = World::new();
-    world.advance(100);
+    world.advance(Millis(100));
     let s = world.connect(0, 4_000);
-    world.advance(3_000);
+    world.advance(Millis(3_000));
     // The client sends and disconnects between two reports of the frontend.
     world.ask(s.peer, -2, &Request::Ping);
     world.settle();
     assert_eq!(world.frames(s.peer).len(), 1);
     world.cut(s.peer);
     let heard = world.now;
-    world.advance(3_900);
+    world.advance(Millis(3_900));
     assert!(world.has_session(&s), "the last heartbeat was {} ms ago", world.now - heard);
-    world.advance(500);
+    world.advance(Millis(500));
     assert!(!world.has_session(&s));
 }
 
@@ -80,13 +81,13 @@ fn no_session_expires_before_every_frontend_has_reported() {
     world.asleep[1] = true;
     for _ in 0..100 {
         world.ask(b.peer, -2, &Request::Ping);
-        world.advance(100);
+        world.advance(Millis(100));
     }
     assert!(world.has_session(&a) && world.has_session(&b));
     world.asleep[1] = false;
     world.settle();
     assert!(world.has_session(&b), "its pings had arrived");
-    keep_alive(&mut world, &[b.peer], 500, 3_000);
+    keep_alive(&mut world, &[b.peer], Millis(500), Millis(3_000));
     assert!(!world.has_session(&a) && world.has_session(&b));
 }
 
@@ -95,16 +96,16 @@ fn the_servers_own_stalls_cost_no_session() {
     let mut world = World::new();
     let s = world.connect(0, 2_000);
     for _ in 0..10 {
-        world.advance(100);
+        world.advance(Millis(100));
         // The server stalls for longer than the timeout. Then the client, which had given up, reconnects.
-        world.stall(30_000);
+        world.stall(Millis(30_000));
         world.settle();
         assert!(world.has_session(&s));
     }
-    world.advance(1_900);
+    world.advance(Millis(1_900));
     let back = world.resume(1, &s).expect("there is time to reconnect");
-    assert!(world.core.status().stalled_ms >= 300_000);
-    world.advance(2_300);
+    assert!(world.core.status().stalled_ms >= Millis(300_000));
+    world.advance(Millis(2_300));
     assert!(!world.has_session(&back), "silence without a stall does expire it");
 }
 
@@ -123,7 +124,7 @@ fn a_hung_disk_expires_no_session_of_a_connected_or_reconnecting_client() {
     for _ in 0..30 {
         let attempt = world.open(0);
         world.ask_session(attempt, 4_000, Some(&broken));
-        keep_alive(&mut world, &[steady.peer], 500, 2_000);
+        keep_alive(&mut world, &[steady.peer], Millis(500), Millis(2_000));
         world.cut(attempt);
     }
     world.hold_disk = false;
@@ -272,7 +273,7 @@ fn a_handshake_that_waited_too_long_is_not_carried_out() {
         frontend.receive(id, &bytes, now);
         frontend.take_requests(now, now).unwrap()
     };
-    world.stall(3_500);
+    world.stall(Millis(3_500));
     let now = world.now;
     world.core.receive(requests, now);
     world.ask_session(fresh, 9_000, Some(&s));
@@ -310,7 +311,7 @@ fn a_client_that_has_seen_a_later_state_is_turned_away_and_leaves_nothing() {
     assert_eq!(world.state.read().sessions().len(), sessions);
     // The constant retries of a client that can never attach do not keep the session alive either.
     for _ in 0..12 {
-        world.advance(1_000);
+        world.advance(Millis(1_000));
         if !world.has_session(&session) {
             return;
         }
@@ -324,9 +325,9 @@ fn a_connection_without_a_session_is_closed_in_time() {
     let mut world = World::new();
     let (mute, slow) = (world.open(0), world.open(0));
     world.send(slow, &[0, 0, 0, 45, 0]);
-    world.advance(9_900);
+    world.advance(Millis(9_900));
     assert_eq!((world.closed(mute), world.closed(slow)), (None, None));
-    world.advance(200);
+    world.advance(Millis(200));
     let end = Some(ConnectionEnd::NoSession);
     assert_eq!((world.closed(mute), world.closed(slow)), (end, end));
 }
@@ -367,7 +368,7 @@ fn unreported_heartbeats_prevent_expiry() {
         let quiet = world.connect(0, 1_000);
         for _ in 0..5 {
             for _ in 0..silence / 10 {
-                world.advance(10);
+                world.advance(Millis(10));
                 for writer in &writers {
                     world.must(writer.peer, &set("/", b"x"));
                 }
@@ -397,15 +398,15 @@ fn identities_are_bounded_because_every_write_carries_them() {
 fn the_latency_of_a_handshake_counts_from_its_request() {
     let mut world = World::new();
     let peer = world.open(0);
-    world.advance(3_000);
+    world.advance(Millis(3_000));
     world.hold_disk = true;
     world.ask_session(peer, 10_000, None);
-    world.advance(200);
+    world.advance(Millis(200));
     world.hold_disk = false;
     world.settle();
     assert!(world.handshake_answer(peer).is_some());
     let facts = &world.frontends[0].connection_info(world.now)[0];
-    assert_eq!(facts.age_ms, 3_200);
+    assert_eq!(facts.age_ms, Millis(3_200));
     // Read in the first iteration after it was sent.
     assert!((150..=200).contains(&facts.last_latency_ms), "{}", facts.last_latency_ms);
     let all = HistogramSnapshot::of([&world.stats[0].write_ms], world.now);

@@ -8,12 +8,13 @@ use std::sync::{Arc, Mutex};
 use ostler_engine::{
     Admission, Audit, AuditEntry, AuditResult, AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, ConnId,
     ConnToken, ConnectionEnd, Core, CoreEffect, CoreNotice, CoreSettings, Effect, ExpirySettings, Frontend,
-    FrontendId, FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease, Millis, Recorder, Replica,
+    FrontendId, FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease, Recorder, Replica,
     ReplicaSettings, SessionEnd, SharedState, SnapshotRead,
 };
 use ostler_replication::{Nodes, Recovered, Replicator, Settings as ConsensusSettings};
 use ostler_tree::{Member, Settings, State, acl};
 use ostler_types::member::ServerSpec;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Acl, ErrorCode, EventType, NodeId, Perms, ServerId, SessionId, Xid, Zxid, open_acl};
 use ostler_wire::{
     AclEntry, ConnectRequest, ConnectResponse, Create, CreateForm, Limits, OpCode, ReplyHeader, Request,
@@ -21,7 +22,7 @@ use ostler_wire::{
 };
 
 /// Virtual time between two iterations of every loop.
-const TURN_MS: Millis = 50;
+const TURN_MS: Millis = Millis(50);
 /// Bytes read from one socket per iteration, as by a worker.
 const READ_BYTES: usize = 64 << 10;
 
@@ -122,7 +123,7 @@ impl Admission for Room {
         kept + transient <= self.largest_write.load(Ordering::Relaxed)
     }
 
-    fn connect_allowed(&self, _renew: bool, _now: Millis) -> bool {
+    fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
         true
     }
 }
@@ -180,7 +181,7 @@ impl Frame {
 
 /// See the module's documentation.
 pub struct World {
-    pub now: Millis,
+    pub now: MonoTime,
     pub state: SharedState,
     pub core: Core,
     pub frontends: Vec<Frontend>,
@@ -206,13 +207,13 @@ impl World {
     }
 
     pub fn with(options: &Options) -> World {
-        let now = 1_000_000;
+        let now = MonoTime(1_000_000);
         let state: SharedState = Arc::new(parking_lot::RwLock::new(State::with_index_seed(7)));
         let [writes, deletes, memory] = [true; 3].map(AtomicBool::new);
         let [memory_left, headroom, largest_write, last_kept] = [u64::MAX; 4].map(AtomicU64::new);
         let room =
             Arc::new(Room { writes, deletes, memory, memory_left, headroom, largest_write, last_kept });
-        let lease = Arc::new(Lease::new(800));
+        let lease = Arc::new(Lease::new(Millis(800)));
         let recorder = Arc::new(Recorder::default());
         let audited = Arc::<Audited>::default();
         let (mut frontends, mut inboxes, mut all_stats) = (vec![], vec![], vec![]);
@@ -227,7 +228,7 @@ impl World {
                 outstanding_limit: options.outstanding_limit,
                 held_limit: 32 << 20,
                 unsent_limit: options.unsent_limit,
-                sessionless_timeout_ms: 10_000,
+                sessionless_timeout_ms: Millis(10_000),
                 auth: auth(),
                 admission: room.clone(),
                 lease: lease.clone(),
@@ -524,7 +525,7 @@ impl World {
         self.frontends[index].process_inbox(now);
         self.frontends[index].tick(now);
         // The frontend has incremental work pending.
-        self.busy |= self.frontends[index].next_deadline() == 0;
+        self.busy |= self.frontends[index].next_deadline() == MonoTime::ZERO;
         loop {
             let effects = self.frontends[index].take_effects();
             if effects.is_empty() {
@@ -573,7 +574,7 @@ impl World {
     /// Runs one iteration of the core's loop.
     fn turn_core(&mut self) {
         let now = self.now;
-        let wall_ms = 1_700_000_000_000 + now as i64;
+        let wall_ms = 1_700_000_000_000 + now.get() as i64;
         for requests in std::mem::take(&mut self.mail) {
             self.core.receive(requests, now);
         }
@@ -649,7 +650,7 @@ fn own_member() -> (ServerId, Member) {
 }
 
 /// Writes as much output as the client reads, and closes finished connections.
-fn flush(frontend: &mut Frontend, socket: &mut Socket, now: Millis, busy: &mut bool) {
+fn flush(frontend: &mut Frontend, socket: &mut Socket, now: MonoTime, busy: &mut bool) {
     let Some(output) = frontend.output(socket.id) else { return };
     let count = output.unsent().len().min(socket.budget);
     socket.budget -= if socket.takes == usize::MAX { 0 } else { count };

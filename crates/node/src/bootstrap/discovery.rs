@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ostler_engine::Millis;
 use ostler_storage::Identity;
 use ostler_tree::Member;
 use ostler_types::member::{ServerSpec, is_everywhere};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId};
 
 use super::prior_data::{self, PriorData, ZooKeeperPosition};
@@ -24,17 +24,17 @@ pub struct Discovery {
     /// The configured servers.
     servers: BTreeMap<ServerId, ServerSpec>,
     prior_data: PriorData,
-    now: Millis,
+    now: MonoTime,
     /// Set when the marker file [`NEW_ENSEMBLE_FILE`] exists on this server.
     pub(super) has_new_ensemble_file: bool,
     /// Latest announcement of each uninitialized server.
     uninitialized: BTreeMap<ServerId, PeerAnnouncement>,
     /// Arrival time of each of those announcements.
-    pub(super) last_seen: BTreeMap<ServerId, Millis>,
+    pub(super) last_seen: BTreeMap<ServerId, MonoTime>,
     /// Initialized servers, each with its cluster id and the status that it has reported for this server.
     initialized: BTreeMap<ServerId, (u64, Option<PeerStatus>)>,
     /// Time at which the last new server was discovered.
-    pub(super) last_discovery: Millis,
+    pub(super) last_discovery: MonoTime,
 }
 
 impl Discovery {
@@ -43,7 +43,7 @@ impl Discovery {
         (server, node): (ServerId, u64),
         servers: BTreeMap<ServerId, ServerSpec>,
         prior_data: PriorData,
-        now: Millis,
+        now: MonoTime,
     ) -> Discovery {
         Discovery {
             server,
@@ -60,7 +60,7 @@ impl Discovery {
     }
 
     /// Updates the current time and the presence of the marker file [`NEW_ENSEMBLE_FILE`].
-    pub fn update(&mut self, now: Millis, has_new_ensemble_file: bool) {
+    pub fn update(&mut self, now: MonoTime, has_new_ensemble_file: bool) {
         (self.now, self.has_new_ensemble_file) = (now, has_new_ensemble_file);
     }
 
@@ -70,7 +70,7 @@ impl Discovery {
         &mut self,
         peer: PeerAnnouncement,
         status: Option<PeerStatus>,
-        now: Millis,
+        now: MonoTime,
     ) -> Option<BootstrapOutcome> {
         self.now = now;
         let server = peer.server;

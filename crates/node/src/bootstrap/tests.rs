@@ -1,11 +1,12 @@
 use ostler_tree::MembershipChange;
 use ostler_types::Zxid;
+use ostler_types::time::{Millis, MonoTime};
 
 use super::*;
 
 const LINES: [&str; 5] = ["a:1:9", "b:1:9", "c:1:9", "d:1:9", "e:1:9:observer"];
 /// Start time of every test.
-const START_MS: Millis = 100_000;
+const START_MS: MonoTime = MonoTime(100_000);
 
 fn servers(lines: &[&str]) -> BTreeMap<ServerId, ServerSpec> {
     (1..).map(|id: u8| id.into()).zip(lines.iter().map(|line| ServerSpec::parse(line).unwrap())).collect()
@@ -335,17 +336,17 @@ fn zookeeper_data_on_a_minority_needs_the_marker_file_and_all_servers() {
 fn majority_bootstraps_with_a_local_marker_file_after_the_grace_period() {
     let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     let follower = peer(2, &LINES[..3], None, ",first=1");
-    discovery.handle_announcement(follower.clone(), None, START_MS + 1_000);
-    discovery.handle_announcement(follower, None, START_MS + 5_000);
+    discovery.handle_announcement(follower.clone(), None, START_MS + Millis(1_000));
+    discovery.handle_announcement(follower, None, START_MS + Millis(5_000));
     let mut bootstraps = |after, has_new_ensemble_file| {
         discovery.update(START_MS + after, has_new_ensemble_file);
         assert_eq!(discovery.announcement().ends_with(",new"), has_new_ensemble_file);
         found(&discovery).is_some()
     };
-    assert!(!bootstraps(5_999, true));
-    assert!(!bootstraps(6_000, false));
-    assert!(bootstraps(6_000, true));
-    assert!(!bootstraps(7_000, true), "server 2 is silent");
+    assert!(!bootstraps(Millis(5_999), true));
+    assert!(!bootstraps(Millis(6_000), false));
+    assert!(bootstraps(Millis(6_000), true));
+    assert!(!bootstraps(Millis(7_000), true), "server 2 is silent");
 }
 
 #[test]
@@ -359,10 +360,10 @@ fn server_that_lost_its_cluster_restarts_the_grace_period() {
         );
         found(&discovery).is_some()
     };
-    assert!(!bootstraps(0, None));
-    assert!(!bootstraps(5_000, Some(7)));
-    assert!(!bootstraps(6_000, None), "server 3 may be about to connect too");
-    assert!(bootstraps(11_000, None));
+    assert!(!bootstraps(Millis::ZERO, None));
+    assert!(!bootstraps(Millis(5_000), Some(7)));
+    assert!(!bootstraps(Millis(6_000), None), "server 3 may be about to connect too");
+    assert!(bootstraps(Millis(11_000), None));
 }
 
 /// Returns server 1 of `voters` voters after the grace period. Servers 2 to `here` nominate it, and all have the same

@@ -263,6 +263,8 @@ impl Acceptor {
 
 #[cfg(test)]
 mod tests {
+    use ostler_types::time::MonoTime;
+
     use std::collections::BTreeSet;
     use std::sync::mpsc::Receiver;
 
@@ -302,7 +304,7 @@ mod tests {
         places: Option<usize>,
     ) -> (Acceptor, AcceptorHandle, Receiver<WorkerMessage>) {
         let ((worker, messages), resources) =
-            (WorkerHandle::waking(poll), ResourceLimits::new(&three_ports(), places, 0));
+            (WorkerHandle::waking(poll), ResourceLimits::new(&three_ports(), places, MonoTime::ZERO));
         let secure = SecurePort { handshakes: None, only_while_serving: None };
         let (acceptor, handle) =
             Acceptor::new(listener, resources.into(), ConnectionDispatcher::new(vec![worker]), secure)

@@ -17,10 +17,11 @@ use std::time::Duration;
 
 use mio::net::TcpStream;
 use mio::{Interest, Poll, Token, Waker};
-use ostler_engine::{ConnId, ConnectionEnd, Effect, Frontend, FrontendId, Millis, Output};
+use ostler_engine::{ConnId, ConnectionEnd, Effect, Frontend, FrontendId, Output};
 use ostler_platform::clock;
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_tree::EndCause;
+use ostler_types::time::{Millis, MonoTime};
 
 use crate::client_io::logins::SlowStep;
 use crate::client_io::tls::Handshakes;
@@ -71,10 +72,10 @@ const FLUSH_BYTES: usize = 256 << 10;
 /// meanwhile, so the next batch is as large.
 const BULK_WRITES: usize = 64;
 /// At shutdown, the time for a connection to receive its last bytes and close (design, "Graceful stop").
-const LINGER_MS: Millis = 1_000;
+const LINGER_MS: Millis = Millis(1_000);
 /// Time for a closing connection to receive its remaining output. Without it, a client that has stopped reading would
 /// hold its output and its socket forever.
-const LAST_OUTPUT_MS: Millis = 5_000;
+const LAST_OUTPUT_MS: Millis = Millis(5_000);
 
 struct Socket {
     stream: TcpStream,
@@ -89,7 +90,7 @@ struct Socket {
     read_closed: bool,
     reads: RecentReads,
     /// Deadline at which the socket is closed regardless of pending input or output.
-    close_by: Option<Millis>,
+    close_by: Option<MonoTime>,
     /// The write side is shut down, and the worker waits for the peer to close.
     lingering: bool,
     /// Set when the write budget was used up. Writing resumes only through the flush queue.
@@ -115,7 +116,7 @@ impl Socket {
 
     /// Returns whether the connection is not closing and has had at least `times` [recent
     /// reads](RecentReads::recent_count).
-    fn is_active(&self, times: usize, now: Millis) -> bool {
+    fn is_active(&self, times: usize, now: MonoTime) -> bool {
         !self.read_closed && self.close_by.is_none() && self.reads.recent_count(now) >= times
     }
 }
@@ -158,10 +159,10 @@ pub struct Worker {
     connections: Arc<AtomicUsize>,
     /// Closing connections with their deadlines, oldest first: those with unwritten output, and those whose write side
     /// is shut down.
-    last_output: VecDeque<(Millis, ConnId)>,
-    lingering: VecDeque<(Millis, ConnId)>,
+    last_output: VecDeque<(MonoTime, ConnId)>,
+    lingering: VecDeque<(MonoTime, ConnId)>,
     stopping: bool,
-    stop_by: Millis,
+    stop_by: MonoTime,
 }
 
 impl Worker {
@@ -172,7 +173,7 @@ impl Worker {
         four_letter_requests: Sender<FourLetterRequest>,
         (archive, logins): (Sender<DownloadEvent>, Sender<SlowStep>),
         handshakes: Option<Arc<Handshakes>>,
-        make_frontend: impl FnOnce(Millis) -> Frontend,
+        make_frontend: impl FnOnce(MonoTime) -> Frontend,
     ) -> std::io::Result<(Worker, WorkerHandle)> {
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), WAKE)?);
@@ -206,13 +207,13 @@ impl Worker {
             last_output: VecDeque::new(),
             lingering: VecDeque::new(),
             stopping: false,
-            stop_by: Millis::MAX,
+            stop_by: MonoTime::MAX,
         };
         Ok((worker, WorkerHandle::new(sender, waker, connections)))
     }
 
     /// Runs one iteration of the event loop.
-    fn iterate(&mut self, buffers: &mut Buffers, clock: impl Fn() -> Millis) -> Next {
+    fn iterate(&mut self, buffers: &mut Buffers, clock: impl Fn() -> MonoTime) -> Next {
         let Buffers { events, scratch } = buffers;
         self.iteration += 1;
         let before = clock();
@@ -285,14 +286,14 @@ impl Worker {
     }
 
     /// Returns the timeout for the next poll.
-    fn poll_timeout(&self, now: Millis) -> Duration {
+    fn poll_timeout(&self, now: MonoTime) -> Duration {
         if !self.is_idle() {
             return Duration::ZERO;
         }
         let closing = [&self.last_output, &self.lingering].map(|queue| queue.front());
         let closing =
             closing.into_iter().flatten().map(|&(until, _)| until).chain(self.close_pacer.due()).min();
-        clock::until(self.frontend.next_deadline().min(closing.unwrap_or(Millis::MAX)), now)
+        clock::until(self.frontend.next_deadline().min(closing.unwrap_or(MonoTime::MAX)), now)
     }
 
     /// Returns whether no work is pending.
@@ -301,7 +302,7 @@ impl Worker {
         self.ready.is_empty() && self.flushes.is_empty() && !has_work
     }
 
-    fn take_messages(&mut self, now: Millis) -> Option<()> {
+    fn take_messages(&mut self, now: MonoTime) -> Option<()> {
         let mut accepted = 0;
         loop {
             self.has_messages = accepted == ACCEPTS_PER_ITERATION;
@@ -355,7 +356,7 @@ impl Worker {
         }
     }
 
-    fn accept(&mut self, arrival: AcceptedConnection, now: Millis) {
+    fn accept(&mut self, arrival: AcceptedConnection, now: MonoTime) {
         if self.stopping {
             return self.count_closed();
         }
@@ -408,7 +409,7 @@ impl Worker {
         }
     }
 
-    fn mark_readable(&mut self, id: ConnId, read_closed: bool, now: Millis) {
+    fn mark_readable(&mut self, id: ConnId, read_closed: bool, now: MonoTime) {
         if let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) {
             socket.read_closed |= read_closed;
             if !socket.readable {
@@ -418,7 +419,7 @@ impl Worker {
         }
     }
 
-    fn read(&mut self, id: ConnId, scratch: &mut [u8], now: Millis) {
+    fn read(&mut self, id: ConnId, scratch: &mut [u8], now: MonoTime) {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         if socket.lingering {
             return self.read_lingering(id, scratch, now);
@@ -457,7 +458,7 @@ impl Worker {
 
     /// Performs the frontend's effects. Effects produced meanwhile wait for the next iteration, so that a client that
     /// reads replies as fast as they are produced cannot starve the others.
-    fn perform(&mut self, now: Millis) {
+    fn perform(&mut self, now: MonoTime) {
         let mut effects = self.frontend.take_effects();
         for effect in effects.drain(..) {
             match effect {
@@ -517,7 +518,7 @@ impl Worker {
         self.unwritten.drain(..).for_each(|id| self.flushes.push(id, false));
     }
 
-    fn flush(&mut self, id: ConnId, now: Millis) {
+    fn flush(&mut self, id: ConnId, now: MonoTime) {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         if socket.has_more {
             return;
@@ -559,7 +560,7 @@ impl Worker {
 
     /// Closes a connection whose output is written. With unread input, a plain close would reset the connection and
     /// could destroy the last replies. So the write side is shut down first, and the peer gets time to close.
-    fn close(&mut self, id: ConnId, now: Millis) {
+    fn close(&mut self, id: ConnId, now: MonoTime) {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         if !socket.lingering {
             // An error means that the peer has already disconnected.
@@ -575,7 +576,7 @@ impl Worker {
         }
     }
 
-    fn read_lingering(&mut self, id: ConnId, scratch: &mut [u8], now: Millis) {
+    fn read_lingering(&mut self, id: ConnId, scratch: &mut [u8], now: MonoTime) {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         match socket.stream.read(scratch) {
             // One read per iteration, however fast the peer sends.
@@ -587,7 +588,7 @@ impl Worker {
     }
 
     /// Drops closing connections whose deadline has passed.
-    fn drop_overdue(&mut self, now: Millis) {
+    fn drop_overdue(&mut self, now: MonoTime) {
         let due = |queue: &mut VecDeque<_>| queue.pop_front_if(|&mut (until, _)| until <= now);
         while let Some((until, id)) = due(&mut self.last_output).or_else(|| due(&mut self.lingering)) {
             // The slot may have been reused, or the output may have been written in time.
@@ -599,7 +600,7 @@ impl Worker {
         }
     }
 
-    fn drop_connection(&mut self, id: ConnId, end: ConnectionEnd, now: Millis) {
+    fn drop_connection(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) {
         let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) else { return };
         self.count_closed();
         drop(socket);
@@ -613,7 +614,7 @@ impl Worker {
     }
 
     /// Drops the remaining connections after the shutdown deadline. Returns whether none are left.
-    fn finish_stopping(&mut self, now: Millis) -> bool {
+    fn finish_stopping(&mut self, now: MonoTime) -> bool {
         if now >= self.stop_by {
             for id in self.frontend.connection_ids() {
                 self.drop_connection(id, ConnectionEnd::Shutdown, now);

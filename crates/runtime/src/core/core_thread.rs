@@ -9,15 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ostler_diagnosis::Cause;
-use ostler_engine::{
-    Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Millis, Recorder, SessionEnd, SharedState,
-};
+use ostler_engine::{Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Recorder, SessionEnd, SharedState};
 use ostler_node::{CoreSchedule, SnapshotRequest, ticket_from};
 use ostler_peers::{Delivery, PeerEvent, PeerStatus, Peers, Sent};
 use ostler_platform::clock;
 use ostler_replication::SnapshotOffer;
 use ostler_storage::SnapshotStore;
 use ostler_tree::EndCause;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId};
 use parking_lot::Mutex;
 
@@ -33,10 +32,10 @@ use crate::session_log::{self, QuotaLog};
 use crate::stats::CoreStats;
 
 /// Timeout for the leadership transfer of a stopping leader.
-const HAND_OVER_MS: Millis = 1_500;
+const HAND_OVER_MS: Millis = Millis(1_500);
 
 /// Timeout for flushing the log at shutdown, after every client has its reply.
-const STOP_MS: Millis = 3_000;
+const STOP_MS: Millis = Millis(3_000);
 
 /// Arguments of [`CoreThread::new`].
 pub struct CoreParts {
@@ -83,7 +82,7 @@ pub struct CoreThread {
     schedule: CoreSchedule,
     is_stopping: bool,
     /// Deadline at which the core stops even if the log is not durable.
-    stop_by: Option<Millis>,
+    stop_by: Option<MonoTime>,
     core: Core,
     log: LogWriterHandle,
     snapshots: Sender<SnapshotJob>,
@@ -105,7 +104,7 @@ pub struct CoreThread {
     /// Notified once, when the server starts serving sessions.
     serving: Option<SyncSender<()>>,
     /// Deadline and reply channel of a leadership transfer in progress.
-    handing_over: Option<(Millis, SyncSender<()>)>,
+    handing_over: Option<(MonoTime, SyncSender<()>)>,
     is_log_abandoned: bool,
     /// Number of consecutive snapshots that were not completed.
     failed_snapshots: u32,
@@ -223,14 +222,14 @@ impl CoreTask for CoreThread {
         self.follow_up
     }
 
-    fn next_iteration(&self) -> Millis {
+    fn next_iteration(&self) -> MonoTime {
         let has_long_work = !self.deferred.is_empty() || !self.deadline_requests.is_empty();
         if self.has_events || has_long_work {
-            return 0;
+            return MonoTime::ZERO;
         }
         let now = clock::now();
         let next = self.schedule.next(&self.core, now);
-        if self.is_stopping { next.min(now + 1) } else { next }
+        if self.is_stopping { next.min(now + Millis(1)) } else { next }
     }
 
     fn has_stopped(&mut self) -> bool {
@@ -246,7 +245,7 @@ impl CoreTask for CoreThread {
 
 impl CoreThread {
     /// Handles one event; returns whether it is time to stop.
-    fn handle(&mut self, event: CoreEvent, now: Millis) -> bool {
+    fn handle(&mut self, event: CoreEvent, now: MonoTime) -> bool {
         match event {
             CoreEvent::Frontend(requests) => self.core.receive(requests, now),
             CoreEvent::Peer(event) => self.peer(event, now),
@@ -300,14 +299,14 @@ impl CoreThread {
         false
     }
 
-    fn reply_with_deadlines(&self, reply: &SyncSender<Vec<(Millis, SessionId)>>, now: Millis) {
+    fn reply_with_deadlines(&self, reply: &SyncSender<Vec<(Millis, SessionId)>>, now: MonoTime) {
         let deadlines = self.core.deadlines(now);
-        let from_now = deadlines.into_iter().map(|(at, session)| (at.saturating_sub(now), session));
+        let from_now = deadlines.into_iter().map(|(at, session)| (at.since(now), session));
         // The requester may have timed out.
         let _ = reply.send(from_now.collect());
     }
 
-    fn peer(&mut self, event: PeerEvent, now: Millis) {
+    fn peer(&mut self, event: PeerEvent, now: MonoTime) {
         match event {
             PeerEvent::Up { hello, link, version, standing } => {
                 let (node, server) = (NodeId(hello.from.node_id), hello.from.server_id);
@@ -380,7 +379,7 @@ impl CoreThread {
     }
 
     /// Exchanges the memory state with the other servers.
-    fn exchange_memory_state(&mut self, now: Millis) {
+    fn exchange_memory_state(&mut self, now: MonoTime) {
         let memory = self.resources.memory();
         self.core.update_memory_shortage(memory.is_short(), now);
         self.core.limit_replay(memory.replay_limit());
@@ -388,7 +387,7 @@ impl CoreThread {
     }
 
     /// Exchanges the state of the log's disk with the other servers.
-    fn exchange_disk_state(&mut self, now: Millis) {
+    fn exchange_disk_state(&mut self, now: MonoTime) {
         match self.core.update_disk_space(!self.resources.has_log_space(), now) {
             Some(true) => tracing::warn!(
                 "the log cannot grow here, and a quorum of other servers has space: clients are disconnected so that they \
@@ -408,7 +407,7 @@ impl CoreThread {
         }
     }
 
-    fn hand_over(&mut self, now: Millis) {
+    fn hand_over(&mut self, now: MonoTime) {
         if let Some((until, reply)) = &self.handing_over
             && (!self.core.hand_over() || now >= *until)
         {
@@ -419,7 +418,7 @@ impl CoreThread {
     }
 
     /// Advances the core and dispatches its effects.
-    fn advance(&mut self, now: Millis) {
+    fn advance(&mut self, now: MonoTime) {
         let applied = self.core.applied();
         let is_inline = self.by != RunBy::OwnThread;
         let advanced = CoreSchedule::advance(&mut self.core, is_inline, now, clock::wall_ms());

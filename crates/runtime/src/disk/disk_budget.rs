@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_config::DataConfig;
 use ostler_datadir::snapshot_purge::{MIN_RETAINED_SNAPSHOTS, SnapshotPurger};
-use ostler_engine::Millis;
 use ostler_storage::{Disk as _, DiskError, Log, RealDisk, SUBDIRECTORY, SnapshotStore};
+use ostler_types::time::{Millis, MonoTime};
 use parking_lot::Mutex;
 
 /// The log usually spans two or three snapshot intervals, which then take less than half of its space.
@@ -28,9 +28,9 @@ const SEGMENTS_PER_DISK: u64 = 16;
 /// Segments are not made smaller than this for lack of space, bytes. Half of a segment is the log's reserve.
 const MIN_SEGMENT: u64 = 512 << 10;
 /// Delay between snapshots while the disk stays full.
-const REPEAT_MS: Millis = 1_000;
+const REPEAT_MS: Millis = Millis(1_000);
 /// Bounds of the delay after a failed snapshot, which is ten times the duration of the attempt.
-const RETRY_MS: (Millis, Millis) = (5_000, 60_000);
+const RETRY_MS: (Millis, Millis) = (Millis(5_000), Millis(60_000));
 
 /// The configured segment size, reduced if the log's disk is small.
 pub fn segment_bytes(config: &DataConfig) -> NonZeroU64 {
@@ -77,10 +77,10 @@ struct Schedule {
     newest: u64,
     need: Option<SnapshotReason>,
     /// Start of the snapshot that is being written.
-    began: Option<Millis>,
-    ended: Millis,
+    began: Option<MonoTime>,
+    ended: MonoTime,
     /// Set when a needed snapshot fails: the time of the next attempt.
-    retry_at: Option<Millis>,
+    retry_at: Option<MonoTime>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +125,7 @@ impl DiskBudget {
     }
 
     /// Whether the core should start a snapshot of the state at `applied`.
-    pub(crate) fn is_snapshot_due(&self, applied: u64, now: Millis) -> bool {
+    pub(crate) fn is_snapshot_due(&self, applied: u64, now: MonoTime) -> bool {
         if !self.is_needed.load(Ordering::Relaxed) {
             return false;
         }
@@ -133,20 +133,20 @@ impl DiskBudget {
         let not_before = match (schedule.retry_at, schedule.need) {
             (_, None) => return false,
             (Some(retry_at), _) => retry_at,
-            (None, Some(SnapshotReason::LogIsLong)) => 0,
+            (None, Some(SnapshotReason::LogIsLong)) => MonoTime::ZERO,
             (None, Some(SnapshotReason::DiskIsFull)) => schedule.ended + REPEAT_MS,
         };
         schedule.began.is_none() && applied > schedule.newest && now >= not_before
     }
 
-    pub(crate) fn snapshot_began(&self, now: Millis) {
+    pub(crate) fn snapshot_began(&self, now: MonoTime) {
         self.schedule.lock().began = Some(now);
     }
 
     /// Records the end of this server's snapshot: its index, or `None` if it failed.
-    pub(crate) fn snapshot_ended(&self, index: Option<u64>, now: Millis) {
+    pub(crate) fn snapshot_ended(&self, index: Option<u64>, now: MonoTime) {
         let mut schedule = self.schedule.lock();
-        let took = now.saturating_sub(schedule.began.take().unwrap_or(now));
+        let took = now.since(schedule.began.take().unwrap_or(now));
         schedule.ended = now;
         match index {
             Some(index) => schedule.add(index),
@@ -295,7 +295,7 @@ pub(crate) mod tests {
         log: Log,
         store: SnapshotStore,
         budget: Arc<DiskBudget>,
-        now: Millis,
+        now: MonoTime,
     }
 
     impl Server {
@@ -307,7 +307,7 @@ pub(crate) mod tests {
             let identity = ExpectIdentity::OrCreate(Identity { cluster_id: 1, node_id: 2 });
             let data = dir.recover(identity, options).unwrap();
             let budget = budget(&data.log, data.snapshots.clone());
-            Server { disk, log: data.log, store: data.snapshots, budget, now: 0 }
+            Server { disk, log: data.log, store: data.snapshots, budget, now: MonoTime::ZERO }
         }
 
         /// Appends an entry, and returns whether further writes are accepted.
@@ -388,7 +388,7 @@ pub(crate) mod tests {
             getrandom::fill(&mut data).unwrap();
             write_snapshot(&server.store, index, &data);
         }
-        server.budget.snapshot_ended(Some(2), 0);
+        server.budget.snapshot_ended(Some(2), MonoTime::ZERO);
         while server.write(8_000) {}
         server.review();
         server.snapshot_if_due(250_000);
@@ -414,11 +414,16 @@ pub(crate) mod tests {
         let mut server = Server::new();
         while server.write(8_000) {}
         let (budget, applied) = (&server.budget, server.log.last_index());
-        assert!(budget.is_snapshot_due(applied, 0) && !budget.is_snapshot_due(0, 0));
-        budget.snapshot_began(0);
-        assert!(!budget.is_snapshot_due(applied, 1));
-        budget.snapshot_ended(None, 1_000);
-        assert!(!budget.is_snapshot_due(applied, 10_999) && budget.is_snapshot_due(applied, 11_000));
+        assert!(
+            budget.is_snapshot_due(applied, MonoTime::ZERO) && !budget.is_snapshot_due(0, MonoTime::ZERO)
+        );
+        budget.snapshot_began(MonoTime::ZERO);
+        assert!(!budget.is_snapshot_due(applied, MonoTime(1)));
+        budget.snapshot_ended(None, MonoTime(1_000));
+        assert!(
+            !budget.is_snapshot_due(applied, MonoTime(10_999))
+                && budget.is_snapshot_due(applied, MonoTime(11_000))
+        );
     }
 
     #[test]

@@ -403,6 +403,8 @@ impl Writer {
 
 #[cfg(test)]
 mod tests {
+    use ostler_types::time::MonoTime;
+
     use std::path::Path;
     use std::sync::mpsc::Receiver;
 
@@ -438,8 +440,10 @@ mod tests {
         let data = data_dir.recover(ExpectIdentity::OrCreate(ME), options()).unwrap();
         let (budget, log) = (crate::disk::disk_budget::tests::budget(&data.log, data.snapshots), data.log);
         let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
-        let (resources, stats) =
-            (Arc::new(ResourceLimits::new(&config.listen, None, 0)), Arc::new(LogStats::default()));
+        let (resources, stats) = (
+            Arc::new(ResourceLimits::new(&config.listen, None, MonoTime::ZERO)),
+            Arc::new(LogStats::default()),
+        );
         let (sender, core) = CoreSender::new();
         let (writer, handle) = LogWriter::new(
             log,

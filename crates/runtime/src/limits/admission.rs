@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ostler_config::{ConnectionThrottle, ListenConfig, Whitelist, Word};
-use ostler_engine::{Admission, Millis};
+use ostler_engine::Admission;
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_storage::{Space, WriteFailureKind};
 use ostler_types::ServerId;
+use ostler_types::time::{Millis, MonoTime};
 
 use crate::limits::memory::Memory;
 
@@ -72,7 +73,7 @@ impl Drop for ConnectionPermit {
 #[derive(Debug)]
 struct TokenBucket {
     tokens: u64,
-    filled_at: Millis,
+    filled_at: MonoTime,
 }
 
 /// The limit that caused a connection to be rejected.
@@ -106,7 +107,7 @@ impl Refusal {
 
 impl ResourceLimits {
     /// `descriptors` is the number of file descriptors available for connections, if limited.
-    pub fn new(config: &ListenConfig, descriptors: Option<usize>, now: Millis) -> ResourceLimits {
+    pub fn new(config: &ListenConfig, descriptors: Option<usize>, now: MonoTime) -> ResourceLimits {
         let throttle = config.throttle.map(|throttle| {
             let bucket = TokenBucket { tokens: throttle.capacity(), filled_at: now };
             (throttle, Mutex::new(bucket))
@@ -257,20 +258,20 @@ impl Admission for ResourceLimits {
         self.memory.can_apply(kept, transient)
     }
 
-    fn connect_allowed(&self, renew: bool, now: Millis) -> bool {
+    fn connect_allowed(&self, renew: bool, now: MonoTime) -> bool {
         // The last of the space is reserved for reattaching and closing existing sessions.
         if !renew && !self.deletes_allowed() {
             return false;
         }
         let Some((throttle, bucket)) = &self.throttle else { return true };
         let mut bucket = bucket.lock().expect("the lock is not poisoned");
-        let interval = throttle.fill_interval.as_millis() as Millis;
-        let elapsed = now.saturating_sub(bucket.filled_at);
+        let interval = throttle.fill_interval.as_millis() as u64;
+        let elapsed = now.since(bucket.filled_at).get();
         if elapsed > interval {
             let earned = elapsed.saturating_mul(throttle.filled_each_time());
             bucket.tokens = bucket.tokens.saturating_add(earned / interval).min(throttle.capacity());
             // Carry over time that does not yet amount to a whole token.
-            bucket.filled_at = now - earned % interval / throttle.filled_each_time();
+            bucket.filled_at = now - Millis(earned % interval / throttle.filled_each_time());
         }
         let cost = if renew { throttle.renew_session_cost } else { throttle.new_session_cost };
         match bucket.tokens.checked_sub(cost.get().into()) {
@@ -305,7 +306,7 @@ pub(crate) mod tests {
             max_connections: NonZeroU32::new(3),
             ..listen()
         };
-        let resources = Arc::new(ResourceLimits::new(&config, None, 0));
+        let resources = Arc::new(ResourceLimits::new(&config, None, MonoTime::ZERO));
         let (a, b): (IpAddr, IpAddr) = ("10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap());
         let admit = |address| resources.admit(PortKind::Plain, address);
         let descriptors = [a, a].map(|address| admit(address).unwrap());
@@ -326,7 +327,7 @@ pub(crate) mod tests {
         assert_eq!(resources.rejected(), 3);
         resources.reset_counters();
         assert_eq!(resources.rejected(), 0);
-        let few = Arc::new(ResourceLimits::new(&config, Some(1), 0));
+        let few = Arc::new(ResourceLimits::new(&config, Some(1), MonoTime::ZERO));
         let _first = few.admit(PortKind::Plain, a).unwrap();
         assert_eq!(few.admit(PortKind::Secure, b).unwrap_err(), Refusal::Descriptors(1));
     }
@@ -341,13 +342,14 @@ pub(crate) mod tests {
             new_session_cost: NonZeroU32::new(2).unwrap(),
             renew_session_cost: one,
         };
-        let resources = ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
-        assert!(resources.connect_allowed(true, 0));
-        assert!(!resources.connect_allowed(false, 0));
-        assert!(resources.connect_allowed(true, 0));
-        assert!(!resources.connect_allowed(true, 10));
-        assert!(resources.connect_allowed(true, 11));
-        assert!(resources.connect_allowed(false, 1_000));
+        let resources =
+            ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, MonoTime::ZERO);
+        assert!(resources.connect_allowed(true, MonoTime::ZERO));
+        assert!(!resources.connect_allowed(false, MonoTime::ZERO));
+        assert!(resources.connect_allowed(true, MonoTime::ZERO));
+        assert!(!resources.connect_allowed(true, MonoTime(10)));
+        assert!(resources.connect_allowed(true, MonoTime(11)));
+        assert!(resources.connect_allowed(false, MonoTime(1_000)));
         assert_eq!(resources.throttled(), 2);
         resources.reset_counters();
         assert_eq!(resources.throttled(), 0);
@@ -363,17 +365,18 @@ pub(crate) mod tests {
             new_session_cost: weight(3),
             renew_session_cost: weight(2),
         };
-        let resources =
-            || ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        let resources = || {
+            ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, MonoTime::ZERO)
+        };
         let admitted = |resources: &ResourceLimits, renew, now| {
             (0..100).filter(|_| resources.connect_allowed(renew, now)).count()
         };
         let new = resources();
-        assert_eq!([0, 101, 1_000_000].map(|now| admitted(&new, false, now)), [10, 2, 10]);
-        assert_eq!(admitted(&resources(), true, 0), 15);
+        assert_eq!([0, 101, 1_000_000].map(|now| admitted(&new, false, MonoTime(now))), [10, 2, 10]);
+        assert_eq!(admitted(&resources(), true, MonoTime::ZERO), 15);
         // 110 ms make six tokens, and 10 ms are left over for the next.
         let new = resources();
-        assert_eq!([0, 110, 200, 201].map(|now| admitted(&new, false, now)), [10, 2, 0, 2]);
+        assert_eq!([0, 110, 200, 201].map(|now| admitted(&new, false, MonoTime(now))), [10, 2, 0, 2]);
     }
 
     #[test]
@@ -386,19 +389,21 @@ pub(crate) mod tests {
             new_session_cost: one,
             renew_session_cost: one,
         };
-        let resources = ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
-        assert!(resources.connect_allowed(false, 0));
-        assert!(resources.connect_allowed(false, 19));
-        assert!(!resources.connect_allowed(false, 20));
-        assert!(resources.connect_allowed(false, 21), "one for 0 to 10, one for 10 to 20");
+        let resources =
+            ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, MonoTime::ZERO);
+        assert!(resources.connect_allowed(false, MonoTime::ZERO));
+        assert!(resources.connect_allowed(false, MonoTime(19)));
+        assert!(!resources.connect_allowed(false, MonoTime(20)));
+        assert!(resources.connect_allowed(false, MonoTime(21)), "one for 0 to 10, one for 10 to 20");
     }
 
     #[test]
     fn less_log_space_admits_fewer_operations() {
-        let resources = ResourceLimits::new(&ListenConfig { throttle: None, ..listen() }, None, 0);
+        let resources =
+            ResourceLimits::new(&ListenConfig { throttle: None, ..listen() }, None, MonoTime::ZERO);
         let allowed = |space, obstacle| {
             let is_news = resources.set_log_space(space, obstacle);
-            let [new, renewed] = [false, true].map(|renew| resources.connect_allowed(renew, 0));
+            let [new, renewed] = [false, true].map(|renew| resources.connect_allowed(renew, MonoTime::ZERO));
             (is_news, [resources.writes_allowed(), resources.deletes_allowed(), new, renewed])
         };
         let full = Some(WriteFailureKind::Full);
@@ -418,7 +423,9 @@ pub(crate) mod tests {
     fn the_argument_of_stmk_is_waited_for_only_if_the_word_is_answered() {
         for (words, waits) in [(Whitelist::NONE, false), (Whitelist::all(), true)] {
             assert_eq!(
-                ResourceLimits::new(&listen(), None, 0).with_four_letter_words(words).takes_trace_mask(),
+                ResourceLimits::new(&listen(), None, MonoTime::ZERO)
+                    .with_four_letter_words(words)
+                    .takes_trace_mask(),
                 waits
             );
         }
@@ -426,7 +433,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_tree_does_not_grow_while_another_server_is_short_of_memory() {
-        let resources = ResourceLimits::new(&listen(), None, 0);
+        let resources = ResourceLimits::new(&listen(), None, MonoTime::ZERO);
         assert!(resources.growth_allowed() && resources.memory_left() == u64::MAX);
         resources.memory().set_short_peer(Some(2.into()));
         assert!(!resources.growth_allowed());

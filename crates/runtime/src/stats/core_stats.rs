@@ -1,11 +1,10 @@
 //! Counters updated by the core.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use ostler_diagnosis::Cause;
-use ostler_engine::Millis;
 use ostler_tree::{EndCause, QuotaExceeded};
+use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 
 use super::{Number, Series};
@@ -41,7 +40,7 @@ pub struct CoreStats {
 pub struct Counts {
     /// Number of elections that this server has seen start.
     pub elections_started: u64,
-    looking_since: Option<Millis>,
+    looking_since: Option<MonoTime>,
     /// Sessions that ended while this server led, in the order of [`ENDS`].
     ended: [u64; ENDS.len()],
     /// Sessions that this server held and that expired, in the order of [`CAUSES`].
@@ -54,7 +53,7 @@ pub struct Counts {
 
 impl CoreStats {
     /// Records that a leader was elected or lost.
-    pub fn leader(&self, is_known: bool, now: Millis) {
+    pub fn leader(&self, is_known: bool, now: MonoTime) {
         let mut counts = self.counts.lock();
         // A direct change from one leader to another also counts as an election.
         if counts.looking_since.is_none() {
@@ -62,7 +61,7 @@ impl CoreStats {
             counts.looking_since = Some(now);
         }
         if is_known && let Some(since) = counts.looking_since.take() {
-            self.elections.record(Duration::from_millis(now.saturating_sub(since)));
+            self.elections.record(now.since(since).to_duration());
         }
     }
 
@@ -144,14 +143,14 @@ mod tests {
     fn an_election_lasts_from_the_loss_of_a_leader_to_the_next() {
         let stats = CoreStats::default();
         for (is_known, now) in [(false, 100), (false, 120), (true, 150), (false, 1_000), (true, 1_400)] {
-            stats.leader(is_known, now);
+            stats.leader(is_known, MonoTime(now));
         }
         let times = stats.elections.distribution();
         assert_eq!(
             (stats.counts().elections_started, times.count, times.min, times.max),
             (2, 2, 50.0, 400.0)
         );
-        stats.leader(true, 2_000);
+        stats.leader(true, MonoTime(2_000));
         assert_eq!((stats.counts().elections_started, stats.elections.distribution().min), (3, 0.0));
         stats.reset();
         assert_eq!((stats.counts().elections_started, stats.elections.distribution().count), (0, 0));

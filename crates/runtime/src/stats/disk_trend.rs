@@ -6,10 +6,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ostler_engine::Millis;
+use ostler_types::time::{Millis, MonoTime};
 
 /// The minimum free space is recorded for each span of this length.
-const SPAN_MS: Millis = 10 * 60_000;
+const SPAN_MS: Millis = Millis(10 * 60_000);
 /// One day of spans.
 const MAX_SPANS: usize = 144;
 /// An estimate needs at least an hour of data.
@@ -19,15 +19,15 @@ const MIN_SPANS: usize = 6;
 #[derive(Debug, Default)]
 pub(super) struct Trend {
     /// Start of the newest span.
-    since: Option<Millis>,
+    since: Option<MonoTime>,
     /// The least free space of each span, oldest first, bytes.
     least: VecDeque<u64>,
 }
 
 impl Trend {
-    pub(super) fn note(&mut self, free: u64, now: Millis) {
+    pub(super) fn note(&mut self, free: u64, now: MonoTime) {
         match (self.since, self.least.back_mut()) {
-            (Some(since), Some(least)) if now.saturating_sub(since) < SPAN_MS => *least = free.min(*least),
+            (Some(since), Some(least)) if now.since(since) < SPAN_MS => *least = free.min(*least),
             _ => {
                 self.since = Some(now);
                 self.least.push_back(free);
@@ -49,7 +49,7 @@ impl Trend {
         if lost <= noise {
             return None;
         }
-        let took_ms = (spans - spans / 2) as f64 * SPAN_MS as f64;
+        let took_ms = (spans - spans / 2) as f64 * SPAN_MS.get() as f64;
         Some(Duration::from_secs_f64(free as f64 / lost as f64 * took_ms / 1_000.0))
     }
 }
@@ -64,7 +64,7 @@ mod tests {
     /// The free space of so many minutes, each as `free` says.
     fn trend(minutes: u64, free: impl Fn(u64) -> u64) -> Trend {
         let mut trend = Trend::default();
-        (0..minutes).for_each(|minute| trend.note(free(minute), minute * 60_000));
+        (0..minutes).for_each(|minute| trend.note(free(minute), MonoTime(minute * 60_000)));
         trend
     }
 

@@ -20,6 +20,7 @@ use ostler_runtime::messages::{CoreEvent, DownloadEvent};
 use ostler_runtime::stats::CoreStats;
 use ostler_storage::{Identity, SnapshotInfo, SnapshotStore};
 use ostler_types::NodeId;
+use ostler_types::time::Millis;
 use parking_lot::Mutex;
 
 use super::settings::{core_settings, replica_settings, server_id};
@@ -89,7 +90,7 @@ impl Consensus {
             status: status.clone(),
             stats: stats.clone(),
             recorder: shared.recorder.clone(),
-            tick_ms: config.elections.tick.as_millis() as u64,
+            tick_ms: Millis::from_duration(config.elections.tick),
             rejoin: Rejoin::new(config)?,
             serving: serving_sender,
         });

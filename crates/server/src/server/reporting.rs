@@ -12,11 +12,12 @@ use ostler_admin::metrics::{Metrics, Sources};
 use ostler_admin::reports::Reporter;
 use ostler_config::ServerConfig;
 use ostler_datadir::lost_data;
-use ostler_engine::{AuthSettings, Millis};
+use ostler_engine::AuthSettings;
 use ostler_runtime::backups::BackupStats;
 use ostler_runtime::client_io::tls::TlsStats;
 use ostler_runtime::messages::DownloadEvent;
 use ostler_storage::SnapshotStore;
+use ostler_types::time::MonoTime;
 
 use super::core::Consensus;
 use super::disk::DiskWriters;
@@ -41,7 +42,7 @@ impl Reporting {
         (tls, snapshots_sent): (Arc<TlsStats>, Arc<AtomicU64>),
         (addresses, policy): (Addresses, Policy),
         (archive, snapshots): (Sender<DownloadEvent>, SnapshotStore),
-        started: Millis,
+        started: MonoTime,
     ) -> Reporting {
         let sources = Sources {
             state: shared.state.clone(),

@@ -9,6 +9,7 @@ use ostler_engine::{
 };
 use ostler_runtime::limits::memory::Sizes;
 use ostler_tree::{Member, Settings};
+use ostler_types::time::Millis;
 use ostler_types::{NodeId, ServerId};
 use ostler_wire::Limits;
 
@@ -34,7 +35,7 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
         outstanding_limit: (requests.max_outstanding.get() as usize / workers).max(1),
         held_limit: (sizes.held / workers).min(HELD_BYTES),
         unsent_limit: (sizes.unsent / workers).min(UNSENT_BYTES),
-        sessionless_timeout_ms: config.listen.sessionless_timeout.as_millis() as u64,
+        sessionless_timeout_ms: Millis::from_duration(config.listen.sessionless_timeout),
         auth: AuthSettings {
             admins: config.sessions.records.admins.clone().into(),
             sasl: shared.access.logins.clone(),
@@ -114,7 +115,7 @@ pub(super) fn core_settings(config: &ServerConfig, node_id: NodeId) -> CoreSetti
             feature_level: Settings::LARGE_REMOVALS,
         },
         cleaner: CleanerSettings {
-            interval_ms: tree.cleaner.check_interval.as_millis() as u64,
+            interval_ms: Millis::from_duration(tree.cleaner.check_interval),
             per_minute: tree.cleaner.max_per_minute.get(),
         },
         expiry: ExpirySettings {

@@ -11,6 +11,7 @@ use ostler_runtime::combiner::CoreSender;
 use ostler_runtime::limits::admission::ResourceLimits;
 use ostler_runtime::limits::memory::Sizes;
 use ostler_tree::State;
+use ostler_types::time::Millis;
 use parking_lot::RwLock;
 
 use super::settings;
@@ -51,7 +52,7 @@ impl Shared {
                 ResourceLimits::new(&config.listen, places, clock::now())
                     .with_four_letter_words(config.words),
             ),
-            lease: Arc::new(Lease::new(config.elections.longest_election().as_millis() as u64)),
+            lease: Arc::new(Lease::new(Millis::from_duration(config.elections.longest_election()))),
             read_memory: ReadMemory::new(long_reads, pinned),
             recorder: Arc::new(Recorder::new(settings::recorder_settings(config))),
             access,

@@ -197,7 +197,7 @@ impl Expiry {
                 *sign = LastActivity { at: now, attaches: row.attached.len() };
             }
             let timeout = Micros::from(row.timeout_ms) * 1_000;
-            let granted = timeout + (timeout / 3).max(ELECTION_MS * 1_000);
+            let granted = timeout + (timeout / 3).max(ELECTION_MS.get() * 1_000);
             if now > sign.at.max(self.steady_since) + granted + granted * SLACK_PERCENT / 100 + END_US + delay
             {
                 return violation!(

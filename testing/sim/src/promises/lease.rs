@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ostler_types::time::MonoTime;
+
 use super::committed::Committed;
 use super::{CheckResult, violation};
 use crate::Micros;
@@ -14,15 +16,15 @@ const KEPT_US: Micros = 20_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct Lease {
     /// Each server's clock reading at the iterations of its core.
-    turns: BTreeMap<usize, VecDeque<(u64, Micros)>>,
+    turns: BTreeMap<usize, VecDeque<(MonoTime, Micros)>>,
     /// The last checked contact of each server.
-    contacts: BTreeMap<usize, u64>,
+    contacts: BTreeMap<usize, MonoTime>,
     pub(crate) checks: u64,
 }
 
 impl Lease {
     /// Records that the core of `server` starts an iteration when its own clock reads `shown`.
-    pub(crate) fn turn(&mut self, server: usize, shown: u64, now: Micros) {
+    pub(crate) fn turn(&mut self, server: usize, shown: MonoTime, now: Micros) {
         let turns = self.turns.entry(server).or_default();
         if turns.back().is_none_or(|&(last, _)| last < shown) {
             turns.push_back((shown, now));
@@ -42,7 +44,7 @@ impl Lease {
     pub(crate) fn is_in_touch(
         &mut self,
         server: usize,
-        contact: u64,
+        contact: MonoTime,
         applied: u64,
         committed: &Committed,
     ) -> CheckResult {
@@ -81,12 +83,12 @@ mod tests {
         committed.is_known(6, 2_500);
         let mut lease = Lease::default();
         for (shown, at) in [(71, 1_000), (72, 2_000), (73, 3_000)] {
-            lease.turn(0, shown, at);
+            lease.turn(0, MonoTime(shown), at);
         }
-        lease.is_in_touch(0, 72, 5, &committed).unwrap();
-        assert!(lease.is_in_touch(0, 73, 5, &committed).is_err());
-        lease.is_in_touch(0, 71, 5, &committed).unwrap();
-        assert!(lease.is_in_touch(0, 72, 4, &committed).is_err());
+        lease.is_in_touch(0, MonoTime(72), 5, &committed).unwrap();
+        assert!(lease.is_in_touch(0, MonoTime(73), 5, &committed).is_err());
+        lease.is_in_touch(0, MonoTime(71), 5, &committed).unwrap();
+        assert!(lease.is_in_touch(0, MonoTime(72), 4, &committed).is_err());
         assert_eq!(lease.checks, 4);
     }
 }

@@ -5,6 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use ostler_platform::clock;
+use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -56,7 +57,7 @@ impl Sampler {
         History {
             server,
             until_ms: clock::wall_ms()
-                - clock::now().saturating_sub(samples.last().map_or(0, |sample| sample.at)) as i64,
+                - clock::now().since(samples.last().map_or(MonoTime::ZERO, |sample| sample.at)).get() as i64,
             received_per_s: list(|rates| Some(rates.received_per_s)),
             transactions_per_s: list(|rates| Some(rates.transactions_per_s)),
             latency_avg_ms: list(|rates| rates.latency_avg_ms),
@@ -112,14 +113,17 @@ mod tests {
         assert_eq!((sampler.rates(), sampler.history(1).connections.len()), (Rates::default(), 0));
         for look in 0..MAX_SAMPLES as u64 + 10 {
             sampler.record(CounterSample {
-                at: 2_000 * look,
+                at: MonoTime(2_000 * look),
                 received: 20 * look,
                 connections: look,
                 ..CounterSample::default()
             });
         }
         // A counter reset leaves one interval without a rate.
-        sampler.record(CounterSample { at: 2_000 * (MAX_SAMPLES as u64 + 10), ..CounterSample::default() });
+        sampler.record(CounterSample {
+            at: MonoTime(2_000 * (MAX_SAMPLES as u64 + 10)),
+            ..CounterSample::default()
+        });
         let history = sampler.history(1);
         assert_eq!(history.received_per_s.len(), MAX_SAMPLES - 1);
         assert_eq!(

@@ -71,7 +71,7 @@ impl RequestCounts {
             let before = before.filter(|(_, received)| *received <= connection.received);
             let (seconds, received) = match before {
                 Some((at, received)) => ((now - at).as_secs_f64(), connection.received - received),
-                None => (connection.age_ms as f64 / 1_000.0, connection.received),
+                None => (connection.age_ms.get() as f64 / 1_000.0, connection.received),
             };
             received as f64 / seconds.max(1.0)
         };

@@ -19,7 +19,7 @@ fn damage_and_write(world: &mut World, damaged: &[u64]) {
         world.core(node).replica.state().write().apply(&Command::Configure(settings), None);
     }
     world.core(1).replicator.propose(vec![Bytes::new(); 64]).unwrap();
-    world.pass(300);
+    world.pass(Millis(300));
 }
 
 fn diverged(world: &World) -> Vec<u64> {
@@ -37,7 +37,7 @@ fn a_follower_whose_state_differs_from_most_stops_serving() {
     assert!(world.news.contains(&(1, CoreNotice::PeerDiverged { node: NodeId(3), index: LogIndex(64) })));
     assert_eq!(diverged(&world), [3]);
     assert_eq!([1, 2, 3].map(|node| world.core(node).is_serving()), [true, true, false]);
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     let now = world.now;
     assert_eq!([1, 2, 3].map(|node| world.core(node).lease.holds_for_all(now)), [true, true, false]);
 }
@@ -66,7 +66,7 @@ fn a_silent_follower_does_not_count_for_the_leader() {
     assert!(world.news.contains(&(1, CoreNotice::PeerDiverged { node: NodeId(2), index: LogIndex(128) })));
     assert!(diverged(&world).is_empty());
     world.muted.remove(&3);
-    world.pass(300);
+    world.pass(Millis(300));
     assert_eq!(diverged(&world), [1], "the lost report is repeated");
 }
 
@@ -83,7 +83,7 @@ fn three_different_states_have_no_majority() {
 fn a_new_leader_receives_the_last_digest() {
     let mut world = compared(3, &[]);
     assert!(world.core(1).hand_over());
-    world.pass(300);
+    world.pass(Millis(300));
     let digest = world.core(3).replica.checkpoints().next_back().unwrap();
     for leader in [1, 2] {
         let told = frames(&world, 3, leader).filter_map(|frame| match frame {

@@ -1,6 +1,7 @@
 //! A wrong clock does not change the times in entries, as long as most clocks are right (invariant 14).
 
 use ostler_tree::{Command, Moment, State};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Slot};
 
 use super::World;
@@ -14,7 +15,7 @@ const DAYS_MS: i64 = 3 * 86_400_000;
 
 /// The error of the newest entry's wall time, and its witnessed time.
 fn last_report(world: &mut World, node: u64) -> (i64, Option<i64>) {
-    let now = world.now as i64;
+    let now = world.now.get() as i64;
     let state = world.core(node).replica.state().read();
     (state.time_ms() - now, state.witnessed_ms())
 }
@@ -24,7 +25,7 @@ fn write(world: &mut World, node: u64) {
     let before = world.core(node).applied();
     world.ask_session(node);
     world.settle();
-    world.pass(50);
+    world.pass(Millis(50));
     assert!(world.core(node).applied() > before);
 }
 
@@ -57,11 +58,11 @@ fn wall_time_may_go_back_but_witnessed_time_does_not() {
     let mut world = World::led_by_first(3);
     let begun = last_report(&mut world, 1).1.unwrap();
     world.ahead.extend([(1, DAYS_MS), (2, DAYS_MS)]);
-    world.pass(2_000);
+    world.pass(Millis(2_000));
     write(&mut world, 1);
     assert!(last_report(&mut world, 3).0.abs_diff(DAYS_MS) < 1_000);
     world.ahead.clear();
-    world.pass(2_000);
+    world.pass(Millis(2_000));
     write(&mut world, 1);
     let (off_ms, witnessed) = last_report(&mut world, 3);
     assert!(off_ms.abs() < 1_000, "{off_ms}");
@@ -74,9 +75,9 @@ fn the_next_leader_continues_the_witnessed_time() {
     write(&mut world, 1);
     let before = last_report(&mut world, 1).1.unwrap();
     // No writes for a minute.
-    world.pass(60_000);
+    world.pass(Millis(60_000));
     assert!(world.core(1).hand_over());
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     let leader = world.core(1).known.0.unwrap().0;
     assert_ne!(leader, 1);
     write(&mut world, leader);
@@ -89,7 +90,7 @@ fn a_new_leader_knows_the_time_before_its_first_entry() {
     let mut world = World::led_by_first(3);
     write(&mut world, 1);
     // No writes for a minute. The other nodes have restarted and have only the log's time.
-    world.pass(60_000);
+    world.pass(Millis(60_000));
     let now = world.now;
     for node in [2, 3] {
         let core = world.core(node);
@@ -98,7 +99,7 @@ fn a_new_leader_knows_the_time_before_its_first_entry() {
     }
     assert!(world.core(1).hand_over());
     world.settle();
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert_ne!(world.core(1).known.0, Some(NodeId(1)));
     assert!(last_report(&mut world, 1).0.abs() < 2_000);
     assert!(
@@ -112,7 +113,7 @@ fn a_new_leader_knows_the_time_before_its_first_entry() {
 fn a_new_leader_keeps_its_voters_time_after_their_reports_stop() {
     let mut world = World::led_by_first(3);
     // The log's time is a minute old.
-    world.pass(60_000);
+    world.pass(Millis(60_000));
     let now = world.now;
     for node in [2, 3] {
         let core = world.core(node);
@@ -122,8 +123,8 @@ fn a_new_leader_keeps_its_voters_time_after_their_reports_stop() {
     world.settle();
     let leader = world.core(1).known.0.unwrap().0;
     assert_ne!(leader, 1);
-    let later = world.now + 6_000;
-    assert_eq!(world.core(leader).log_time(later, later as i64).time_ms, later as i64);
+    let later = world.now + Millis(6_000);
+    assert_eq!(world.core(leader).log_time(later, later.get() as i64).time_ms, later.get() as i64);
 }
 
 #[test]
@@ -132,7 +133,7 @@ fn entries_carry_witnessed_time_once_every_member_can_read_it() {
     world.link(1, 3, TIME_REPORT_VERSION - 1);
     world.core(1).replicator.campaign();
     world.settle();
-    world.pass(500);
+    world.pass(Millis(500));
     write(&mut world, 1);
     assert_eq!(last_report(&mut world, 3).1, None);
     // The node stops and restarts with a newer release.
@@ -154,10 +155,10 @@ fn witnessed_time_does_not_start_while_a_server_joins() {
     // The old disk of server 3 is removed, and the new one has not joined yet.
     state.write().apply(&Command::BeginReplace { server: Slot(3), node: NodeId(4) }, None);
     leader.membership.voters = vec![NodeId(1), NodeId(2)];
-    assert_eq!(leader.stamped(stamp, 1_000), None);
+    assert_eq!(leader.stamped(stamp, MonoTime(1_000)), None);
     let begun = state.read().membership().pending.as_ref().unwrap().begun;
     state.write().apply(&Command::AbandonReconfig { begun, error: ostler_types::ErrorCode::NoNode }, None);
-    assert_eq!(leader.stamped(stamp, 1_000), Some(0));
+    assert_eq!(leader.stamped(stamp, MonoTime(1_000)), Some(0));
 }
 
 #[test]
@@ -166,7 +167,7 @@ fn an_installed_snapshot_sets_the_log_clock() {
     let mut world = with_third_far_behind();
     let (index, term) = (world.core(1).applied(), world.core(1).replicator.term());
     finish_snapshot(&mut world);
-    world.pass(500);
+    world.pass(Millis(500));
     let mut state = State::bootstrapped(7, Default::default(), (1..=3).map(NodeId).collect(), 0);
     state.begin_witnessed_entry(term, index, Moment { time_ms: TIME_MS, witnessed_ms: 7 });
     // No later entry carries the time.
@@ -175,7 +176,7 @@ fn an_installed_snapshot_sets_the_log_clock() {
     world.settle();
     assert_eq!(world.core(3).applied(), index);
     // The reports of the other servers are too old to count.
-    world.pass(6_000);
+    world.pass(Millis(6_000));
     let now = world.now;
     let time = world.core(3).log_time(now, TIME_MS + DAYS_MS);
     assert!((TIME_MS + 6_000..TIME_MS + 7_000).contains(&time.time_ms), "{time:?}");
@@ -185,7 +186,7 @@ fn an_installed_snapshot_sets_the_log_clock() {
 /// Returns the error of a new entry's timestamp if the leader's wall clock were ahead by the given offset.
 fn dated_ahead(world: &mut World, ahead_ms: i64) -> i64 {
     let now = world.now;
-    world.core(1).log_time(now, now as i64 + ahead_ms).time_ms - now as i64
+    world.core(1).log_time(now, now.get() as i64 + ahead_ms).time_ms - now.get() as i64
 }
 
 /// The clock reports that node 2 has sent to its leader.
@@ -222,8 +223,8 @@ fn a_leaders_clock_may_be_off_by_five_seconds_and_an_alarm_ends_at_half_of_that(
 #[test]
 fn a_follower_reports_its_clock_each_second_and_after_a_reconnect_or_jump() {
     let mut world = World::led_by_first(2);
-    world.pass(2_000);
-    assert_eq!((world.now, times_told(&world)), (3_500, vec![2_000, 3_000]));
+    world.pass(Millis(2_000));
+    assert_eq!((world.now, times_told(&world)), (MonoTime(3_500), vec![2_000, 3_000]));
     world.sent.clear();
     world.link(1, 2, VERSION);
     world.settle();
@@ -240,7 +241,7 @@ fn with_earlier_releases_the_leaders_own_clock_is_used() {
     for other in [2, 3] {
         world.link(1, other, TIME_REPORT_VERSION - 1);
     }
-    world.skip(6_000);
+    world.skip(Millis(6_000));
     assert_eq!((times_told(&world), dated_ahead(&mut world, DAYS_MS)), (vec![], DAYS_MS));
 }
 
@@ -248,8 +249,8 @@ fn with_earlier_releases_the_leaders_own_clock_is_used() {
 fn clock_reports_queued_during_a_stall_are_ignored() {
     let mut world = World::led_by_first(3);
     for (after_ms, dated_ms) in [(10_000, 0), (499, 0), (1, DAYS_MS)] {
-        world.now += after_ms;
-        let time = PeerFrame::Time { wall_ms: world.now as i64 + DAYS_MS };
+        world.now += Millis(after_ms);
+        let time = PeerFrame::Time { wall_ms: world.now.get() as i64 + DAYS_MS };
         for other in [2, 3] {
             world.deliver(other, 1, time.encode());
         }
@@ -264,7 +265,7 @@ fn a_stalled_leader_discards_clock_reports_and_continues_from_its_log() {
     world.settle();
     world.dead.extend([2, 3]);
     for (still_ms, dated_ms) in [(1_000, DAYS_MS), (3_000, 0)] {
-        world.skip(still_ms);
+        world.skip(Millis(still_ms));
         assert_eq!(dated_ahead(&mut world, 0), dated_ms, "after {still_ms} ms");
     }
 }

@@ -1,13 +1,14 @@
 //! Servers whose logs cannot grow.
 
+use ostler_types::time::Millis;
+
 use super::{TICK_MS, World};
-use crate::Millis;
 use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
 
 impl World {
     /// Lets time pass while these nodes are full.
     fn pass_full(&mut self, ms: Millis, full: &[u64]) {
-        for _ in 0..ms / TICK_MS {
+        for _ in 0..ms.get() / TICK_MS.get() {
             self.pass(TICK_MS);
             let now = self.now;
             for node in 1..=self.cores.len() as u64 {
@@ -26,12 +27,12 @@ impl World {
 fn a_full_server_drains_while_a_quorum_has_space() {
     for full in 1..=3 {
         let mut world = World::led_by_first(3);
-        world.pass_full(1_000, &[full]);
+        world.pass_full(Millis(1_000), &[full]);
         assert_eq!(world.serving(), [true; 3], "the others may be about to fill too");
-        world.pass_full(2_000, &[full]);
+        world.pass_full(Millis(2_000), &[full]);
         assert_eq!(world.serving(), [1, 2, 3].map(|node| node != full));
         assert!(world.cores.iter().all(|core| core.full_voter_in_quorum().is_none()));
-        world.pass_full(100, &[]);
+        world.pass_full(Millis(100), &[]);
         assert_eq!(world.serving(), [true; 3]);
     }
 }
@@ -39,20 +40,20 @@ fn a_full_server_drains_while_a_quorum_has_space() {
 #[test]
 fn without_a_quorum_that_has_space_all_serve_and_refuse_writes() {
     let mut world = World::led_by_first(3);
-    world.pass_full(3_000, &[3]);
+    world.pass_full(Millis(3_000), &[3]);
     for full in [&[2, 3][..], &[1, 2, 3]] {
-        world.pass_full(5_000, full);
+        world.pass_full(Millis(5_000), full);
         assert_eq!(world.serving(), [true; 3]);
         assert_eq!(world.core(1).full_voter_in_quorum(), Some(2.into()));
     }
-    world.pass_full(200, &[3]);
+    world.pass_full(Millis(200), &[3]);
     assert_eq!(world.core(1).full_voter_in_quorum(), None);
 }
 
 #[test]
 fn a_full_standalone_server_keeps_its_clients() {
     let mut world = World::led_by_first(1);
-    world.pass_full(5_000, &[1]);
+    world.pass_full(Millis(5_000), &[1]);
     assert_eq!(world.serving(), [true]);
 }
 
@@ -60,7 +61,7 @@ fn a_full_standalone_server_keeps_its_clients() {
 fn an_earlier_release_gets_no_report_and_is_not_assumed_to_have_space() {
     let mut world = World::led_by_first(3);
     world.link(2, 3, DISK_REPORT_VERSION - 1);
-    world.pass_full(5_000, &[3]);
+    world.pass_full(Millis(5_000), &[3]);
     assert_eq!(world.serving(), [true; 3]);
     assert!(!world.sent.iter().any(|(_, to, frame)| *to == 2 && matches!(frame, PeerFrame::Disk { .. })));
     assert_eq!(world.core(1).full_voter_in_quorum(), None);

@@ -4,7 +4,7 @@ use super::session_reports::{ask_barrier, frames};
 use super::*;
 
 /// Kills the leader and isolates `node`. Returns the delays after which `node` campaigns.
-fn stands_after(world: &mut World, node: u64, step_ms: Millis) -> Vec<Millis> {
+fn stands_after(world: &mut World, node: u64, step_ms: Millis) -> Vec<u64> {
     world.dead.extend((1..=world.cores.len() as u64).filter(|&other| other != node));
     let died = world.now;
     world.core(node).link_down(NodeId(1), true, died);
@@ -13,7 +13,7 @@ fn stands_after(world: &mut World, node: u64, step_ms: Millis) -> Vec<Millis> {
         world.sent.clear();
         world.settle();
         if frames(world, node, 1).any(|frame| matches!(frame, PeerFrame::Consensus(_))) {
-            times.push(world.now - died);
+            times.push((world.now - died).get());
         }
         world.now += step_ms;
     }
@@ -25,7 +25,7 @@ fn servers_campaign_in_sequence_and_four_times_each() {
     for (node, times) in [(3, [0, 120, 240, 360]), (4, [30, 150, 270, 390]), (2, [60, 180, 300, 420])] {
         let mut world = World::led_by_first(4);
         assert_eq!(world.core(node).status().term, Term(2), "the order depends on it");
-        assert_eq!(stands_after(&mut world, node, 10), times, "node {node}");
+        assert_eq!(stands_after(&mut world, node, Millis(10)), times, "node {node}");
     }
 }
 
@@ -33,7 +33,7 @@ fn servers_campaign_in_sequence_and_four_times_each() {
 fn high_latency_slows_elections_and_spreads_campaigns() {
     let mut world = World::led_by_first(3);
     world.muted.insert(3);
-    world.pass(1_300);
+    world.pass(Millis(1_300));
     // Three reports are acknowledged after a second and more, which is two round trips.
     let commit = world.core(3).applied();
     for number in world.reports(3).into_iter().take(3) {
@@ -41,7 +41,7 @@ fn high_latency_slows_elections_and_spreads_campaigns() {
     }
     world.pass(TICK_MS);
     assert_eq!(world.core(3).status().slowness, 3);
-    assert_eq!(stands_after(&mut world, 3, 300), [1_200, 4_800, 8_400, 12_000]);
+    assert_eq!(stands_after(&mut world, 3, Millis(300)), [1_200, 4_800, 8_400, 12_000]);
 }
 
 #[test]
@@ -51,9 +51,9 @@ fn late_confirmations_extend_the_leaders_election_timeout() {
     for ticket in 1..=3 {
         world.sent.clear();
         ask_barrier(&mut world, 1, ticket);
-        world.skip(20);
+        world.skip(Millis(20));
         let answers: Vec<Bytes> = frames(&world, 2, 1).map(PeerFrame::encode).collect();
-        world.pass(250);
+        world.pass(Millis(250));
         let now = world.now;
         for answer in answers {
             world.core(1).frame(NodeId(2), answer, now).unwrap();
@@ -128,7 +128,7 @@ fn a_leader_that_only_seemed_dead_is_followed_again_after_the_planned_elections(
     let mut world = World::led_by_first(3);
     let now = world.now;
     world.core(3).link_down(NodeId(1), true, now);
-    world.pass(600);
+    world.pass(Millis(600));
     assert_eq!(world.core(3).status().leader, Some(NodeId(1)));
 }
 
@@ -150,7 +150,7 @@ fn a_leader_hands_over_to_a_voter_that_is_linked_and_answers() {
         let mut world = World::led_by_first(3);
         if !answers {
             world.dead.insert(2);
-            world.pass(500);
+            world.pass(Millis(500));
         }
         if !is_linked {
             let now = world.now;
@@ -170,10 +170,10 @@ fn a_leader_gives_its_disk_the_time_of_an_election_and_stays_if_no_other_is_quic
         world.news.clear();
         world.ask_session(1);
         world.settle();
-        world.pass(800);
+        world.pass(Millis(800));
         assert_eq!(world.news, []);
         world.pass(TICK_MS);
-        assert_eq!(world.news.contains(&(1, CoreNotice::DiskStalled { for_ms: 850 })), hands_over);
+        assert_eq!(world.news.contains(&(1, CoreNotice::DiskStalled { for_ms: Millis(850) })), hands_over);
         assert_eq!(world.core(1).is_leader(), !hands_over);
     }
 }

@@ -77,7 +77,7 @@ fn a_follower_that_is_asked_again_acknowledges_nothing_that_its_disk_has_not_wri
     let mut world = World::led_by_first(2);
     world.stuck.insert(2);
     world.ask_session(1);
-    world.pass(500);
+    world.pass(Millis(500));
     assert!(world.core(1).is_leader(), "heartbeats are answered");
     assert_eq!(world.sessions(1), 0);
 }
@@ -87,7 +87,7 @@ fn heartbeats_do_not_queue_for_the_disk() {
     let mut world = World::led_by_first(3);
     world.stuck.insert(1);
     world.ask_session(1);
-    world.pass(300);
+    world.pass(Millis(300));
     assert_eq!(world.core(1).rounds.in_flight(), 1);
 }
 
@@ -112,14 +112,14 @@ fn commands_are_forwarded_again_if_the_same_server_leads_in_a_new_term() {
     // The follower misses the election, so it is never without a leader.
     world.dead.insert(2);
     world.ask_session(1);
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert!(world.core(1).hand_over());
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert!(world.core(3).hand_over());
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert_eq!((world.core(3).known.0, world.sessions(1)), (Some(NodeId(1)), 1));
     world.muted.clear();
     world.dead.clear();
-    world.pass(200);
+    world.pass(Millis(200));
     assert_eq!(world.sessions(1), 2);
 }

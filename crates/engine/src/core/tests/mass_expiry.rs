@@ -58,19 +58,19 @@ fn a_mass_expiry_raises_the_alarm_and_obeys_the_rate_limit() {
         world.hear(2, None);
         world.pass(TICK_MS);
         left.push((world.now - opened, world.sessions(1)));
-        assert!(world.now - opened < 12_000, "{left:?}");
+        assert!(world.now - opened < Millis(12_000), "{left:?}");
         if let [alarm, ..] = world.alarms()[..] {
             let ExpiryAlarm { sessions, of, longest_silence_ms } = alarm.expect("it rises first");
             assert_eq!((sessions, of), (SESSIONS, SESSIONS));
-            assert!((2_600..4_000).contains(&longest_silence_ms), "{longest_silence_ms}");
+            assert!((2_600..4_000).contains(&longest_silence_ms.get()), "{longest_silence_ms}");
         } else {
-            assert!(world.now - opened < 4_000, "nothing was said before they expire");
+            assert!(world.now - opened < Millis(4_000), "nothing was said before they expire");
         }
     }
     let first = left.iter().find(|(_, left)| *left < SESSIONS).unwrap().0;
-    assert!(first >= 4_000, "{first}");
+    assert!(first >= Millis(4_000), "{first}");
     for (at, (from, before)) in left.iter().enumerate() {
-        let later = left[at..].iter().take_while(|(now, _)| *now <= from + 1_000).last().unwrap();
+        let later = left[at..].iter().take_while(|(now, _)| *now <= *from + Millis(1_000)).last().unwrap();
         // Expiries may apply a moment after they are proposed.
         assert!(before - later.1 <= PER_SECOND as usize * 11 / 10, "{from} to {later:?}");
     }
@@ -87,10 +87,10 @@ fn a_rate_limited_session_heard_on_another_server_survives() {
     // Sessions that are due at the same moment end in the order of their numbers.
     let last = world.core(1).replica.state().read().sessions().map(|(session, _)| session).max().unwrap();
     while world.sessions(1) > 1 {
-        let is_late = world.now - opened > 4_800;
+        let is_late = world.now - opened > Millis(4_800);
         world.hear(2, is_late.then_some(last));
         world.pass(TICK_MS);
-        assert!(world.now - opened < 12_000);
+        assert!(world.now - opened < Millis(12_000));
     }
     for _ in 0..100 {
         world.hear(2, Some(last));

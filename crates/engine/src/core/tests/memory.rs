@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use ostler_types::time::Millis;
 use ostler_types::{NodeId, ServerId};
 
 use super::session_reports::frames;
 use super::{TICK_MS, World};
-use crate::Millis;
 use crate::peer::{MEMORY_REPORT_VERSION, PeerFrame};
 
 impl World {
     /// Lets time pass, while these nodes are short of memory.
     fn pass_short(&mut self, ms: Millis, short: &[u64]) {
-        for _ in 0..ms / TICK_MS {
+        for _ in 0..ms.get() / TICK_MS.get() {
             self.pass(TICK_MS);
             let now = self.now;
             for node in 1..=self.cores.len() as u64 {
@@ -34,24 +34,24 @@ impl World {
 #[test]
 fn all_servers_learn_of_a_memory_shortage_and_of_its_end() {
     let mut world = World::led_by_first(3);
-    world.pass_short(100, &[]);
+    world.pass_short(Millis(100), &[]);
     assert_eq!(world.known_short(), BTreeMap::new());
     assert!(!world.sent.iter().any(|(.., frame)| matches!(frame, PeerFrame::Memory { .. })), "no news");
-    world.pass_short(100, &[3]);
+    world.pass_short(Millis(100), &[3]);
     assert_eq!(world.known_short(), BTreeMap::from([(1, 3.into()), (2, 3.into())]));
-    world.pass_short(10_000, &[3]);
+    world.pass_short(Millis(10_000), &[3]);
     assert_eq!(world.known_short().len(), 2, "it goes on");
-    world.pass_short(100, &[]);
+    world.pass_short(Millis(100), &[]);
     assert_eq!(world.known_short(), BTreeMap::new());
 }
 
 #[test]
 fn the_shortage_of_a_lost_server_expires() {
     let mut world = World::led_by_first(3);
-    world.pass_short(100, &[3]);
+    world.pass_short(Millis(100), &[3]);
     assert_eq!(world.known_short().len(), 2);
     world.dead.insert(3);
-    world.pass_short(4_000, &[]);
+    world.pass_short(Millis(4_000), &[]);
     assert_eq!(world.known_short(), BTreeMap::new());
 }
 
@@ -60,14 +60,14 @@ fn earlier_releases_receive_no_shortage_report() {
     let mut world = World::led_by_first(3);
     let now = world.now;
     world.core(1).link_up(NodeId(2), 2.into(), MEMORY_REPORT_VERSION - 1, now);
-    world.pass_short(100, &[1]);
+    world.pass_short(Millis(100), &[1]);
     assert_eq!(world.known_short(), BTreeMap::from([(3, 1.into())]));
 }
 
 #[test]
 fn a_shortage_is_reported_once_a_second() {
     let mut world = World::led_by_first(2);
-    world.pass_short(2_500, &[2]);
+    world.pass_short(Millis(2_500), &[2]);
     assert_eq!(frames(&world, 2, 1).filter(|frame| matches!(frame, PeerFrame::Memory { .. })).count(), 3);
 }
 

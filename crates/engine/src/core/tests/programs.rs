@@ -49,7 +49,7 @@ fn the_earlier_sessions_server_closes_it_across_a_leader_change() {
     for node in 2..=3 {
         world.core(node).link_down(NodeId(1), true, now);
     }
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert_eq!([2, 3].map(|node| world.sessions(node)), [1, 1]);
     assert!(world.news.iter().any(
         |(_, news)| matches!(news, CoreNotice::SessionEnded(end) if end.session == former && end.cause == EndCause::Replaced)

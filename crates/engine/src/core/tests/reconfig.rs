@@ -51,7 +51,7 @@ fn start_another(world: &mut World) {
 fn a_server_that_leaves_stops_serving_and_can_join_again() {
     let mut world = ensemble(3);
     reconfig(&mut world, 1, &[], "", "3");
-    world.pass(200);
+    world.pass(Millis(200));
     assert_eq!((members(&mut world), nodes(&mut world)), (Some(2), [vec![1, 2], vec![]]));
     let removed: Vec<_> = world.news.iter().filter(|(_, news)| *news == CoreNotice::Removed).collect();
     assert_eq!(removed, [&(3, CoreNotice::Removed)]);
@@ -59,7 +59,7 @@ fn a_server_that_leaves_stops_serving_and_can_join_again() {
     assert!(world.core(3).status().removed && !world.core(3).lease.holds_for_all(now));
 
     reconfig(&mut world, 2, &[3], "participant", "");
-    world.pass(500);
+    world.pass(Millis(500));
     assert_eq!((members(&mut world), nodes(&mut world)), (Some(3), [vec![1, 2, 3], vec![]]));
     let now = world.now;
     assert!(!world.core(3).status().removed && world.core(3).lease.holds_for_all(now));
@@ -69,11 +69,14 @@ fn a_server_that_leaves_stops_serving_and_can_join_again() {
 fn a_server_that_starts_as_no_member_does_not_count_as_cut_off_until_it_has_joined() {
     let mut world = ensemble(3);
     start_another(&mut world);
-    let later = world.now + 60_000;
-    assert!(!world.core(4).lease.is_cut_off(0, later), "it would serve its old state read-only for ever");
+    let later = world.now + Millis(60_000);
+    assert!(
+        !world.core(4).lease.is_cut_off(MonoTime::ZERO, later),
+        "it would serve its old state read-only for ever"
+    );
     reconfig(&mut world, 1, &[4], "participant", "");
-    world.pass(500);
-    assert!(world.core(4).lease.is_cut_off(0, later));
+    world.pass(Millis(500));
+    assert!(world.core(4).lease.is_cut_off(MonoTime::ZERO, later));
 }
 
 #[test]
@@ -90,15 +93,15 @@ fn a_server_that_is_far_behind_gets_its_vote_when_it_has_caught_up() {
     let mut world = ensemble(2);
     start_another(&mut world);
     reconfig(&mut world, 1, &[3], "observer", "");
-    world.pass(200);
+    world.pass(Millis(200));
     assert_eq!(members(&mut world), Some(3));
     world.dead.insert(3);
     world.core(1).replicator.propose(vec![Bytes::new(); 1_024]).unwrap();
     reconfig(&mut world, 2, &[3], "participant", "");
-    world.pass(200);
+    world.pass(Millis(200));
     assert_eq!((members(&mut world), nodes(&mut world)), (None, [vec![1, 2], vec![3]]));
     world.dead.clear();
-    world.pass(300);
+    world.pass(Millis(300));
     assert_eq!((members(&mut world), nodes(&mut world)), (Some(3), [vec![1, 2, 3], vec![]]));
 }
 
@@ -107,9 +110,9 @@ fn a_change_whose_voters_are_not_there_is_refused_but_not_by_a_leader_of_less_th
     let mut world = ensemble(2);
     let since = world.core(1).status().leading_since.unwrap();
     reconfig(&mut world, 1, &[3, 4], "participant", "");
-    world.pass(since + 1_950 - world.now);
+    world.pass(since + Millis(1_950) - world.now);
     assert_eq!(members(&mut world), None);
-    world.pass(150);
+    world.pass(Millis(150));
     assert_eq!(members(&mut world), Some(2));
 }
 
@@ -121,10 +124,10 @@ fn a_change_waits_five_seconds_for_all_its_servers_and_half_a_minute_for_most() 
         let now = world.now;
         world.core(1).unauthenticated_peer(3.into(), now);
         reconfig(&mut world, 1, joining, "participant", "");
-        world.skip(patience_ms - 210);
-        world.pass(150);
+        world.skip(Millis(patience_ms - 210));
+        world.pass(Millis(150));
         assert_eq!(members(&mut world), None, "{joining:?}");
-        world.pass(200);
+        world.pass(Millis(200));
         assert_eq!(members(&mut world), Some(expected), "{joining:?}");
     }
 }
@@ -136,7 +139,7 @@ fn an_uninitialized_server_joins_if_it_was_heard_within_five_seconds() {
         world.dead.insert(3);
         let now = world.now;
         world.core(1).uninitialized_peer(3.into(), NodeId(3), now);
-        world.skip(ago_ms - TICK_MS);
+        world.skip(Millis(ago_ms) - TICK_MS);
         reconfig(&mut world, 1, &[3], "participant", "");
         assert_eq!(nodes(&mut world), [vec![1, 2], learners], "{ago_ms} ms ago");
     }
@@ -150,13 +153,13 @@ fn unauthenticated_peers_fill_the_table_only_until_they_expire() {
         for id in 1_000..1_254 {
             world.core(1).unauthenticated_peer(ServerId::new(id).unwrap(), now);
         }
-        world.skip(ago_ms);
+        world.skip(Millis(ago_ms));
         // Four of six voters are needed.
         for id in [3, 4] {
-            world.core(1).unauthenticated_peer(id.into(), now + ago_ms);
+            world.core(1).unauthenticated_peer(id.into(), now + Millis(ago_ms));
         }
         reconfig(&mut world, 1, &[3, 4, 5, 6], "participant", "");
-        world.pass(100);
+        world.pass(Millis(100));
         assert_eq!(members(&mut world), expected, "{ago_ms} ms ago");
     }
 }
@@ -170,7 +173,7 @@ fn a_step_that_is_not_applied_is_proposed_again_after_two_seconds() {
     world.dead.insert(3);
     world.core(1).uninitialized_peer(3.into(), NodeId(3), now);
     for (ms, entries) in [(1_950, 1), (200, 2)] {
-        world.pass(ms);
+        world.pass(Millis(ms));
         assert_eq!(world.core(1).status().last.0 - before.0, entries);
     }
 }
@@ -183,12 +186,12 @@ fn no_voter_leaves_while_the_others_would_have_no_majority() {
     world.dead.insert(3);
     let now = world.now;
     world.core(1).link_down(NodeId(3), true, now);
-    world.skip(6_000);
-    world.pass(200);
+    world.skip(Millis(6_000));
+    world.pass(Millis(200));
     assert_eq!(nodes(&mut world), [vec![1, 2, 3], vec![]]);
     world.dead.clear();
     world.link(1, 3, PEER_VERSION);
-    world.pass(300);
+    world.pass(Millis(300));
     assert_eq!(nodes(&mut world)[0], [1, 3]);
 }
 
@@ -200,7 +203,7 @@ fn the_only_member_stays_one_unless_it_is_configured_to_stand_alone() {
         let own = world.core(1).replica.state().read().membership().members[&Slot(1)].clone();
         world.core(1).settings.own_members = [(1.into(), own)].into();
         world.core(1).settings.is_standalone = is_standalone;
-        world.pass(100);
+        world.pass(Millis(100));
         assert_eq!((members(&mut world), world.core(1).status().commits), (Some(expected), commands));
     }
 }
@@ -211,7 +214,7 @@ fn when_the_last_server_of_an_earlier_release_has_left_any_server_id_may_be_used
     world.link(1, 3, ANY_ID_VERSION - 1);
     assert!(!world.core(1).lease.is_any_id_known());
     reconfig(&mut world, 1, &[], "", "3");
-    world.pass(200);
+    world.pass(Millis(200));
     let left = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![] };
     assert!(world.news.contains(&(1, CoreNotice::Nodes(left))));
     assert!(world.core(1).lease.is_any_id_known());
@@ -221,7 +224,7 @@ fn when_the_last_server_of_an_earlier_release_has_left_any_server_id_may_be_used
 fn a_leader_that_is_to_leave_hands_over_first() {
     let mut world = ensemble(3);
     reconfig(&mut world, 1, &[], "", "1");
-    world.pass(200);
+    world.pass(Millis(200));
     assert!(world.core(2).is_leader() || world.core(3).is_leader());
     assert_eq!(world.core(2).status().membership.voters, [2, 3].map(NodeId));
 }
@@ -236,8 +239,8 @@ fn the_end_of_a_change_is_proposed_once_while_the_log_is_slow() {
         let before = world.core(1).status().last;
         world.stuck.insert(2);
         world.behind.clear();
-        world.skip(2_000);
-        world.pass(300);
+        world.skip(Millis(2_000));
+        world.pass(Millis(300));
         assert_eq!(world.core(1).status().last.0 - before.0, 1, "{joining:?}");
     }
 }
@@ -249,12 +252,12 @@ fn a_change_right_after_an_abandoned_one_has_its_own_timeout() {
         let now = world.now;
         world.core(1).unauthenticated_peer(3.into(), now);
         reconfig(&mut world, sequence, &[3, 4], "participant", "");
-        world.pass(200);
+        world.pass(Millis(200));
         assert_eq!(members(&mut world), None, "change {sequence}");
         // The leader abandons the change, and proposes that in its next iteration.
-        world.now += 31_000;
+        world.now += Millis(31_000);
         let now = world.now;
-        world.core(1).advance(now, now as i64).unwrap();
+        world.core(1).advance(now, now.get() as i64).unwrap();
     }
     world.settle();
     assert_eq!(members(&mut world), Some(2));
@@ -268,7 +271,7 @@ fn a_server_that_is_to_stand_alone_abandons_the_change_that_it_finds() {
     world.core(1).settings.is_standalone = true;
     world.core(1).replicator.leader_exited();
     world.core(1).replicator.campaign();
-    world.pass(100);
+    world.pass(Millis(100));
     assert_eq!(members(&mut world), Some(0));
 }
 
@@ -287,15 +290,15 @@ fn an_initialized_server_is_not_mistaken_for_its_former_empty_disk() {
 #[test]
 fn a_disk_is_not_replaced_within_five_seconds_of_its_disconnect() {
     let mut world = World::led_by_first(3);
-    world.skip(10_000);
+    world.skip(Millis(10_000));
     world.dead.extend([3, 4]);
     let now = world.now;
     world.core(1).link_down(NodeId(3), true, now);
     for (ms, voters) in [(4_800, &[1, 2, 3][..]), (200, &[1, 2])] {
-        world.skip(ms);
+        world.skip(Millis(ms));
         let now = world.now;
         world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
-        world.pass(100);
+        world.pass(Millis(100));
         assert_eq!(nodes(&mut world)[0], voters);
     }
 }

@@ -2,13 +2,14 @@
 //! by then, but possibly none that was committed during the round.
 
 use bytes::Bytes;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, LogIndex, NodeId, SessionId, Slot};
 
 use super::{TICK_MS, World};
+use crate::FrontendId;
 use crate::core::session_reports::SessionReports;
 use crate::inbox::Published;
 use crate::peer::{PeerFrame, Report, VERSION};
-use crate::{FrontendId, Millis};
 
 /// The frames that one node has sent to another one, also those that did not arrive.
 pub(super) fn frames(world: &World, from: u64, to: u64) -> impl Iterator<Item = &PeerFrame> {
@@ -30,7 +31,7 @@ pub(super) fn last_report(world: &World, node: u64) -> &Report {
     reports.last().unwrap()
 }
 
-fn contact(world: &mut World, node: u64) -> Millis {
+fn contact(world: &mut World, node: u64) -> MonoTime {
     world.core(node).lease.contact()
 }
 
@@ -48,7 +49,7 @@ fn passed(world: &World, node: usize) -> Vec<u64> {
 fn a_followers_contact_is_the_sending_of_its_report() {
     let mut world = World::led_by_first(3);
     let before = contact(&mut world, 2);
-    world.now += 7;
+    world.now += Millis(7);
     let sent = world.now;
     world.muted.insert(2);
     ask_barrier(&mut world, 2, 1);
@@ -56,7 +57,7 @@ fn a_followers_contact_is_the_sending_of_its_report() {
     let is_report = |frame: &&PeerFrame| matches!(frame, PeerFrame::Report(Report { .. }));
     let report: Bytes = frames(&world, 2, 1).find(is_report).unwrap().encode();
     // The report is delayed, and later ones are lost.
-    world.pass(300);
+    world.pass(Millis(300));
     assert_eq!(contact(&mut world, 2), before);
     world.muted.clear();
     let now = world.now;
@@ -69,7 +70,7 @@ fn a_followers_contact_is_the_sending_of_its_report() {
 fn a_leaders_contact_is_the_beginning_of_its_round() {
     let mut world = World::led_by_first(3);
     world.muted.extend([2, 3]);
-    world.now += 7;
+    world.now += Millis(7);
     let started = world.now;
     ask_barrier(&mut world, 1, 1);
     world.settle();
@@ -78,7 +79,7 @@ fn a_leaders_contact_is_the_beginning_of_its_round() {
         .flat_map(|&from| frames(&world, from, 1).map(move |frame| (from, frame.encode())))
         .collect();
     // Later rounds start meanwhile. This round still counts when it is finally confirmed.
-    world.pass(300);
+    world.pass(Millis(300));
     assert!(contact(&mut world, 1) < started && passed(&world, 1).is_empty());
     let now = world.now;
     for (from, answer) in answers {
@@ -90,7 +91,7 @@ fn a_leaders_contact_is_the_beginning_of_its_round() {
     world.muted.clear();
     world.core(1).replicator.send_heartbeats();
     world.settle();
-    assert!((now - 100..=now).contains(&contact(&mut world, 1)));
+    assert!((now - Millis(100)..=now).contains(&contact(&mut world, 1)));
 }
 
 /// Restarts the process of node 2.
@@ -108,7 +109,7 @@ fn an_acknowledgement_for_the_process_before_is_none_for_this_one() {
     world.muted.insert(3);
     ask_barrier(&mut world, 2, 1);
     let now = world.now;
-    world.core(2).advance(now, now as i64).unwrap();
+    world.core(2).advance(now, now.get() as i64).unwrap();
     let report = world.core(2).take_effects().into_iter().find_map(|effect| match effect {
         super::CoreEffect::Send { frame, .. } => match PeerFrame::decode(frame.clone()) {
             Ok(PeerFrame::Report(report)) => Some((report.number, frame)),
@@ -119,12 +120,12 @@ fn an_acknowledgement_for_the_process_before_is_none_for_this_one() {
     let (number, report) = report.unwrap();
     world.core(1).frame(NodeId(2), report, now).unwrap();
     restart_second(&mut world, 1 << 40);
-    world.now += 10;
+    world.now += Millis(10);
     let before = contact(&mut world, 2);
     // The new process has its own barrier, which has not reached the leader yet.
     world.muted = [2].into();
     ask_barrier(&mut world, 2, 7);
-    world.pass(100);
+    world.pass(Millis(100));
     let is_answered = |number| {
         let is_answer =
             |frame: &PeerFrame| matches!(frame, PeerFrame::ReportAck { number: n, .. } if *n == number);
@@ -138,7 +139,7 @@ fn an_acknowledgement_for_the_process_before_is_none_for_this_one() {
     world.settle();
     assert_eq!((contact(&mut world, 2), passed(&world, 2)), (before, vec![]));
     world.muted.clear();
-    world.pass(100);
+    world.pass(Millis(100));
     assert_eq!(passed(&world, 2), [7]);
 }
 
@@ -149,7 +150,7 @@ fn many_barriers_do_not_push_out_reports_that_are_about_to_be_acknowledged() {
     world.muted.insert(1);
     let first = world.now;
     for ticket in 1..=300 {
-        world.now += 1;
+        world.now += Millis(1);
         ask_barrier(&mut world, 2, ticket);
         world.settle();
     }
@@ -161,14 +162,14 @@ fn many_barriers_do_not_push_out_reports_that_are_about_to_be_acknowledged() {
         .frame(NodeId(1), PeerFrame::ReportAck { number: reports[0], commit }.encode(), now)
         .unwrap();
     world.settle();
-    assert_eq!((contact(&mut world, 2), passed(&world, 2)), (first + 1, vec![1]));
+    assert_eq!((contact(&mut world, 2), passed(&world, 2)), (first + Millis(1), vec![1]));
 }
 
 #[test]
 fn contact_and_barriers_wait_until_the_commit_index_is_applied() {
     let mut world = World::led_by_first(3);
     let before = contact(&mut world, 2);
-    world.now += 7;
+    world.now += Millis(7);
     let sent = world.now;
     ask_barrier(&mut world, 2, 1);
     // The leader's entries no longer arrive, only its acknowledgement.
@@ -184,14 +185,14 @@ fn contact_and_barriers_wait_until_the_commit_index_is_applied() {
     world.muted.clear();
     world.ask_session(1);
     world.settle();
-    world.pass(200);
+    world.pass(Millis(200));
     assert!(world.core(2).applied() >= commit && contact(&mut world, 2) >= sent);
     assert!(world.inboxes[1].is_waiting());
 }
 
 /// Advances node 2's heard-through time on every tick for the given duration.
 fn listen(world: &mut World, ms: Millis) {
-    for _ in 0..ms / TICK_MS {
+    for _ in 0..ms.get() / TICK_MS.get() {
         let now = world.now;
         world.core(2).contact.heard(FrontendId(0), vec![], now, None);
         world.pass(TICK_MS);
@@ -201,35 +202,35 @@ fn listen(world: &mut World, ms: Millis) {
 #[test]
 fn reported_activity_is_dated_by_the_send_time() {
     let mut world = World::led_by_first(3);
-    listen(&mut world, 200);
+    listen(&mut world, Millis(200));
     world.ask_session(2);
     world.settle();
-    let [(_, session)] = world.core(1).deadlines(0)[..] else { panic!("one session") };
-    listen(&mut world, 1_000);
+    let [(_, session)] = world.core(1).deadlines(MonoTime::ZERO)[..] else { panic!("one session") };
+    listen(&mut world, Millis(1_000));
     let heard = world.now;
     world.core(2).contact.heard(FrontendId(0), vec![(session, heard)], heard, None);
-    listen(&mut world, 3_900);
+    listen(&mut world, Millis(3_900));
     let silent = |world: &mut World| {
         let now = world.now;
         world.core(1).leader.as_ref().unwrap().expiry.silent_ms(session, now)
     };
-    assert_eq!(silent(&mut world), Some(3_900));
+    assert_eq!(silent(&mut world), Some(Millis(3_900)));
     // The report after next is delayed until the session's 4 s timeout has passed.
     world.muted.insert(2);
     world.sent.clear();
-    listen(&mut world, 200);
+    listen(&mut world, Millis(200));
     let is_report = |frame: &&PeerFrame| matches!(frame, PeerFrame::Report(_));
     let report: Bytes = frames(&world, 2, 1).find(is_report).unwrap().encode();
     world.muted.clear();
     let now = world.now;
     world.core(1).frame(NodeId(2), report, now).unwrap();
-    world.core(1).advance(now, now as i64).unwrap();
+    world.core(1).advance(now, now.get() as i64).unwrap();
     // The report does not cover the time since it was sent, during which the client was active.
-    let touched = heard + 3_980;
+    let touched = heard + Millis(3_980);
     world.core(2).contact.heard(FrontendId(0), vec![(session, touched)], now, None);
-    listen(&mut world, 500);
+    listen(&mut world, Millis(500));
     assert_eq!((world.sessions(2), silent(&mut world)), (1, Some(world.now - touched)));
-    listen(&mut world, 5_000);
+    listen(&mut world, Millis(5_000));
     assert_eq!(world.sessions(2), 0, "nobody hears it any more");
 }
 
@@ -237,15 +238,15 @@ fn reported_activity_is_dated_by_the_send_time() {
 fn a_leader_that_may_have_a_successor_answers_no_report() {
     let mut world = World::led_by_first(5);
     let before = contact(&mut world, 2);
-    world.now += 7;
+    world.now += Millis(7);
     // Only server 2 can still reach the leader. The others could elect a new leader and commit without these two.
     world.muted.extend([3, 4, 5]);
     ask_barrier(&mut world, 2, 1);
-    world.pass(300);
+    world.pass(Millis(300));
     assert!(world.reports(2).len() > 1);
     assert_eq!((contact(&mut world, 2), passed(&world, 2)), (before, vec![]));
     world.muted.clear();
-    world.pass(300);
+    world.pass(Millis(300));
     assert!(contact(&mut world, 2) > before);
     assert_eq!(passed(&world, 2), [1]);
 }
@@ -263,7 +264,7 @@ fn a_node_that_is_no_member_any_more_is_not_answered() {
     world.muted.clear();
     let report = frames(&world, 2, 1).find(|frame| matches!(frame, PeerFrame::Report(_))).unwrap().encode();
     world.core(1).frame(NodeId(4), report, now).unwrap();
-    world.pass(200);
+    world.pass(Millis(200));
     let answers =
         |to| frames(&world, 1, to).filter(|frame| matches!(frame, PeerFrame::ReportAck { .. })).count();
     assert!(answers(2) > 0);
@@ -291,7 +292,7 @@ fn a_deposed_leader_reports_its_barrier_as_a_follower() {
     // Each barrier has its own round.
     for ticket in [1, 2] {
         ask_barrier(&mut world, 1, ticket);
-        world.skip(30);
+        world.skip(Millis(30));
     }
     assert!(passed(&world, 1).is_empty());
     world.muted.clear();
@@ -299,7 +300,7 @@ fn a_deposed_leader_reports_its_barrier_as_a_follower() {
         world.core(node).replicator.leader_exited();
     }
     world.core(2).replicator.campaign();
-    world.pass(200);
+    world.pass(Millis(200));
     assert_eq!(world.core(1).known.0, Some(NodeId(2)));
     assert_eq!(passed(&world, 1), [2], "the newest speaks for both");
 }
@@ -308,8 +309,8 @@ fn a_deposed_leader_reports_its_barrier_as_a_follower() {
 fn a_report_that_is_the_first_thing_after_a_stall_earns_no_credit_for_it() {
     let mut world = World::led_by_first(3);
     world.ask_session(2);
-    world.pass(200);
-    world.now += 60_000;
+    world.pass(Millis(200));
+    world.now += Millis(60_000);
     let now = world.now;
     let [(_, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
     let (applied, touches) = (world.core(2).applied(), vec![(session, 0)]);
@@ -317,7 +318,7 @@ fn a_report_that_is_the_first_thing_after_a_stall_earns_no_credit_for_it() {
         Report { number: 99, clock: Some(now), heard_through_age_ms: 0, applied, checkpoint: None, touches };
     world.deliver(2, 1, PeerFrame::Report(report).encode());
     world.settle();
-    assert_eq!(world.core(1).deadlines(now), [(now + 4_000 + 4_000 / 3, session)]);
+    assert_eq!(world.core(1).deadlines(now), [(now + Millis(4_000) + Millis(4_000 / 3), session)]);
 }
 
 #[test]
@@ -331,8 +332,11 @@ fn an_idle_core_wakes_when_a_report_is_due() {
         ("a leader and its follower", World::led_by_first(2)),
     ] {
         for _ in 0..2 {
-            world.skip(100);
-            assert!(world.cores.iter().all(|core| core.next_deadline() == Some(world.now + 100)), "{what}");
+            world.skip(Millis(100));
+            assert!(
+                world.cores.iter().all(|core| core.next_deadline() == Some(world.now + Millis(100))),
+                "{what}"
+            );
         }
     }
 }
@@ -344,12 +348,18 @@ fn an_overlapping_round_starts_after_a_pause_if_requested() {
     let started = world.now;
     ask_barrier(&mut world, 1, 1);
     world.settle();
-    assert_eq!(world.core(1).next_deadline(), Some(started + 100));
+    assert_eq!(world.core(1).next_deadline(), Some(started + Millis(100)));
     ask_barrier(&mut world, 1, 2);
-    world.skip(19);
-    assert_eq!((frames(&world, 1, 2).count(), world.core(1).next_deadline()), (1, Some(started + 20)));
-    world.skip(1);
-    assert_eq!((frames(&world, 1, 2).count(), world.core(1).next_deadline()), (2, Some(started + 120)));
+    world.skip(Millis(19));
+    assert_eq!(
+        (frames(&world, 1, 2).count(), world.core(1).next_deadline()),
+        (1, Some(started + Millis(20)))
+    );
+    world.skip(Millis(1));
+    assert_eq!(
+        (frames(&world, 1, 2).count(), world.core(1).next_deadline()),
+        (2, Some(started + Millis(120)))
+    );
 }
 
 #[test]
@@ -358,7 +368,7 @@ fn a_round_in_flight_acknowledges_no_report_of_the_previous_process() {
     world.muted.extend([2, 3]);
     let now = world.now;
     world.core(1).frame(NodeId(2), PeerFrame::Report(Report::default()).encode(), now).unwrap();
-    world.skip(7);
+    world.skip(Millis(7));
     restart_second(&mut world, 1 << 40);
     world.muted = [2].into();
     world.settle();
@@ -373,7 +383,7 @@ fn the_confirmation_of_a_round_counts_for_those_before_it() {
     // Each report has a round of its own.
     for node in [2, 3] {
         world.deliver(node, 1, PeerFrame::Report(Report { number: node, ..Report::default() }).encode());
-        world.skip(30);
+        world.skip(Millis(30));
     }
     let commit = world.core(1).applied();
     world.core(1).confirmed(u64::MAX, commit);
@@ -396,7 +406,7 @@ fn a_server_alone_passes_a_barrier_at_once() {
 fn a_new_link_to_the_leader_gets_a_report_at_once_of_when_each_session_was_heard_last() {
     let mut world = World::led_by_first(2);
     let (session, now) = (SessionId(5), world.now);
-    let touches = [30, 10, 20].map(|ago_ms| (session, now - ago_ms));
+    let touches = [30, 10, 20].map(|ago_ms| (session, now - Millis(ago_ms)));
     world.core(2).contact.heard(FrontendId(0), touches.into(), now, None);
     world.link(1, 2, VERSION);
     world.settle();
@@ -408,9 +418,9 @@ fn a_barrier_is_not_lost_however_many_reports_go_unanswered() {
     let mut world = World::led_by_first(2);
     world.dead.insert(1);
     ask_barrier(&mut world, 2, 1);
-    (0..70).for_each(|_| world.skip(100));
+    (0..70).for_each(|_| world.skip(Millis(100)));
     world.dead.clear();
-    world.skip(100);
+    world.skip(Millis(100));
     assert_eq!(passed(&world, 2), [1]);
 }
 
@@ -432,12 +442,12 @@ fn a_client_that_a_removed_server_has_heard_counts_as_heard() {
     let mut world = World::led_by_first(3);
     world.ask_session(2);
     world.settle();
-    world.pass(2_000);
+    world.pass(Millis(2_000));
     let now = world.now;
     let [(_, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
     let report = Report { number: 1, touches: vec![(session, 30)], ..Report::default() };
     world.core(1).frame(NodeId(9), PeerFrame::Report(report).encode(), now).unwrap();
-    assert_eq!(world.core(1).deadlines(now), [(now - 30 + 4_000, session)]);
+    assert_eq!(world.core(1).deadlines(now), [(now - Millis(30) + Millis(4_000), session)]);
 }
 
 #[test]
@@ -451,11 +461,11 @@ fn a_short_session_outlasts_the_lease_of_a_server_that_is_not_heard() {
     ask_barrier(&mut world, 2, 1);
     world.settle();
     let expected = [(now + served_ms + Millis::from(TIMEOUT_MS), session)];
-    assert_eq!(world.core(1).deadlines(now + 5_000), expected, "its reports have ended");
+    assert_eq!(world.core(1).deadlines(now + Millis(5_000)), expected, "its reports have ended");
     world.core(1).leader.as_mut().unwrap().expiry.grant_all(now);
     assert_eq!(world.core(1).deadlines(now), expected, "a new leader knows nothing of them");
     let expiry = &mut world.core(1).leader.as_mut().unwrap().expiry;
-    expiry.grant_all(0);
+    expiry.grant_all(MonoTime::ZERO);
     expiry.add(session, Generation(2), TIMEOUT_MS, Slot(9), now);
     assert_eq!(world.core(1).deadlines(now), expected, "its server has never reported");
 }
@@ -466,6 +476,6 @@ fn a_leader_that_is_left_alone_before_its_first_contact_opens_its_lane() {
     // As on a leader that was elected while it had a learner.
     world.core(1).replica.begin_install(&mut Vec::new());
     assert!(!world.core(1).is_serving());
-    world.pass(200);
+    world.pass(Millis(200));
     assert!(world.core(1).is_serving());
 }

@@ -12,7 +12,7 @@ pub(super) fn with_third_far_behind() -> World {
         world.link(other, 3, PEER_VERSION);
     }
     world.core(1).replicator.campaign();
-    world.pass(500);
+    world.pass(Millis(500));
     world
 }
 
@@ -36,7 +36,7 @@ pub(super) fn install_on_second(world: &mut World) {
 
 /// Number of snapshot offers to node 3, after two more heartbeats.
 fn offers(world: &mut World) -> usize {
-    world.pass(200);
+    world.pass(Millis(200));
     let is_offer =
         |frame: &&PeerFrame| matches!(frame, PeerFrame::Consensus(message) if message.snapshot().is_some());
     frames(world, 1, 3).filter(is_offer).count()
@@ -62,7 +62,7 @@ fn a_follower_that_is_silent_for_half_a_minute_is_offered_its_snapshot_again() {
     finish_snapshot(&mut world);
     assert_eq!(offers(&mut world), 1);
     for (silent_ms, expected) in [(29_000, 1), (31_000, 2)] {
-        world.now += silent_ms;
+        world.now += Millis(silent_ms);
         assert_eq!(offers(&mut world), expected, "after {silent_ms} ms");
     }
 }
@@ -100,7 +100,7 @@ fn no_snapshot_begins_in_the_middle_of_an_entry() {
     world.core(1).request_snapshot();
     let now = world.now;
     for (sessions, snapshots) in [(64, 0), (100, 1)] {
-        world.core(1).advance_bounded(now, now as i64, 1).unwrap();
+        world.core(1).advance_bounded(now, now.get() as i64, 1).unwrap();
         world.settle();
         assert_eq!((world.sessions(1), world.snapshots), (sessions, snapshots));
     }

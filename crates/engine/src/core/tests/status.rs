@@ -13,7 +13,7 @@ fn the_status_shows_the_leader_and_its_start_time() {
     let mut world = World::led_by_first(3);
     world.ask_session(3);
     world.news.clear();
-    world.pass(100);
+    world.pass(Millis(100));
     assert!(world.core(1).hand_over());
     world.settle();
     let now = world.now;
@@ -54,7 +54,7 @@ fn the_status_counts_sessions_that_are_about_to_expire() {
     let mut world = World::led_by_first(1);
     world.ask_session(1);
     for (ms, sessions) in [(2_000, 0), (1_500, 1)] {
-        world.pass(ms);
+        world.pass(Millis(ms));
         assert_eq!(world.core(1).status().expiry.about_to_expire, sessions);
     }
 }
@@ -69,10 +69,10 @@ fn a_long_entry_spans_several_iterations_and_its_commands_count_once() {
     let now = world.now;
     assert_eq!(world.sessions(1), 0);
     let before = world.core(1).applied();
-    world.core(1).advance_bounded(now, now as i64, 1).unwrap();
+    world.core(1).advance_bounded(now, now.get() as i64, 1).unwrap();
     assert_eq!((world.sessions(1), world.core(1).applied()), (64, before));
     assert!(world.core(1).leak_check().contains(&("entries to be applied", 1 + 64)));
-    assert_eq!((world.core(1).has_backlog(), world.core(1).next_deadline()), (true, Some(0)));
+    assert_eq!((world.core(1).has_backlog(), world.core(1).next_deadline()), (true, Some(MonoTime::ZERO)));
     world.behind.clear();
     world.settle();
     assert_eq!((world.sessions(1), world.core(1).has_backlog()), (100, false));
@@ -141,15 +141,15 @@ fn a_leader_stall_is_logged_recorded_and_still_counted_after_step_down() {
     let (session, now) = (session_of(&mut world, 1), world.now);
     let peer = ([192, 0, 2, 1], 1).into();
     world.core(1).replica.recorder().connected(session, Generation(1), peer, 4_000, &[], now);
-    world.skip(1_500);
-    assert!(world.news.contains(&(1, CoreNotice::Stalled(1_500))));
+    world.skip(Millis(1_500));
+    assert!(world.news.contains(&(1, CoreNotice::Stalled(Millis(1_500)))));
     assert!(world.core(1).hand_over());
     world.settle();
     let (now, core) = (world.now, world.core(1));
-    assert_eq!((core.is_leader(), core.status().stalled_ms), (false, 1_500));
+    assert_eq!((core.is_leader(), core.status().stalled_ms), (false, Millis(1_500)));
     let record = core.replica.recorder().describe(session, &core.replica.state().read(), now).unwrap();
     let record: Value = serde_json::from_slice(&record).unwrap();
-    assert_eq!(record["stalls"], json!([{ "until_ms": now, "for_ms": 1_500 }]));
+    assert_eq!(record["stalls"], json!([{ "until_ms": now.get(), "for_ms": 1_500 }]));
 }
 
 #[test]

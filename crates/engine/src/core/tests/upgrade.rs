@@ -22,7 +22,7 @@ fn a_feature_is_used_when_the_last_server_knows_it() {
     }
     link(&mut world, 3, CERTIFICATES_VERSION - 1);
     world.core(1).replicator.campaign();
-    world.pass(500);
+    world.pass(Millis(500));
     assert_eq!(levels(&mut world), [1; 3], "server 3 has the older release");
 
     // It is stopped for its upgrade.
@@ -31,18 +31,18 @@ fn a_feature_is_used_when_the_last_server_knows_it() {
     for other in 1..=2 {
         world.core(other).link_down(NodeId(3), true, now);
     }
-    world.pass(500);
+    world.pass(Millis(500));
     assert_eq!(levels(&mut world)[..2], [1; 2], "it may come back as it was");
 
     world.dead.remove(&3);
     link(&mut world, 3, PEER_VERSION);
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
 
     // The level cannot be lowered once it is in the log.
     link(&mut world, 2, CERTIFICATES_VERSION - 1);
     world.core(3).replicator.campaign();
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
 }
 
@@ -54,10 +54,10 @@ fn the_level_is_the_one_that_the_oldest_server_knows() {
     }
     link(&mut world, 3, LARGE_REMOVALS_VERSION - 1);
     world.core(1).replicator.campaign();
-    world.pass(500);
+    world.pass(Millis(500));
     assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
     link(&mut world, 3, LARGE_REMOVALS_VERSION);
-    world.pass(1_000);
+    world.pass(Millis(1_000));
     assert_eq!(levels(&mut world), [Settings::LARGE_REMOVALS; 3]);
 }
 
@@ -75,6 +75,6 @@ fn a_link_that_allows_nothing_new_writes_nothing_into_the_log() {
     let mut world = World::led_by_first(3);
     let before = world.core(1).applied();
     link(&mut world, 3, PEER_VERSION);
-    world.pass(100);
+    world.pass(Millis(100));
     assert_eq!(world.core(1).applied(), before);
 }

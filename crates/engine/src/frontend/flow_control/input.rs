@@ -6,18 +6,20 @@
 
 use std::collections::VecDeque;
 
+use ostler_types::time::{Millis, MonoTime};
+
 use super::{FlowControl, LARGE_REQUEST, LARGE_REQUEST_FACTOR, waits_for};
 use crate::frontend::FrontendSettings;
 use crate::frontend::connection::{Connection, Pause, Phase};
 use crate::frontend::connections::Connections;
-use crate::{ConnId, ConnToken, Millis};
+use crate::{ConnId, ConnToken};
 
 /// The reservations of a frontend may take the headroom divided by this number.
 const RESERVED_HEADROOM_DIVISOR: u64 = 8;
 /// A client that is idle for this long in the middle of a request is disconnected if others wait for its reservation.
-pub(in crate::frontend) const STALLED_MS: Millis = 1_000;
+pub(in crate::frontend) const STALLED_MS: Millis = Millis(1_000);
 /// Interval of the check for stalled clients.
-const CHECK_MS: Millis = 100;
+const CHECK_MS: Millis = Millis(100);
 
 /// The input totals of one frontend.
 #[derive(Debug, Default)]
@@ -28,7 +30,7 @@ pub(super) struct InputBudget {
     pub(super) unreserved: usize,
     /// Connections that wait for a reservation, oldest first.
     pub(super) queue: VecDeque<ConnToken>,
-    next_check: Millis,
+    next_check: MonoTime,
 }
 
 /// One connection's share of the [`InputBudget`].
@@ -45,7 +47,7 @@ struct Reservation {
     /// The connection's count of received requests. The reservation is released when the count changes.
     received: u64,
     /// Time of the grant, or of the end of the latest pause.
-    since: Millis,
+    since: MonoTime,
 }
 
 impl InputShare {
@@ -53,7 +55,7 @@ impl InputShare {
         self.reservation.map_or(0, |held| held.bytes)
     }
 
-    pub(super) fn restart_timeout(&mut self, now: Millis) {
+    pub(super) fn restart_timeout(&mut self, now: MonoTime) {
         if let Some(reservation) = &mut self.reservation {
             reservation.since = now;
         }
@@ -99,7 +101,7 @@ impl FlowControl {
         &mut self,
         connection: &mut Connection,
         settings: &FrontendSettings,
-        now: Millis,
+        now: MonoTime,
     ) {
         if connection.end.is_some() {
             return;
@@ -128,7 +130,7 @@ impl FlowControl {
         self.input.unreserved -= std::mem::take(&mut share.unreserved);
     }
 
-    fn reserve_input(&mut self, connection: &mut Connection, bytes: usize, since: Millis) {
+    fn reserve_input(&mut self, connection: &mut Connection, bytes: usize, since: MonoTime) {
         debug_assert!(connection.flow.input.reservation.is_none());
         connection.flow.input.reservation =
             Some(Reservation { bytes, received: connection.stats.received, since });
@@ -158,7 +160,7 @@ impl FlowControl {
         &mut self,
         connections: &mut Connections,
         settings: &FrontendSettings,
-        now: Millis,
+        now: MonoTime,
     ) -> Option<ConnId> {
         let connection = connections.by_token_mut(self.input.queue.pop_front()?)?;
         connection.flow.input.is_queued = false;
@@ -176,7 +178,7 @@ impl FlowControl {
     pub(in crate::frontend) fn find_stalled_input(
         &mut self,
         connections: &Connections,
-        now: Millis,
+        now: MonoTime,
     ) -> Option<Vec<ConnId>> {
         if self.input.queue.is_empty() || now < self.input.next_check {
             return None;
@@ -185,8 +187,8 @@ impl FlowControl {
         let mut stalled = Vec::new();
         for connection in connections.iter() {
             let Some(Reservation { since, .. }) = connection.flow.input.reservation else { continue };
-            let is_silent = now.saturating_sub(since.max(connection.activity.last_heard())) >= STALLED_MS;
-            let is_slow = now.saturating_sub(since) >= Millis::from(connection.timeout_ms);
+            let is_silent = now.since(since.max(connection.activity.last_heard())) >= STALLED_MS;
+            let is_slow = now.since(since) >= Millis::from(connection.timeout_ms);
             // The client is not responsible for the other pauses.
             if matches!(connection.flow.paused, None | Some(Pause::Output)) && (is_silent || is_slow) {
                 stalled.push(connection.token.id);

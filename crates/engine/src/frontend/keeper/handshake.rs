@@ -2,13 +2,14 @@
 
 use ostler_tree::State;
 use ostler_types::SessionId;
+use ostler_types::time::MonoTime;
 use ostler_wire::ConnectResponse;
 use ostler_wire::connect::PASSWORD_BYTES;
 use ostler_wire::keeper::{Dialect, NOT_HERE, Transport};
 
+use crate::ConnId;
 use crate::frontend::connection::{Connection, ConnectionEnd, Pause, Phase};
 use crate::frontend::{Frontend, MAX_PRE_SESSION_BYTES};
-use crate::{ConnId, Millis};
 
 impl Connection {
     /// Returns the protocol version for the handshake response.
@@ -48,7 +49,7 @@ impl Frontend {
         request: &[u8],
         rest: &[u8],
         state: &State,
-        now: Millis,
+        now: MonoTime,
     ) {
         let mut transport = Transport::new(dialect);
         transport.push(rest);
@@ -59,7 +60,12 @@ impl Frontend {
     }
 
     /// Processes input of a connection with a negotiated transport. Returns `false` if the connection has none.
-    pub(in crate::frontend) fn receive_translated(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> bool {
+    pub(in crate::frontend) fn receive_translated(
+        &mut self,
+        id: ConnId,
+        bytes: &[u8],
+        now: MonoTime,
+    ) -> bool {
         let connection = self.connections.get_mut(id);
         let Some(transport) = connection.and_then(|connection| connection.transport.as_mut()) else {
             return false;
@@ -81,7 +87,7 @@ impl Frontend {
     }
 
     /// Decodes and handles the transport's buffered input until the connection is paused.
-    pub(in crate::frontend) fn feed_translated(&mut self, id: ConnId, state: &State, now: Millis) {
+    pub(in crate::frontend) fn feed_translated(&mut self, id: ConnId, state: &State, now: MonoTime) {
         while let Some(connection) = self.connections.get_mut(id)
             && connection.end.is_none()
             && connection.flow.paused().is_none()

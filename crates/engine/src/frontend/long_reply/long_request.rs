@@ -7,15 +7,16 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ostler_tree::State;
 use ostler_types::Xid;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::{OpCode, RequestHeader, frame};
 
 use super::outline::Outline;
 use super::{ReadRequest, recovers_from_errors};
+use crate::ConnId;
 use crate::frontend::connection::{ConnectionEnd, DeferredKind, Pause};
 use crate::frontend::flow_control::STALLED_MS;
 use crate::frontend::request::RequestContext;
 use crate::frontend::{Frontend, FrontendSettings};
-use crate::{ConnId, Millis};
 
 /// The memory for long reads, shared by all frontends of a server.
 #[derive(Debug)]
@@ -72,7 +73,7 @@ impl Drop for Reservation {
 #[derive(Debug)]
 pub(in crate::frontend) struct LongRequest {
     xid: Xid,
-    started_at: Millis,
+    started_at: MonoTime,
     outline: Outline,
     body: Vec<u8>,
     /// Memory for the whole body.
@@ -95,7 +96,7 @@ impl Frontend {
         id: ConnId,
         xid: Xid,
         len: usize,
-        now: Millis,
+        now: MonoTime,
     ) -> ControlFlow<Option<usize>> {
         const HEAD: usize = frame::LENGTH_BYTES + RequestHeader::BYTES;
         if len > self.settings.max_read_frame() {
@@ -131,12 +132,12 @@ impl Frontend {
         id: ConnId,
         rest: &[u8],
         state: &State,
-        now: Millis,
+        now: MonoTime,
     ) -> Option<usize> {
         let mut request = self.connections[id].arriving_read.take()?;
         let LongRequest { xid, started_at, outline, body, reservation } = &mut *request;
         // Other connections may wait for the reservation.
-        if now.saturating_sub(*started_at) > Millis::from(self.connections[id].timeout_ms) {
+        if now.since(*started_at) > Millis::from(self.connections[id].timeout_ms) {
             self.close(id, ConnectionEnd::ReadTooLarge);
             return Some(rest.len());
         }
@@ -176,7 +177,7 @@ impl Frontend {
 
     /// Resumes the connections whose long requests now fit. This is polled, because other frontends also free the
     /// memory.
-    pub(in crate::frontend) fn resume_long_requests(&mut self, now: Millis) {
+    pub(in crate::frontend) fn resume_long_requests(&mut self, now: MonoTime) {
         for (token, bytes) in std::mem::take(&mut self.long_replies.arriving) {
             if !self.connections.is_open(token) {
                 continue;
@@ -189,22 +190,22 @@ impl Frontend {
                 self.run_ready(&state, now);
             } else if !self.long_replies.arriving.contains(&(token, bytes)) {
                 self.long_replies.arriving.push((token, bytes));
-                self.settings.read_memory.wanted_until.store(now + STALLED_MS, Ordering::Relaxed);
+                self.settings.read_memory.wanted_until.store((now + STALLED_MS).get(), Ordering::Relaxed);
             }
         }
     }
 
     /// Closes connections that have stalled in the middle of a long request while another request waits for that
     /// memory.
-    pub(in crate::frontend) fn evict_stalled_long_requests(&mut self, now: Millis) {
+    pub(in crate::frontend) fn evict_stalled_long_requests(&mut self, now: MonoTime) {
         if !self.heartbeats.is_report_due(now)
-            || now >= self.settings.read_memory.wanted_until.load(Ordering::Relaxed)
+            || now >= MonoTime(self.settings.read_memory.wanted_until.load(Ordering::Relaxed))
         {
             return;
         }
         for id in self.connection_ids() {
             let connection = &self.connections[id];
-            let is_silent = now.saturating_sub(connection.activity.last_heard()) >= STALLED_MS;
+            let is_silent = now.since(connection.activity.last_heard()) >= STALLED_MS;
             if connection.arriving_read.is_some() && connection.flow.paused().is_none() && is_silent {
                 self.close(id, ConnectionEnd::Throttled);
             }

@@ -229,7 +229,7 @@ fn default_admission_has_no_disk_reserve_and_no_memory_limit() {
             false
         }
 
-        fn connect_allowed(&self, _renew: bool, _now: Millis) -> bool {
+        fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
             true
         }
     }

@@ -110,11 +110,11 @@ fn the_first_secret_that_a_client_was_offered_is_taken_as_the_new_one() {
 fn a_connection_without_a_session_is_closed_at_the_deadline_that_was_named() {
     let (mut frontend, _) = frontend();
     let id = open(&mut frontend);
-    frontend.take_requests(START, START + 9_950);
+    frontend.take_requests(START, START + Millis(9_950));
     let deadline = frontend.next_deadline();
-    assert_eq!(deadline, START + 10_000);
+    assert_eq!(deadline, START + Millis(10_000));
     assert_eq!(frontend.leak_check(deadline), []);
-    assert_eq!(frontend.leak_check(deadline + 1), [("overdue handshake deadlines", 1)]);
+    assert_eq!(frontend.leak_check(deadline + Millis(1)), [("overdue handshake deadlines", 1)]);
     frontend.tick(deadline);
     let closed = frontend.remove(id, ConnectionEnd::PeerClosed, deadline).unwrap();
     assert_eq!((closed.end, closed.session), (ConnectionEnd::NoSession, None));
@@ -140,12 +140,15 @@ fn a_handshake_is_counted_and_silence_begins_with_its_answer() {
     for (session, counts) in [(SessionId::NONE, [1, 1, 1, 0]), (S, [1, 1, 0, 1])] {
         let (mut frontend, inbox) = frontend();
         let id = ask_session(&mut frontend, session, Zxid::ZERO);
-        grant(&mut frontend, &inbox, START + 300);
+        grant(&mut frontend, &inbox, START + Millis(300));
         let stats = &frontend.stats;
         let gauges =
             [&stats.received, &stats.connect_requests, &stats.sessions_created, &stats.sessions_attached];
         assert_eq!(gauges.map(crate::Gauge::get), counts);
-        assert_eq!(frontend.remove(id, ConnectionEnd::PeerClosed, START + 350).unwrap().silent_ms, 50);
+        assert_eq!(
+            frontend.remove(id, ConnectionEnd::PeerClosed, START + Millis(350)).unwrap().silent_ms,
+            Millis(50)
+        );
     }
 }
 
@@ -167,7 +170,7 @@ fn a_server_that_takes_only_returning_clients_opens_no_session() {
             true
         }
 
-        fn connect_allowed(&self, renew: bool, _now: Millis) -> bool {
+        fn connect_allowed(&self, renew: bool, _now: MonoTime) -> bool {
             renew
         }
     }

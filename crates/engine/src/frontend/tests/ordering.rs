@@ -1,6 +1,7 @@
 //! The order in which deferred requests are served.
 
 use ostler_tree::{OpResult, Verdict};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{WriteId, Zxid};
 use ostler_wire::keeper::{Dialect, KeeperOp, Transport};
 use ostler_wire::{Request, SetWatches};
@@ -8,10 +9,10 @@ use ostler_wire::{Request, SetWatches};
 use super::{
     LEASE_MS, START, answers, connect, encoded, end, publish, send, sync, take_output, with_session,
 };
+use crate::ConnId;
 use crate::frontend::flow_control::OUTPUT_HIGH_WATER;
 use crate::frontend::{ConnectionEnd, Effect, Frontend};
 use crate::inbox::{Inbox, Publication, Published};
-use crate::{ConnId, Millis};
 
 pub(super) fn read() -> Request<'static> {
     Request::Exists { path: "/".into(), watch: false }
@@ -46,7 +47,7 @@ fn wish(frontend: &mut Frontend, id: ConnId, text: &[u8]) {
     send(frontend, id, &Request::Auth { scheme: Some("ostler".into()), auth: Some(text) }, START);
 }
 
-pub(super) fn barrier(frontend: &mut Frontend, now: Millis) -> Option<u64> {
+pub(super) fn barrier(frontend: &mut Frontend, now: MonoTime) -> Option<u64> {
     frontend.take_requests(now, now)?.barrier
 }
 
@@ -96,7 +97,7 @@ fn a_client_can_switch_back_to_local_reads_without_barriers() {
     take_output(&mut frontend, id);
     send(&mut frontend, id, &read(), START);
     assert!(take_output(&mut frontend, id) > 0 && !frontend.is_closing(id));
-    assert_eq!(frontend.take_requests(START, START + 500).unwrap().barrier, None);
+    assert_eq!(frontend.take_requests(START, START + Millis(500)).unwrap().barrier, None);
 }
 
 #[test]
@@ -166,8 +167,11 @@ fn a_keeper_transport_gets_heartbeats_publications_and_lease_checks() {
     let items = vec![Published::BarrierPassed(barrier(&mut frontend, START).unwrap())];
     inbox.push(Publication { zxid: Zxid(5), items });
     let read = encoded(&read());
-    frontend.receive(id, &read[..1], START + 10);
-    assert_eq!((frontend.connection_info(START)[0].last_heard, unanswered(&frontend, id)), (START + 10, 0));
+    frontend.receive(id, &read[..1], START + Millis(10));
+    assert_eq!(
+        (frontend.connection_info(START)[0].last_heard, unanswered(&frontend, id)),
+        (START + Millis(10), 0)
+    );
     take_output(&mut frontend, id);
     frontend.receive(id, &read[1..], START + LEASE_MS);
     assert_eq!((take_output(&mut frontend, id), frontend.end_of(id)), (0, Some(ConnectionEnd::LeaseOver)));
@@ -193,9 +197,9 @@ fn a_long_list_is_not_finished_when_the_lease_is_over() {
     frontend.settings.children_at_once = 1;
     send(&mut frontend, id, &Request::GetChildren { path: "/zookeeper".into(), watch: false }, START);
     // Both parts arrive between two periodic lease checks.
-    frontend.tick(START + LEASE_MS - 25);
+    frontend.tick(START + LEASE_MS - Millis(25));
     assert!(!frontend.is_closing(id));
-    let now = START + LEASE_MS - 19;
+    let now = START + LEASE_MS - Millis(19);
     frontend.tick(now);
     assert_eq!(take_output(&mut frontend, id), 0);
     assert_eq!(end(&mut frontend, id, now), Some(ConnectionEnd::LeaseOver));

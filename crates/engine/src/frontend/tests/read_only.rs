@@ -5,7 +5,7 @@ use ostler_types::ErrorCode;
 use super::*;
 
 /// The server is cut off by then.
-const NOW: Millis = START + 5_000;
+const NOW: MonoTime = START.saturating_add(Millis(5_000));
 
 fn ask_read_only(frontend: &mut Frontend) -> ConnId {
     frontend.settings.read_only_mode = true;
@@ -49,11 +49,11 @@ fn the_time_that_a_handshake_has_waited_is_no_silence_of_its_client() {
     frontend.settings.unsent_limit = 0;
     let [slow, waiting] = [(); 2].map(|()| ask_read_only(&mut frontend));
     assert_eq!(take_output(&mut frontend, waiting), 0);
-    end(&mut frontend, slow, NOW + 5_000);
+    end(&mut frontend, slow, NOW + Millis(5_000));
     assert!(take_output(&mut frontend, waiting) > 0);
-    frontend.output_progress(waiting, NOW + 5_000);
-    frontend.tick(NOW + 11_000);
+    frontend.output_progress(waiting, NOW + Millis(5_000));
+    frontend.tick(NOW + Millis(11_000));
     assert!(!frontend.is_closing(waiting));
-    frontend.tick(NOW + 11_001);
+    frontend.tick(NOW + Millis(11_001));
     assert!(frontend.is_closing(waiting));
 }

@@ -41,11 +41,12 @@ fn watches_and_requested_paths_are_reported() {
 #[test]
 fn the_core_gets_ten_reports_a_second_however_often_a_client_is_heard() {
     let (mut frontend, _, id) = with_session();
-    let reports = (START + 1..=START + 300).filter_map(|now| {
+    let reports = (1..=300).filter_map(|ms| {
+        let now = START + Millis(ms);
         send(&mut frontend, id, &Request::Ping, now);
         frontend.take_requests(now, now).map(|requests| requests.touches)
     });
-    assert_eq!(reports.collect::<Vec<_>>(), [100, 200, 300].map(|ms| [(S, START + ms)]));
+    assert_eq!(reports.collect::<Vec<_>>(), [100, 200, 300].map(|ms| [(S, START + Millis(ms))]));
 }
 
 #[test]
@@ -86,9 +87,9 @@ fn the_many_watches_of_a_closed_connection_are_removed_without_delay() {
     let exist = (0..2_100).map(|number| format!("/{number}").into()).collect();
     send(&mut frontend, id, &Request::SetWatches(SetWatches { exist, ..SetWatches::default() }), START);
     end(&mut frontend, id, START);
-    assert_eq!((frontend.next_deadline(), inbox.is_watching()), (0, true));
+    assert_eq!((frontend.next_deadline(), inbox.is_watching()), (MonoTime::ZERO, true));
     frontend.tick(START);
-    assert_eq!((frontend.next_deadline(), inbox.is_watching()), (START + 100, false));
+    assert_eq!((frontend.next_deadline(), inbox.is_watching()), (START + Millis(100), false));
     assert_eq!(frontend.stats.watches.get(), 0);
 }
 
@@ -156,8 +157,8 @@ fn a_reused_connection_id_inherits_no_latency_sample() {
     send(&mut frontend, id, &ordering::write(), START);
     end(&mut frontend, id, START);
     assert_eq!(connect(&mut frontend, &inbox), id);
-    send(&mut frontend, id, &get("/", false), START + 500);
-    let latencies = frontend.path_stats(START + 500).into_iter().map(|facts| facts.latency_max_ms);
+    send(&mut frontend, id, &get("/", false), START + Millis(500));
+    let latencies = frontend.path_stats(START + Millis(500)).into_iter().map(|facts| facts.latency_max_ms);
     assert_eq!(latencies.collect::<Vec<_>>(), [0, 0]);
 }
 
@@ -170,7 +171,7 @@ fn a_heartbeat_is_not_recorded_as_late_if_its_connection_was_not_read_from() {
         send(&mut frontend, id, &Request::Ping, START);
         assert_eq!(frontend.wants_read(id), was_read);
         answers(&mut frontend, id);
-        send(&mut frontend, id, &Request::Ping, START + 4_000);
+        send(&mut frontend, id, &Request::Ping, START + Millis(4_000));
         assert_eq!(record(&frontend)["late_heartbeats"].is_object(), was_read);
     }
 }

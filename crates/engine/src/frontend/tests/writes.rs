@@ -1,5 +1,6 @@
 //! The submission of writes, and their form in the log.
 
+use ostler_types::time::Millis;
 use ostler_wire::Request;
 
 use super::ordering::{read, unanswered, write};
@@ -30,10 +31,10 @@ fn a_write_is_counted_and_is_a_sign_of_life_whole_or_in_pieces() {
         let (mut frontend, _inbox, id) = with_session();
         frontend.stats.reset();
         frontend.receive(id, &write[..cut], START);
-        frontend.receive(id, &write[cut..], START + 10);
+        frontend.receive(id, &write[cut..], START + Millis(10));
         let stats = &frontend.stats;
         assert_eq!((stats.bytes_received.get(), stats.outstanding.get()), (write.len() as u64, 1), "{cut}");
-        assert_eq!(frontend.connection_info(START)[0].last_heard, START + 10, "{cut}");
+        assert_eq!(frontend.connection_info(START)[0].last_heard, START + Millis(10), "{cut}");
     }
 }
 

@@ -3,16 +3,16 @@
 use super::*;
 
 fn list(recorder: &Recorder, part: Part, state: &State) -> Value {
-    serde_json::from_slice(&recorder.list(part, state, 1_000)).unwrap()
+    serde_json::from_slice(&recorder.list(part, state, MonoTime(1_000))).unwrap()
 }
 
 #[test]
 fn a_list_shows_only_locally_recorded_client_data() {
     let (recorder, (state, live)) = (recorder(10), with_sessions(2));
-    connect(&recorder, live[0].0, 1, 1_100);
-    connect(&recorder, 1, 1, 1_200);
+    connect(&recorder, live[0].0, 1, MonoTime(1_100));
+    connect(&recorder, 1, 1, MonoTime(1_200));
     // It was opened on another server.
-    connect(&recorder, 2, 2, 1_300);
+    connect(&recorder, 2, 2, MonoTime(1_300));
     end(&recorder, 1, T0 + 500);
     end(&recorder, 2, T0 + 600);
     let (peer, identity) = ("10.0.0.7:4711", "digest:alice");
@@ -61,7 +61,7 @@ fn a_part_that_would_be_too_long_has_fewer_sessions_of_both_kinds() {
     for session in 1..=1_000 {
         recorder.ended(SessionId(session), Ended::unknown(T0));
     }
-    let list = String::from_utf8(recorder.list(Part::First, &state, 1_000)).unwrap();
+    let list = String::from_utf8(recorder.list(Part::First, &state, MonoTime(1_000))).unwrap();
     assert!((500_000..=1_000_000).contains(&list.len()), "{} bytes", list.len());
     let (_, next) = list.rsplit_once('[').unwrap();
     assert!(next.contains("live/") && next.contains("ended/"), "the rest is in further parts");
@@ -96,14 +96,14 @@ fn the_newest_end_comes_first_whatever_its_cause_also_in_a_next_run_that_keeps_f
         end_by(&old, session, cause, T0 + session);
     }
     assert_eq!(old.names(&State::new()), ["0x3", "0x2", "0x1"]);
-    new.load(&old.save(2_000)).unwrap();
+    new.load(&old.save(MonoTime(2_000))).unwrap();
     assert_eq!(new.names(&State::new()), ["0x3", "0x2"]);
 }
 
 #[test]
 fn of_too_many_sessions_that_ended_unseen_the_youngest_are_kept() {
     let recorder = recorder(3);
-    (1..=9).for_each(|session| connect(&recorder, session, 1, 1_000));
+    (1..=9).for_each(|session| connect(&recorder, session, 1, MonoTime(1_000)));
     recorder.caught_up(&State::new());
     assert_eq!(recorder.names(&State::new()), ["0x9", "0x8", "0x7"]);
 }

@@ -14,7 +14,7 @@ fn a_handshake_is_given_up_after_a_third_of_its_timeout_or_five_seconds() {
         (40_000, 5_000, "session"),
         (40_000, 5_001, "try again"),
     ] {
-        world.ask_session_late(timeout_ms, late);
+        world.ask_session_late(timeout_ms, Millis(late));
         world.settle();
         assert_eq!(world.replied(), [[answer]], "{late} of {timeout_ms} ms");
     }
@@ -55,7 +55,7 @@ fn the_end_of_a_session_is_logged_and_recorded_with_its_evidence() {
     let (session, state) = (client.last.session, world.replica.state.clone());
     let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
     let mut leader = Leader::new(Slot(1), &Default::default(), cleaner, &expiry, &state.read(), NOW);
-    leader.expiry.observe(NOW + 300);
+    leader.expiry.observe(NOW + Millis(300));
     (world.leader, world.time_ms) = (Some(leader), 50_000);
     let (condition, cause) = (EndCondition::StillGeneration(Generation(1)), EndCause::Expired);
     world.apply(&[encoded(&Command::EndSession {
@@ -67,9 +67,17 @@ fn the_end_of_a_session_is_logged_and_recorded_with_its_evidence() {
     })]);
 
     let zxid = state.read().last_zxid();
-    let (owner, timeout_ms, stalled_ms) = (1.into(), Some(4_000), Some(300));
-    let end =
-        SessionEnd { session, cause, zxid, owner, timeout_ms, silent_ms: 4_300, stalled_ms, ephemerals: 0 };
+    let (owner, timeout_ms, stalled_ms) = (1.into(), Some(4_000), Some(Millis(300)));
+    let end = SessionEnd {
+        session,
+        cause,
+        zxid,
+        owner,
+        timeout_ms,
+        silent_ms: Millis(4_300),
+        stalled_ms,
+        ephemerals: 0,
+    };
     assert_eq!(world.replica.take_ended(), [end]);
     let record = world.replica.recorder().describe(session, &state.read(), NOW).unwrap();
     let record: Value = serde_json::from_slice(&record).unwrap();

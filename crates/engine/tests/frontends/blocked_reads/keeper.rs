@@ -2,6 +2,7 @@
 
 use ostler_engine::{Publication, Published};
 use ostler_tree::{Operation, incremental_apply};
+use ostler_types::time::MonoTime;
 use ostler_wire::OpCode;
 
 use super::Between;
@@ -55,7 +56,7 @@ fn a_long_answer_does_not_begin_during_a_long_multi_and_keeps_no_thread_busy() {
         long_multi(&mut server, [set("/p"), set("/mine")], |server| {
             server.frontend.tick(NOW);
             assert_eq!(server.answer(id), None, "{read:?}");
-            assert_ne!(server.frontend.next_deadline(), 0, "{read:?}");
+            assert_ne!(server.frontend.next_deadline(), MonoTime::ZERO, "{read:?}");
         });
         assert!(matches!(server.answer(id), Some((0, _))), "{read:?}");
     }

@@ -11,12 +11,12 @@ use std::time::Duration;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
 use ostler_config::ClientTls;
-use ostler_engine::Millis;
 use ostler_platform::clock;
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_platform::tls::FIRST_BYTE;
 use ostler_tls::rustls::{self, InvalidMessage};
 use ostler_types::AuthId;
+use ostler_types::time::{Millis, MonoTime};
 use socket2::SockRef;
 
 use super::TlsStats;
@@ -37,7 +37,7 @@ const SCRATCH_BYTES: usize = 128 << 10;
 #[cfg(target_os = "linux")]
 const NICE: i32 = 5;
 /// Time for a refused client to read the alert.
-const LINGER_MS: Millis = 1_000;
+const LINGER_MS: Millis = Millis(1_000);
 
 /// A connection that is queued for a TLS handshake.
 pub struct PendingHandshake {
@@ -83,7 +83,7 @@ impl Handshakes {
                 keys: keys.clone(),
                 verifier: verifier.clone(),
                 lookups: lookups.clone(),
-                timeout_ms: timeout.as_millis() as Millis,
+                timeout_ms: Millis::from_duration(timeout),
                 stop: stop.clone(),
                 pending: BTreeMap::new(),
                 deadlines: VecDeque::new(),
@@ -158,9 +158,9 @@ pub struct HandshakeThread {
     /// Handshakes by token. Tokens are never reused.
     pending: BTreeMap<usize, Handshake>,
     /// Deadlines for each client's next message, oldest first. Each reply adds a new entry for its client.
-    deadlines: VecDeque<(Millis, usize)>,
+    deadlines: VecDeque<(MonoTime, usize)>,
     /// Times at which refused clients are dropped, oldest first.
-    lingering: VecDeque<(Millis, usize)>,
+    lingering: VecDeque<(MonoTime, usize)>,
     next: usize,
 }
 
@@ -172,7 +172,7 @@ struct Handshake {
     is_linearizable: bool,
     /// `None` until the first bytes arrive, so that a silent connection costs little.
     encryption: Option<TlsStream>,
-    deadline: Millis,
+    deadline: MonoTime,
     /// `None` once the client is refused and the connection only lingers.
     progress: Option<InProgress>,
 }
@@ -352,8 +352,8 @@ impl HandshakeThread {
     }
 
     /// Closes connections whose deadline has passed.
-    fn close_overdue(&mut self, now: Millis) {
-        let due = |queue: &mut VecDeque<(Millis, usize)>| queue.pop_front_if(|&mut (at, _)| at <= now);
+    fn close_overdue(&mut self, now: MonoTime) {
+        let due = |queue: &mut VecDeque<(MonoTime, usize)>| queue.pop_front_if(|&mut (at, _)| at <= now);
         while let Some((at, token)) = due(&mut self.deadlines).or_else(|| due(&mut self.lingering)) {
             let is_overdue = self.pending.get(&token).is_some_and(|pending| pending.deadline == at);
             if is_overdue

@@ -7,8 +7,8 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use ostler_engine::Millis;
 use ostler_platform::clock;
+use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 
 use super::handshake::InProgress;
@@ -28,7 +28,7 @@ pub(super) struct PendingLookup {
     pub(super) early: Vec<u8>,
     pub(super) progress: Option<InProgress>,
     /// The client is refused if the lookup has not started by this time.
-    pub(super) deadline: Millis,
+    pub(super) deadline: MonoTime,
 }
 
 /// State of the lookup threads.

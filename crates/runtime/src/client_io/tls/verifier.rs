@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ostler_config::ClientTls;
-use ostler_engine::{Audit as _, AuditEntry, Millis};
+use ostler_engine::{Audit as _, AuditEntry};
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_tls::{Side, explain, explain_closed, is_for_client, rustls, x509_id};
 use ostler_types::AuthId;
+use ostler_types::time::Millis;
 
 use super::TlsStats;
 use crate::audit::AuditLog;

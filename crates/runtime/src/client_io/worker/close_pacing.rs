@@ -7,7 +7,8 @@
 
 use std::collections::VecDeque;
 
-use ostler_engine::{ConnId, Millis};
+use ostler_engine::ConnId;
+use ostler_types::time::{Millis, MonoTime};
 
 /// A queue of at most this length is not paced.
 const MAX_UNPACED: usize = 64;
@@ -20,7 +21,7 @@ const CLOSES_PER_RATE_STEP: u64 = 256;
 pub(super) struct ClosePacer {
     waiting: VecDeque<ConnId>,
     /// Time of the last close.
-    last: Millis,
+    last: MonoTime,
     /// Number of closes in that millisecond, in that second, and in the previous second.
     closed: [u64; 3],
 }
@@ -31,12 +32,12 @@ impl ClosePacer {
     }
 
     /// Returns the next connection to close, if the rate allows one.
-    pub(super) fn next(&mut self, now: Millis) -> Option<ConnId> {
+    pub(super) fn next(&mut self, now: MonoTime) -> Option<ConnId> {
         if self.due()? > now {
             return None;
         }
         let [in_ms, in_second, before] = self.closed;
-        self.closed = match now / 1_000 - self.last / 1_000 {
+        self.closed = match now.get() / 1_000 - self.last.get() / 1_000 {
             0 if now == self.last => [in_ms + 1, in_second + 1, before],
             0 => [1, in_second + 1, before],
             1 => [1, 1, in_second],
@@ -47,11 +48,11 @@ impl ClosePacer {
     }
 
     /// Returns the time of the next close, or `None` if the queue is empty.
-    pub(super) fn due(&self) -> Option<Millis> {
+    pub(super) fn due(&self) -> Option<MonoTime> {
         let [in_ms, in_second, before] = self.closed;
         let is_within_rate =
             in_ms <= (in_second + before) / CLOSES_PER_RATE_STEP || self.waiting.len() <= MAX_UNPACED;
-        (!self.waiting.is_empty()).then_some(self.last + Millis::from(!is_within_rate))
+        (!self.waiting.is_empty()).then_some(self.last + Millis(u64::from(!is_within_rate)))
     }
 }
 
@@ -60,18 +61,22 @@ mod tests {
     use super::*;
 
     /// Queues `count` connections, and returns how many are closed in that millisecond.
-    fn close_batch(close_pacer: &mut ClosePacer, count: u32, now: Millis) -> usize {
+    fn close_batch(close_pacer: &mut ClosePacer, count: u32, now: u64) -> usize {
+        let now = MonoTime(now);
         (0..count).for_each(|id| close_pacer.push(ConnId(id)));
         let closed = std::iter::from_fn(|| close_pacer.next(now)).count();
-        assert!(close_pacer.due().is_none_or(|due| due == now + 1), "the worker may sleep until then");
+        assert!(
+            close_pacer.due().is_none_or(|due| due == now + Millis(1)),
+            "the worker may sleep until then"
+        );
         closed
     }
 
     /// Queues a burst of connections, and returns the number closed in each millisecond.
-    fn pace(close_pacer: &mut ClosePacer, count: u32, from: Millis) -> Vec<usize> {
+    fn pace(close_pacer: &mut ClosePacer, count: u32, from: u64) -> Vec<usize> {
         let mut closed = vec![close_batch(close_pacer, count, from)];
         while close_pacer.due().is_some() {
-            closed.push(close_batch(close_pacer, 0, from + closed.len() as Millis));
+            closed.push(close_batch(close_pacer, 0, from + closed.len() as u64));
         }
         assert_eq!(closed.iter().sum::<usize>(), count as usize);
         closed

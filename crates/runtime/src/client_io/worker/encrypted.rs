@@ -2,8 +2,9 @@
 
 use std::net::SocketAddr;
 
-use ostler_engine::{ConnId, ConnectionEnd, Millis};
+use ostler_engine::{ConnId, ConnectionEnd};
 use ostler_platform::log_rate_limit::{self, Line};
+use ostler_types::time::MonoTime;
 
 use super::Worker;
 use crate::client_io::tls::PendingHandshake;
@@ -14,7 +15,7 @@ const MAX_IDLE_PLAINTEXT: usize = 128 << 10;
 
 impl Worker {
     /// Takes over a connection after its handshake.
-    pub(super) fn begin_encrypted(&mut self, id: ConnId, secured: TlsSession, now: Millis) {
+    pub(super) fn begin_encrypted(&mut self, id: ConnId, secured: TlsSession, now: MonoTime) {
         let TlsSession { encryption, early } = secured;
         if self.ciphertext.is_empty() {
             self.ciphertext = vec![0; CIPHERTEXT_BYTES].into();
@@ -40,7 +41,7 @@ impl Worker {
         encrypted.map(|socket| socket.peer).collect()
     }
 
-    pub(super) fn read_encrypted(&mut self, id: ConnId, scratch: &mut [u8], now: Millis) {
+    pub(super) fn read_encrypted(&mut self, id: ConnId, scratch: &mut [u8], now: MonoTime) {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         let Some(encryption) = &mut socket.encryption else { return };
         let mut plaintext = std::mem::take(&mut self.plaintext);
@@ -79,7 +80,7 @@ impl Worker {
     }
 
     /// Handles a client that starts TLS on a plaintext port.
-    pub(super) fn begin_handshake(&mut self, id: ConnId, received: &[u8], now: Millis) {
+    pub(super) fn begin_handshake(&mut self, id: ConnId, received: &[u8], now: MonoTime) {
         let Some(mut socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) else { return };
         self.count_closed();
         // The received bytes are not a ConnectRequest.

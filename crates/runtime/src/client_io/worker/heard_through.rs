@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ostler_engine::Millis;
+use ostler_types::time::MonoTime;
 
 use super::fair_queue::FairQueue;
 
@@ -13,23 +13,23 @@ use super::fair_queue::FairQueue;
 /// for silence, and expire live sessions.
 #[derive(Debug)]
 pub(super) struct HeardThrough {
-    at: Millis,
+    at: MonoTime,
     /// Start times of complete polls, each with the queue mark up to which sockets must be read; oldest first.
-    polls: VecDeque<(Millis, u64)>,
+    polls: VecDeque<(MonoTime, u64)>,
 }
 
 impl HeardThrough {
-    pub(super) fn new(now: Millis) -> HeardThrough {
+    pub(super) fn new(now: MonoTime) -> HeardThrough {
         HeardThrough { at: now, polls: VecDeque::new() }
     }
 
     /// Records that the poll that started at `began` returned every readable socket, and that all are in `ready`.
-    pub(super) fn record_complete_poll<T>(&mut self, began: Millis, ready: &FairQueue<T>) {
+    pub(super) fn record_complete_poll<T>(&mut self, began: MonoTime, ready: &FairQueue<T>) {
         self.polls.push_back((began, ready.mark()));
     }
 
     /// Advances past the polls whose sockets have been read, and returns the heard-through time.
-    pub(super) fn after<T>(&mut self, ready: &FairQueue<T>) -> Millis {
+    pub(super) fn after<T>(&mut self, ready: &FairQueue<T>) -> MonoTime {
         while let Some((began, _)) = self.polls.pop_front_if(|&mut (_, mark)| ready.has_served(mark)) {
             self.at = began;
         }
@@ -43,22 +43,25 @@ mod tests {
 
     #[test]
     fn advances_to_the_start_of_a_poll_when_its_last_socket_is_read() {
-        let (mut heard, mut ready) = (HeardThrough::new(100), FairQueue::new());
-        assert_eq!(heard.after(&ready), 100);
+        let (mut heard, mut ready) = (HeardThrough::new(MonoTime(100)), FairQueue::new());
+        assert_eq!(heard.after(&ready), MonoTime(100));
         ready.push('a', false);
         ready.push('b', true);
-        heard.record_complete_poll(200, &ready);
+        heard.record_complete_poll(MonoTime(200), &ready);
         ready.push('c', false);
-        heard.record_complete_poll(300, &ready);
+        heard.record_complete_poll(MonoTime(300), &ready);
         let seen = [(); 3].map(|()| (ready.next(), heard.after(&ready)));
-        assert_eq!(seen, [(Some('b'), 100), (Some('a'), 200), (Some('c'), 300)]);
+        assert_eq!(
+            seen,
+            [(Some('b'), 100), (Some('a'), 200), (Some('c'), 300)].map(|(id, at)| (id, MonoTime(at)))
+        );
     }
 
     #[test]
     fn empty_polls_advance_at_once() {
-        let (mut heard, ready) = (HeardThrough::new(0), FairQueue::<()>::new());
-        heard.record_complete_poll(50, &ready);
-        heard.record_complete_poll(60, &ready);
-        assert_eq!(heard.after(&ready), 60);
+        let (mut heard, ready) = (HeardThrough::new(MonoTime::ZERO), FairQueue::<()>::new());
+        heard.record_complete_poll(MonoTime(50), &ready);
+        heard.record_complete_poll(MonoTime(60), &ready);
+        assert_eq!(heard.after(&ready), MonoTime(60));
     }
 }

@@ -1,23 +1,23 @@
 //! Recent read times of a socket, used to prioritize active clients when many sockets are ready.
 
-use ostler_engine::Millis;
+use ostler_types::time::{Millis, MonoTime};
 
 /// Shorter than the heartbeat interval, so that clients that connect, close or wake up in bulk have at most one read in
 /// this window.
-const RECENT_MS: Millis = 1_000;
+const RECENT_MS: Millis = Millis(1_000);
 
 /// The last two times at which a socket had input.
 #[derive(Debug, Default)]
 pub(super) struct RecentReads {
     /// The newest first.
-    at: [Option<Millis>; 2],
+    at: [Option<MonoTime>; 2],
     /// Loop iteration of the newest read.
     iteration: u64,
 }
 
 impl RecentReads {
     /// Records a read. Returns whether it was the socket's first.
-    pub(super) fn note(&mut self, now: Millis, iteration: u64) -> bool {
+    pub(super) fn note(&mut self, now: MonoTime, iteration: u64) -> bool {
         *self = RecentReads { at: [Some(now), self.at[0]], iteration };
         self.at[1].is_none()
     }
@@ -29,8 +29,8 @@ impl RecentReads {
 
     /// Returns the number of recent reads, at most 2. With one, the client may be waiting for a reply. With two, it is
     /// active.
-    pub(super) fn recent_count(&self, now: Millis) -> usize {
-        self.at.iter().flatten().filter(|&&at| now.saturating_sub(at) < RECENT_MS).count()
+    pub(super) fn recent_count(&self, now: MonoTime) -> usize {
+        self.at.iter().flatten().filter(|&&at| now.since(at) < RECENT_MS).count()
     }
 }
 
@@ -41,10 +41,12 @@ mod tests {
     #[test]
     fn heartbeats_do_not_count_as_activity() {
         let mut reads = RecentReads::default();
-        assert_eq!((reads.recent_count(0), reads.was_in(1)), (0, false));
-        let seen = [0, 1_333, 2_666, 2_700].map(|now| (reads.note(now, 7), reads.recent_count(now + 1)));
+        assert_eq!((reads.recent_count(MonoTime::ZERO), reads.was_in(1)), (0, false));
+        let seen = [0, 1_333, 2_666, 2_700]
+            .map(MonoTime)
+            .map(|now| (reads.note(now, 7), reads.recent_count(now + Millis(1))));
         assert_eq!(seen, [(true, 1), (false, 1), (false, 1), (false, 2)]);
-        assert_eq!([3_666, 3_700].map(|now| reads.recent_count(now)), [1, 0]);
+        assert_eq!([3_666, 3_700].map(MonoTime).map(|now| reads.recent_count(now)), [1, 0]);
         assert!(reads.was_in(7) && !reads.was_in(8));
     }
 }

@@ -117,7 +117,7 @@ fn a_closing_connection_times_out() {
             let mut client = fixture.answered(connection, bytes);
             fixture.settle();
             // Neither a partial read nor more input extends the deadline.
-            fixture.now += time - 1;
+            fixture.now += time - Millis(1);
             client.take();
             client.send(b"more");
             fixture.settle();
@@ -125,7 +125,7 @@ fn a_closing_connection_times_out() {
                 (fixture.connections(), fixture.worker.poll_timeout(fixture.now)),
                 (1, Duration::from_millis(1))
             );
-            fixture.pass(1);
+            fixture.pass(Millis(1));
             assert_eq!(fixture.connections(), 0, "{bytes}");
         }
     }
@@ -159,8 +159,8 @@ fn a_stopping_worker_drains_requests_rejects_connections_and_exits_after_the_las
 #[test]
 fn a_worker_that_stops_does_not_wait_for_ever_for_the_log() {
     let (mut fixture, mut client) = stopping();
-    for (ms, is_over) in [(0, false), (2 * LINGER_MS - 1, false), (1, true)] {
-        fixture.now += ms;
+    for (ms, is_over) in [(0, false), (2 * LINGER_MS.get() - 1, false), (1, true)] {
+        fixture.now += Millis(ms);
         assert_eq!(matches!(fixture.iterate(), Next::Stop), is_over);
     }
     assert!(client.replies().is_empty() && client.has_ended);

@@ -32,7 +32,7 @@ struct Fixture {
     worker: Box<Worker>,
     handle: WorkerHandle,
     buffers: Buffers,
-    now: Millis,
+    now: MonoTime,
     four_letter_requests: Receiver<FourLetterRequest>,
     archive: Receiver<DownloadEvent>,
 }
@@ -105,7 +105,7 @@ fn both() -> [(AcceptedConnection, Client); 2] {
 }
 
 fn resources() -> Arc<ResourceLimits> {
-    Arc::new(ResourceLimits::new(&crate::limits::admission::tests::listen(), None, 0))
+    Arc::new(ResourceLimits::new(&crate::limits::admission::tests::listen(), None, MonoTime::ZERO))
 }
 
 fn write() -> Request<'static> {

@@ -33,7 +33,7 @@ fn a_worker_writes_inline_only_for_a_sole_client_on_a_fast_disk() {
         if !writes {
             log_thread.wait_until_woken();
         }
-        fixture.now += 1_000;
+        fixture.now += Millis(1_000);
         assert!(matches!(fixture.iterate(), Next::Continue), "a report is nothing to write");
     }
 }
@@ -60,7 +60,7 @@ fn a_worker_does_not_block_with_inbox_work_that_has_no_wake_up() {
             fixture.worker = thread::write(fixture.worker, &StandbySlot::new(1)).unwrap();
         } else {
             fixture.worker.log.begin().unwrap().write();
-            fixture.now += 1_000;
+            fixture.now += Millis(1_000);
             fixture.iterate();
         }
         assert!(!fixture.worker.is_idle());

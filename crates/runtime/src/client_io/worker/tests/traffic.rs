@@ -73,7 +73,7 @@ fn fresh_requests_and_active_clients_are_served_before_a_burst() {
     let mut idle_clients: Vec<_> = (0..40).map(|_| fixture.with_session(arrival())).collect();
     let mut busy = fixture.with_session(arrival());
     let watch = [Request::Exists { path: "/".into(), watch: true }];
-    fixture.pass(2_000);
+    fixture.pass(Millis(2_000));
     for _ in 0..2 {
         busy.ask(&watch);
         fixture.iterate();
@@ -88,7 +88,7 @@ fn fresh_requests_and_active_clients_are_served_before_a_burst() {
     fixture.settle();
     assert_eq!(first + served(&mut idle_clients), idle_clients.len());
 
-    fixture.pass(2_000);
+    fixture.pass(Millis(2_000));
     busy.ask(&[write()]);
     fixture.settle();
     fixture.write_log();
@@ -108,10 +108,10 @@ fn clients_count_as_heard_through_the_beginning_of_a_poll_that_has_found_them_al
     clients.iter_mut().for_each(|client| client.send(b"r"));
     // The event buffer of the first poll is too small for the third socket.
     for (began, heard_through) in [(1_000, 0), (2_000, 2_000)] {
-        let time = Cell::new(fixture.now + began);
-        fixture.worker.iterate(&mut fixture.buffers, || time.replace(time.get() + 50));
+        let time = Cell::new(fixture.now + Millis(began));
+        fixture.worker.iterate(&mut fixture.buffers, || time.replace(time.get() + Millis(50)));
         let Ok(CoreEvent::Frontend(requests)) = events.try_recv() else { panic!("it is time for a report") };
-        assert_eq!(requests.heard_through, fixture.now + heard_through);
+        assert_eq!(requests.heard_through, fixture.now + Millis(heard_through));
     }
 }
 

@@ -14,7 +14,7 @@ fn down(server: u8) -> CoreEvent {
 }
 
 /// Requests a leadership transfer at time `now`.
-fn hand_over(server: &mut Server, now: Millis) -> Receiver<()> {
+fn hand_over(server: &mut Server, now: MonoTime) -> Receiver<()> {
     let (reply, done) = sync_channel(2);
     server.core.handle(CoreEvent::HandOver(reply), now);
     done
@@ -43,7 +43,7 @@ fn a_session_is_counted_as_ended_by_the_leader_and_as_expired_by_the_server_that
 #[test]
 fn a_leader_that_stops_waits_until_another_leads() {
     let mut ensemble = Ensemble::serving();
-    let done = hand_over(&mut ensemble.servers[0], clock::now() + NEVER);
+    let done = hand_over(&mut ensemble.servers[0], clock::now() + Millis(NEVER));
     ensemble.until("the answer", |_| done.try_recv().is_ok());
     assert!(!ensemble.servers[0].status().is_leader);
     ensemble.until("another leader", |servers| servers[1..].iter().any(|server| server.status().is_leader));
@@ -55,11 +55,11 @@ fn a_leader_that_stops_does_not_wait_long_for_silent_servers_and_not_at_all_with
     let mut ensemble = Ensemble::serving();
     let (leader, now) = (&mut ensemble.servers[0], clock::now());
     let done = hand_over(leader, now);
-    for (after, is_done) in [(HAND_OVER_MS - 1, false), (HAND_OVER_MS, true)] {
+    for (after, is_done) in [(HAND_OVER_MS - Millis(1), false), (HAND_OVER_MS, true)] {
         leader.core.hand_over(now + after);
         assert_eq!(done.try_recv().is_ok(), is_done);
     }
-    let done = hand_over(leader, now + NEVER);
+    let done = hand_over(leader, now + Millis(NEVER));
     leader.enqueue(down(2));
     leader.deliver(down(3));
     assert!(done.try_recv().is_ok() && leader.status().is_leader);

@@ -36,7 +36,7 @@ use crate::disk::session_records::SessionRecords;
 use crate::disk::snapshots::SnapshotWriter;
 
 /// Longer than any test, in milliseconds or in ticks.
-const NEVER: Millis = 1_000_000;
+const NEVER: u64 = 1_000_000;
 const TIMEOUT_MS: u32 = 600_000;
 const CLUSTER: u64 = 0xc07e;
 pub(crate) const CONNECTION: ConnToken = ConnToken { id: ConnId(0), serial: 1 };
@@ -166,7 +166,7 @@ impl Server {
         let data = dir.recover(ExpectIdentity::OrCreate(identity), options).unwrap();
         let Recovered { log, log_tail, snapshots, .. } =
             Recovered::read(dir, data, 7, &mut |_, _| ()).unwrap();
-        let resources = Arc::new(ResourceLimits::new(&config.listen, None, 0));
+        let resources = Arc::new(ResourceLimits::new(&config.listen, None, MonoTime::ZERO));
         let links = peers.as_ref().map(|(peers, _)| peers.clone());
         let budget = crate::disk::disk_budget::tests::budget(&log, snapshots);
         let (log_writer, log) = LogWriter::new(
@@ -233,7 +233,7 @@ impl Server {
             membership: crate::disk::membership_writer::watch(&config, id.into()).0,
             stats: Arc::default(),
             recorder,
-            tick_ms: NEVER,
+            tick_ms: Millis(NEVER),
             serving: to_serving,
             rejoin: Rejoin::new(&config).unwrap(),
         });
@@ -274,9 +274,9 @@ impl Server {
 
     /// Runs an iteration with a Raft tick.
     fn tick(&mut self) {
-        self.core.schedule = CoreSchedule::new(0, 0);
+        self.core.schedule = CoreSchedule::new(Millis::ZERO, MonoTime::ZERO);
         self.core.iterate(self.by);
-        self.core.schedule = CoreSchedule::new(NEVER, clock::now());
+        self.core.schedule = CoreSchedule::new(Millis(NEVER), clock::now());
     }
 
     pub(crate) fn write_log(&self) {

@@ -86,7 +86,7 @@ fn a_failed_snapshot_is_reported_to_its_requester_and_can_be_retried() {
     assert_eq!(answered(&server), [(1, None)]);
     server.deliver(CoreEvent::RetrySnapshot);
     // After the pause.
-    server.core.advance(clock::now() + 2_000);
+    server.core.advance(clock::now() + Millis(2_000));
     assert!(matches!(server.jobs.try_recv(), Ok(SnapshotJob::Write(_))));
 }
 
@@ -96,7 +96,7 @@ fn an_empty_server_fetches_the_snapshot_and_only_the_core_thread_creates_the_fil
     ensemble.servers[2].by = RunBy::Inline(None);
     ensemble.until("the offer", |servers| !servers[2].core.deferred.is_empty());
     let third = &mut ensemble.servers[2];
-    assert_eq!((third.jobs.try_iter().count(), third.core.next_iteration()), (0, 0));
+    assert_eq!((third.jobs.try_iter().count(), third.core.next_iteration()), (0, MonoTime::ZERO));
     third.by = RunBy::OwnThread;
     begin_to_fetch(&mut ensemble);
     install(&mut ensemble);

@@ -61,7 +61,7 @@ fn events_left_by_an_inline_run_do_not_wait_for_a_timer() {
     let (reply, replies) = sync_channel(3 * most);
     (0..3 * most).for_each(|_| server.enqueue(CoreEvent::Pulse(reply.clone())));
     server.core.iterate(RunBy::Inline(None));
-    assert_eq!((replies.try_iter().count(), server.core.next_iteration()), (most, 0));
+    assert_eq!((replies.try_iter().count(), server.core.next_iteration()), (most, MonoTime::ZERO));
     let before = clock::now();
     server.core.iterate(RunBy::OwnThread);
     assert_eq!(replies.try_iter().count(), 2 * most);
@@ -76,7 +76,7 @@ fn session_deadlines_are_reported_by_the_core_thread() {
     let (reply, replies) = sync_channel(2);
     server.enqueue(CoreEvent::Deadlines(reply));
     server.core.iterate(RunBy::Inline(None));
-    assert_eq!((replies.try_iter().count(), server.core.next_iteration()), (0, 0));
+    assert_eq!((replies.try_iter().count(), server.core.next_iteration()), (0, MonoTime::ZERO));
     server.core.iterate(RunBy::OwnThread);
     let [(in_ms, session)] = replies.try_recv().unwrap()[..] else { panic!("there is one session") };
     assert_eq!([session], server.sessions()[..]);
@@ -102,10 +102,10 @@ fn a_stop_waits_until_the_log_is_durable() {
     assert!(!Server::serving().core.has_stopped(), "no stop was requested");
     let mut server = stopping();
     // The test may stall for longer than the shutdown timeout.
-    server.core.stop_by = Some(Millis::MAX);
+    server.core.stop_by = Some(MonoTime::MAX);
     assert!(!server.core.has_stopped());
     let (before, next) = (clock::now(), server.core.next_iteration());
-    assert!(before < next && next <= clock::now() + 1, "it rests, and looks again soon");
+    assert!(before < next && next <= clock::now() + Millis(1), "it rests, and looks again soon");
     server.settle();
     assert!(server.core.has_stopped());
 }
@@ -124,7 +124,7 @@ fn a_stop_does_not_wait_for_ever_for_a_disk_that_hangs() {
 #[test]
 fn a_stop_does_not_wait_for_space_on_a_full_disk() {
     let mut server = stopping();
-    server.core.stop_by = Some(Millis::MAX);
+    server.core.stop_by = Some(MonoTime::MAX);
     server.log_disk.fail_from(0, Fault::Enospc);
     let (log_writer, (ends, ended)) = (server.log_writer.take().unwrap(), channel());
     std::thread::spawn(move || {

@@ -17,6 +17,8 @@ use ostler_types::ErrorCode;
 
 use crate::OpCode;
 
+#[doc(hidden)]
+pub use crate::legacy::{ListBody, ReadsReply, decode_reads};
 pub use blocks::{Blocks, compress};
 pub use client::{Children, encode_reads, has_feature};
 pub use handshake::{Dialect, Handshake, NOT_HERE};

@@ -37,6 +37,7 @@ mod header;
 pub mod in_doubt;
 pub mod jute;
 pub mod keeper;
+mod legacy;
 pub mod multi;
 mod opcode;
 pub mod put_back;
@@ -49,6 +50,8 @@ pub use event::WatchEvent;
 pub use header::{ReplyHeader, RequestHeader};
 pub use in_doubt::{WriteEnd, WritesInDoubt};
 pub use jute::{DecodeError, Limits};
+#[doc(hidden)]
+pub use legacy::ChildrenReply;
 pub use opcode::OpCode;
 pub use request::{AclEntry, Create, CreateForm, Request, SetWatches};
 pub use response::{ReplyWriter, Response};

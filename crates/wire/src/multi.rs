@@ -95,7 +95,9 @@ pub enum OpResult {
 /// [`ReplyWriter::multi`](crate::ReplyWriter::multi).
 #[derive(Debug)]
 pub struct ResultsWriter<'w, 'o> {
-    writer: &'w mut Writer<'o>,
+    /// Offset of the first result in the output.
+    pub(crate) start: usize,
+    pub(crate) writer: &'w mut Writer<'o>,
 }
 
 /// The value of `MultiHeader.err` where it has no meaning.
@@ -117,7 +119,7 @@ pub(crate) fn read_header(reader: &mut Reader<'_>) -> Result<Option<(i32, i32)>>
 
 impl<'w, 'o> ResultsWriter<'w, 'o> {
     pub(crate) fn new(writer: &'w mut Writer<'o>) -> Self {
-        ResultsWriter { writer }
+        ResultsWriter { start: writer.len(), writer }
     }
 
     fn ok(&mut self, op: OpCode) -> &mut Writer<'o> {

@@ -31,6 +31,11 @@ impl<'o> ReplyWriter<'o> {
         ReplyWriter { out, start }
     }
 
+    /// Continues the unfinished reply that fills `out`.
+    pub(crate) fn resume(out: &'o mut Vec<u8>) -> Self {
+        ReplyWriter { out, start: 0 }
+    }
+
     fn writer(&mut self) -> Writer<'_> {
         Writer::new(self.out)
     }

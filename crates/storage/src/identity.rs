@@ -33,8 +33,8 @@ impl Identity {
         has_tag(self.cluster_id)
     }
 
-    /// Adapts a [new cluster's](Self::founding) identity for a cluster that is restored or recovered from the data of
-    /// cluster `predecessor`, so that it keeps the predecessor's defaults.
+    /// Adapts a [new cluster's](Self::for_new_cluster) identity for a cluster that is restored or recovered from the
+    /// data of cluster `predecessor`, so that it keeps the predecessor's defaults.
     pub fn succeeding(self, predecessor: u64) -> Identity {
         let differs = has_tag(self.cluster_id) && !has_tag(predecessor);
         Identity { cluster_id: self.cluster_id ^ u64::from(differs), ..self }

@@ -173,7 +173,7 @@ mod tests {
 
     /// Joins a cluster.
     fn begin_life(config: &DataConfig, unborn: Uninitialized) -> Result<Identity, RecoveryError> {
-        let identity = Identity { cluster_id: 7, node_id: unborn.node };
+        let identity = Identity { cluster_id: 7, node_id: unborn.node.0 };
         let read =
             Member::new(config, 1.into(), &StartupStatus::default()).initialize(unborn, identity, None)?;
         assert_eq!(read.data.identity, identity);
@@ -196,7 +196,7 @@ mod tests {
             let StartupState::Uninitialized(unborn) = member.start().unwrap() else {
                 panic!("the data is server 2's")
             };
-            let identity = Identity { cluster_id: 7, node_id: unborn.node };
+            let identity = Identity { cluster_id: 7, node_id: unborn.node.0 };
             assert_eq!(member.initialize(unborn, identity, None).is_ok(), is_set_aside);
             let now = recovery::open(&config).unwrap().identity().unwrap().unwrap();
             assert_eq!(now.node_id == 8, !is_set_aside);
@@ -239,7 +239,7 @@ mod tests {
         let old = damaged(&config);
         let first = unborn(&config);
         assert!(matches!(&first.prior_data, PriorData::Lost(why) if why.contains("is corrupt at offset")));
-        assert_ne!(first.node, old.node_id, "its votes are forgotten");
+        assert_ne!(first.node.0, old.node_id, "its votes are forgotten");
         let node = first.node;
         drop(first);
         let again = unborn(&config);

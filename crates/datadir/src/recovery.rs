@@ -14,6 +14,7 @@ use ostler_storage::{
     DataDir, ExpectIdentity, Identity, LogOptions, RealDisk, SUBDIRECTORY, SnapshotInfo, SnapshotReader,
 };
 use ostler_tree::State;
+use ostler_types::NodeId;
 use ostler_types::time::{Millis, MonoTime};
 
 use crate::IMPORT_WORK_DIR;
@@ -85,14 +86,14 @@ pub fn write_founding(
 /// Bootstraps a standalone server from `state`. `unborn` is the node id of an interrupted earlier attempt.
 pub fn bootstrap_standalone(
     data_dir: &DataDir,
-    unborn: Option<u64>,
+    unborn: Option<NodeId>,
     mut state: Box<State>,
     config: &DataConfig,
 ) -> Result<(), RecoveryError> {
-    let (home, node_id) = (data_paths(config), unborn.unwrap_or_else(random_id));
+    let (home, node_id) = (data_paths(config), unborn.unwrap_or_else(|| NodeId(random_id())));
     // Until the data is complete, the next start removes it and retries.
     home.mark_uninitialized(data_dir, node_id)?;
-    write_founding(data_dir, Identity::for_new_cluster(random_id(), node_id), &mut state, config)?;
+    write_founding(data_dir, Identity::for_new_cluster(random_id(), node_id.0), &mut state, config)?;
     Ok(home.mark_initialized(data_dir.snapshot_dir())?)
 }
 

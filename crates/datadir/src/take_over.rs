@@ -301,7 +301,9 @@ pub(crate) mod tests {
         let (_root, config) = volume("killed");
         let data_dir = recovery::open_beside_zookeeper(&config).unwrap();
         let identity = Identity { cluster_id: 1, node_id: 7 };
-        recovery::data_paths(&config).mark_uninitialized(&data_dir, identity.node_id).unwrap();
+        recovery::data_paths(&config)
+            .mark_uninitialized(&data_dir, ostler_types::NodeId(identity.node_id))
+            .unwrap();
         let ZooKeeperData::Volume(half) = inspect(&config, &StartupStatus::default()).unwrap() else {
             panic!("it is there")
         };

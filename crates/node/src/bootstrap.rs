@@ -64,7 +64,7 @@ pub enum BootstrapOutcome {
 pub struct PeerAnnouncement {
     pub server: ServerId,
     /// Node id, which identifies the server's disk.
-    pub node: u64,
+    pub node: NodeId,
     /// `None` while the server is uninitialized.
     pub cluster_id: Option<u64>,
     /// Text of the announcement; see [`announcement`].

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use ostler_storage::{
     Disk, DiskError, OpenError, OpenMode, REMEDY, RecoverError, SUBDIRECTORY, SnapshotError,
 };
+use ostler_types::NodeId;
 
 use crate::files::{self, disk_error};
 use crate::{DataError, DataPaths};
@@ -33,7 +34,7 @@ const REASON_FILE: &str = "reason";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostData {
     /// Node id under which the server rejoins.
-    pub node: u64,
+    pub node: NodeId,
     /// Whether the data must not be used, even if it can be read.
     pub is_void: bool,
     /// The cause, as a sentence without a full stop.
@@ -57,7 +58,7 @@ impl LostData {
         }
         // A corrupt marker still counts. Rewrite it so that its node id is stable.
         let why = format!("the lost-data marker {} exists but is corrupt", path.display());
-        LostData { node: random_id(), is_void: true, why }.write(disk, data_dir).map(Some)
+        LostData { node: NodeId(random_id()), is_void: true, why }.write(disk, data_dir).map(Some)
     }
 
     pub fn is_marked(disk: &dyn Disk, data_dir: &Path) -> bool {
@@ -76,7 +77,7 @@ impl LostData {
         random_id: &mut dyn FnMut() -> u64,
     ) -> Result<LostData, DiskError> {
         let existing = LostData::find(disk, data_dir, random_id)?;
-        let node = existing.map_or_else(random_id, |existing| existing.node);
+        let node = existing.map_or_else(|| NodeId(random_id()), |existing| existing.node);
         LostData { node, is_void, why: why.replace('\n', " ") }.write(disk, data_dir)
     }
 
@@ -95,18 +96,18 @@ impl LostData {
 
     fn text(&self) -> String {
         let state = if self.is_void { "void" } else { "unusable" };
-        format!("node {:016x}\n{state}\n{}\n", self.node, self.why)
+        format!("node {:016x}\n{state}\n{}\n", self.node.0, self.why)
     }
 
     fn parse(text: &str) -> Option<LostData> {
         let mut lines = text.lines();
-        let node = u64::from_str_radix(lines.next()?.strip_prefix("node ")?, 16).ok()?;
+        let node = NodeId(u64::from_str_radix(lines.next()?.strip_prefix("node ")?, 16).ok()?);
         let is_void = match lines.next()? {
             "void" => true,
             "unusable" => false,
             _ => return None,
         };
-        (node != 0).then_some(LostData { node, is_void, why: lines.next()?.to_owned() })
+        (node != NodeId::NONE).then_some(LostData { node, is_void, why: lines.next()?.to_owned() })
     }
 }
 

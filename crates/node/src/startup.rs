@@ -12,6 +12,7 @@ use ostler_storage::{
     DataDir, DataDirError, Disk, DiskError, ExpectIdentity, Identity, LogOptions, OpenError, RecoverError,
 };
 use ostler_tree::State;
+use ostler_types::NodeId;
 
 use crate::files;
 use crate::{DataError, LostData, NEW_ENSEMBLE_FILE, PriorData, SetAside, write_initial_state};
@@ -79,7 +80,7 @@ pub enum StartupState<D> {
 
 /// A server that belongs to no cluster, or whose data is unusable.
 pub struct Uninitialized {
-    pub node: u64,
+    pub node: NodeId,
     pub prior_data: PriorData,
     pub dir_state: DataDirState,
 }
@@ -127,7 +128,7 @@ impl DataPaths {
         let node = self.uninitialized_node(&data_dir)?;
         let identity = data_dir.identity().ok().flatten();
         if node.is_none()
-            && lost.as_ref().is_some_and(|lost| identity.is_some_and(|data| data.node_id == lost.node))
+            && lost.as_ref().is_some_and(|lost| identity.is_some_and(|data| data.node_id == lost.node.0))
         {
             // The new data is complete, and the node has not yet acted as a member with data.
             self.clear_lost_marker()?;
@@ -198,9 +199,9 @@ impl DataPaths {
         hooks: &mut H,
         data_dir: &DataDir,
         past: &PriorData,
-    ) -> Result<u64, DataError> {
+    ) -> Result<NodeId, DataError> {
         let lost = if matches!(past, PriorData::Lost(_)) { self.lost(hooks)? } else { None };
-        let node = lost.map_or_else(|| hooks.random_id(), |lost| lost.node);
+        let node = lost.map_or_else(|| NodeId(hooks.random_id()), |lost| lost.node);
         self.mark_uninitialized(data_dir, node)?;
         Ok(node)
     }
@@ -210,14 +211,14 @@ impl DataPaths {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn uninitialized_node(&self, data_dir: &DataDir) -> Result<Option<u64>, DataError> {
+    pub fn uninitialized_node(&self, data_dir: &DataDir) -> Result<Option<NodeId>, DataError> {
         let text = files::read(&*self.disk, &data_dir.snapshot_dir().join(UNINITIALIZED_FILE))?;
         // A partially written node id was never announced.
         let node = text.and_then(|text| u64::from_str_radix(text.trim(), 16).ok()).filter(|&node| node != 0);
-        let Some(node) = node else { return Ok(None) };
+        let Some(node) = node.map(NodeId) else { return Ok(None) };
         // Version 0.1 continued under the identity left by the interrupted bootstrap.
         let is_used = match data_dir.identity()? {
-            Some(identity) => identity.node_id != node || self.has_history(data_dir)?,
+            Some(identity) => identity.node_id != node.0 || self.has_history(data_dir)?,
             None => false,
         };
         if is_used {
@@ -255,9 +256,9 @@ impl DataPaths {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn mark_uninitialized(&self, data_dir: &DataDir, node: u64) -> Result<(), DataError> {
+    pub fn mark_uninitialized(&self, data_dir: &DataDir, node: NodeId) -> Result<(), DataError> {
         let file = data_dir.snapshot_dir().join(UNINITIALIZED_FILE);
-        Ok(files::write(&*self.disk, &file, &format!("{node:016x}\n"))?)
+        Ok(files::write(&*self.disk, &file, &format!("{:016x}\n", node.0))?)
     }
 
     /// Removes the uninitialized marker. All other data must already be durable.
@@ -420,7 +421,7 @@ mod tests {
 
         /// Bootstraps a cluster with this node, or joins one.
         fn begin_life(&mut self, unborn: Uninitialized, bootstraps: bool) -> Result<Recovered, DataError> {
-            let identity = Identity { cluster_id: 9, node_id: unborn.node };
+            let identity = Identity { cluster_id: 9, node_id: unborn.node.0 };
             let state = bootstraps.then(|| Box::new(initial_state(BTreeMap::new(), 7, 1)));
             self.paths.clone().initialize(self, unborn, identity, state)
         }
@@ -477,7 +478,7 @@ mod tests {
                 let what = format!("operation {operation}, seed {seed}, {log_dir}, lost: {has_lost}");
                 match next.start() {
                     StartupState::Data(data) => {
-                        assert_eq!(data.identity, Identity { cluster_id: 9, node_id: node }, "{what}");
+                        assert_eq!(data.identity, Identity { cluster_id: 9, node_id: node.0 }, "{what}");
                         assert_eq!(data.log_tail.snapshot.0, u64::from(bootstraps), "{what}");
                         outcomes.insert("initialized");
                     }
@@ -486,7 +487,7 @@ mod tests {
                         assert_eq!(unborn.node, node, "{what}");
                         assert_eq!(matches!(unborn.prior_data, PriorData::Lost(_)), has_lost, "{what}");
                         let data = next.begin_life(unborn, bootstraps).unwrap();
-                        assert_eq!(data.identity.node_id, node, "{what}");
+                        assert_eq!(data.identity.node_id, node.0, "{what}");
                         drop(data);
                         next.data();
                         outcomes.insert("uninitialized");
@@ -544,7 +545,7 @@ mod tests {
                 }
                 StartupState::Data(data) => {
                     let found = (data.identity.node_id, data.last(), is_marked());
-                    assert_eq!(found, (node, (1, 1), false), "{operation}");
+                    assert_eq!(found, (node.0, (1, 1), false), "{operation}");
                 }
             }
         }
@@ -565,11 +566,11 @@ mod tests {
     fn standalone_data_written_after_an_interrupted_bootstrap_is_kept() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
-        let node_id = server.unborn().node;
+        let node_id = server.unborn().node.0;
         let paths = server.paths.clone();
         drop(server.read(paths.open().unwrap(), Identity { cluster_id: 9, node_id }).unwrap());
         let data_dir = paths.open().unwrap();
-        assert_eq!(paths.uninitialized_node(&data_dir).unwrap(), Some(node_id));
+        assert_eq!(paths.uninitialized_node(&data_dir).unwrap(), Some(NodeId(node_id)));
         assert!(data_dir.is_fresh().unwrap(), "its own beginnings are removed");
         drop(server.read(data_dir, OLD).unwrap());
         for _ in 0..2 {
@@ -583,7 +584,7 @@ mod tests {
     fn data_written_under_the_identity_of_an_interrupted_bootstrap_is_kept() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
-        let identity = Identity { cluster_id: 9, node_id: server.unborn().node };
+        let identity = Identity { cluster_id: 9, node_id: server.unborn().node.0 };
         let mut used = server.read(server.paths.open().unwrap(), identity).unwrap();
         let entries = [1, 2].map(|index| Entry { term: 1, index, ..Entry::default() }).into();
         used.log.append(&[Batch { entries, must_sync: true, ..Batch::default() }]).unwrap();
@@ -621,14 +622,14 @@ mod tests {
             disk.damage(&Path::new("/data").join(SUBDIRECTORY).join(UNINITIALIZED_FILE), |bytes| {
                 *bytes = text.into()
             });
-            assert_eq!(server.unborn().node, node + 1, "{text}");
+            assert_eq!(server.unborn().node, NodeId(node.0 + 1), "{text}");
         }
     }
 
     /// Returns a server with an interrupted bootstrap and `entries` entries written under the leftover identity.
     fn interrupted(disk: &SimDisk, entries: u64) -> Server {
         let mut server = server(disk, "/data", 100);
-        let identity = Identity { cluster_id: 9, node_id: server.unborn().node };
+        let identity = Identity { cluster_id: 9, node_id: server.unborn().node.0 };
         let mut data = server.read(server.paths.open().unwrap(), identity).unwrap();
         let entries = (1..=entries).map(|index| Entry { term: 1, index, ..Entry::default() }).collect();
         data.log.append(&[Batch { entries, must_sync: true, ..Batch::default() }]).unwrap();
@@ -664,7 +665,7 @@ mod tests {
         server.lose_data();
         let unborn = server.unborn();
         assert_eq!(unborn.prior_data, PriorData::Lost("it is old".to_owned()));
-        assert_ne!(unborn.node, OLD.node_id);
+        assert_ne!(unborn.node.0, OLD.node_id);
         assert_eq!(server.aside, []);
         server.begin_life(unborn, false).unwrap();
         let [aside] = &server.aside[..] else { panic!("{:?}", server.aside) };
@@ -685,7 +686,7 @@ mod tests {
         let node = paths.mark(&mut server, true, "it is old").unwrap().node;
         let unborn = server.unborn();
         assert_eq!(unborn.node, node);
-        assert_eq!(server.begin_life(unborn, false).unwrap().identity.node_id, node);
+        assert_eq!(server.begin_life(unborn, false).unwrap().identity.node_id, node.0);
     }
 
     #[test]

@@ -113,9 +113,8 @@ impl World {
         match found {
             Ok(StartupState::Data(data)) => {
                 let (was, is) = (machine.node, data.identity);
-                if was != is.node_id {
-                    return self
-                        .fail(format!("server {} starts as {is}, and was node {was:016x}", server + 1));
+                if was.0 != is.node_id {
+                    return self.fail(format!("server {} starts as {is}, and was node {was}", server + 1));
                 }
                 machine.cluster = is.cluster_id;
                 if std::mem::take(&mut machine.is_uninitialized) && data.log_tail.snapshot.0 == 1 {
@@ -211,9 +210,9 @@ impl World {
     }
 
     /// Returns the membership status that the running server `there` reports for this server id and node.
-    pub(crate) fn standing(&self, there: usize, id: u8, node: u64, is_initialized: bool) -> PeerStatus {
+    pub(crate) fn standing(&self, there: usize, id: u8, node: NodeId, is_initialized: bool) -> PeerStatus {
         let process = self.servers[there].process.as_ref().expect("the process is running");
-        PeerStatus::of(id.into(), NodeId(node), is_initialized, &process.state.read())
+        PeerStatus::of(id.into(), node, is_initialized, &process.state.read())
     }
 
     /// Initializes the data of a server that bootstraps or joins an ensemble. The process may crash midway.
@@ -261,7 +260,7 @@ impl World {
 
     fn record_bootstrap(&mut self, cluster: u64, members: &[NodeId]) {
         self.rare("ensembles founded by empty servers");
-        if members.iter().any(|node| self.servers.iter().all(|server| server.node != node.0)) {
+        if members.iter().any(|node| self.servers.iter().all(|server| server.node != *node)) {
             self.rare("ensembles founded by a majority");
         }
         self.clusters.insert(cluster);

@@ -69,13 +69,13 @@ impl World {
         let checkers = &mut self.promises;
         checkers.lease.restarted(server);
         if machine.is_suspect {
-            checkers.votes.forget(machine.node);
-            checkers.durable.forget(machine.node);
+            checkers.votes.forget(machine.node.0);
+            checkers.durable.forget(machine.node.0);
         }
         let process = machine.process.as_ref().expect("just started");
         let (term, vote, snapshot) = process.started_on;
-        checkers.votes.restarted(machine.node, term, vote)?;
-        checkers.durable.restarted(machine.node, snapshot, &process.mirror)
+        checkers.votes.restarted(machine.node.0, term, vote)?;
+        checkers.durable.restarted(machine.node.0, snapshot, &process.mirror)
     }
 
     pub(crate) fn does_not_start(&mut self, server: usize, why: &str) {

@@ -56,7 +56,7 @@ pub(crate) struct Server {
     /// myid.
     pub(crate) id: u8,
     /// The disk's identity; a new disk has a new one.
-    pub(crate) node: u64,
+    pub(crate) node: NodeId,
     /// Set if the disk is empty except for `node`, and belongs to no cluster yet.
     pub(crate) is_uninitialized: bool,
     /// Set if the server is not an initial member.
@@ -91,11 +91,11 @@ pub(crate) struct Server {
     /// Set if a snapshot was corrupted while the server ran. The server may detect that at its next start.
     pub(crate) has_corrupt_snapshot: bool,
     /// The node id whose data was outdated, corrupt or discarded, until the server runs with a new node id.
-    pub(crate) damaged: Option<u64>,
+    pub(crate) damaged: Option<NodeId>,
     /// The last entry of the most recently installed snapshot.
     pub(crate) installed: Option<u64>,
     /// An old copy of the disk, and the node it belonged to.
-    pub(crate) copy: Option<(SimDisk, u64)>,
+    pub(crate) copy: Option<(SimDisk, NodeId)>,
     /// The longest election timeout, from which the serving lease is computed.
     pub(crate) lease_ms: Millis,
     pub(crate) bounds: ServerLimits,
@@ -112,12 +112,12 @@ pub(crate) enum CoreMessage {
     Frontend(FrontendRequests),
     Persisted(u64),
     Frame {
-        node: u64,
+        node: NodeId,
         bytes: bytes::Bytes,
     },
     LinkUp {
         peer: usize,
-        node: u64,
+        node: NodeId,
         link: u64,
         not_member: Option<LogIndex>,
     },
@@ -126,12 +126,12 @@ pub(crate) enum CoreMessage {
     },
     /// No process listens at the peer's address any more.
     Gone {
-        node: u64,
+        node: NodeId,
     },
     /// An uninitialized server has sent its Hello.
     Unborn {
         server: u8,
-        node: u64,
+        node: NodeId,
     },
     /// A server of another cluster has connected.
     Elsewhere {
@@ -139,7 +139,7 @@ pub(crate) enum CoreMessage {
         cluster: u64,
     },
     Unreachable {
-        node: u64,
+        node: NodeId,
     },
     SnapshotWritten(SnapshotOffer),
     SnapshotFailed,
@@ -173,7 +173,7 @@ pub(crate) struct Writing {
 
 /// A snapshot download in progress.
 pub(crate) struct Fetch {
-    pub(crate) from: u64,
+    pub(crate) from: NodeId,
     pub(crate) offer: SnapshotOffer,
     pub(crate) ticket: SnapshotTicket,
     pub(crate) file: IncomingSnapshot,
@@ -212,7 +212,7 @@ pub(crate) struct Process {
     pub(crate) fetch: Option<Fetch>,
     pub(crate) fetches: u64,
     /// The links that the core knows to be up, by node: the peer's index and the link's number.
-    pub(crate) links: BTreeMap<u64, (usize, u64)>,
+    pub(crate) links: BTreeMap<NodeId, (usize, u64)>,
     /// The membership may have changed.
     pub(crate) is_membership_stale: bool,
     /// The membership change that was pending at the previous tick.
@@ -252,7 +252,7 @@ impl Server {
     pub(crate) fn new(id: u8, bounds: ServerLimits, random: &mut Random) -> Server {
         Server {
             id,
-            node: random.number() | 1,
+            node: NodeId(random.number() | 1),
             disk: SimDisk::new(random.number()),
             has_log_dir: random.chance(30),
             clock: Clock::new(random),
@@ -283,18 +283,17 @@ impl Server {
     }
 
     pub(crate) fn identity(&self) -> Identity {
-        Identity { cluster_id: self.cluster, node_id: self.node }
+        Identity { cluster_id: self.cluster, node_id: self.node.0 }
     }
 
     /// Writes the data directory of an initial member.
     ///
     /// # Errors
     /// The disk fails.
-    pub(crate) fn found(&mut self, cluster: u64, members: &BTreeMap<u8, u64>) -> Result<(), String> {
+    pub(crate) fn found(&mut self, cluster: u64, members: &BTreeMap<u8, NodeId>) -> Result<(), String> {
         self.cluster = cluster;
         let home = self.home();
-        let member =
-            |(&id, &node): (&u8, &u64)| (id.into(), Member { node: Some(NodeId(node)), spec: line(id) });
+        let member = |(&id, &node): (&u8, &NodeId)| (id.into(), Member { node: Some(node), spec: line(id) });
         let mut state = ostler_node::initial_state(members.iter().map(member).collect(), 7, BOOTSTRAP_MS);
         let data_dir = home.open().map_err(|error| error.to_string())?;
         ostler_node::write_initial_state(&data_dir, self.identity(), &mut state, home.log, 0)
@@ -304,7 +303,7 @@ impl Server {
     /// Replaces the disk with an empty one that belongs to no cluster.
     pub(crate) fn wipe(&mut self, random: &mut Random) {
         self.disk = SimDisk::new(random.number());
-        self.node = random.number() | 1;
+        self.node = NodeId(random.number() | 1);
         (self.is_uninitialized, self.is_suspect, self.has_corrupt_snapshot, self.may_fail) =
             (true, false, false, false);
         self.damaged = None;
@@ -452,7 +451,7 @@ impl Server {
         let seed = random.number();
         // Small enough that a server that was down for long needs a snapshot.
         let kept = random.pick(&[500, 5_000, 1 << 20]);
-        let usual = ostler_replication::Settings::new(NodeId(self.node));
+        let usual = ostler_replication::Settings::new(self.node);
         let settings = ostler_replication::Settings {
             seed,
             keep_bytes: if self.remembers_log { usual.keep_bytes } else { kept },

@@ -8,8 +8,8 @@ use ostler_engine::{
 };
 use ostler_node::{CoreSchedule, DurableRounds};
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
+use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{NodeId, SessionId};
 
 use crate::faults::{Kind, Trigger};
 use crate::promises::CheckResult;
@@ -137,11 +137,11 @@ impl World {
         match message {
             CoreMessage::Frontend(requests) => core.receive(requests, now),
             CoreMessage::Persisted(number) => core.persisted(number),
-            CoreMessage::Frame { node, bytes } => core.frame(NodeId(node), bytes, now)?,
+            CoreMessage::Frame { node, bytes } => core.frame(node, bytes, now)?,
             CoreMessage::LinkUp { peer, node, link, not_member } => {
                 process.links.insert(node, (peer, link));
                 process.rejoin.peer_in_same_cluster(id.into());
-                core.link_up(NodeId(node), id.into(), PEER_VERSION, now);
+                core.link_up(node, id.into(), PEER_VERSION, now);
                 if let Some(index) = not_member {
                     core.handle_not_member(index);
                 }
@@ -150,18 +150,18 @@ impl World {
                 let nodes = process.links.iter().filter(|(_, (to, _))| *to == peer);
                 for node in nodes.map(|(&node, _)| node).collect::<Vec<_>>() {
                     process.links.remove(&node);
-                    core.link_down(NodeId(node), false, now);
+                    core.link_down(node, false, now);
                 }
             }
-            CoreMessage::Gone { node } => core.link_down(NodeId(node), true, now),
-            CoreMessage::Unborn { server, node } => core.uninitialized_peer(server.into(), NodeId(node), now),
+            CoreMessage::Gone { node } => core.link_down(node, true, now),
+            CoreMessage::Unborn { server, node } => core.uninitialized_peer(server.into(), node, now),
             CoreMessage::Elsewhere { server: other, cluster } => {
                 if let Some(why) = process.rejoin.peer_in_other_cluster(other.into(), cluster, &core.status())
                 {
                     self.discard_data(server, &why);
                 }
             }
-            CoreMessage::Unreachable { node } => core.unreachable(NodeId(node)),
+            CoreMessage::Unreachable { node } => core.unreachable(node),
             CoreMessage::SnapshotWritten(offer) => core.snapshot_written(offer),
             CoreMessage::SnapshotFailed => core.snapshot_failed(),
             CoreMessage::Fetched { index, state } => {
@@ -178,7 +178,7 @@ impl World {
 
     fn perform(&mut self, server: usize, effect: CoreEffect) {
         match effect {
-            CoreEffect::Send { node: NodeId(node), frame, must_deliver } => {
+            CoreEffect::Send { node, frame, must_deliver } => {
                 let process = self.servers[server].process.as_mut().expect("the process is running");
                 if frame.get(1) == Some(&REPORT) && !std::mem::replace(&mut process.has_reported, true) {
                     self.trigger(server, Trigger::Report);
@@ -202,7 +202,7 @@ impl World {
             CoreEffect::WriteSnapshot { term, index, membership } => {
                 self.begin_snapshot(server, (index, term), membership);
             }
-            CoreEffect::FetchSnapshot { node: NodeId(node), offer } => self.fetch(server, node, offer),
+            CoreEffect::FetchSnapshot { node, offer } => self.fetch(server, node, offer),
             CoreEffect::Discard(_) => {}
             CoreEffect::Notice(news) => self.news(server, news),
         }
@@ -215,7 +215,7 @@ impl World {
                 self.outcome.leader_changes += 1;
                 match leader {
                     None => self.trigger(server, Trigger::Orphan),
-                    Some(node) if node.0 == self.servers[server].node => self.trigger(server, Trigger::Lead),
+                    Some(node) if node == self.servers[server].node => self.trigger(server, Trigger::Lead),
                     Some(_) => self.record_step(Some(server), "follows"),
                 }
             }
@@ -316,7 +316,7 @@ impl World {
             let machine = &self.servers[other];
             let is_there =
                 machine.process.is_some() && machine.started + CLOCK_SYNC_US < now && is_awake(machine);
-            voters.contains(&machine.node) && machine.clock.is_right(now) && is_there && !is_cut
+            voters.contains(&machine.node.0) && machine.clock.is_right(now) && is_there && !is_cut
         });
         right.count() > voters.len() / 2
     }
@@ -334,7 +334,7 @@ impl World {
             .iter()
             .try_for_each(|&(index, entry)| self.promises.history.written(server, index, entry));
         let term = round.hard_state.map(|hard_state| hard_state.term);
-        self.promises.durable.handed(node, round.number, term, install, entries.iter().copied());
+        self.promises.durable.handed(node.0, round.number, term, install, entries.iter().copied());
         self.check(written);
         for (entry, &(index, known)) in round.entries.iter().zip(&entries) {
             if let Some((stamp, expired)) =
@@ -361,7 +361,7 @@ impl World {
         let early = self.planted_early(&mut round);
         let process = self.servers[server].process.as_mut().expect("the process is running");
         process.rounds.push(round);
-        for (NodeId(node), frame) in early {
+        for (node, frame) in early {
             self.send_late_frame(server, node, frame);
         }
         if self.options.plant == Some(Plant::AnsweredBeforeDurable) {
@@ -441,7 +441,7 @@ impl World {
                     world.send_to_core(server, CoreMessage::Persisted(number));
                 }
             },
-            |NodeId(node), frame| {
+            |node, frame| {
                 let mut world = world.borrow_mut();
                 if world.is_current_process(server, incarnation) && !world.ends_here(server) {
                     world.send_late_frame(server, node, frame);
@@ -463,9 +463,9 @@ impl World {
             return;
         }
         let votes = std::mem::take(&mut machine.process.as_mut().expect("the process is running").unsynced);
-        self.promises.durable.on_disk(node, number);
+        self.promises.durable.on_disk(node.0, number);
         for HardState { term, vote, .. } in votes {
-            let result = self.promises.votes.on_disk(node, term, vote);
+            let result = self.promises.votes.on_disk(node.0, term, vote);
             self.check(result);
         }
     }

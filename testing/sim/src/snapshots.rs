@@ -3,7 +3,7 @@
 
 use ostler_node::{DataError, SnapshotInProgress, SnapshotRequest, SnapshotWriteProgress, ticket_from};
 use ostler_replication::{Nodes, SnapshotOffer};
-use ostler_types::{LogIndex, Term};
+use ostler_types::{LogIndex, NodeId, Term};
 
 use crate::Micros;
 use crate::faults::Trigger;
@@ -128,7 +128,7 @@ impl World {
     }
 
     /// Begins to fetch a snapshot and drops an earlier fetch.
-    pub(crate) fn fetch(&mut self, server: usize, from: u64, offer: SnapshotOffer) {
+    pub(crate) fn fetch(&mut self, server: usize, from: NodeId, offer: SnapshotOffer) {
         let ticket = ticket_from(&offer).expect("a server has made it");
         self.trigger(server, Trigger::Fetch);
         let process = self.servers[server].process.as_mut().expect("the process is running");

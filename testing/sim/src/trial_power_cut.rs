@@ -48,8 +48,8 @@ impl World {
             Ok(StartupState::Data(data)) => {
                 let tail = &data.log_tail;
                 let log: Mirror = tail.entries.iter().map(known).collect();
-                self.promises.votes.are_kept(machine.node, tail.hard_state.term, tail.hard_state.vote.0)?;
-                return self.promises.durable.are_kept(machine.node, tail.snapshot.0, &log);
+                self.promises.votes.are_kept(machine.node.0, tail.hard_state.term, tail.hard_state.vote.0)?;
+                return self.promises.durable.are_kept(machine.node.0, tail.snapshot.0, &log);
             }
             Ok(StartupState::Uninitialized(unborn)) => format!("{:?}", unborn.prior_data),
             Err(error) => error.to_string(),

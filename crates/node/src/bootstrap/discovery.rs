@@ -20,7 +20,7 @@ use super::{
 pub struct Discovery {
     /// Server id and node id of this server.
     server: ServerId,
-    node: u64,
+    node: NodeId,
     /// The configured servers.
     servers: BTreeMap<ServerId, ServerSpec>,
     prior_data: PriorData,
@@ -40,7 +40,7 @@ pub struct Discovery {
 impl Discovery {
     /// Starts discovery for the server with this server id and node id.
     pub fn new(
-        (server, node): (ServerId, u64),
+        (server, node): (ServerId, NodeId),
         servers: BTreeMap<ServerId, ServerSpec>,
         prior_data: PriorData,
         now: MonoTime,
@@ -83,7 +83,7 @@ impl Discovery {
                 known.1 = status;
             }
             return is_member
-                .then_some(BootstrapOutcome::Joined(Identity { cluster_id, node_id: self.node }));
+                .then_some(BootstrapOutcome::Joined(Identity { cluster_id, node_id: self.node.0 }));
         }
         self.initialized.remove(&server);
         self.last_seen.insert(server, now);
@@ -125,13 +125,13 @@ impl Discovery {
                     // An absent voter gets a placeholder node id, and later replaces it like a server that has lost its
                     // disk. Every write thus needs a majority of all voters, and two clusters cannot both acknowledge
                     // writes.
-                    None if spec.votes() => Some(random_id()),
+                    None if spec.votes() => Some(NodeId(random_id())),
                     heard => heard,
                 };
-                (server, Member { node: node.map(NodeId), spec: self.reachable(server, spec) })
+                (server, Member { node, spec: self.reachable(server, spec) })
             })
             .collect();
-        Some(BootstrapOutcome::Bootstrapped(Identity::for_new_cluster(random_id(), self.node), members))
+        Some(BootstrapOutcome::Bootstrapped(Identity::for_new_cluster(random_id(), self.node.0), members))
     }
 
     /// Whether the grace period for more servers is still running. It restarts with each newly discovered server.

@@ -14,14 +14,14 @@ fn servers(lines: &[&str]) -> BTreeMap<ServerId, ServerSpec> {
 
 /// Returns the discovery state of a server that is configured with `lines` and has node id 100 + `id`.
 fn uninitialized(id: u8, lines: &[&str], prior_data: &PriorData) -> Discovery {
-    Discovery::new((id.into(), 100 + u64::from(id)), servers(lines), prior_data.clone(), START_MS)
+    Discovery::new((id.into(), NodeId(100 + u64::from(id))), servers(lines), prior_data.clone(), START_MS)
 }
 
 /// Returns the announcement of such a server, with `more` appended.
 fn peer(id: u8, lines: &[&str], cluster_id: Option<u64>, more: &str) -> PeerAnnouncement {
     let (server, servers): (ServerId, _) = (id.into(), servers(lines));
     let says = members_text(&servers, &servers[&server]) + more;
-    PeerAnnouncement { server, node: 100 + u64::from(id), cluster_id, text: says }
+    PeerAnnouncement { server, node: NodeId(100 + u64::from(id)), cluster_id, text: says }
 }
 
 /// Returns a generator of ids that no test server uses.

@@ -12,6 +12,7 @@ use ostler_peers::{Hello, PeerEvent};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_platform::startup::StartupStatus;
+use ostler_types::NodeId;
 
 use crate::messages::CoreEvent;
 
@@ -29,7 +30,7 @@ const LOG_REPEAT: Duration = Duration::from_secs(60);
 /// # Errors
 /// The event channel is disconnected because the server is stopping.
 pub fn wait(
-    (node, past): (u64, &PriorData),
+    (node, past): (NodeId, &PriorData),
     config: &EnsembleConfig,
     home: &DataPaths,
     events: &Receiver<CoreEvent>,
@@ -79,7 +80,7 @@ fn caller(hello: Hello) -> PeerAnnouncement {
     let from = hello.from;
     PeerAnnouncement {
         server: from.server_id,
-        node: from.node_id,
+        node: NodeId(from.node_id),
         cluster_id: from.cluster_id,
         text: from.members,
     }
@@ -148,8 +149,14 @@ mod tests {
         drop(sender);
         let (announced, waits_for) = (RefCell::new(String::new()), StartupStatus::default());
         let announce = |text| *announced.borrow_mut() = text;
-        let outcome =
-            wait((101, &PriorData::New), &config_of(1, &LINES), &home(), &receiver, &waits_for, announce);
+        let outcome = wait(
+            (NodeId(101), &PriorData::New),
+            &config_of(1, &LINES),
+            &home(),
+            &receiver,
+            &waits_for,
+            announce,
+        );
         assert!(waits_for.lock().starts_with("this server is empty"), "{waits_for:?}");
         (outcome.ok().map(Option::unwrap), announced.take())
     }
@@ -181,8 +188,14 @@ mod tests {
             *announced.borrow_mut() = text;
             LostData::forget(&*home.disk, &home.data_dir).unwrap();
         };
-        let outcome =
-            wait((101, &past), &config_of(1, &LINES), &home, &events, &StartupStatus::default(), announce);
+        let outcome = wait(
+            (NodeId(101), &past),
+            &config_of(1, &LINES),
+            &home,
+            &events,
+            &StartupStatus::default(),
+            announce,
+        );
         assert_eq!(outcome, Ok(None));
         assert!(announced.borrow().ends_with(",lost"), "{announced:?}");
     }
@@ -197,7 +210,7 @@ mod tests {
             *announced.borrow_mut() = text;
             sender.take();
         };
-        wait((101, &PriorData::New), &config_of(1, &LINES), &home, &events, &waits_for, announce)
+        wait((NodeId(101), &PriorData::New), &config_of(1, &LINES), &home, &events, &waits_for, announce)
             .unwrap_err();
         assert!(announced.borrow().ends_with(",new"), "{announced:?}");
         let reason = waits_for.lock();

@@ -16,6 +16,7 @@ use ostler_platform::startup::StartupStatus;
 use ostler_platform::tls::CertificateExpiry;
 use ostler_replication::Nodes;
 use ostler_storage::Identity;
+use ostler_types::NodeId;
 
 use crate::bootstrap::{discovery, quorum_logins};
 use crate::combiner::CoreSender;
@@ -193,13 +194,13 @@ impl LocalIdentity<'_> {
     fn of(
         &self,
         identity: Option<Identity>,
-        node_id: u64,
+        node_id: NodeId,
         (last_index, last_term): (u64, u64),
         members: String,
     ) -> Myself {
         Myself {
             cluster_id: identity.map(|identity| identity.cluster_id),
-            node_id,
+            node_id: node_id.0,
             server_id: self.ensemble.server_id,
             incarnation: self.incarnation,
             last_index,
@@ -212,7 +213,7 @@ impl LocalIdentity<'_> {
     fn of_data(&self, recovered: &ostler_node::Recovered) -> Myself {
         let identity = recovered.identity;
         let members = ostler_node::members_text(&self.ensemble.servers, self.ensemble.this());
-        self.of(Some(identity), identity.node_id, recovered.last(), members)
+        self.of(Some(identity), NodeId(identity.node_id), recovered.last(), members)
     }
 }
 
@@ -277,7 +278,6 @@ mod tests {
     use ostler_node::NEW_ENSEMBLE_FILE;
     use ostler_platform::testing::TEST_TIMEOUT;
     use ostler_testkit::ports::Ports;
-    use ostler_types::NodeId;
     use tempfile::TempDir;
 
     use super::*;
@@ -349,7 +349,7 @@ mod tests {
                 (recovery::data_paths(&config.data), config.data.data_dir.join(NEW_ENSEMBLE_FILE));
             std::fs::write(&word, "").unwrap();
             if was_unborn {
-                home.mark_uninitialized(&home.open().unwrap(), 7).unwrap();
+                home.mark_uninitialized(&home.open().unwrap(), NodeId(7)).unwrap();
             }
             let opened = opened(&config).unwrap();
             assert_eq!(opened.membership.voters, [own_node(&opened)]);
@@ -366,11 +366,14 @@ mod tests {
         config.data.take_over_zookeeper = true;
         let (home, old) = (recovery::data_paths(&config.data), config.data.data_dir.join("version-2"));
         let data_dir = home.open().unwrap();
-        home.mark_uninitialized(&data_dir, 7).unwrap();
+        home.mark_uninitialized(&data_dir, NodeId(7)).unwrap();
         std::fs::create_dir(&old).unwrap();
         std::fs::write(old.join("log.1"), "").unwrap();
-        let unborn =
-            Uninitialized { node: 7, prior_data: PriorData::New, dir_state: DataDirState::Empty(data_dir) };
+        let unborn = Uninitialized {
+            node: NodeId(7),
+            prior_data: PriorData::New,
+            dir_state: DataDirState::Empty(data_dir),
+        };
         let (ensemble, member) =
             (config.ensemble.as_ref().unwrap(), Member::new(&config.data, 1.into(), &waits_for));
         initialize(&config, ensemble, (member, unborn), (&sender, &events), &waits_for, &Arc::default())

@@ -112,9 +112,9 @@ impl World {
             let keeps = |server: &Server| {
                 !server.is_uninitialized && !server.is_suspect && !server.has_corrupt_snapshot
             };
-            self.servers.iter().any(|server| server.node == node.0 && keeps(server))
+            self.servers.iter().any(|server| server.node == **node && keeps(server))
         };
-        let left = voters.iter().filter(whole).filter(|node| node.0 != self.servers[server].node).count();
+        let left = voters.iter().filter(whole).filter(|&&node| node != self.servers[server].node).count();
         left > voters.len() / 2
     }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use ostler_tree::{Command, State};
-use ostler_types::{LogIndex, Slot};
+use ostler_types::{LogIndex, NodeId, Slot};
 
 use crate::promises::{CheckResult, violation};
 use crate::server::Server;
@@ -24,7 +24,7 @@ pub(crate) struct Divergence {
     /// The last entry applied before the divergence.
     after: u64,
     /// Nodes that have had the wrong state. Snapshots spread it.
-    nodes: BTreeSet<u64>,
+    nodes: BTreeSet<NodeId>,
 }
 
 pub(crate) fn has_diverged(state: &State) -> bool {

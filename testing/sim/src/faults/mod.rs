@@ -22,6 +22,8 @@ pub use trigger::{Trigger, TriggeredFault};
 
 use pressure::Pressure;
 
+use ostler_types::NodeId;
+
 use crate::world::{Event, World};
 use crate::{Micros, Options, Random};
 
@@ -49,7 +51,7 @@ pub(crate) enum Fault {
     /// Poll a process that is shutting down.
     Stopping { server: usize, incarnation: u64, until: Micros },
     /// Replace a server's disk with an empty one.
-    Wipe { server: usize, node: u64 },
+    Wipe { server: usize, node: NodeId },
     /// Free space on a full disk.
     FreeDiskSpace { server: usize },
     /// Correct a wall clock.

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ostler_node::PeerStatus;
 use ostler_tree::PendingChange;
-use ostler_types::{LogIndex, Slot};
+use ostler_types::{LogIndex, NodeId, Slot};
 
 use super::DELAY_US;
 use crate::Micros;
@@ -33,7 +33,7 @@ struct Frame {
     at: Micros,
     link: u64,
     /// The sender's node id, and the process that the frame is addressed to.
-    node: u64,
+    node: NodeId,
     incarnation: u64,
     bytes: Bytes,
 }
@@ -47,7 +47,7 @@ pub(crate) struct NewLink {
     /// The process that owns the link, and the process and node id at the other end.
     incarnation: u64,
     there: u64,
-    node: u64,
+    node: NodeId,
     /// Set if the other end does not know the sender as a member, as of this entry.
     not_member: Option<LogIndex>,
 }
@@ -68,7 +68,7 @@ pub(crate) struct NetworkPath {
     /// The newest link that the receiver has accepted.
     entered: u64,
     /// Node id of that link's sender, until the receiver notices that the link is closed.
-    incoming: Option<u64>,
+    incoming: Option<NodeId>,
     /// The receiver's process that accepted the link.
     there: u64,
     in_flight: VecDeque<Frame>,
@@ -79,7 +79,7 @@ pub(crate) struct NetworkPath {
     dial: u64,
     attempts: u32,
     /// Set if the link is lost and it is not yet known whether the peer's process has died.
-    missed: Option<u64>,
+    missed: Option<NodeId>,
     /// Set if the receiver has connected first. The sender then dials it even though it is not a known member.
     is_called_back: bool,
     /// Time at which the sender is notified of the loss of its last link. The next link is not reported before that.
@@ -101,7 +101,7 @@ impl NetworkPath {
     }
 
     /// Returns whether the receiver has accepted a link from another node id and has not noticed its close.
-    pub(crate) fn is_another(&self, node: u64) -> bool {
+    pub(crate) fn is_another(&self, node: NodeId) -> bool {
         self.incoming.is_some_and(|other| other != node)
     }
 }
@@ -151,7 +151,7 @@ impl Links {
 impl World {
     /// Sends a frame on the link that the core knows. If that link is gone, the frame is lost and the core is notified
     /// later.
-    pub(crate) fn send_frame(&mut self, from: usize, node: u64, bytes: Bytes, must_deliver: bool) {
+    pub(crate) fn send_frame(&mut self, from: usize, node: NodeId, bytes: Bytes, must_deliver: bool) {
         let links = self.servers[from].process.as_ref().map(|process| &process.links);
         let Some(&(to, link)) = links.and_then(|links| links.get(&node)) else { return };
         if self.links.path(from, to).link != link {
@@ -169,7 +169,7 @@ impl World {
     }
 
     /// Sends a frame that waited for the log, on whichever link exists now.
-    pub(crate) fn send_late_frame(&mut self, from: usize, node: u64, bytes: Bytes) {
+    pub(crate) fn send_late_frame(&mut self, from: usize, node: NodeId, bytes: Bytes) {
         let Some(to) = self.servers.iter().position(|server| server.node == node) else { return };
         if self.links.path(from, to).link % 2 == 1 {
             self.queue_frame(from, to, bytes, self.links.queue_bytes);

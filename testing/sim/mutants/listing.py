@@ -1,4 +1,4 @@
-"""The copy of the sources, and the mutants of it."""
+"""Copies the sources and lists their mutants."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from typing import Any
 from programs import COPY, ROOT, WORK, fail
 from statements import statements
 
-# Another version makes other mutants.
+# Pinned, because each version generates different mutants.
 TOOL_VERSION = "27.1.0"
 
 
 @dataclass(frozen=True)
 class Body:
-    """The statements of a function: characters of a file."""
+    """A function body, as a character range of a file."""
 
     file: str
     start: int
@@ -34,11 +34,11 @@ class Mutant:
     name: str
     file: str
     line: int
-    # The characters of the file that are replaced, and by what.
+    # Character range to replace, and its replacement.
     start: int
     end: int
     replacement: str
-    # A constant has none.
+    # Body of the enclosing function; None for a constant.
     body: Body | None
 
     @property
@@ -46,12 +46,12 @@ class Mutant:
         return self.file.split("/")[1]
 
     def within(self, source: str, start: int, end: int) -> str:
-        """A part of the file, with the change."""
+        """Returns a range of the source with the mutation applied."""
         return source[start : self.start] + self.replacement + source[self.end : end]
 
 
 def tool() -> Path:
-    """cargo-mutants, which is installed if it is missing."""
+    """Returns the path of cargo-mutants, installing it if necessary."""
     tools = WORK / f"cargo-mutants-{TOOL_VERSION}"
     program = tools / "bin" / "cargo-mutants"
     if not program.exists():
@@ -59,7 +59,7 @@ def tool() -> Path:
         places = ["--root", str(tools), "--target-dir", str(tools / "build")]
         install = ["cargo", "install", "--quiet", "--debug", "--locked", *places, f"cargo-mutants@{TOOL_VERSION}"]
         if subprocess.run(install, env={**os.environ, "CARGO_PROFILE_DEV_DEBUG": "false"}).returncode:
-            fail("cargo-mutants cannot be installed")
+            fail("failed to install cargo-mutants")
         shutil.rmtree(tools / "build")
     return program
 
@@ -96,7 +96,7 @@ def mutants_of(crates: list[str], program: Path) -> list[Mutant]:
     command = [str(program), "mutants", "--list", "--json", *(f"--package=ostler-{crate}" for crate in crates)]
     listed = subprocess.run(command, cwd=COPY, stdout=subprocess.PIPE)
     if listed.returncode:
-        fail("cargo-mutants cannot list the mutants")
+        fail("cargo-mutants failed to list the mutants")
     mutants: list[Mutant] = []
     names: Counter[str] = Counter()
     bodies: dict[tuple[str, str], Body] = {}
@@ -106,11 +106,11 @@ def mutants_of(crates: list[str], program: Path) -> list[Mutant]:
         names[name] += 1
         if names[name] > 1:
             name += f" ({names[name]})"
-        # Lines keep their numbers, which are in the code of each panic: the compiler has less to do again.
+        # Preserve line numbers: panic locations embed them, so shifting them would force more recompilation.
         replacement += " " + "\n" * source.count("\n", *span)
         mutants.append(Mutant(name, file, source.count("\n", 0, span[0]) + 1, *span, replacement, body))
 
-    # Those that replace a whole body come before the others of their function.
+    # Within a function, mutants that replace the whole body are listed first.
     for found in sorted(json.loads(listed.stdout), key=lambda found: crates.index(found["file"].split("/")[1])):
         file, replacement, first, last = found["file"], found["replacement"], found["span"]["start"], found["span"]["end"]
         source = (COPY / file).read_text()
@@ -122,7 +122,7 @@ def mutants_of(crates: list[str], program: Path) -> list[Mutant]:
             if key not in bodies:
                 bodies[key] = Body(file, *span, found["function"]["return_type"])
                 for start, end in statements(source, *span):
-                    # The whole body has a mutant already.
+                    # Skip a statement that is the whole body, which already has a mutant.
                     if (start, end) != span:
                         shown = " ".join(source[start:end].split())[:100].rstrip()
                         add(file, function, f"leave out {shown}", (start, end), "", bodies[key])

@@ -1,4 +1,4 @@
-"""Builds and runs programs in the copy of the sources, within limits."""
+"""Builds and runs programs in the copy of the sources, with resource limits."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "mu
 COPY = WORK / "sources"
 SCRATCH = WORK / "tmp"
 
-# A program hangs if it takes this many times what it takes without a mutant, and some seconds more. Time on the clock depends on
-# what else the machine does, so its limit is wide: it only ends programs that wait for ever.
+# A program counts as hung after this multiple of its baseline time, plus a margin in seconds. Wall-clock time depends on the
+# machine's load, so its limit is generous and only catches programs that block forever.
 HANG_TIMES, HANG_SECONDS, HANG_CLOCK_SECONDS = 3, 1, 20
-# Bytes of memory, and of one file, at which a mutant that takes them without end is stopped.
+# Limits in bytes for memory and for one file, which stop a mutant that allocates or writes without bound.
 MOST_MEMORY, MOST_FILE = 4 << 30, 4 << 30
 
-# Cargo's profiles with their settings. They inherit from `release`, because `dev` has levels of its own for single crates. An
-# optimised build that is incremental may not link any more after it was interrupted.
+# Cargo profiles and their settings. They inherit from `release`, because `dev` overrides the optimisation level of some crates.
+# An incremental optimised build may fail to link after an interruption.
 PLAIN, OPTIMISED = "mutant-plain", "mutant-optimised"
 PROFILES = {PLAIN: ["opt-level=0", "incremental=true"], OPTIMISED: ["opt-level=1", "incremental=false"]}
 PROFILE = ['inherits="checked"', 'panic="unwind"']
@@ -38,9 +38,9 @@ ENVIRONMENT = {
     "CARGO_TARGET_DIR": str(WORK / "build"),
     "RUSTFLAGS": "--cap-lints=allow",
     "RUST_BACKTRACE": "0",
-    # A function with all its mutants has the variables of them all.
+    # The stack frame of a function holds the variables of all its mutants.
     "RUST_MIN_STACK": str(32 << 20),
-    # The same cases each time, and no time spent on making a failure smaller.
+    # Run the same cases each time, and do not shrink failures.
     "PROPTEST_RNG_SEED": "1",
     "PROPTEST_MAX_SHRINK_ITERS": "0",
     "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1",
@@ -52,7 +52,7 @@ is_ending = threading.Event()
 
 @dataclass(frozen=True)
 class Cost:
-    """Seconds of the processor, and on the clock."""
+    """CPU time and wall-clock time, in seconds."""
 
     processor: float = 0
     clock: float = 0
@@ -70,15 +70,15 @@ class Ended:
 
 @dataclass(frozen=True)
 class Built:
-    # The name of each target with its program.
+    # Path of the executable, by target name.
     programs: dict[str, str]
-    # File and line of each place that an error of the compiler points at.
+    # For each compiler error, the file and line of its locations.
     errors: list[list[tuple[str, int]]]
-    said: str
+    diagnostics: str
 
 
 def fail(message: str) -> NoReturn:
-    # Programs that are ended because of the first failure fail too.
+    # Report only the first failure: the programs killed because of it fail too.
     if not is_ending.is_set():
         print(message, file=sys.stderr)
     sys.exit(2)
@@ -91,7 +91,7 @@ def end(group: int) -> None:
 
 @contextlib.contextmanager
 def ending_all() -> Iterator[None]:
-    """Ends the programs that run, and those that are started meanwhile."""
+    """Kills all running programs, and any that start while the context is active."""
     is_ending.set()
     for group in list(running):
         end(group)
@@ -100,7 +100,7 @@ def ending_all() -> Iterator[None]:
 
 
 def execute(command: list[str], directory: Path, environment: dict[str, str], usual: Cost | None = None) -> Ended:
-    """Runs a program, and leaves none of its processes behind. With its `usual` cost it has limits."""
+    """Runs a program and then kills its process group. If the baseline cost `usual` is given, resource limits apply."""
     limits = {resource.RLIMIT_CORE: 0}
     if usual:
         seconds = math.ceil(usual.processor * HANG_TIMES + HANG_SECONDS)
@@ -108,7 +108,7 @@ def execute(command: list[str], directory: Path, environment: dict[str, str], us
     with tempfile.TemporaryDirectory(dir=SCRATCH) as scratch, tempfile.TemporaryFile("w+", errors="replace", dir=SCRATCH) as output:
         began = time.monotonic()
         environment = {**os.environ, **ENVIRONMENT, "TMPDIR": scratch, **environment}
-        # It would count for more than the profiles.
+        # This variable would override the profiles.
         environment.pop("CARGO_INCREMENTAL", None)
         process = subprocess.Popen(command, cwd=directory, env=environment, stdout=output, stderr=output, start_new_session=True)
         running.add(process.pid)
@@ -129,7 +129,7 @@ def execute(command: list[str], directory: Path, environment: dict[str, str], us
 
 
 def places(span: dict[str, Any]) -> list[tuple[str, int]]:
-    """Where a span is, and where the macros that made it were called."""
+    """Returns the location of a span, and the call sites of the macros that expanded to it."""
     return [(span["file_name"], span["line_start"]), *(places(span["expansion"]["span"]) if span["expansion"] else [])]
 
 
@@ -138,11 +138,11 @@ def build(profile: str, *arguments: str) -> Built:
     ended = execute(["cargo", *arguments, "--locked", "--quiet", "--message-format=json", f"--profile={profile}", *settings], COPY, {})
     lines = ended.output.splitlines()
     messages = [json.loads(line) for line in lines if line.startswith('{"reason"')]
-    said = [message["message"] for message in messages if message["reason"] == "compiler-message"]
-    spans = [sorted(error["spans"], key=lambda span: not span["is_primary"]) for error in said if error["level"] == "error"]
+    reported = [message["message"] for message in messages if message["reason"] == "compiler-message"]
+    spans = [sorted(error["spans"], key=lambda span: not span["is_primary"]) for error in reported if error["level"] == "error"]
     errors = [[place for span in error for place in places(span)] for error in spans if error]
-    text = "\n".join([error["rendered"] for error in said] + [line for line in lines if not line.startswith("{")])
-    # A full disk, or a compiler that was killed, says nothing about a mutant.
+    text = "\n".join([error["rendered"] for error in reported] + [line for line in lines if not line.startswith("{")])
+    # A full disk or a killed compiler must not be attributed to a mutant.
     if not ended.passed and not errors:
-        fail(f"cargo has failed:\n{text}")
+        fail(f"cargo failed:\n{text}")
     return Built({message["target"]["name"]: message["executable"] for message in messages if message.get("executable")}, errors, text)

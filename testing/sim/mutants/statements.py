@@ -1,21 +1,22 @@
-"""Finds the statements that somebody could forget, in code as rustfmt lays it out. cargo-mutants has no such mutants."""
+"""Finds statements to delete in rustfmt-formatted code. cargo-mutants does not generate such mutants."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
 
-# Statements that stay.
+# Statements that are never deleted.
 NEEDED = re.compile(
-    r"let (?!_ =)|(use|const|static|type|if|match|for|while|loop|fn)\b|[^\w(*]"  # is needed to compile, or is no statement
-    r"|(debug_)?assert|tracing::|drop\(|\S+\.reserve\("  # decides nothing
+    r"let (?!_ =)|(use|const|static|type|if|match|for|while|loop|fn)\b|[^\w(*]"  # required to compile, or not a statement
+    r"|tracing::|drop\(|\S+\.reserve\("  # no effect on behaviour
+    r"|(debug_)?assert|\S+\.(check_invariants|assert_\w+)\("  # assertions, which never fail in correct code
 )
-# Brackets in these do not count.
+# Literals and comments, whose brackets are ignored.
 TEXT = re.compile(r'"(\\.|[^"\\])*"|\'(\\.|[^\'\\])\'|//[^\n]*', re.DOTALL)
 
 
 def statements(source: str, start: int, end: int) -> Iterator[tuple[int, int]]:
-    """Where each statement in the body of a function begins and ends, nested ones too."""
+    """Yields the start and end offset of each statement in a function body, including nested statements."""
     code = TEXT.sub(lambda text: " " * len(text[0]), source[start:end])
     for begin in re.finditer(r"(?:\A|[;{}] *\n)\s*(?=\S)", code):
         if NEEDED.match(code, begin.end()):

@@ -1,4 +1,4 @@
-"""Puts many mutants into one build. A function gets a copy of its body for each, and a variable of the environment chooses one."""
+"""Compiles many mutants into one build. A function gets one copy of its body per mutant, and an environment variable selects one."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from listing import Body, Mutant
 from programs import COPY, Built, fail
 
-# The number of the mutant that runs, and a file that gets the number of each function that has run.
+# Environment variables: the number of the active mutant, and a file that records the number of each function executed.
 CHOSEN, REACHED = "OSTLER_MUTANT", "OSTLER_MUTANT_REACHED"
 
 SWITCH = """
 #[inline(always)]
 pub(crate) fn mutant(function: usize) -> usize {
-    // Without atomics: every function asks, and a build without optimisation would spend most of its time here.
+    // No atomics: every function calls this, and an unoptimised build would spend most of its time here.
     static mut CHOSEN: [usize; FUNCTIONS] = [0; FUNCTIONS];
     unsafe {
         if CHOSEN[function] == 0 {
@@ -39,20 +39,20 @@ fn first_call(function: usize) -> usize {
 
 @dataclass
 class Switches:
-    """What has become of the mutants in a build."""
+    """Result of building a set of mutants."""
 
     programs: dict[str, str] = field(default_factory=dict)
-    # Those that are in it, by their numbers, and the numbers of their functions.
+    # Numbers of the mutants included in the build, and of their functions.
     numbers: dict[Mutant, int] = field(default_factory=dict)
     functions: dict[Body | None, int] = field(default_factory=dict)
     refused: list[Mutant] = field(default_factory=list)
-    # These need a build of their own.
+    # Mutants that need a separate build.
     alone: list[Mutant] = field(default_factory=list)
 
 
 @contextlib.contextmanager
 def changed(texts: dict[str, str]) -> Iterator[None]:
-    """Files of the copy have other texts for a while."""
+    """Temporarily replaces the contents of files in the copy."""
     before = {file: (COPY / file).read_text() for file in texts}
     try:
         for file, text in texts.items():
@@ -74,7 +74,7 @@ def fits(body: Body, others: set[Body]) -> bool:
 
 
 def woven(file: str, mutants: dict[Body, list[Mutant]], switches: Switches) -> tuple[str, list[Mutant | Body | None]]:
-    """The text of a file with its mutants, and whose each line is."""
+    """Returns the text of a file with its mutants inserted, and the mutant or body that each line belongs to."""
     source = (COPY / file).read_text()
     pieces: list[tuple[str, Mutant | Body | None]] = []
     done = 0
@@ -95,7 +95,7 @@ def owner_of(error: list[tuple[str, int]], owners: dict[str, list[Mutant | Body 
 
 
 def build_with(mutants: list[Mutant], build: Callable[[], Built]) -> Switches:
-    """Builds with all the mutants, and again without those that the compiler refuses."""
+    """Builds with all mutants, and retries without those that fail to compile."""
     bodies = {mutant.body for mutant in mutants if mutant.body}
     fitting = {body for body in bodies if fits(body, bodies)}
     switches = Switches(
@@ -118,11 +118,11 @@ def build_with(mutants: list[Mutant], build: Callable[[], Built]) -> Switches:
         if not built.errors:
             switches.programs = built.programs
             break
-        guilty = {owner_of(error, owners) for error in built.errors}
-        if guilty == {None}:
-            fail(f"this does not compile without any mutant:\n{built.said}")
+        culprits = {owner_of(error, owners) for error in built.errors}
+        if culprits == {None}:
+            fail(f"the unmutated code fails to compile:\n{built.diagnostics}")
         for mutant in list(switches.numbers):
-            if mutant.body in guilty or mutant in guilty:
-                (switches.alone if mutant.body in guilty else switches.refused).append(mutant)
+            if mutant.body in culprits or mutant in culprits:
+                (switches.alone if mutant.body in culprits else switches.refused).append(mutant)
                 del switches.numbers[mutant]
     return switches

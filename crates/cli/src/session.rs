@@ -32,7 +32,7 @@ pub(crate) enum SessionError {
          (ostler.endedSessionsKept, ostler.endedSessionsKeptHours){}", not_asked(.silent)
     )]
     NoSuchSession { session: SessionId, silent: Vec<(String, QueryError)> },
-    #[error("session {0} is not active: check with `ostler session explain`")]
+    #[error("session {0} is not live: check with `ostler session explain`")]
     NotLive(SessionId),
     #[error("permission denied: only the super user may kill a session; {0}")]
     PermissionDenied(SuperUserDenial),

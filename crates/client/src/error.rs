@@ -455,10 +455,10 @@ pub enum Invalid {
 #[derive(Debug, thiserror::Error)]
 pub enum AttemptError {
     /// The list of servers could not be obtained.
-    #[error("no list of servers: {0}")]
+    #[error("cannot get the list of servers: {0}")]
     Servers(io::Error),
     /// The server's host name could not be resolved.
-    #[error("cannot look up {server}: {error}")]
+    #[error("cannot resolve {server}: {error}")]
     Lookup {
         /// The server.
         server: ServerAddress,

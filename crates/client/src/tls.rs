@@ -94,7 +94,7 @@ impl Tls {
     /// `host` is neither a host name nor an address.
     pub fn session(&self, host: &str) -> io::Result<ClientConnection> {
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| invalid(format!("{host:?} cannot be the name in a certificate")))?;
+            .map_err(|_| invalid(format!("{host:?} is not a valid TLS server name")))?;
         ClientConnection::new(self.config.clone(), name).map_err(|error| invalid(error.to_string()))
     }
 

@@ -242,7 +242,7 @@ impl PeerFrame {
                 let index = bytes.try_get_u64().map_err(cut)?;
                 let digest = bytes.try_get_u64().map_err(cut)?;
                 if !bytes.len().is_multiple_of(12) {
-                    return Err(FrameError::Malformed("a touch is cut short"));
+                    return Err(FrameError::Malformed("truncated touch"));
                 }
                 let mut touches = Vec::with_capacity(bytes.len() / 12);
                 while bytes.has_remaining() {

@@ -112,7 +112,7 @@ impl Refusal {
         Refusal {
             code: RefusalCode::OtherServer,
             reason: format!(
-                "server {} looked for server {} and found server {}; remedy: check myid there and the server.N \
+                "server {} expected server {} but reached server {}; remedy: check myid there and the server.N \
                  lines here and there",
                 dialing.from.server_id, dialing.to_server_id, found.from.server_id
             ),
@@ -177,7 +177,7 @@ mod tests {
             (
                 RefusalCode::OtherServer,
                 checked(|them| them.to_server_id = 3.into()),
-                "server 2 looked for server 3 and found server 1; remedy: check myid there and the server.N lines \
+                "server 2 expected server 3 but reached server 1; remedy: check myid there and the server.N lines \
                  here and there",
             ),
             (

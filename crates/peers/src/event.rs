@@ -94,16 +94,16 @@ pub struct Credit(
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     /// The server is not one of the targets.
-    #[error("server {0} is not among the servers to dial")]
+    #[error("server {0} is not a known peer")]
     NoTarget(ServerId),
     /// A different node answers under this server id.
-    #[error("the server has another disk now, node {found:016x}")]
+    #[error("the server's disk was replaced: it is now node {found:016x}")]
     OtherNode {
         /// The node id that answered.
         found: u64,
     },
     /// The other server has no such snapshot, or none any more.
-    #[error("the server has no such snapshot (any more)")]
+    #[error("snapshot not found on the server")]
     Missing,
     /// Repeated attempts failed without receiving a byte.
     #[error("failed after {attempts} attempts without progress; last error: {cause}")]

@@ -29,7 +29,7 @@ const COPY_BYTES: usize = 32 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadFrame {
     /// A length of zero or above the limit.
-    #[error("a frame claims to be {length} bytes long (1 to {limit} are possible)")]
+    #[error("invalid frame length {length} (expected 1 to {limit} bytes)")]
     Length {
         /// The length in the header.
         length: u32,
@@ -53,7 +53,7 @@ pub enum BadFrame {
 /// Failure to read a frame.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    #[error("the other side closed the connection")]
+    #[error("the peer closed the connection")]
     Closed,
     #[error("the connection ended in the middle of a frame")]
     Cut,

@@ -46,7 +46,7 @@ impl InboundLinks {
                 RefusalCode::OtherDisk,
                 format!(
                     "server {} is already connected from {} with another disk (node {:016x}, not {:016x}); remedy: \
-                     give each server its own myid, or stop the other one if this one is to take its place",
+                     give each server its own myid, or stop the other one if this one replaces it",
                     from.server_id, first.address, first.node_id, from.node_id
                 ),
             );

@@ -119,7 +119,7 @@ pub(crate) struct LinkQueue {
 /// Why a link ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkEnd {
-    #[error("the other side closed it")]
+    #[error("closed by the peer")]
     Closed,
     #[error("{0}")]
     Io(#[from] io::Error),

@@ -64,10 +64,10 @@ pub enum AskError {
     #[error("the request has more than {MAX_QUESTION_BYTES} bytes")]
     LongQuestion,
     /// The request timed out.
-    #[error("server {0} has not answered in time")]
+    #[error("request to server {0} timed out")]
     Late(ServerId),
     /// The connection or the handler failed.
-    #[error("server {server_id} has not answered: {cause}")]
+    #[error("request to server {server_id} failed: {cause}")]
     Failed {
         /// The server that received the request.
         server_id: ServerId,
@@ -156,9 +156,9 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, request: &[u8]) -> R
                 continue;
             }
             (kind::END, _) => return Ok(answer),
-            (kind::PART | kind::TOO_LONG, _) => "its answer is longer than 16 MiB",
+            (kind::PART | kind::TOO_LONG, _) => "its response exceeds 16 MiB",
             (kind::NOT_UNDERSTOOD, _) => "its release does not support the request",
-            (kind::NOT_READY, _) => "it is just starting",
+            (kind::NOT_READY, _) => "it is still starting",
             _ => "it failed to handle the request; check its log",
         };
         return Err(failed(&cause));

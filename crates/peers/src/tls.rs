@@ -111,7 +111,7 @@ impl PeerTls {
                 keys.accepting = loaded.config;
             }
             Some(Err(error)) => tracing::error!(
-                "the new key and trust stores for other servers cannot be used, the old ones stay: {error}"
+                "the new key and trust stores for other servers cannot be used, keeping the old ones: {error}"
             ),
             None => {}
         }

@@ -204,7 +204,7 @@ impl Trust {
                  {theirs} can be reached there"
             ),
             Some(_) => format!(
-                "server {theirs} knows no secret, and server {mine} has one by quorum.secretFile or \
+                "server {theirs} has no secret, but server {mine} has one by quorum.secretFile or \
                  quorum.auth; remedy: give \
                  server {theirs} the same settings and files"
             ),

@@ -128,7 +128,7 @@ impl ReplayProgress {
 }
 
 /// Rate limit for quota warnings over all paths; further ones are only counted.
-const OVER_QUOTA: Line = Line::event("a write went over a quota");
+const OVER_QUOTA: Line = Line::event("a write exceeded a quota");
 /// Time between two lines about the same quota, milliseconds.
 const QUOTA_PAUSE_MS: Millis = Millis(60_000);
 /// Maximum number of quotas logged in that time.
@@ -145,7 +145,7 @@ impl QuotaLog {
     pub fn exceeded(&mut self, all: &[QuotaExceeded], now: MonoTime) {
         for QuotaExceeded { path, resource, hard, limit, value } in all {
             if self.is_time_for(path, now) && log_rate_limit::due(OVER_QUOTA).is_some() {
-                tracing::warn!(%path, ?resource, hard, limit, value, "a write went over a quota");
+                tracing::warn!(%path, ?resource, hard, limit, value, "a write exceeded a quota");
             }
         }
     }

@@ -78,7 +78,7 @@ pub fn stop_when_input_ends() {
     std::thread::spawn(|| {
         // A read error is treated as EOF.
         let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        tracing::info!("standard input has ended");
+        tracing::info!("standard input was closed");
         if let Err(error) =
             rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM)
         {

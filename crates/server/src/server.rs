@@ -355,7 +355,7 @@ impl Server {
         if self.peers.is_none() {
             // The core exits the process if it cannot start serving.
             if !wait_until_applied(&serving, &metrics, || false) {
-                let ended = "the log ended before it could be served".to_owned();
+                let ended = "the server stopped before it had applied its log".to_owned();
                 return Err(RecoveryError::from(DataError::Inconsistent(ended)).into());
             }
             metrics.serving();

@@ -31,8 +31,8 @@ pub fn explain(error: &Error, side: Side, trust_store: &str) -> String {
     let peer = side.peer();
     match error {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => match side {
-            Side::Server => "the client speaks plain text on the TLS port; enable TLS in the client, or use the plain port",
-            Side::Client => "the server speaks plain text on this port; use its TLS port, or connect without TLS",
+            Side::Server => "the client sent plaintext to the TLS port; enable TLS in the client, or use the plaintext port",
+            Side::Client => "the server uses plaintext on this port; use its TLS port, or connect without TLS",
         }
         .to_owned(),
         Error::NoCertificatesPresented => "the client sent no certificate, and one is required; \
@@ -154,7 +154,7 @@ fn refused(alert: AlertDescription, side: Side) -> String {
             )
         }
         AlertDescription::HandshakeFailure => format!(
-            "the {peer} found nothing in common with this side: a cipher suite, a protocol, or a certificate that it requires"
+            "the {peer} rejected the handshake: no common cipher suite or protocol, or it requires a certificate"
         ),
         other => format!("the {peer} aborted the TLS handshake: {other:?}"),
     }

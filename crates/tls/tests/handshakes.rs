@@ -152,7 +152,7 @@ fn plain_text_on_the_tls_port_is_detected() {
         let error = [said, b"\0\0\0\0\0\0\0\0"].concat();
         connection.read_tls(&mut &error[..]).unwrap();
         let error = connection.process_new_packets().unwrap_err();
-        assert!(explain(&error, Side::Server, "trust.pem").contains("speaks plain text"), "{error}");
+        assert!(explain(&error, Side::Server, "trust.pem").contains("sent plaintext"), "{error}");
     }
 }
 

@@ -59,7 +59,7 @@ codes! {
     /// Ephemeral znodes cannot have children.
     NoChildrenForEphemerals = -108, "ephemeral znodes cannot have children";
     /// The znode exists already.
-    NodeExists = -110, "znode exists already";
+    NodeExists = -110, "znode already exists";
     /// The znode has children.
     NotEmpty = -111, "znode has children";
     /// The session has ended.

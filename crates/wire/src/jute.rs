@@ -36,7 +36,7 @@ pub enum DecodeError {
     #[error("a vector that must be present is null")]
     NullVector,
     /// A field has an unknown value.
-    #[error("{field} has no meaning for value {value}")]
+    #[error("invalid value {value} for {field}")]
     UnknownValue {
         /// The field's name.
         field: &'static str,

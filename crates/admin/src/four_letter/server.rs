@@ -76,11 +76,11 @@ impl fmt::Display for Trouble {
             ),
             Trouble::MemoryElsewhere(server) => write!(
                 f,
-                "{GROWTH_REFUSED}: server {} is short of memory; delete znodes, or give that server more",
+                "{GROWTH_REFUSED}: server {} is short of memory; delete znodes, or add memory to that server",
                 server.get()
             ),
             Trouble::Snapshots(obstacle) => {
-                write!(f, "snapshots fail: {}; {}", obstacle.at("dataDir"), obstacle.remedy())
+                write!(f, "snapshots are failing: {}; {}", obstacle.at("dataDir"), obstacle.remedy())
             }
         }
     }
@@ -212,7 +212,10 @@ pub(super) mod tests {
         let expected = "creates are refused: 57 of 64 MiB of memory are in use; delete znodes, or raise the limit of the container";
         assert_eq!(memory, expected);
         let snapshots = trouble(Trouble::Snapshots(WriteFailureKind::Forbidden)).unwrap();
-        assert!(snapshots.starts_with("snapshots fail: permission denied for dataDir; "), "{snapshots}");
+        assert!(
+            snapshots.starts_with("snapshots are failing: permission denied for dataDir; "),
+            "{snapshots}"
+        );
     }
 
     #[test]

@@ -95,8 +95,7 @@ impl Check {
                 None => Some("the server cannot reach a quorum, or is still catching up".to_owned()),
             },
             Check::Disk => context.server.metrics.is_draining().then(|| {
-                "the log cannot grow on this server, so it redirects its clients to the other servers"
-                    .to_owned()
+                "the log cannot grow on this server, so its clients must use the other servers".to_owned()
             }),
             Check::Log => trouble(|trouble| matches!(trouble, Trouble::Log(_) | Trouble::LogElsewhere(_))),
             Check::Memory => {

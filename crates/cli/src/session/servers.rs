@@ -47,10 +47,10 @@ pub(crate) enum QueryError {
     Unreadable(#[from] serde_json::Error),
 }
 
-/// Returns a further sentence if credentials were supplied and still denied.
+/// Returns further sentences on the super user's credentials and where they are stored.
 fn super_user_hint(reason: &SuperUserDenial) -> String {
     match reason {
-        SuperUserDenial::NoIdentity => String::new(),
+        SuperUserDenial::NoIdentity => format!(" For full access, {reason}"),
         SuperUserDenial::OtherIdentity => format!(" Note: {reason}"),
     }
 }

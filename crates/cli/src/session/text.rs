@@ -23,7 +23,7 @@ impl fmt::Display for Timestamp {
 /// Formats the output of `explain`.
 pub(super) fn explain(life: &Life, diagnosis: &Diagnosis) -> String {
     let state = match life.state {
-        State::Live => "is active",
+        State::Live => "is live",
         State::Ended => "has ended",
     };
     let mut out = format!("Session {} {state}. Times are UTC.\n\n", life.session);

@@ -185,6 +185,7 @@ impl State {
 
 /// The error that terminates the client. After any other error it tries another server.
 fn refused() -> io::Error {
-    let text = "the server refuses the login: its JAAS file has no such user, or another password; its log says which";
+    let text =
+        "the server refuses the login: its JAAS file lacks the user, or the password is wrong; see its log";
     io::Error::new(io::ErrorKind::PermissionDenied, text)
 }

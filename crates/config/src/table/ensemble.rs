@@ -19,10 +19,8 @@ const GROUPS: Refusal = Refusal {
     why: QUORUM_RULES.why,
     instead: "remove it; only one group of all participants with equal weights is accepted, which is a plain majority",
 };
-const ONE_ELECTION: Refusal = Refusal {
-    why: "ZooKeeper itself no longer has another election algorithm",
-    instead: "ZooKeeper itself no longer supports another election algorithm",
-};
+const ONE_ELECTION: Refusal =
+    Refusal { why: "ZooKeeper itself no longer supports another election algorithm", instead: "remove it" };
 
 pub(super) const SETTINGS: &[Setting] = &[
     honoured(

@@ -9,7 +9,7 @@ const NO_CACHE: &str = "replies are built directly from the tree; there is no re
 const NO_PIPELINE: &str = "there is no chain of request processors to tune";
 const ONE_WATCH_TABLE: &str = "there is a single kind of watch table, for all watches";
 const NO_PATH_STATS: &str =
-    "paths are always sampled; the word `path` and `ostler top` show them, and nothing is logged";
+    "paths are always sampled; the `path` command and `ostler top` show them, and nothing is logged";
 
 const OLD_TTL: Refusal = Refusal {
     why: "Ostler stores a znode's type and TTL explicitly and reports the ephemeral owner as ZooKeeper \

@@ -14,13 +14,13 @@ use super::{KeeperError, NewDataError, RecoverError};
 pub enum MigrationError {
     /// There are no files.
     #[error(
-        "{} holds no files of ZooKeeper or ClickHouse Keeper; give the dataDir of zoo.cfg, or the \
+        "{} contains no ZooKeeper or ClickHouse Keeper files; specify the dataDir of zoo.cfg, or the \
          directory with Keeper's \
          `snapshots` and `log`", .0.display()
     )]
     NoFiles(PathBuf),
     /// There are files of both kinds of server.
-    #[error("{} holds files of ZooKeeper and of ClickHouse Keeper; give a directory with those of one", .0.display())]
+    #[error("{} contains both ZooKeeper and ClickHouse Keeper files; specify a directory with only one kind", .0.display())]
     BothKinds(PathBuf),
     /// There is no snapshot, and the log does not reach back to the beginning.
     #[error(

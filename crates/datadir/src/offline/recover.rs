@@ -326,7 +326,7 @@ impl SwapDirs {
             if !is_new {
                 renameat_with(CWD, &current, CWD, &new, RenameFlags::EXCHANGE).map_err(|error| {
                     RecoverError::Io {
-                        what: "exchange the old data for the new in",
+                        what: "replace the old data in",
                         path: dir.clone(),
                         source: error.into(),
                     }

@@ -55,13 +55,13 @@ pub enum RestoreError {
     #[error("{0}; nothing was written: {remedy}", remedy = remedy(.0))]
     File(#[from] SnapshotError),
     /// The file has valid checksums but invalid contents.
-    #[error("{0}; nothing was written: take another snapshot, or an older one")]
+    #[error("{0}; nothing was written: use another snapshot, or an older one")]
     Content(DataError),
     /// The point in time cannot be read from the store.
     #[error("{0}; nothing was written")]
     Past(#[from] PastError),
     /// The zxid space is exhausted.
-    #[error("zxid {0} of the snapshot is so high that none are left beyond those that its clients have seen")]
+    #[error("zxid {0} of the snapshot is too large: no zxids remain above those that clients have seen")]
     Zxid(Zxid),
     /// The new directory cannot be made.
     #[error(transparent)]
@@ -72,7 +72,7 @@ pub(super) fn remedy(error: &SnapshotError) -> &'static str {
     match error {
         SnapshotError::Disk(_) => "specify a readable file",
         SnapshotError::Damage(_) => "take another copy of the snapshot, or an older one",
-        SnapshotError::Newer { .. } => "use the release that has written it, or a later one",
+        SnapshotError::Newer { .. } => "use the release that wrote it, or a later one",
     }
 }
 

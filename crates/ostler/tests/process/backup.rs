@@ -257,7 +257,7 @@ fn backups_work_with_final_line_breaks_and_on_stores_that_answer_ranges_with_200
         let variables = [("AWS_ACCESS_KEY_ID", "test-key\n"), ("AWS_REGION", "test\r\n")];
         (serve_with(dir.path(), &s3, "", &variables), dir)
     });
-    started.iter().for_each(|(server, _)| server.wait_for_log("backup made and checked"));
+    started.iter().for_each(|(server, _)| server.wait_for_log("backup created and verified"));
 }
 
 #[test]
@@ -275,10 +275,10 @@ fn backups_are_reported_to_work_again_only_when_the_failed_step_succeeds() {
             assert!(number < 1_000_000, "no removal was attempted");
         }
     });
-    assert!(!server.log().contains("backups work again"));
+    assert!(!server.log().contains("backups have resumed"));
     let before = s3.names();
     s3.set_behaviour(Behaviour::Well);
-    server.wait_for_log("backups work again");
+    server.wait_for_log("backups have resumed");
     assert!(before.iter().any(|name| !s3.has(name)), "a removal has succeeded");
 }
 
@@ -289,7 +289,7 @@ fn requests_to_a_bucket_follow_the_proxy_variables() {
     let url = format!("http://user:password@{}", proxy.address);
     let variables = [("http_proxy", ""), ("HTTP_PROXY", &url), ("no_proxy", "other")];
     let server = serve_with(dir.path(), &s3, "", &variables);
-    server.wait_for_log("backup made and checked");
+    server.wait_for_log("backup created and verified");
     server.stop();
     let credentials = "Basic dXNlcjpwYXNzd29yZA==";
     let is_proxied =

@@ -132,7 +132,7 @@ fn a_write_over_a_soft_quota_is_logged_once() {
         }
     });
     let log = server.stop();
-    assert_eq!(log.matches("a write went over a quota").count(), 1, "{log}");
+    assert_eq!(log.matches("a write exceeded a quota").count(), 1, "{log}");
 }
 
 #[test]

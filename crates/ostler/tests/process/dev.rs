@@ -144,7 +144,7 @@ fn no_server_outlives_it() {
     dev.child.wait().unwrap();
     let ended = || std::fs::read_to_string(&log).unwrap().trim_end().ends_with("stopped");
     wait_for("the server to stop", ended);
-    assert!(std::fs::read_to_string(&log).unwrap().contains("standard input has ended"));
+    assert!(std::fs::read_to_string(&log).unwrap().contains("standard input was closed"));
 }
 
 #[test]

@@ -188,7 +188,7 @@ fn impossible_lengths_end_the_link_before_any_payload_comes() {
         let mut stream = link_to(&one);
         stream.write_all(&[length.to_le_bytes(), [0; 4]].concat()).unwrap();
         wait_closed(stream);
-        log.wait(&format!("a frame claims to be {text} bytes long (1 to 67174400 are possible)"));
+        log.wait(&format!("invalid frame length {text} (expected 1 to 67174400 bytes)"));
     }
 }
 
@@ -206,10 +206,7 @@ fn invalid_handshakes_are_rejected() {
     for (bytes, told) in [
         (&b"GET / HTTP/1.1\r\n\r\n"[..], "the peer does not use Ostler's peer protocol"),
         (&damaged, "the handshake message is corrupt: a frame of"),
-        (
-            &long,
-            "the handshake message is corrupt: a frame claims to be 1048576 bytes long (1 to 65536 are possible)",
-        ),
+        (&long, "the handshake message is corrupt: invalid frame length 1048576 (expected 1 to 65536 bytes)"),
         (&senseless, "the handshake message is invalid: it is neither a Hello nor a refusal"),
         (&greeting(&answer), "the peer sent an unexpected handshake message"),
     ] {
@@ -307,7 +304,7 @@ fn a_cut_link_reconnects_without_a_gone_event() {
     let link = accept_link(&listener, 2);
     one.wait_up(2);
     assert!(one.passed.is_empty() && one.events.try_recv().is_err());
-    assert_eq!(log.count("the link to a server is lost: the other side closed it server=2"), 1);
+    assert_eq!(log.count("the link to a server is lost: closed by the peer server=2"), 1);
     // Data from the receiving side of a link is a protocol error.
     (&link).write_all(b"x").unwrap();
     one.wait_down(2);

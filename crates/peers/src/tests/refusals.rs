@@ -82,7 +82,7 @@ fn a_server_at_the_address_of_another() {
         &log,
         &Server::new(3),
         &Server::new(2),
-        "server 2 looked for server 1 and found server 3; remedy: check myid there and the server.N lines here and \
+        "server 2 expected server 1 but reached server 3; remedy: check myid there and the server.N lines here and \
          there",
     );
 }
@@ -167,7 +167,7 @@ fn an_id_whose_first_owner_is_connected() {
     log.wait(&format!("no link to a server: {} refuses this server: {reason}", one.address()));
     log.wait(
         " with another disk (node 00000000000000d2, not 00000000000000bb); remedy: give each server its own myid, or \
-         stop the other one if this one is to take its place",
+         stop the other one if this one replaces it",
     );
     // An uninitialized server with this id gets the same refusal.
     let unborn = saying(Myself { node_id: 0xcc, incarnation: 6, cluster_id: None, ..myself(2) });

@@ -38,9 +38,9 @@ fn a_server_that_cannot_be_asked_is_named_with_the_reason() {
 fn a_server_reports_why_it_has_no_response() {
     let (one, two) = pair();
     let ask = || two.peers.ask(1.into(), b"?", SOON).wait().unwrap_err().to_string();
-    assert_eq!(ask(), "server 1 has not answered: it is just starting");
+    assert_eq!(ask(), "request to server 1 failed: it is still starting");
     one.peers.answer_with(Arc::new(|_| vec![0; MAX_ANSWER_BYTES + 1]));
-    assert_eq!(ask(), "server 1 has not answered: its answer is longer than 16 MiB");
+    assert_eq!(ask(), "request to server 1 failed: its response exceeds 16 MiB");
     one.peers.answer_with(Arc::new(|_| vec![0; MAX_ANSWER_BYTES]));
     assert_eq!(
         two.peers.ask(1.into(), b"?", TEST_TIMEOUT).wait().map(|answer| answer.len()),

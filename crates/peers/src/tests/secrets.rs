@@ -199,8 +199,8 @@ fn a_secret_of_an_operators_is_needed_from_the_start_and_can_be_changed() {
     one.wait_up(2);
     two.wait_up(1);
     log.wait("refused a server: server 3 and server 1 know different secrets, so they do not belong to one ensemble");
-    log.wait("refused a server: server 4 knows no secret, and server 1 has one by quorum.secretFile or");
-    log.wait(&format!("this server refuses {}: server 4 knows no secret", none.address()));
+    log.wait("refused a server: server 4 has no secret, but server 1 has one by quorum.secretFile or");
+    log.wait(&format!("this server refuses {}: server 4 has no secret", none.address()));
     for frame in [b"a", b"b"] {
         assert_eq!(one.send(&two, frame), Sent::Queued);
         assert_eq!(two.wait_frames(1, 1), [&frame[..]]);

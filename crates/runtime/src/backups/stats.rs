@@ -97,7 +97,7 @@ impl BackupStats {
 
     pub(super) fn snapshot_succeeded(&self) {
         if self.snapshot_failure.lock().take().is_some() {
-            tracing::info!("backups work again");
+            tracing::info!("backups have resumed");
         }
     }
 

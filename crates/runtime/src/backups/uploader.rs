@@ -214,7 +214,7 @@ impl SnapshotUploader {
             took_ms = copied.as_millis() as u64,
             check_took_ms = check_took.as_millis() as u64,
             restored = checked == CheckLevel::Restored,
-            "backup made and checked"
+            "backup created and verified"
         );
         Ok(())
     }

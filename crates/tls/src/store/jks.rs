@@ -65,7 +65,7 @@ fn decrypt(encrypted: &[u8], password: &[u8]) -> Result<PrivateKeyDer<'static>, 
     if hash(&[password, &key]) != *digest {
         return Err(Problem::Unsupported {
             what: "its private key has a different password than the store",
-            remedy: "give both the same: keytool -keypasswd -keystore FILE -alias NAME",
+            remedy: "use the same password for both: keytool -keypasswd -keystore FILE -alias NAME",
         });
     }
     Ok(PrivatePkcs8KeyDer::from(key).into())

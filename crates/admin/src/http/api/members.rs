@@ -248,7 +248,7 @@ fn refused(code: ErrorCode) -> ApiError {
             error(StatusCode::CONFLICT, "bad_version", "The membership has changed. Read it again and retry.")
         }
         ErrorCode::ReconfigInProgress => {
-            error(StatusCode::CONFLICT, "change_in_progress", "Wait until the other change is done.")
+            error(StatusCode::CONFLICT, "change_in_progress", "Wait for the change in progress to finish.")
         }
         ErrorCode::NewConfigNoQuorum => error(
             StatusCode::CONFLICT,

@@ -162,7 +162,7 @@ fn body_error(refusal: &Response, limit: usize) -> ApiError {
             status,
             "bad_request",
             "The request body is malformed or timed out.",
-            "Send it again.",
+            "Retry the request.",
         ),
     }
 }

@@ -19,12 +19,12 @@ pub enum PastError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(
-        "the store has no snapshot: give the directory or the s3://BUCKET/PREFIX that the servers back up to"
+        "the store has no snapshot: specify the directory or the s3://BUCKET/PREFIX that the servers back up to"
     )]
     Empty,
     #[error("the store has no backup of cluster {wanted:016x}. It has{}", Lines(.known))]
     NoCluster { wanted: u64, known: Vec<Range> },
-    #[error("the store has nothing from before {}. It has{}", Utc(*.at_ms), Lines(.known))]
+    #[error("the store has no backup from before {}. It has{}", Utc(*.at_ms), Lines(.known))]
     TooEarly { at_ms: i64, known: Vec<Range> },
     #[error(
         "{0} is a single snapshot, which holds only one state: for another point in time, specify the backup store"

@@ -359,7 +359,7 @@ impl fmt::Display for PastReport {
         match (next_ms, unknown_until_ms) {
             (Some(next_ms), _) => write!(f, "the next log entry is from {}", Utc(*next_ms))?,
             (None, Some(until_ms)) => write!(f, "the store has no log from there to {}", Utc(*until_ms))?,
-            (None, None) => write!(f, "the store has nothing later")?,
+            (None, None) => write!(f, "the store has no later state")?,
         }
         write!(f, " (from the snapshot of {} and {entries} log entries)", Utc(*snapshot_ms))
     }

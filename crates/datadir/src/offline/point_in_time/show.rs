@@ -94,10 +94,10 @@ impl fmt::Display for Shown {
                             before.zxid,
                             Utc(before.time_ms)
                         ),
-                        _ => write!(f, ": --zxid {zxid} is the last state with it"),
+                        _ => write!(f, ": --zxid {zxid} is the last state that contains it"),
                     }
                 }
-                None => f.write_str(", and in no earlier state of the store"),
+                None => f.write_str(", nor in any earlier state in the store"),
             };
         };
         let ShownZnode { data, data_base64, acl, version, children, is_ephemeral } = znode;

@@ -237,8 +237,8 @@ fn build_state(origin: Origin, replayed: Replayed, into: &Path) -> Result<Import
     }
     if hidden > 0 {
         notes.push(format!(
-            "left out /zookeeper/ostler and what is below it ({hidden} znodes): Ostler's servers answer \
-             for that path themselves"
+            "skipped the subtree /zookeeper/ostler ({hidden} znodes): Ostler reserves that path \
+             for its own use"
         ));
     }
     if locked > 0 {
@@ -318,11 +318,11 @@ impl fmt::Display for ImportReport {
             self.containers, self.ttls, self.quotas
         )?;
         let digest = match self.tree_digest_matches {
-            Some(true) => "the znodes are as",
-            Some(false) => "the znodes are NOT as",
-            None => "nothing to compare with was",
+            Some(true) => "matches the digest",
+            Some(false) => "DOES NOT match the digest",
+            None => "not verified, no digest was",
         };
-        writeln!(f, "  tree digest {}: {digest} noted by {origin}", self.tree_digest)?;
+        writeln!(f, "  tree digest {}: {digest} recorded by {origin}", self.tree_digest)?;
         match origin {
             Origin::ZooKeeper => writeln!(
                 f,
@@ -339,7 +339,7 @@ impl fmt::Display for ImportReport {
         if let Some((index, term)) = self.log_end {
             writeln!(
                 f,
-                "  the log ends with entry {index} of term {term}: of several servers, import from that \
+                "  the log ends with entry {index} of term {term}: in an ensemble, import from the server \
                  with the highest \
                  term, and then the highest entry"
             )?;

@@ -187,9 +187,9 @@ fn a_write_that_a_quota_refuses_is_logged_and_counted_but_not_when_it_is_replaye
     client.ask(&znodes.map(create));
     fixture.commit();
     assert_eq!(client.replies(), [0, 0, 0, 0, ErrorCode::QuotaExceeded as i32]);
-    assert_eq!((log.count("a write went over a quota"), stats.counts().quota_errors["q"]), (1, 1));
+    assert_eq!((log.count("a write exceeded a quota"), stats.counts().quota_errors["q"]), (1, 1));
     let again = Server::replaying(&disk);
-    assert_eq!((again.sessions().len(), log.count("a write went over a quota")), (1, 1));
+    assert_eq!((again.sessions().len(), log.count("a write exceeded a quota")), (1, 1));
     assert!(again.stats().counts().quota_errors.is_empty());
 }
 

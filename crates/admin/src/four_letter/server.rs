@@ -72,7 +72,7 @@ impl fmt::Display for Trouble {
             Trouble::Memory(room) => write!(
                 f,
                 "{GROWTH_REFUSED}: {room} of memory are in use; delete znodes, or raise {}",
-                room.source
+                room.whose
             ),
             Trouble::MemoryElsewhere(server) => write!(
                 f,
@@ -207,7 +207,7 @@ pub(super) mod tests {
         let notes = Notes { trouble: trouble(Trouble::Log(WriteFailureKind::Full)), ..Notes::default() };
         let expected = "Trouble: writes are refused: the disk of dataLogDir is full; free some space\n";
         assert!(srvr(&ServerReport { notes, ..report() }).ends_with(&format!("{STATISTICS}{expected}")));
-        let room = MemoryUsage { limit: 64 << 20, used: 57 << 20, source: LimitSource::Container };
+        let room = MemoryUsage { limit: 64 << 20, used: 57 << 20, whose: LimitSource::Container };
         let memory = trouble(Trouble::Memory(room)).unwrap();
         let expected = "creates are refused: 57 of 64 MiB of memory are in use; delete znodes, or raise the limit of the container";
         assert_eq!(memory, expected);

@@ -101,7 +101,7 @@ impl Metrics {
         Some(format!(
             "{room} of memory are in use, and creates will be refused at {threshold} MiB; delete znodes, or \
              raise {}",
-            room.source
+            room.whose
         ))
     }
 

@@ -11,6 +11,7 @@ const MODULES: &[(&str, &str)] = &[
     ("archive", "runtime::disk::snapshot_download"),
     ("audit", "runtime::audit"),
     ("backup", "runtime::backups"),
+    ("backup::keeper", "runtime::backups::uploader"),
     ("birth", "runtime::bootstrap::discovery"),
     ("config", "config"),
     ("core_thread", "runtime::core::core_thread"),
@@ -27,6 +28,11 @@ const MODULES: &[(&str, &str)] = &[
     ("membership_writer", "runtime::disk::membership_writer"),
     ("memory", "runtime::limits::memory"),
     ("peers", "peers"),
+    ("peers::listening", "peers::listeners"),
+    ("peers::secure", "peers::certificate"),
+    ("peers::secure", "peers::tls"),
+    ("peers::shared", "peers::event_loop"),
+    ("peers::transfer", "peers::snapshot_transfer"),
     ("quorum_logins", "runtime::bootstrap::quorum_logins"),
     ("recovery", "datadir::recovery"),
     ("repeats", "platform::log_rate_limit"),
@@ -37,6 +43,8 @@ const MODULES: &[(&str, &str)] = &[
     ("take_over", "datadir::take_over"),
     ("tls", "platform::tls"),
     ("tls", "runtime::client_io::tls"),
+    ("tls::ends", "platform::tls"),
+    ("tls::judge", "runtime::client_io::tls::verifier"),
     ("worker", "runtime::client_io::worker"),
 ];
 
@@ -48,8 +56,11 @@ pub(super) fn aliased(target: &str) -> Vec<String> {
     let Some(path) = target.strip_prefix(SERVER).and_then(|rest| rest.strip_prefix("::")) else {
         return Vec::new();
     };
-    let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
-    MODULES.iter().filter(|(old, _)| *old == module).map(|(_, new)| format!("ostler_{new}{rest}")).collect()
+    let alias = |(old, new): &(&str, &str)| {
+        let rest = path.strip_prefix(old).filter(|rest| rest.is_empty() || rest.starts_with("::"))?;
+        Some(format!("ostler_{new}{rest}"))
+    };
+    MODULES.iter().filter_map(alias).collect()
 }
 
 #[cfg(test)]
@@ -57,6 +68,13 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+
+    #[test]
+    fn aliases_match_whole_module_names() {
+        assert!(aliased("ostler_server::peers::secure").contains(&"ostler_peers::tls".to_owned()));
+        assert_eq!(aliased("ostler_server::member"), ["ostler_datadir::member"]);
+        assert_eq!(aliased("ostler_server::membership_writer"), ["ostler_runtime::disk::membership_writer"]);
+    }
 
     #[test]
     fn every_alias_names_an_existing_module() {

@@ -165,7 +165,7 @@ impl Memory {
         self.headroom.store(room.map_or(u64::MAX, headroom), Ordering::Relaxed);
         self.reserve.store(room.map_or(0, |room| room.reserve()), Ordering::Relaxed);
         let Some(room) = room.filter(|_| supply != before) else { return };
-        let limit = room.source;
+        let limit = room.whose;
         match supply {
             MemoryPressure::Short => tracing::error!(
                 used = %room,
@@ -187,7 +187,7 @@ impl Memory {
 
 /// Returns the memory usage of this process's container, if it has a limit.
 pub fn of_container() -> Option<MemoryUsage> {
-    MemoryLimits::of(MemoryLimit::Found)?.read().filter(|room| room.source == LimitSource::Container)
+    MemoryLimits::of(MemoryLimit::Found)?.read().filter(|room| room.whose == LimitSource::Container)
 }
 
 /// Polls the memory usage.
@@ -243,7 +243,7 @@ mod tests {
         const MIB: u64 = 1 << 20;
         let memory = Memory::default();
         memory.set(
-            Some(MemoryUsage { limit: 128 * MIB, used: 114 * MIB, source: LimitSource::Container }),
+            Some(MemoryUsage { limit: 128 * MIB, used: 114 * MIB, whose: LimitSource::Container }),
             MemoryPressure::Short,
         );
         assert_eq!(memory.headroom(), 2 * MIB);

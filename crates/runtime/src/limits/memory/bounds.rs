@@ -15,7 +15,7 @@ use ostler_config::MemoryLimit;
 pub struct MemoryUsage {
     pub limit: u64,
     pub used: u64,
-    pub source: LimitSource,
+    pub whose: LimitSource,
 }
 
 /// The origin of a memory limit.
@@ -116,7 +116,7 @@ impl MemoryLimits {
         let setting = self.setting.map(|limit| MemoryUsage {
             limit: limit.get(),
             used: own,
-            source: LimitSource::Setting,
+            whose: LimitSource::Setting,
         });
         let groups = self.groups.iter().filter_map(|group| group.read(total, own));
         let machine = total.map(|total| {
@@ -126,7 +126,7 @@ impl MemoryLimits {
             MemoryUsage {
                 limit: total,
                 used: free.map_or(own, |free| total.saturating_sub(free).max(own)),
-                source: LimitSource::Machine,
+                whose: LimitSource::Machine,
             }
         });
         groups.chain(setting).chain(machine).min_by_key(MemoryUsage::spare)
@@ -219,7 +219,7 @@ impl Cgroup {
         let droppable = droppable + field(&stat, "slab_reclaimable").unwrap_or(0);
         let others = if uses_majority(own, limit) { 0 } else { of_processes.saturating_sub(own) };
         let used = taken.saturating_sub(droppable).saturating_sub(others);
-        Some(MemoryUsage { limit, used, source: LimitSource::Container })
+        Some(MemoryUsage { limit, used, whose: LimitSource::Container })
     }
 }
 
@@ -284,9 +284,9 @@ mod tests {
         let room = root.read(None).unwrap();
         // 20 MiB are page cache, of which 1 is shared memory and 5 are mapped and active. Another 1 is reclaimable
         // slab.
-        assert_eq!(room, MemoryUsage { limit: 128 * MIB, used: 49 * MIB, source: LimitSource::Container });
+        assert_eq!(room, MemoryUsage { limit: 128 * MIB, used: 49 * MIB, whose: LimitSource::Container });
         assert_eq!((room.left(), room.reserve(), room.spare()), (79 * MIB, 16 * MIB, 63 * MIB as i64));
-        assert_eq!(format!("{room} ({})", room.source), "49 of 128 MiB (the limit of the container)");
+        assert_eq!(format!("{room} ({})", room.whose), "49 of 128 MiB (the limit of the container)");
         let slowed = root.with("sys/fs/cgroup/memory.high", "104857600\n");
         assert_eq!(slowed.read(None).unwrap().limit, 100 * MIB, "from here on the process is slowed down");
     }
@@ -323,7 +323,7 @@ mod tests {
             .with(&memory("limit_in_bytes"), "9223372036854771712\n")
             .with(&memory("usage_in_bytes"), "41943040\n")
             .with(&memory("stat"), stat);
-        let expected = MemoryUsage { limit: 64 * MIB, used: 30 * MIB, source: LimitSource::Container };
+        let expected = MemoryUsage { limit: 64 * MIB, used: 30 * MIB, whose: LimitSource::Container };
         assert_eq!(root.read(None), Some(expected), "a group outside the container has the limit");
         let own = root.with(&memory("limit_in_bytes"), "50331648\n");
         assert_eq!(own.read(None).unwrap().limit, 48 * MIB);
@@ -331,9 +331,9 @@ mod tests {
 
     #[test]
     fn without_a_group_the_machine_and_the_setting_count() {
-        let machine = MemoryUsage { limit: 16 << 30, used: 50 * MIB, source: LimitSource::Machine };
+        let machine = MemoryUsage { limit: 16 << 30, used: 50 * MIB, whose: LimitSource::Machine };
         assert_eq!(Root::new().read(None), Some(machine), "others use the other half");
-        let set = MemoryUsage { limit: 100 * MIB, used: 50 * MIB, source: LimitSource::Setting };
+        let set = MemoryUsage { limit: 100 * MIB, used: 50 * MIB, whose: LimitSource::Setting };
         assert_eq!(Root::new().read(Some(100 * MIB)), Some(set));
         // The process with the most memory is the one to be killed.
         let largest = Root::new().with("proc/self/status", "VmRSS: 9437184 kB\n");

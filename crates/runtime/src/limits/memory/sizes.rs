@@ -57,7 +57,7 @@ pub fn allocator_environment(config: &ServerConfig) -> Option<(&'static str, &'s
     let value = if room.limit < LOW_MEMORY_BYTES {
         Some(LOW_MEMORY_CONF)
     } else {
-        (room.source != LimitSource::Machine).then_some(ONE_ARENA_CONF)
+        (room.whose != LimitSource::Machine).then_some(ONE_ARENA_CONF)
     };
     value.filter(|_| std::env::var_os(ALLOCATOR_VARIABLE).is_none()).map(|value| (ALLOCATOR_VARIABLE, value))
 }

@@ -138,6 +138,7 @@ impl Writer {
 /// sooner.
 const TCP_TIMEOUT: Duration = Duration::from_secs(5);
 /// TCP timeout for connections whose peer may stop reading for a while.
+#[cfg(target_os = "linux")]
 const EXTENDED_TCP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a DNS lookup, which delays only the link to that server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -177,13 +178,18 @@ pub async fn resolve_host(address: &PeerAddress) -> io::Result<Vec<SocketAddr>> 
 }
 
 /// Extends the TCP timeout for a peer that may block on its disk.
+#[cfg(target_os = "linux")]
 pub(crate) fn extend_timeout(stream: &Stream) -> io::Result<()> {
     let stream = match stream {
         Stream::Plain(stream) => stream,
         Stream::Tls(encrypted) => encrypted.stream.get_ref().0,
     };
-    #[cfg(target_os = "linux")]
-    SockRef::from(stream).set_tcp_user_timeout(Some(EXTENDED_TCP_TIMEOUT))?;
+    SockRef::from(stream).set_tcp_user_timeout(Some(EXTENDED_TCP_TIMEOUT))
+}
+
+/// Only Linux has a timeout for unacknowledged data.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn extend_timeout(_: &Stream) -> io::Result<()> {
     Ok(())
 }
 

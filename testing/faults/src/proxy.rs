@@ -6,13 +6,10 @@
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::os::fd::AsFd as _;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::ensemble::PORTS;
 use crate::isolation::run;
@@ -132,12 +129,25 @@ fn listen(inside: u8, of: u8) -> io::Result<TcpListener> {
     // Use a short-lived thread to enter the namespace.
     let thread = std::thread::spawn(move || {
         let namespace = File::open(format!("/run/netns/{}", namespace(inside)))?;
-        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+        enter_network_namespace(&namespace)?;
         let listener = TcpListener::bind((address(of), PORTS[1]))?;
         listener.set_nonblocking(true)?;
         Ok(listener)
     });
     thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread panicked")))
+}
+
+#[cfg(target_os = "linux")]
+fn enter_network_namespace(namespace: &File) -> io::Result<()> {
+    use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+    use std::os::fd::AsFd as _;
+
+    Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn enter_network_namespace(_: &File) -> io::Result<()> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "network namespaces need Linux"))
 }
 
 fn accept(listener: &TcpListener, to: u8, shared: &Arc<Shared>, mut rng: fastrand::Rng) {

@@ -7,8 +7,9 @@ use std::path::Path;
 use std::process::Child;
 use std::sync::mpsc::{Receiver, channel};
 
+use rustix::fs::{Mode, OFlags};
 use rustix::process::{Pid, Signal, kill_process};
-use rustix::pty::{OpenptFlags, grantpt, ioctl_tiocgptpeer, openpt, unlockpt};
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
 use crate::server::{Server, WAIT_TIMEOUT, command, run, text, wait_for};
 
@@ -23,11 +24,11 @@ struct Terminal {
 
 impl Terminal {
     fn start(address: &str, history: &Path) -> Terminal {
-        let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY;
-        let outer = openpt(flags).unwrap();
+        let outer = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
         grantpt(&outer).unwrap();
         unlockpt(&outer).unwrap();
-        let inner: OwnedFd = ioctl_tiocgptpeer(&outer, flags).unwrap();
+        let name = ptsname(&outer, Vec::new()).unwrap();
+        let inner: OwnedFd = rustix::fs::open(name, OFlags::RDWR | OFlags::NOCTTY, Mode::empty()).unwrap();
         let end = || inner.as_fd().try_clone_to_owned().unwrap();
         let shell = command()
             .args(["shell", "--wait", "60", address])

@@ -140,9 +140,10 @@ fn an_offer_counts_as_lost_when_the_link_is_full() {
     let mut ensemble = with_an_offer();
     let is_offered = |leader: &Server| leader.status().peers.iter().any(|peer| peer.in_snapshot);
     ensemble.until("the offer", |servers| is_offered(&servers[0]));
-    // More than the third server accepts without running. The second send finds the link full and closes it.
+    // More than the third server accepts without running. A send that finds the link full closes it. That is
+    // usually the second, but the link can drain while this thread is descheduled.
     let (leader, flood) = (&mut ensemble.servers[0], vec![Bytes::from(vec![0; 1 << 20]); 512]);
-    for _ in 0..2 {
+    for _ in 0..8 {
         leader.core.send(Some((node(3), Delivery::OrBreak, flood.clone())));
     }
     assert!(!is_offered(leader));

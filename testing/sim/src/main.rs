@@ -27,7 +27,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The command that builds and runs this program.
 const COMMAND: &str =
-    if IS_PATCHED { "testing/sim/planted/run" } else { "cargo run -p ostler-sim --release --" };
+    if IS_PATCHED { "testing/sim/planted/run" } else { "cargo run -p ostler-sim --profile checked --" };
 /// Default number of seeds.
 const DEFAULT_SEEDS: u64 = 100;
 /// Default number of runs spent on shrinking a failure.

@@ -1,4 +1,4 @@
-//! A few short runs of every scenario. `cargo run -p ostler-sim --release -- --seeds 1000 --jobs 2` runs more.
+//! A few short runs of every scenario. `cargo run -p ostler-sim --profile checked -- --seeds 1000 --jobs 2` runs more.
 
 use ostler_sim::{Kind, Options, Scenario, TriggeredFault, run};
 

@@ -281,7 +281,7 @@ impl Client {
     /// use ostler_client::EndCause;
     ///
     /// # async fn work() { std::future::pending().await }
-    /// # trouble.oversleep();
+    /// # trouble.simulate_suspend();
     /// tokio::select! {
     ///     () = work() => println!("done"),
     ///     end = client.session_ended() => assert_eq!(end.cause, EndCause::ExpiredByClock),
@@ -319,7 +319,7 @@ impl Client {
     /// use ostler_client::Error;
     ///
     /// let pinned = client.pin();
-    /// # trouble.oversleep();
+    /// # trouble.simulate_suspend();
     /// // The session expires, and another one follows.
     /// pinned.session_ended().await;
     /// assert!(matches!(pinned.exists("/").await, Err(Error::SessionEnded(_))));
@@ -343,7 +343,7 @@ impl Client {
     ///     let session = client.wait_for_session().await?;
     ///     session.create("/leader", b"", CreateMode::Ephemeral).await?;
     ///     println!("the leader, in term {term}");
-    /// #   trouble.oversleep();
+    /// #   trouble.simulate_suspend();
     ///     println!("no longer the leader: {}", session.session_ended().await);
     /// }
     /// # Ok(()) });

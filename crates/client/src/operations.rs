@@ -167,7 +167,7 @@ pub struct Created {
 /// drop(registration);
 /// // The znode stays, but will not be created again.
 /// assert!(client.exists("/here").await?.is_some());
-/// # trouble.oversleep();
+/// # trouble.simulate_suspend();
 /// # let mut status = client.status();
 /// # status.wait_for(|status| status.ended.is_some() && status.session.is_some()).await?;
 /// # assert!(client.exists("/here").await?.is_none());
@@ -299,7 +299,7 @@ impl Client {
     /// ```
     /// # ostler_doctest::trouble(async |client, trouble| {
     /// let (_registration, first) = client.create_registered("/here", b"10.0.0.1:8080", None).await?;
-    /// # trouble.oversleep();
+    /// # trouble.simulate_suspend();
     /// // The session expires, and another one follows.
     /// # let mut status = client.status();
     /// # status.wait_for(|status| status.ended.is_some() && status.session.is_some()).await?;

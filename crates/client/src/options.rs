@@ -325,7 +325,7 @@ impl Options {
     /// let options = Options::new().expire_by_clock(false);
     /// # let options = trouble.for_client(options);
     /// let client = options.connect(servers).await?;
-    /// # trouble.oversleep();
+    /// # trouble.simulate_suspend();
     /// // After a silence longer than the session's timeout, the server still has the session this time.
     /// client.exists("/").await?;
     /// # Ok(()) });
@@ -350,7 +350,7 @@ impl Options {
     /// let client = options.connect(servers).await?;
     /// client.create("/here", b"", CreateMode::Ephemeral).await?;
     /// let first = client.pin();
-    /// # trouble.oversleep();
+    /// # trouble.simulate_suspend();
     /// println!("{}", first.session_ended().await);
     /// // The client still works, but the ephemerals of the first session are gone.
     /// assert_eq!(client.exists("/here").await?, None);
@@ -377,7 +377,7 @@ impl Options {
     /// # let options = trouble.for_client(options);
     /// let client = options.connect(servers).await?;
     /// client.create("/here", b"", CreateMode::Ephemeral).await?;
-    /// # trouble.oversleep();
+    /// # trouble.simulate_suspend();
     /// assert_eq!(lost.recv().await, Some(vec!["/here".to_owned()]));
     /// # Ok(()) });
     /// ```

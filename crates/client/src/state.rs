@@ -135,7 +135,7 @@ impl Status {
 /// # ostler_doctest::trouble(async |client, trouble| {
 /// let first = client.status().borrow().session.expect("it is connected");
 /// # let mut status = client.status();
-/// # trouble.oversleep();
+/// # trouble.simulate_suspend();
 /// // The session expires, and another one follows.
 /// # status.wait_for(|status| status.session.is_some_and(|session| session != first)).await?;
 /// let second = client.status().borrow().session.expect("it is connected again");
@@ -207,7 +207,7 @@ impl fmt::Display for SessionEnd {
 /// # ostler_doctest::trouble(async |client, trouble| {
 /// use ostler_client::EndCause;
 ///
-/// # trouble.oversleep();
+/// # trouble.simulate_suspend();
 /// match client.session_ended().await.cause {
 ///     EndCause::ExpiredAtServer | EndCause::ExpiredByClock => println!("away for too long"),
 ///     EndCause::AuthFailed => println!("a server does not believe who we are"),

@@ -16,11 +16,11 @@ use crate::exchange::ProtocolError;
 /// # ostler_doctest::serve(async |_| {
 /// use ostler_connection::{Client, ConnectError, ConnectOptions};
 ///
-/// # let nobody = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
-/// match Client::connect(nobody, &ConnectOptions::default()).await {
+/// # let unused_port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+/// match Client::connect(unused_port, &ConnectOptions::default()).await {
 ///     Err(ConnectError::Refused) => println!("not serving now"),
 ///     Err(error) => println!("{error}"),
-///     Ok(_) => unreachable!("nobody listens there"),
+///     Ok(_) => unreachable!("nothing listens on that port"),
 /// }
 /// # Ok(()) });
 /// ```

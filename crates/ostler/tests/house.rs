@@ -382,7 +382,7 @@ fn no_file_is_a_giant() {
     let all = [crates, testing, root().join("compat")];
     let of = |extension| all.iter().flat_map(move |directory| files(directory, extension));
     for path in of("rs").chain(of("py")).chain(of("java")).chain(of("go")).chain(of("c")) {
-        // What compat/run has installed or built is not ours, and nobody changes what earlier releases have left.
+        // Skip installed and built files, and the frozen files of earlier releases.
         let others = [".work", "target", "node_modules", "released"].map(Some);
         if path.components().any(|part| others.contains(&part.as_os_str().to_str())) {
             continue;

@@ -73,10 +73,10 @@ pub(crate) fn cancelled() -> ostler_client::Error {
 /// use ostler_recipes::{Lock, Lost};
 ///
 /// let held = Lock::new(&client, "/locks/report").acquire().await?;
-/// # trouble.oversleep();
+/// # trouble.simulate_suspend();
 /// match held.lost().await {
 ///     Lost::SessionEnded(end) => println!("all that the session owned is gone: {end}"),
-///     Lost::Deleted => println!("somebody wanted it to go on without us"),
+///     Lost::Deleted => println!("another client deleted the lock znode"),
 /// }
 /// # Ok(()) });
 /// ```

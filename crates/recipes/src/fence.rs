@@ -176,7 +176,7 @@ impl Fence {
     /// let held = ostler_recipes::Lock::new(&client, "/locks/report").acquire().await?;
     /// // This znode is deleted with the session, like the lock.
     /// held.session().create("/busy", b"", CreateMode::Ephemeral).await?;
-    /// # trouble.oversleep();
+    /// # trouble.simulate_suspend();
     /// // The session expires, and another one follows.
     /// held.lost().await;
     /// assert!(held.session().exists("/busy").await.is_err());

@@ -115,7 +115,7 @@ impl Lock {
     /// use ostler_recipes::Lock;
     ///
     /// let lock = Lock::new(&client, "/locks/report");
-    /// let held = lock.try_acquire().await?.expect("nobody has it");
+    /// let held = lock.try_acquire().await?.expect("the lock is free");
     /// assert!(lock.try_acquire().await?.is_none());
     /// # Ok(()) });
     /// ```
@@ -262,7 +262,7 @@ impl ReadWriteLock {
     /// # ostler_doctest::run(async |client| {
     /// let lock = ostler_recipes::ReadWriteLock::new(&client, "/locks/table");
     /// if let Some(held) = lock.try_read().await? {
-    ///     println!("nobody writes, nor waits to");
+    ///     println!("no writer holds or waits for the lock");
     ///     held.release().await?;
     /// }
     /// # let _writer = lock.write().await?;

@@ -75,7 +75,7 @@ impl Presence {
     ///
     /// let mut presence = Presence::new(&client, "/here", "10.0.0.1:8080");
     /// let first = presence.announced().await?;
-    /// # trouble.oversleep();
+    /// # trouble.simulate_suspend();
     /// // The session expires, and another one follows.
     /// first.lost().await;
     /// assert!(presence.announced().await?.token() > first.token());

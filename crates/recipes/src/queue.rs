@@ -301,7 +301,7 @@ impl Entry {
     /// let entry = queue.take().await?;
     /// tokio::select! {
     ///     () = work() => entry.finish().await?,
-    ///     end = entry.session().session_ended() => println!("somebody else will do it: {end}"),
+    ///     end = entry.session().session_ended() => println!("another consumer will take the entry: {end}"),
     /// }
     /// # Ok(()) });
     /// ```
@@ -318,7 +318,7 @@ impl Entry {
     /// let queue = Queue::new(&client, "/mails");
     /// queue.put(b"Dear customer").await?;
     /// let entry = queue.take().await?;
-    /// # trouble.oversleep();
+    /// # trouble.simulate_suspend();
     /// // The session expires, so the entry is free for others.
     /// assert!(matches!(entry.finish().await, Err(Error::Lost(_))));
     /// queue.take().await?.finish().await?;

@@ -65,7 +65,7 @@ impl<T: Caller> Machine<T> {
     /// let mut frame = Vec::new();
     /// Read::ListRecursive { path: "/app".into(), limit: 100 }.encode(&mut frame);
     /// // ZooKeeper's operation that does nearly the same.
-    /// let (caller, op, effect) = (ostler_doctest::Somebody, OpCode::GetChildren, Effect::None);
+    /// let (caller, op, effect) = (ostler_doctest::StubCaller, OpCode::GetChildren, Effect::None);
     /// let submission = Submission { caller, op, frame, versioned: false, effect, session: None };
     /// machine.submit_with_needs(now, submission, vec![Feature::GetChildrenRecursive]);
     /// ```

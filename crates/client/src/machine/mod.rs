@@ -20,7 +20,7 @@
 //! # use ostler_client::machine::{Effect, Submission};
 //! # let mut frame = Vec::new();
 //! # ostler_client::Request::Exists { path: "/".into(), watch: false }.encode(ostler_client::Xid(0), &mut frame);
-//! # let (caller, op, effect) = (ostler_doctest::Somebody, ostler_client::OpCode::Exists, Effect::None);
+//! # let (caller, op, effect) = (ostler_doctest::StubCaller, ostler_client::OpCode::Exists, Effect::None);
 //! # let request = Submission { caller, op, frame, versioned: false, effect, session: None };
 //! # let mut machine = ostler_doctest::machine();
 //! use std::io::{ErrorKind, Read, Write};
@@ -330,7 +330,7 @@ impl<T: Caller> Machine<T> {
     /// # use ostler_client::machine::{Action, Machine};
     /// # let (mut machine, now) = (ostler_doctest::machine(), Duration::ZERO);
     /// let config = ostler_doctest::config();
-    /// let mut machine: Machine<ostler_doctest::Somebody> = Machine::new(config, now);
+    /// let mut machine: Machine<ostler_doctest::StubCaller> = Machine::new(config, now);
     /// assert!(matches!(machine.next_action(), Some(Action::ListServers)));
     /// ```
     pub fn new(mut config: Config, now: Duration) -> Self {
@@ -685,7 +685,7 @@ impl<T: Caller> Machine<T> {
     ///
     /// let mut frame = Vec::new();
     /// Request::Exists { path: "/".into(), watch: false }.encode(ostler_client::Xid(0), &mut frame);
-    /// let (caller, op, effect) = (ostler_doctest::Somebody, OpCode::Exists, Effect::None);
+    /// let (caller, op, effect) = (ostler_doctest::StubCaller, OpCode::Exists, Effect::None);
     /// machine.submit(now, Submission { caller, op, frame, versioned: false, effect, session: None });
     /// // Every request gets an answer, at the latest when the client ends.
     /// machine.abandon(now);
@@ -748,7 +748,7 @@ impl<T: Caller> Machine<T> {
     /// let (scheme, auth) = (Some("digest".into()), Some(&b"app:secret"[..]));
     /// Request::Auth { scheme, auth }.encode(ostler_client::Xid(0), &mut frame);
     /// // It is sent first on every connection.
-    /// machine.add_identity(now, frame, ostler_doctest::Somebody);
+    /// machine.add_identity(now, frame, ostler_doctest::StubCaller);
     /// ```
     pub fn add_identity(&mut self, now: Duration, frame: Vec<u8>, caller: T) {
         self.tick(now);
@@ -819,7 +819,7 @@ impl<T: Caller> Machine<T> {
     /// use ostler_client::machine::{Config, Machine};
     ///
     /// let config = Config { last_zxid_seen: Zxid(0x100000007), ..ostler_doctest::config() };
-    /// let machine: Machine<ostler_doctest::Somebody> = Machine::new(config, Duration::ZERO);
+    /// let machine: Machine<ostler_doctest::StubCaller> = Machine::new(config, Duration::ZERO);
     /// assert_eq!(machine.last_zxid_seen(), Zxid(0x100000007));
     /// ```
     pub fn last_zxid_seen(&self) -> Zxid {

@@ -49,7 +49,7 @@ pub trait Caller {
 /// let mut frame = Vec::new();
 /// Request::Delete { path: "/app".into(), version: 7 }.encode(Xid(0), &mut frame);
 /// let (op, effect) = (OpCode::Delete, Effect::Deleted { path: "/app".to_owned() });
-/// let caller = ostler_doctest::Somebody;
+/// let caller = ostler_doctest::StubCaller;
 /// machine.submit(now, Submission { caller, op, frame, versioned: true, effect, session: None });
 /// ```
 #[derive(Debug)]

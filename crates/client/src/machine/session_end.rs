@@ -33,7 +33,7 @@ impl<T: Caller> Machine<T> {
     /// # use std::time::Duration;
     /// # use ostler_client::machine::{Action, Machine};
     /// # let (mut machine, now) = (ostler_doctest::machine(), Duration::ZERO);
-    /// machine.close(now, Some(ostler_doctest::Somebody));
+    /// machine.close(now, Some(ostler_doctest::StubCaller));
     /// // There was no session yet, so there is nothing to close.
     /// assert!(machine.is_over());
     /// let mut actions = std::iter::from_fn(|| machine.next_action());

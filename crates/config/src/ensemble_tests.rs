@@ -166,13 +166,13 @@ fn the_number_comes_from_myid_or_the_command_line() {
         (case(THREE).id(3).myid("1"), "zoo.cfg:1: --id 3, but /d/myid says 1: the data belongs to server 1"),
         (
             case(THREE).myid("9"),
-            "zoo.cfg:1: /d/myid says this is server 9, which has no line among server.1, server.2, server.3; one that \
-             is to join has a line too",
+            "zoo.cfg:1: /d/myid says this is server 9, which has no line among server.1, server.2, server.3; a joining \
+             server also needs its own line",
         ),
         (
             case(THREE).id(9),
-            "zoo.cfg:1: --id says this is server 9, which has no line among server.1, server.2, server.3; one that is \
-             to join has a line too",
+            "zoo.cfg:1: --id says this is server 9, which has no line among server.1, server.2, server.3; a joining \
+             server also needs its own line",
         ),
         (case(THREE).myid("unreadable"), "zoo.cfg:1: cannot read /d/myid: permission denied"),
         (

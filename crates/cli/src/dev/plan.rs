@@ -317,7 +317,7 @@ mod tests {
             assert_eq!(
                 others.concat(),
                 format!(
-                    "# Written by `ostler dev`. Changes stay.\ndataDir={}\nmaxClientCnxns=0\n4lw.commands.whitelist=*\n\
+                    "# Written by `ostler dev`. Edits are kept.\ndataDir={}\nmaxClientCnxns=0\n4lw.commands.whitelist=*\n\
                      reconfigEnabled=true\nautopurge.purgeInterval=1\npreAllocSize=4096\n\
                      ostler.admins=ip:127.0.0.1,ip:::1\ntickTime=500\nzookeeper.snapCount=9\n\
                      admin.serverAddress=127.0.0.1\nadmin.serverPort={}\n{lines}",

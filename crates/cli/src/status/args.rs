@@ -46,8 +46,8 @@ pub struct MembersArgs {
 /// systemctl restart ostler`
 #[derive(Args, Clone, Debug)]
 pub struct UpgradeCheckArgs {
-    /// The server to stop, as HOST:PORT. Append other members, comma-separated, if it is not serving or if TLS servers
-    /// share a host
+    /// The server to stop, as HOST:PORT. List the other members after it (HOST:PORT,HOST:PORT,...) if it is not
+    /// serving, or if you connect with TLS and several members run on one host
     #[arg(value_name = "SERVER", default_value = "127.0.0.1:2181")]
     pub server: ConnectString,
     /// Wait up to this long for stopping to become safe

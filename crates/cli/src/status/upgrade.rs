@@ -14,7 +14,7 @@ use crate::access::Access;
 use crate::page::Page;
 use crate::{Progress, four_letter};
 
-use verdict::Verdict;
+use verdict::{BackupStatus, Verdict};
 
 /// Interval between checks with `--wait`.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,7 +49,11 @@ async fn check(access: &Access, servers: &ConnectString, time_limit: Duration) -
     let named = &servers.servers[0];
     let (members, gap) = members::find(access, servers, time_limit).await;
     if let Some(gap) = gap {
-        let remedy = if servers.servers.len() == 1 { "Append other members, comma-separated." } else { "" };
+        let remedy = if servers.servers.len() == 1 {
+            "List other members after this server: HOST:PORT,HOST:PORT,..."
+        } else {
+            ""
+        };
         return Verdict::unknown(named, &gap, remedy);
     }
     let Some(server) = members::position(access, &members, named, time_limit).await else {
@@ -71,20 +75,25 @@ async fn check(access: &Access, servers: &ConnectString, time_limit: Duration) -
             }
         }
     }
-    let backup = backup_age(access, &answers, time_limit).await;
+    let backup = backup_status(access, &answers, time_limit).await;
     Verdict::new(answers, server, newest, backup)
 }
 
-/// Returns the age in seconds of the newest scheduled backup, if any server reports one.
-async fn backup_age(access: &Access, answers: &[ServerStatus], time_limit: Duration) -> Option<u64> {
+/// Queries the servers for the newest scheduled backup.
+async fn backup_status(access: &Access, answers: &[ServerStatus], time_limit: Duration) -> BackupStatus {
+    let mut status = BackupStatus::NotFound;
     for answer in answers.iter().filter(|answer| answer.state.stats().is_some_and(ServerStats::is_ostler)) {
         let response =
             four_letter::ask(access, &answer.member.address.to_string(), b"mntr", time_limit).await;
-        if let Some(age) = backup_age_in(&response.unwrap_or_default()) {
-            return Some(age);
+        let response = response.unwrap_or_default();
+        if let Some(age) = backup_age_in(&response) {
+            return BackupStatus::Age(age);
+        }
+        if response.contains(four_letter::NOT_ALLOWED) {
+            status = BackupStatus::Unknown;
         }
     }
-    None
+    status
 }
 
 fn backup_age_in(metrics: &str) -> Option<u64> {

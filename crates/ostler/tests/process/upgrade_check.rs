@@ -62,5 +62,8 @@ fn a_server_of_unknown_membership_gets_no_verdict() {
     let (status, answer) = ask("127.0.0.1:1", &["--timeout", "200"]);
     assert_eq!(status, 1);
     assert!(reasons(&answer).contains("cannot read the ensemble membership"), "{answer:#}");
-    assert_eq!(answer["reasons"][0]["remedy"], "Append other members, comma-separated.");
+    assert_eq!(
+        answer["reasons"][0]["remedy"],
+        "List other members after this server: HOST:PORT,HOST:PORT,..."
+    );
 }

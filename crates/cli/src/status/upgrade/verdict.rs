@@ -19,6 +19,17 @@ const OLD_BACKUP: u64 = 86_400;
 /// Name of the querying side in diagnosis messages.
 const ME: &str = "this machine";
 
+/// State of the scheduled backups, according to `mntr`.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum BackupStatus {
+    /// Age of the newest backup in seconds.
+    Age(u64),
+    /// No server reports a backup.
+    NotFound,
+    /// No server reports a backup, but at least one does not allow `mntr`.
+    Unknown,
+}
+
 /// Result of an upgrade check.
 #[derive(Debug, Serialize)]
 pub(super) struct Verdict {
@@ -59,7 +70,7 @@ impl Verdict {
         mut answers: Vec<ServerStatus>,
         stopped: usize,
         newest: Zxid,
-        backup_age_s: Option<u64>,
+        backup_status: BackupStatus,
     ) -> Verdict {
         // Other servers on the command line are irrelevant to a standalone server.
         let is_alone = answers.len() == 1 || mode(&answers[stopped]) == Some(Mode::Standalone);
@@ -74,8 +85,11 @@ impl Verdict {
             server: server.address.to_string(),
             id: server.id,
             reasons,
-            notes: notes(&answers, stopped).into_iter().chain([backup(backup_age_s)]).collect(),
-            backup_age_s,
+            notes: notes(&answers, stopped).into_iter().chain([backup(backup_status)]).collect(),
+            backup_age_s: match backup_status {
+                BackupStatus::Age(age_s) => Some(age_s),
+                BackupStatus::NotFound | BackupStatus::Unknown => None,
+            },
             members: answers,
         }
     }
@@ -202,9 +216,15 @@ fn notes(answers: &[ServerStatus], stopped: usize) -> Vec<String> {
 }
 
 /// Returns a note on the age of the newest backup.
-fn backup(age_s: Option<u64>) -> String {
-    let Some(age_s) = age_s else {
-        return "No backup found. Create one with `ostler snapshot save`.".to_owned();
+fn backup(status: BackupStatus) -> String {
+    let age_s = match status {
+        BackupStatus::Age(age_s) => age_s,
+        BackupStatus::NotFound => {
+            return "No backup found. Create one with `ostler snapshot save`.".to_owned();
+        }
+        BackupStatus::Unknown => {
+            return "Backup status unknown: add mntr to 4lw.commands.whitelist.".to_owned();
+        }
     };
     let (count, unit) = match age_s {
         172_800.. => (age_s / 86_400, "day"),
@@ -278,7 +298,7 @@ mod tests {
     }
 
     fn verdict(lines: &[&str], stopped: usize) -> Verdict {
-        Verdict::new(answers(lines), stopped - 1, NEWEST, Some(600))
+        Verdict::new(answers(lines), stopped - 1, NEWEST, BackupStatus::Age(600))
     }
 
     #[track_caller]
@@ -343,16 +363,16 @@ mod tests {
             stats.zxid = Zxid(zxid);
             answers
         };
-        let late = Verdict::new(lacking(0x1_0000_00f0), 1, NEWEST, None);
+        let late = Verdict::new(lacking(0x1_0000_00f0), 1, NEWEST, BackupStatus::NotFound);
         assert!(
             late.text(Page::default()).contains("  Server 3 is 16 transactions behind. Wait"),
             "{late:?}"
         );
-        let before = Verdict::new(lacking(0x50), 1, NEWEST, None);
+        let before = Verdict::new(lacking(0x50), 1, NEWEST, BackupStatus::NotFound);
         assert!(!before.is_safe() && before.reasons[0].text.contains("the current leader"), "{before:?}");
-        assert!(Verdict::new(lacking(0x1_0000_00f0), 2, NEWEST, None).is_safe());
+        assert!(Verdict::new(lacking(0x1_0000_00f0), 2, NEWEST, BackupStatus::NotFound).is_safe());
         assert!(
-            Verdict::new(lacking(0x1_0000_0200), 1, NEWEST, None).is_safe(),
+            Verdict::new(lacking(0x1_0000_0200), 1, NEWEST, BackupStatus::NotFound).is_safe(),
             "it has more than was asked for"
         );
     }
@@ -372,7 +392,7 @@ mod tests {
                 let State::Serving(stats) = &mut answer.state else { unreachable!("it serves") };
                 stats.release = Some(release.to_owned());
             }
-            Verdict::new(answers, stopped - 1, NEWEST, Some(600)).notes
+            Verdict::new(answers, stopped - 1, NEWEST, BackupStatus::Age(600)).notes
         };
         assert_eq!(releases(["0.2.0"; 3], 2).len(), 1, "only of the backup");
         let mixed = releases(["0.10.0", "0.9.1", "0.9.1"], 2);
@@ -384,12 +404,13 @@ mod tests {
 
     #[test]
     fn old_or_missing_backups_are_noted() {
-        assert_eq!(backup(Some(7_300)), "The newest backup is 2 hours old.");
+        assert_eq!(backup(BackupStatus::Age(7_300)), "The newest backup is 2 hours old.");
         assert_eq!(
-            backup(Some(200_000)),
+            backup(BackupStatus::Age(200_000)),
             "The newest backup is 2 days old. Create a new one with `ostler snapshot save`."
         );
-        assert!(backup(None).starts_with("No backup found."));
+        assert!(backup(BackupStatus::NotFound).starts_with("No backup found."));
+        assert!(backup(BackupStatus::Unknown).starts_with("Backup status unknown: add mntr"));
     }
 
     #[test]

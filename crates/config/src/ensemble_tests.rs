@@ -128,7 +128,7 @@ fn a_single_line_names_its_server() {
     assert_eq!(case(one).ensemble().server_id, 7.into());
     assert_eq!(case(one).myid("7").ensemble().server_id, 7.into());
     assert_eq!(case(one).notes(), [""; 0]);
-    assert!(case(one).myid("8").complaint().contains("this is server 8, which has no line among server.7"));
+    assert!(case(one).myid("8").complaint().contains("is 8, but there is no server.8 line (found server.7)"));
 }
 
 #[test]
@@ -166,13 +166,13 @@ fn the_number_comes_from_myid_or_the_command_line() {
         (case(THREE).id(3).myid("1"), "zoo.cfg:1: --id 3, but /d/myid says 1: the data belongs to server 1"),
         (
             case(THREE).myid("9"),
-            "zoo.cfg:1: /d/myid says this is server 9, which has no line among server.1, server.2, server.3; a joining \
-             server also needs its own line",
+            "zoo.cfg:1: /d/myid is 9, but there is no server.9 line (found server.1, server.2, server.3); a \
+             joining server also needs its own line",
         ),
         (
             case(THREE).id(9),
-            "zoo.cfg:1: --id says this is server 9, which has no line among server.1, server.2, server.3; a joining \
-             server also needs its own line",
+            "zoo.cfg:1: --id is 9, but there is no server.9 line (found server.1, server.2, server.3); a \
+             joining server also needs its own line",
         ),
         (case(THREE).myid("unreadable"), "zoo.cfg:1: cannot read /d/myid: permission denied"),
         (
@@ -186,10 +186,7 @@ fn the_number_comes_from_myid_or_the_command_line() {
         let complaint = case(THREE).myid(wrong).complaint();
         assert_eq!(
             complaint,
-            format!(
-                "zoo.cfg:1: /d/myid: `{wrong}`: expected a whole number of at most 64 bits, and not -1, which stands for \
-                 no server"
-            )
+            format!("zoo.cfg:1: /d/myid: `{wrong}`: expected a 64-bit integer other than -1")
         );
     }
 }

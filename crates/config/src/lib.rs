@@ -17,7 +17,7 @@
 //! );
 //!
 //! let wrong = config::parse("zoo.cfg", b"dataDir=/d\nclientport=2181\n", &Overrides::default()).unwrap_err();
-//! assert!(wrong.to_string().contains("zoo.cfg:2: clientport: unknown setting; did you mean clientPort, which is missing?"));
+//! assert!(wrong.to_string().contains("zoo.cfg:2: clientport: unknown setting; did you mean clientPort?"));
 //! ```
 
 mod java;
@@ -113,7 +113,7 @@ pub fn read_file(path: &Path, overrides: &Overrides) -> Result<Loaded, ConfigErr
     let source = path.display().to_string();
     let bytes = read_bytes(path).map_err(|error| ConfigError::Unreadable { from: source.clone(), error })?;
     let mut loaded = parse_with(&source, Some(path), &bytes, overrides, &read_bytes)?;
-    let warning = if has_passwords(&loaded.config) { exposed(path, "the passwords in it") } else { None };
+    let warning = if has_passwords(&loaded.config) { exposed(path, "credentials") } else { None };
     loaded.notes.extend(warning.map(|warning| Note::new(&source, None, warning)));
     Ok(loaded)
 }

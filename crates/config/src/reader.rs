@@ -231,10 +231,7 @@ impl<'a> Reader<'a> {
         let is_meant = |given: &RawSetting| table::suggest(&given.key).as_deref() == Some(name);
         match self.unknown.iter().find(|given| is_meant(given)) {
             Some(given) => {
-                let text = format!(
-                    "{}: unknown setting; did you mean {name}, which is missing?",
-                    printable(&given.key)
-                );
+                let text = format!("{}: unknown setting; did you mean {name}?", printable(&given.key));
                 self.problem_at(given.origin, text);
             }
             None => self.problem(name, format!("{name} is missing: {expected}")),

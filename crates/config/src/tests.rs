@@ -189,14 +189,17 @@ fn all_mistakes_of_a_file_are_reported_together() {
         "zoo.cfg: 10 problems\n  \
          zoo.cfg:2: tickTime=2s: expected a whole number from 1 to 2147483647 (ms)\n  \
          zoo.cfg:3: clientPort=70000: expected a whole number from 0 to 65535 (port)\n  \
-         zoo.cfg:4: datadir: unknown setting; did you mean dataDir, which is missing?\n  \
-         zoo.cfg:5: electionAlg=0 is refused: ZooKeeper itself no longer supports another election algorithm; remove it\n  \
+         zoo.cfg:4: datadir: unknown setting; did you mean dataDir?\n  \
+         zoo.cfg:5: electionAlg=0 is refused: ZooKeeper itself no longer supports another election \
+         algorithm; remove it\n  \
          zoo.cfg:6: jute.maxbuffer=0: expected a whole number from 1 to 2147483647 (bytes)\n  \
          zoo.cfg:7: standaloneEnabled=on: expected true or false\n  \
-         zoo.cfg:8: sslQuorum needs ssl.quorum.keyStore.location, the file with the server's key and certificates\n  \
-         zoo.cfg:10: a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a u\n  \
-         zoo.cfg:12: minSessionTimeout 5000 ms is above maxSessionTimeout 1000 ms (the defaults are 2 and 20 times \
-         tickTime)\n  \
+         zoo.cfg:8: sslQuorum needs ssl.quorum.keyStore.location, the file with the server's key and \
+         certificates\n  \
+         zoo.cfg:10: a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a \
+         u\n  \
+         zoo.cfg:12: minSessionTimeout 5000 ms is above maxSessionTimeout 1000 ms (the defaults are 2 and \
+         20 times tickTime)\n  \
          zoo.cfg:13: dataLogDir=\"/l\": quotes are part of a value in this file; remove them"
     );
 }

@@ -63,9 +63,9 @@ pub fn fault(error: &RecoveryError, config: &DataConfig) -> Option<String> {
 pub fn log_set_aside(aside: &ostler_node::SetAside) {
     let dir = aside.dir.display();
     if aside.is_kept {
-        tracing::warn!(kept = %dir, "the data that cannot be used is set aside: remove it when it is not needed");
+        tracing::warn!(kept = %dir, "moved the unusable data aside; remove it when it is no longer needed");
     } else {
-        tracing::warn!(%dir, "the data that cannot be used is removed, because there is not enough disk \
+        tracing::warn!(%dir, "deleted the unusable data, because there is not enough disk \
          space to keep it");
     }
 }
@@ -76,7 +76,7 @@ pub(crate) fn keep_secret(from: &Path, to: &Path) {
     if let Err(error) = copied.and_then(|_| File::open(to.join(SECRET_FILE))?.sync_all())
         && error.kind() != io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, "cannot copy the secret of the ensemble: another server must send it again");
+        tracing::warn!(%error, "cannot copy the quorum secret: another server must send it again");
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
         assert_eq!(log.text(), "");
         // A file is no directory.
         keep_secret(from.path(), &to.path().join(SECRET_FILE));
-        assert_eq!(log.count("cannot copy the secret"), 1);
+        assert_eq!(log.count("cannot copy the quorum secret"), 1);
     }
 
     #[test]

@@ -83,7 +83,7 @@ impl StartupHooks for Member<'_> {
                 past
             }
             ZooKeeperData::Unreadable(error) => {
-                tracing::error!("the data of ZooKeeper cannot be read: {error}");
+                tracing::error!("cannot read the ZooKeeper data: {error}");
                 PriorData::Unreadable(error.to_string().replace('\n', " "))
             }
             ZooKeeperData::TakenBefore(_) => {
@@ -107,8 +107,8 @@ impl StartupHooks for Member<'_> {
     fn permanent_failure(&mut self, error: &RecoveryError) -> Option<String> {
         let why = lost_data::fault(error, self.config)?;
         tracing::error!(
-            "the data of this server cannot be used: {why}. It stays in place until this server has \
-             rejoined as a new member; then it is set aside and replaced with data from the other servers"
+            "the data of this server cannot be used: {why}. The server will rejoin as a new member, then \
+             move this data aside and resynchronize from the other servers"
         );
         Some(why)
     }
@@ -250,7 +250,7 @@ mod tests {
         std::fs::write(ours.join(SECRET_FILE), "of the ensemble").unwrap();
         let log = ostler_platform::testing::Log::start();
         let identity = begin_life(&config, again).unwrap();
-        assert_eq!(log.count("is set aside: remove it"), 1);
+        assert_eq!(log.count("moved the unusable data aside"), 1);
         assert_eq!(std::fs::read(ours.join(SECRET_FILE)).unwrap(), b"of the ensemble");
         assert!(lost_data::last_set_aside(&config.data_dir).unwrap().dir.join("identity").exists());
         assert_eq!(data(&config).identity, identity);

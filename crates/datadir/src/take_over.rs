@@ -85,8 +85,8 @@ pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeep
     let read = read_in_place(&config.data_dir, log_dir(config), &mut |progress| {
         if logged_at.elapsed() >= PROGRESS_MS.to_duration() {
             logged_at = Instant::now();
-            tracing::info!("taking over the data of ZooKeeper: {progress}");
-            *waits_for.lock() = format!("this server takes over the data of ZooKeeper: {progress}");
+            tracing::info!("taking over the ZooKeeper data: {progress}");
+            *waits_for.lock() = format!("this server is taking over the ZooKeeper data: {progress}");
         }
     });
     Ok(match read {
@@ -119,7 +119,8 @@ impl Volume {
             znodes = report.znodes,
             sessions = report.sessions,
             digest_matches = report.tree_digest_matches,
-            "took over the data of ZooKeeper; its files in {VERSION_2} stay as they are, and are not read again"
+            "took over the ZooKeeper data; its files in {VERSION_2} are left unchanged and are not read \
+             again"
         );
         for note in &report.notes {
             tracing::warn!("taken over from ZooKeeper: {note}");

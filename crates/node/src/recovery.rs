@@ -39,8 +39,8 @@ pub enum DataError {
     Inconsistent(String),
     /// The data directory belongs to another member, or is a copy of that member's.
     #[error(
-        "the data directory belongs to server {owner}, but myid is {server}: either it is a copy, or myid or the volume is wrong \
-         and must be corrected"
+        "the data directory belongs to server {owner}, but myid is {server}. If myid or the volume is \
+         wrong, stop the server and correct it; otherwise the directory is a copy"
     )]
     OtherServer { owner: ServerId, server: ServerId },
 }

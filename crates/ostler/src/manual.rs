@@ -10,7 +10,7 @@ use crate::commands::{Exit, print_bytes};
 /// Print a shell completion script
 ///
 /// bash: `ostler completions bash > /etc/bash_completion.d/ostler`; fish: `ostler completions fish >
-/// ~/.config/fish/completions/ostler.fish`; zsh: into a file `_ostler` in a directory of $fpath.
+/// ~/.config/fish/completions/ostler.fish`; zsh: `ostler completions zsh > /usr/local/share/zsh/site-functions/_ostler`
 #[derive(Args, Debug)]
 pub(crate) struct Completions {
     shell: clap_complete::Shell,

@@ -110,8 +110,9 @@ fn a_bad_file_is_a_usage_error_that_names_every_mistake() {
     assert_eq!(
         text(&output.stderr),
         format!(
-            "ostler: {path}: 2 problems\n  {path}:2: datadir: unknown setting; did you mean dataDir, which is missing?\n  \
-             {path}:3: electionAlg=0 is refused: ZooKeeper itself no longer supports another election algorithm; remove it\n"
+            "ostler: {path}: 2 problems\n  {path}:2: datadir: unknown setting; did you mean dataDir?\n  \
+             {path}:3: electionAlg=0 is refused: ZooKeeper itself no longer supports another election \
+             algorithm; remove it\n"
         )
     );
     assert_eq!(ostler(&["serve", "/nonexistent/zoo.cfg"]).status.code(), Some(2));

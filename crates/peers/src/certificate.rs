@@ -46,9 +46,8 @@ pub async fn check(
     let Some(certificate) = encrypted.certificate() else { return Ok(()) };
     if !may_be_server(certificate) {
         let reason = format!(
-            "the certificate of server {server_id} is a client's: its extended key usage lacks server \
-             authentication; remedy: issue \
-             another"
+            "the certificate of server {server_id} is a client certificate: its extended key usage lacks \
+             server authentication; remedy: issue another"
         );
         return Err(Refusal { code: RefusalCode::Tls, reason });
     }

@@ -34,7 +34,7 @@ fn check_identity(me: &Hello, them: &Hello) -> Result<(), Refusal> {
         return refuse(
             RefusalCode::Itself,
             format!(
-                "server {my_id} has reached itself: the address of server {} leads to it; remedy: correct that \
+                "server {my_id} connected to itself at the address of server {}; remedy: correct that \
                  server.N line",
                 if me.to_server_id == my_id { them.to_server_id } else { me.to_server_id }
             ),
@@ -171,8 +171,7 @@ mod tests {
             (
                 RefusalCode::Itself,
                 checked(|them| *them = hello(myself(1), 3)),
-                "server 1 has reached itself: the address of server 2 leads to it; remedy: correct that server.N \
-                 line",
+                "server 1 connected to itself at the address of server 2; remedy: correct that server.N line",
             ),
             (
                 RefusalCode::OtherServer,

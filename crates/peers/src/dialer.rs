@@ -180,7 +180,7 @@ impl Dialer {
         self.missed = None;
         let began = Instant::now();
         self.log_recovery();
-        tracing::debug!(server = server_id.get(), %address, "linked");
+        tracing::debug!(server = server_id.get(), %address, "peer connected");
         let mut link = OpenLink::new(&self.shared, server_id, node_id, wants_secret);
         let linked = LinkedPeer { address, version, node_id, incarnation: hello.from.incarnation };
         self.shared.links.linked.lock().insert(server_id, linked);
@@ -199,7 +199,7 @@ impl Dialer {
         if let Some(end) = end
             && self.shared.should_log(Subject::To(server_id), &format!("lost: {end}"))
         {
-            tracing::warn!(server = server_id.get(), %address, "the link to a server is lost: {end}");
+            tracing::warn!(server = server_id.get(), %address, "peer connection lost: {end}");
         }
         Attempt::Linked(began.elapsed())
     }
@@ -265,14 +265,14 @@ impl Dialer {
         let server_id = self.server_id;
         let text = error.to_string();
         if self.shared.should_log(Subject::To(server_id), &text) {
-            tracing::warn!(server = server_id.get(), "no link to a server: {text}");
+            tracing::warn!(server = server_id.get(), "peer connection failed: {text}");
         }
     }
 
     /// Logs the recovery if a failure was logged.
     fn log_recovery(&self) {
         if self.shared.mark_resolved(Subject::To(self.server_id)) {
-            tracing::info!(server = self.server_id.get(), "the server is reachable again");
+            tracing::info!(server = self.server_id.get(), "peer is reachable");
         }
     }
 }

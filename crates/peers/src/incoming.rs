@@ -85,7 +85,7 @@ pub async fn listen(shared: Rc<Shared>, listener: TcpListener) {
             }
             Err(error) => {
                 if shared.should_log(Subject::Listener, &error.to_string()) {
-                    tracing::warn!(%error, "cannot accept a connection of another server");
+                    tracing::warn!(%error, "cannot accept a peer connection");
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
@@ -249,7 +249,7 @@ async fn accept_handshake(
 async fn refuse(shared: &Shared, stream: &mut Stream, address: SocketAddr, hello: &Hello, refusal: Refusal) {
     let server_id = hello.from.server_id;
     if shared.should_log(Subject::From(server_id), &refusal.reason)
-        && let Some(text) = log_rate_limit::due(Line::warning("refused a server"))
+        && let Some(text) = log_rate_limit::due(Line::warning("rejected a peer connection"))
     {
         tracing::warn!(server = server_id.get(), %address, "{text}: {refusal}");
     }
@@ -288,14 +288,14 @@ async fn receive_frames(
                 }
                 // The loss of the outbound link is logged at a higher level.
                 error => {
-                    tracing::debug!(server = server_id.get(), %address, "the link from a server ended: {error}")
+                    tracing::debug!(server = server_id.get(), %address, "inbound peer connection closed: {error}")
                 }
             }
         }
     });
     let number = shared.connected.borrow_mut().register(&hello, address, is_proven, task.abort_handle());
     if shared.mark_resolved(Subject::From(server_id)) {
-        tracing::info!(server = server_id.get(), %address, "the server is accepted again");
+        tracing::info!(server = server_id.get(), %address, "peer connections are accepted again");
     }
     // The link is closed whether the task finished or was aborted.
     let _ = task.await;

@@ -123,7 +123,7 @@ pub(crate) enum LinkEnd {
     Closed,
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("the peer sent unexpected data on a one-way link")]
+    #[error("the peer sent unexpected data on a one-way connection")]
     UnexpectedData,
     #[error("the send queue overflowed because the peer reads too slowly")]
     Overflow,

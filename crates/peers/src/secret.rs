@@ -127,7 +127,7 @@ impl Secret {
             }
             secrets.push(Secret::new(secret));
         }
-        if let Some(warning) = ostler_tls::exposed(path, "the secret of the ensemble") {
+        if let Some(warning) = ostler_tls::exposed(path, "the quorum secret") {
             tracing::warn!(file = %path.display(), "{warning}");
         }
         match secrets.len() {

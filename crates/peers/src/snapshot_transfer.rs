@@ -139,7 +139,7 @@ pub async fn serve<S>(
                     tracing::info!(
                         server = to.get(),
                         index = ticket.index,
-                        "sending a snapshot was interrupted: {cause}"
+                        "snapshot transfer interrupted: {cause}"
                     )
                 }
             }
@@ -155,7 +155,7 @@ pub async fn serve<S>(
         }
         Err(error) => {
             if shared.should_log(Subject::Snapshot(to), &error.to_string()) {
-                tracing::error!(server = to.get(), "a snapshot cannot be sent: {error}");
+                tracing::error!(server = to.get(), "cannot send a snapshot: {error}");
             }
             let _ = write_frame(stream, &mut mac, &[2]).await;
         }

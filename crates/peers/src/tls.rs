@@ -76,7 +76,7 @@ impl PeerTls {
         let (connecting, of_connecting) = Reloader::client(settings.clone())?;
         log_loaded(
             &accepting,
-            if has_tls { "TLS between servers" } else { "other servers may connect with TLS" },
+            if has_tls { "quorum TLS enabled" } else { "quorum TLS accepted on incoming connections" },
         );
         ends.track(SHOWN_TO, &accepting);
         if is_unified {

@@ -192,21 +192,19 @@ impl Trust {
                 them.software
             ),
             Some(shown) if shown.has_secret() => format!(
-                "server {theirs} and server {mine} know different secrets, so they do not belong to one \
-                 ensemble; remedy: \
-                 give both the same quorum.secretFile or quorum.auth settings, or, where there are none, \
-                 remove the file quorum-secret beside the \
-                 snapshots of the server with the wrong secret and restart it"
+                "quorum secret mismatch between servers {theirs} and {mine}; remedy: use the same \
+                 quorum.secretFile or quorum.auth settings on both. If neither is set, remove the file \
+                 quorum-secret from the snapshot directory of the server with the wrong secret and restart \
+                 it"
             ),
             Some(_) if self.configured.is_empty() => format!(
-                "server {theirs} does not know the secret of the ensemble yet; server {mine} sends it to \
-                 the membership address of server {theirs}. Remedy, if this persists: check that server \
+                "server {theirs} has not received the quorum secret yet; server {mine} sends it to the \
+                 membership address of server {theirs}. Remedy, if this persists: check that server \
                  {theirs} can be reached there"
             ),
             Some(_) => format!(
-                "server {theirs} has no secret, but server {mine} has one by quorum.secretFile or \
-                 quorum.auth; remedy: give \
-                 server {theirs} the same settings and files"
+                "server {mine} requires a quorum secret, but server {theirs} has none configured; remedy: \
+                 give server {theirs} the same quorum.secretFile or quorum.auth settings and files"
             ),
         };
         Err(Refusal { code: RefusalCode::Unproven, reason })

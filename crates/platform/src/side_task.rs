@@ -32,7 +32,7 @@ pub fn abort_on_panic() {
             thread = std::thread::current().name(),
             location = panic.location().map(ToString::to_string),
             cause = panic.payload_as_str(),
-            "a side task panicked; the server keeps serving. Please report this as a bug"
+            "a background task panicked; the server keeps serving. Please report this as a bug"
         );
     }));
 }

@@ -79,7 +79,7 @@ pub fn news(news: &CoreNotice) {
         CoreNotice::Fetching { node, index } => tracing::info!(
             from = %node,
             %index,
-            "this server is behind and fetches a snapshot from the leader"
+            "this server is behind; fetching a snapshot from the leader"
         ),
         CoreNotice::Installed { index } => {
             tracing::info!(%index, "installed the leader's snapshot; clients of this server must reconnect")
@@ -98,7 +98,7 @@ pub fn news(news: &CoreNotice) {
         CoreNotice::Nodes(membership) => tracing::info!(
             voters = membership.voters.len(),
             learners = membership.learners.len(),
-            "the nodes of the ensemble have changed"
+            "ensemble membership changed"
         ),
     }
 }

@@ -50,7 +50,7 @@ pub fn run(loaded: Loaded) -> Result<(), StartError> {
     }
     // The signal thread sends the signal before it exits.
     let signal = first.recv().ok();
-    tracing::info!(signal, "stopping: finishing requests in flight; a second signal stops at once");
+    tracing::info!(signal, "stopping: finishing requests in flight; a second signal exits immediately");
     server.stop();
     phase.store(STOPPED, Ordering::Relaxed);
     handle.close();
@@ -109,7 +109,7 @@ fn on_signal(signal: i32, phase: &AtomicU8, first: &Sender<i32>) {
             let _ = first.send(signal);
         }
         STOPPING => {
-            tracing::warn!(signal, "second signal: stopping at once; acknowledged writes are safe");
+            tracing::warn!(signal, "second signal: exiting immediately; acknowledged writes are safe");
             ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
         }
         _ => {}
@@ -168,8 +168,9 @@ impl StartMessage {
             text += &format!("  http:    http://{}/\n", reachable(address));
         }
         text += &format!(
-            "  connect: any ZooKeeper client, connection string {here}\n  check:   echo srvr | nc {host} {port}\n  \
-             stop:    Ctrl-C (sessions and data stay)\n",
+            "  connect: any ZooKeeper client, connection string {here}\n  check:   echo srvr | nc {host} \
+             {port}\n  \
+             stop:    Ctrl-C (sessions and data are preserved)\n",
             port = here.port(),
             host = here.ip()
         );
@@ -192,12 +193,12 @@ fn member(ensemble: &EnsembleConfig, security: &QuorumSecurity) -> String {
     let port = this.addresses.first().map_or(0, |address| address.quorum_port);
     let is_unified = security.is_unified && security.tls.is_some();
     let how = match (security.has_tls, is_unified) {
-        (true, false) => "with TLS",
-        (_, true) => "with TLS or in plain text: restrict access to it",
-        (false, false) => "in plain text: restrict access to it",
+        (true, false) => "TLS",
+        (_, true) => "TLS or unencrypted: restrict access to it",
+        (false, false) => "unencrypted: restrict access to it",
     };
     format!(
-        "server {} of {} ({}); port {port} is for the other servers, {how}",
+        "server {} of {} ({}); quorum port {port}, {how}",
         ensemble.server_id,
         ensemble.servers.len(),
         this.role
@@ -219,10 +220,10 @@ mod tests {
             let overrides = Overrides { server_id: Some(1.into()), ..Overrides::default() };
             StartMessage::new(&parse("zoo.cfg", text.as_bytes(), &overrides).unwrap().config).member.unwrap()
         };
-        let beginning = "server 1 of 2 (participant); port 1 is for the other servers, ";
-        let plain = "in plain text: restrict access to it";
+        let beginning = "server 1 of 2 (participant); quorum port 1, ";
+        let plain = "unencrypted: restrict access to it";
         assert_eq!(message(""), format!("{beginning}{plain}"));
-        assert_eq!(message("sslQuorum=true"), format!("{beginning}with TLS"));
-        assert_eq!(message("portUnification=true"), format!("{beginning}with TLS or {plain}"));
+        assert_eq!(message("sslQuorum=true"), format!("{beginning}TLS"));
+        assert_eq!(message("portUnification=true"), format!("{beginning}TLS or {plain}"));
     }
 }

@@ -299,7 +299,11 @@ impl fmt::Display for Report {
         for problem in &self.problems {
             writeln!(f, "problem: {problem}")?;
         }
-        let verdict = if self.is_good() { "good: a server can start on this data" } else { "NOT GOOD" };
+        let verdict = if self.is_good() {
+            "OK: a server can start from this data"
+        } else {
+            "FAILED: see the problems above"
+        };
         writeln!(f, "{verdict}")
     }
 }

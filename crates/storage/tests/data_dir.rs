@@ -456,7 +456,7 @@ fn check_reports_the_contents_and_changes_nothing() {
         "0000000000000028.snap  index 40 term 1 zxid 0x28  1 records",
         "digest 00000000000000000000000000000028",
         "was interrupted at offset",
-        "good: a server can start on this data",
+        "OK: a server can start from this data",
     ] {
         assert!(text.contains(part), "{part:?} is not in\n{text}");
     }

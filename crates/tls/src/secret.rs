@@ -30,7 +30,7 @@ impl fmt::Debug for Secret {
 
 /// Returns a warning if this file is world-readable. `what` describes its content.
 pub fn exposed(file: &Path, what: &str) -> Option<String> {
-    let warning = || format!("every user of this machine can read {what}; fix it with chmod o-r");
+    let warning = || format!("the file contains {what} and is world-readable; run chmod o-r on it");
     is_readable_by_all(file).then(warning)
 }
 
@@ -97,7 +97,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         assert_eq!(exposed(file.path(), "a password"), None);
         std::fs::set_permissions(file.path(), std::fs::Permissions::from_mode(0o644)).unwrap();
-        let warning = "every user of this machine can read a password; fix it with chmod o-r";
+        let warning = "the file contains a password and is world-readable; run chmod o-r on it";
         assert_eq!(exposed(file.path(), "a password").as_deref(), Some(warning));
         assert_eq!(exposed(Path::new("/nowhere"), "a password"), None);
     }

@@ -87,7 +87,7 @@ pub struct ServerId(i64);
 
 impl ServerId {
     /// The expected form, for error messages.
-    pub const EXPECTED: &str = "a whole number of at most 64 bits, and not -1, which stands for no server";
+    pub const EXPECTED: &str = "a 64-bit integer other than -1";
 
     /// `None` for -1.
     pub fn new(id: i64) -> Option<ServerId> {

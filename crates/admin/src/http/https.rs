@@ -73,7 +73,7 @@ impl Https {
         ends: Arc<CertificateExpiry>,
     ) -> Result<Https, TlsError> {
         let (loaded, reloader) = Reloader::server(config.settings.clone())?;
-        log_loaded(&loaded, "HTTPS for operators");
+        log_loaded(&loaded, "admin HTTPS enabled");
         ends.track(SHOWN_TO, &loaded);
         Ok(Https {
             current: Mutex::new(loaded.config),

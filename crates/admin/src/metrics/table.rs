@@ -438,7 +438,7 @@ impl Metrics {
             ),
             Metric::counter(
                 "ostler_side_task_panics_total",
-                "Panics in backups, HTTP and other side tasks, which the server has survived",
+                "Panics in backups, HTTP and other background tasks, which the server has survived",
                 ostler_platform::side_task::panics(),
             ),
             Metric::counter(

@@ -18,8 +18,8 @@ pub(super) struct DiffReport<'a> {
 fn labels(kind: Kind) -> (&'static str, &'static str) {
     match kind {
         Kind::Created => ("created  ", "created"),
-        Kind::Data => ("data     ", "with data restored"),
-        Kind::Acl => ("acl      ", "with ACL restored"),
+        Kind::Data => ("data     ", "with changed data"),
+        Kind::Acl => ("acl      ", "with a changed ACL"),
         Kind::Counter => ("counter  ", "with sequence counter advanced"),
         Kind::Deleted => ("deleted  ", "deleted (not in the backup)"),
         Kind::Newer => ("newer    ", "newer znodes kept (--delete-newer deletes those not in use)"),

@@ -52,7 +52,7 @@ pub(crate) struct OneSession {
 /// Connection and output options.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Servers {
-    /// Servers of the ensemble; one is enough
+    /// One or more ensemble members
     #[arg(
         long,
         value_name = "HOST:PORT,...",

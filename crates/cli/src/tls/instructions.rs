@@ -28,8 +28,8 @@ pub(super) fn after_create(
     for set in made {
         let _ = writeln!(
             text,
-            "The certificate of {} {} is valid until {}: {}",
-            set.role.name(),
+            "{} certificate `{}` is valid until {}: {}",
+            if set.role == Role::Server { "Server" } else { "Client" },
             set.name,
             date(set.info.ends),
             set.dir.display()
@@ -48,7 +48,8 @@ pub(super) fn after_create(
         }
         let _ = write!(
             text,
-            "\nAdd these lines to every server's configuration. Remove clientPort to disable plaintext connections.\n\n  \
+            "\nAdd these lines to every server's configuration. To disable plaintext connections, remove \
+             clientPort and the client port at the end of each server.N line.\n\n  \
              secureClientPort={SECURE_PORT}\n  \
              ssl.keyStore.location={SERVER_TLS_DIR}/{KEYS}\n  \
              ssl.trustStore.location={SERVER_TLS_DIR}/{TRUST}\n"

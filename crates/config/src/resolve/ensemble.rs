@@ -267,7 +267,7 @@ fn server_id(
         let known: Vec<_> = servers.keys().map(|id| format!("server.{id}")).collect();
         let known = known.join(", ");
         let text = format!(
-            "{source} says this is server {id}, which has no line among {known}; a joining server also \
+            "{source} is {id}, but there is no server.{id} line (found {known}); a joining server also \
              needs its own line"
         );
         return Err(report(text));

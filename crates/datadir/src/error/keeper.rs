@@ -9,10 +9,9 @@ use ostler_wire::DecodeError;
 pub enum KeeperError {
     /// Entries of the log are missing.
     #[error(
-        "{}: entry {next} of the log follows {last}, so some between them are missing; if the log is in \
-         another directory \
-         (log_storage_path of Keeper), give it with --log-dir; otherwise import from the files of another server; \
-         --ignore-gaps continues without them", file.display()
+        "{}: entry {next} of the log follows {last}, so the log has a gap; if the log is in another \
+         directory (log_storage_path of Keeper), give it with --log-dir; otherwise import from the files of \
+         another server; --ignore-gaps continues without them", file.display()
     )]
     Gap {
         /// The file in which the gap was found.

@@ -24,9 +24,9 @@ pub enum MigrationError {
     BothKinds(PathBuf),
     /// There is no snapshot, and the log does not reach back to the beginning.
     #[error(
-        "there is no snapshot, and the log begins with transaction {first}: what came before is missing; \
-         import from the \
-         files of another server, or from a backup; --ignore-gaps continues without it"
+        "there is no snapshot, and the log begins with transaction {first}: earlier transactions are \
+         missing; import from the files of another server, or from a backup; --ignore-gaps continues \
+         without them"
     )]
     NoBeginning {
         /// The first transaction there is.
@@ -72,8 +72,7 @@ pub enum MigrationError {
     },
     /// Transactions are missing.
     #[error(
-        "{}: transaction {next} follows {last}, so some between them are missing; look for a log file that \
-         was moved or \
+        "{}: transaction {next} follows {last}, so the log has a gap; look for a log file that was moved or \
          deleted, or import from the files of another server; --ignore-gaps continues without them, as \
          ZooKeeper would",
         file.display()
@@ -113,7 +112,7 @@ pub enum MigrationError {
     #[error("ZooKeeper is writing to {}: stop it first", .0.display())]
     Running(PathBuf),
     /// The new directory belongs to the old server.
-    #[error("{} is the old server's own directory, which is left as it is; give a new one", .0.display())]
+    #[error("{} is the old server's own directory, which is never modified; specify a new directory", .0.display())]
     Source(PathBuf),
     /// The data directory to be exported cannot be used.
     #[error(transparent)]

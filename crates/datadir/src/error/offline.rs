@@ -42,7 +42,7 @@ pub enum NewDataError {
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     /// There is no data to start from.
-    #[error("{} holds no data of a server", .0.display())]
+    #[error("{} contains no server data", .0.display())]
     NoData(PathBuf),
     /// The configuration for the directory is invalid.
     #[error(transparent)]

@@ -26,9 +26,8 @@ pub enum RecoveryError {
     Unfinished(PathBuf),
     /// A member's data, with a configuration that names no member.
     #[error(
-        "{} has the data of a server that belongs to an ensemble with others, and the configuration has no server.N \
-         lines: write them for all its servers; or, if the others are permanently lost, see `ostler \
-         recover --help`", .0.display()
+        "{} belongs to a member of a multi-server ensemble, but the configuration has no server.N lines: \
+         add one for each member; or, if the others are permanently lost, see `ostler recover --help`", .0.display()
     )]
     NoServerLines(PathBuf),
     /// A volume of another ensemble is mounted by mistake.
@@ -39,7 +38,7 @@ pub enum RecoveryError {
     )]
     OtherEnsemble { dir: PathBuf, cluster_id: u64 },
     /// The files of ZooKeeper cannot be taken over.
-    #[error("cannot take over the data of ZooKeeper: {0}")]
+    #[error("cannot take over the ZooKeeper data: {0}")]
     TakeOver(Box<MigrationError>),
     /// The fence cannot be written.
     #[error(
@@ -59,18 +58,15 @@ pub enum RecoveryError {
     ZooKeeperWentOn(PathBuf),
     /// ZooKeeper's files were put beside data that did not come from them.
     #[error(
-        "{} is data of ZooKeeper that is newer than this server's own data, and was never taken over. \
-         Remedy: stop all servers. \
-         To use ZooKeeper's data, move everything named `ostler*` out of their dataDir and dataLogDir; to \
-         keep Ostler's, move \
-         `version-2` away", .0.display()
+        "{} is ZooKeeper data that is newer than this server's own data, and was never taken over. Remedy: \
+         stop all servers. To use ZooKeeper's data, move everything named `ostler*` out of their dataDir \
+         and dataLogDir; to keep Ostler's, move `version-2` away", .0.display()
     )]
     ZooKeeperDataAppeared(PathBuf),
     /// A standalone server has lost its writes since it took over ZooKeeper's data.
     #[error(
-        "the data that this server has written since it took over that of ZooKeeper is gone. Remedy: bring \
-         {SUBDIRECTORY} back, \
-         or restore a backup; or remove {}, to start from ZooKeeper's old data again", .0.display()
+        "the data written since the take-over from ZooKeeper is missing. Remedy: put {SUBDIRECTORY} back in \
+         place, or restore a backup; or remove {}, to start from ZooKeeper's old data again", .0.display()
     )]
     TakenOverAndLost(PathBuf),
 }

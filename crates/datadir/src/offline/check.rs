@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
+use ostler_diagnosis::counted;
 use ostler_storage::RealDisk;
 use ostler_tree::State;
 use ostler_types::Zxid;
@@ -82,8 +83,9 @@ impl fmt::Display for CheckReport {
                 state;
             writeln!(
                 f,
-                "newest snapshot holds: zxid {zxid}, index {index}, {znodes} znodes ({ephemerals} ephemeral), \
-                 {sessions} sessions, {data_bytes} bytes of paths and data, digest {agreement_digest}"
+                "newest snapshot: zxid {zxid}, index {index}, {znodes} znodes ({ephemerals} ephemeral), {}, \
+                 {data_bytes} bytes of paths and data, digest {agreement_digest}",
+                counted(*sessions, "session")
             )?;
         }
         Ok(())

@@ -406,7 +406,7 @@ impl fmt::Display for RecoverReport {
             self.undecided_entries
         )?;
         if let Some(damage) = &self.damage {
-            writeln!(f, "  DAMAGED: {damage}. All later entries on this server are lost too")?;
+            writeln!(f, "  CORRUPT: {damage}. All later entries on this server are lost too")?;
         }
         writeln!(
             f,
@@ -432,8 +432,8 @@ impl fmt::Display for NewCluster {
         }
         write!(
             f,
-            "Start the server with its configuration; then start others with empty directories and add each with \
-             `ostler reconfig --add`."
+            "Start the server with its configuration; then start the other servers with empty data \
+             directories and add each with `ostler reconfig --add`."
         )
     }
 }

@@ -180,7 +180,7 @@ fn create_data_dir(
     state.reset_membership(Default::default());
     let (zxid, znodes, sessions) = (state.last_zxid(), state.node_count() - 1, state.sessions().len());
     let ended_ephemerals = ephemerals - state.ephemeral_count();
-    progress(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));
+    progress(format_args!("writing {znodes} znodes to {} and verifying them", options.into.display()));
     let identity = crate::recovery::new_identity().succeeding(cluster_id);
     NewData::begin(&options.into, options.log_dir())?.fill_as(identity, state)?;
     Ok(RestoreReport {
@@ -239,15 +239,15 @@ impl fmt::Display for RestoreReport {
             let ago = (clock::wall_ms() as u64).saturating_sub(self.created_ms) / 1000;
             writeln!(
                 f,
-                "  from {}, which was started {ago} seconds ago and ends with zxid {snapshot_zxid}; {znodes} znodes",
+                "  from {} (taken {ago} s ago, last zxid {snapshot_zxid}); {znodes} znodes",
                 snapshot.display()
             )?;
         }
-        writeln!(f, "  zxids continue after {zxid}: no client has seen a later one")?;
+        writeln!(f, "  new zxids start after {zxid}, above any that clients have seen")?;
         if self.ended_sessions > 0 {
             writeln!(
                 f,
-                "  ended {}, with {}: reconnecting clients will find their sessions expired",
+                "  expired {} and deleted {}: clients must open new sessions",
                 counted(self.ended_sessions, "session"),
                 counted(self.ended_ephemerals, "ephemeral znode")
             )?;
@@ -261,9 +261,8 @@ impl fmt::Display for RestoreReport {
         }
         write!(
             f,
-            "Start a server with this dataDir. To make an ensemble of it, start others with empty \
-             directories and add each \
-             with `ostler reconfig --add`."
+            "Start a server with this dataDir. To form an ensemble, start the other servers with empty data \
+             directories and add each with `ostler reconfig --add`."
         )
     }
 }
@@ -308,8 +307,8 @@ mod tests {
             ended_ephemerals: ended_sessions,
         };
         let one = report(0, 1).to_string();
-        assert!(one.contains("ended 1 session, with 1 ephemeral znode:"), "{one}");
+        assert!(one.contains("expired 1 session and deleted 1 ephemeral znode:"), "{one}");
         let several = report(2, 3).to_string();
-        assert!(several.contains("kept 2 sessions") && several.contains("ended 3 sessions"), "{several}");
+        assert!(several.contains("kept 2 sessions") && several.contains("expired 3 sessions"), "{several}");
     }
 }

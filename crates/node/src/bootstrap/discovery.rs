@@ -355,9 +355,9 @@ impl Discovery {
             );
         }
         format!(
-            "{this} and waits for {}, because empty servers cannot distinguish a new ensemble from one \
-             that has lost disks. To bootstrap a new ensemble with only a majority, create the file {NEW_ENSEMBLE_FILE} \
-             in dataDir on one of its servers",
+            "{this}; waiting for {} to bootstrap: empty servers cannot distinguish a new ensemble from one \
+             that has lost disks. To bootstrap a new ensemble with only a majority, create the file \
+             {NEW_ENSEMBLE_FILE} in dataDir on one of its servers",
             with_addresses(&missing)
         )
     }
@@ -372,7 +372,7 @@ impl Discovery {
         let waits = if missing.is_empty() {
             String::new()
         } else {
-            format!(" and waits for {}", with_addresses(missing))
+            format!("; waiting for {}", with_addresses(missing))
         };
         format!(
             "{this}{waits}: ZooKeeper data was found only on {}, and may lack acknowledged writes. Start a \

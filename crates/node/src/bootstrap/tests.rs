@@ -79,12 +79,12 @@ fn majority_bootstraps_only_if_the_ensemble_is_declared_new() {
 fn all_voters_bootstrap_immediately() {
     let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     assert!(
-        discovery.reason().contains("waits for server 2 (b:1), server 3 (c:1), "),
+        discovery.reason().contains("waiting for server 2 (b:1), server 3 (c:1) to bootstrap"),
         "{}",
         discovery.reason()
     );
     assert_eq!(deliver(&mut discovery, peer(2, &LINES[..3], None, ""), None), None);
-    assert!(discovery.reason().contains("waits for server 3 (c:1), "), "{}", discovery.reason());
+    assert!(discovery.reason().contains("waiting for server 3 (c:1) to bootstrap"), "{}", discovery.reason());
     let other = peer(3, &LINES[..4], None, "");
     assert_eq!(deliver(&mut discovery, other, None), None);
     let difference = "with server 3, which has different server.N lines (server.4=d:1:9:participant there, no such voter here)";

@@ -16,7 +16,7 @@ fn get(ensemble: &Ensemble, id: u8, path: &str) -> (u16, String) {
     let mut address = None;
     wait_for("the HTTP port", || {
         let log = ensemble.log(id);
-        let line = log.lines().rfind(|line| line.contains("serving HTTP for operators"));
+        let line = log.lines().rfind(|line| line.contains("admin HTTP server listening"));
         address = line.and_then(|line| Some(line.split_once("address=")?.1.trim().to_owned()));
         address.is_some()
     });

@@ -97,7 +97,7 @@ fn with_tls_it_prints_how_to_connect() {
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     for server in all["servers"].as_array().unwrap() {
         let log = std::fs::read_to_string(server["log_file"].as_str().unwrap()).unwrap();
-        assert!(log.contains("TLS between servers"), "{log}");
+        assert!(log.contains("quorum TLS enabled"), "{log}");
     }
     let plain = run(&["shell", "--wait", "1", address, "get", "/app"]);
     assert_eq!(plain.status.code(), Some(3), "{}", text(&plain.stdout));

@@ -101,7 +101,7 @@ fn a_follower_without_space_refuses_its_clients_writes_and_catches_up() {
 /// The status line of a server's answer to `/readyz`.
 fn readiness(server: &Member) -> String {
     let log = server.log();
-    let line = log.lines().find(|line| line.contains("serving HTTP for operators")).unwrap();
+    let line = log.lines().find(|line| line.contains("admin HTTP server listening")).unwrap();
     let mut stream = TcpStream::connect(line.rsplit_once("address=").unwrap().1).unwrap();
     stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
     BufReader::new(stream).lines().next().unwrap().unwrap()

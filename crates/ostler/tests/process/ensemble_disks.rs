@@ -83,7 +83,7 @@ fn a_lagging_server_catches_up_from_a_snapshot() {
         }
         ensemble.servers[late].start();
         ensemble.wait_until_all_serve();
-        ensemble.servers[late].wait_for_log("this server is behind and fetches a snapshot");
+        ensemble.servers[late].wait_for_log("this server is behind; fetching a snapshot");
         compare(&ensemble.servers).await;
     });
 }

@@ -59,7 +59,7 @@ impl Dev {
         let mut versions = BTreeMap::new();
         for id in 1..=3 {
             for line in fs::read_to_string(self.file(id, "server.log")).unwrap().lines() {
-                let Some((_, fields)) = line.split_once("link to server is up") else { continue };
+                let Some((_, fields)) = line.split_once("peer connection established") else { continue };
                 let field = |name: &str| {
                     fields.split_whitespace().find_map(|field| field.strip_prefix(name)?.parse::<u16>().ok())
                 };

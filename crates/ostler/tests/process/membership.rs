@@ -96,7 +96,7 @@ fn a_new_ensemble_logs_the_missing_server_and_can_bootstrap_without_it() {
         ensemble.configure(id, &members, "");
         ensemble.start(id);
     }
-    let third = "waits for server 3 (127.0.0.1:";
+    let third = "waiting for server 3 (127.0.0.1:";
     for id in [1, 2] {
         ensemble.wait_for_log(id, third);
         assert_eq!(
@@ -140,7 +140,7 @@ fn a_server_that_bootstrapped_alone_joins_the_ensemble_of_the_others() {
     for id in [2, 3] {
         ensemble.configure(id, &members, "");
         ensemble.start(id);
-        ensemble.wait_for_log(id, "waits for server 1 ");
+        ensemble.wait_for_log(id, "waiting for server 1 ");
         std::fs::create_dir(obstacle(&ensemble, id)).unwrap();
     }
     ensemble.configure(1, &members, "");

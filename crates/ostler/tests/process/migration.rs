@@ -120,7 +120,7 @@ fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
     for id in [1, 2, 3] {
         ensemble.wait_for_mode(id, &["leader", "follower"]);
     }
-    assert!(ensemble.log(2).contains("took over the data of ZooKeeper"), "{}", ensemble.log(2));
+    assert!(ensemble.log(2).contains("took over the ZooKeeper data"), "{}", ensemble.log(2));
     let check = |ensemble: &Ensemble| {
         block_on(async {
             for id in [1, 2, 3] {

@@ -61,8 +61,8 @@ fn a_server_with_another_secret_is_refused_with_the_remedy_on_both_sides() {
         ensemble.configure(id, &members, &format!("quorum.secretFile={}", path.display()));
         ensemble.start(id);
     }
-    ensemble.wait_for_log(1, "refused a server: server 3 and server 1 know different secrets");
-    ensemble.wait_for_log(3, "give both the same quorum.secretFile");
+    ensemble.wait_for_log(1, "rejected a peer connection: quorum secret mismatch between servers 3 and 1");
+    ensemble.wait_for_log(3, "use the same quorum.secretFile");
     ensemble.kill(3);
     fs::write(ensemble.server_dir(3).join("secret"), "1".repeat(40)).unwrap();
     ensemble.start(3);

@@ -34,6 +34,6 @@ fn tls_is_enabled_server_by_server_without_affecting_clients() {
     }
     for id in 1..=3 {
         let log = fs::read_to_string(dev.file(id, "server.log")).unwrap();
-        assert!(log.contains("TLS between servers"), "{log}");
+        assert!(log.contains("quorum TLS enabled"), "{log}");
     }
 }

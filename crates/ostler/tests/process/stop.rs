@@ -82,7 +82,7 @@ fn a_second_signal_stops_at_once() {
     deaf.write_all(&bytes).unwrap();
     block_on(async { server.client().await.sync("/").await.unwrap() });
     server.signal(Signal::TERM);
-    server.wait_for_log("a second signal stops at once");
+    server.wait_for_log("a second signal exits immediately");
     server.signal(Signal::TERM);
     let (status, log) = server.wait();
     assert_eq!(status.code(), Some(1), "{log}");

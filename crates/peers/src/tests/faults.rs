@@ -304,11 +304,11 @@ fn a_cut_link_reconnects_without_a_gone_event() {
     let link = accept_link(&listener, 2);
     one.wait_up(2);
     assert!(one.passed.is_empty() && one.events.try_recv().is_err());
-    assert_eq!(log.count("the link to a server is lost: closed by the peer server=2"), 1);
+    assert_eq!(log.count("peer connection lost: closed by the peer server=2"), 1);
     // Data from the receiving side of a link is a protocol error.
     (&link).write_all(b"x").unwrap();
     one.wait_down(2);
-    log.wait("the link to a server is lost: the peer sent unexpected data on a one-way link");
+    log.wait("peer connection lost: the peer sent unexpected data on a one-way connection");
     // The process ends: first its connections, then its listener.
     let link = accept_link(&listener, 2);
     one.wait_up(2);

@@ -5,11 +5,15 @@ use super::*;
 /// Has `dialing` dial `dialed` as server 1, and asserts that both log `reason` and no link is established.
 fn refused(log: &Log, dialed: &Server, dialing: &Server, reason: &str) {
     dialing.peers.set_targets(vec![PeerTarget { server_id: 1.into(), ..dialed.target() }]);
-    log.wait(&format!("no link to a server: {} refuses this server: {reason} server=1\n", dialed.address()));
-    let told = format!("refused a server: {reason} server={} address=127.0.0.1:", dialing.server_id);
+    log.wait(&format!(
+        "peer connection failed: {} refuses this server: {reason} server=1\n",
+        dialed.address()
+    ));
+    let told =
+        format!("rejected a peer connection: {reason} server={} address=127.0.0.1:", dialing.server_id);
     log.wait(&told);
     assert_eq!(log.count("refuses this server"), 1, "{}", log.text());
-    assert_eq!(log.count("refused a server"), 1, "{}", log.text());
+    assert_eq!(log.count("rejected a peer connection"), 1, "{}", log.text());
     for server in [dialed, dialing] {
         let up = server.events.try_iter().find(|event| matches!(event, PeerEvent::Up { .. }));
         assert!(up.is_none(), "{up:?}");
@@ -119,7 +123,7 @@ fn a_server_that_reaches_itself() {
         &log,
         &one,
         &one,
-        "server 2 has reached itself: the address of server 1 leads to it; remedy: correct that server.N line",
+        "server 2 connected to itself at the address of server 1; remedy: correct that server.N line",
     );
 }
 
@@ -143,7 +147,7 @@ fn refusal_by_the_membership_of_the_dialing_server() {
     let (mut one, two) = (refusing(RefusalCode::Data, "its log is too short"), Server::new(2));
     one.peers.set_targets(vec![two.target()]);
     log.wait(&format!(
-        "no link to a server: this server refuses {}: its log is too short server=2\n",
+        "peer connection failed: this server refuses {}: its log is too short server=2\n",
         two.address()
     ));
     assert!(one.events.try_recv().is_err());
@@ -163,8 +167,8 @@ fn an_id_whose_first_owner_is_connected() {
     let mut second = saying(Myself { node_id: 0xbb, incarnation: 5, ..myself(2) });
     second.peers.set_targets(vec![one.target()]);
     let reason = "server 2 is already connected from 127.0.0.1:";
-    log.wait(&format!("refused a server: {reason}"));
-    log.wait(&format!("no link to a server: {} refuses this server: {reason}", one.address()));
+    log.wait(&format!("rejected a peer connection: {reason}"));
+    log.wait(&format!("peer connection failed: {} refuses this server: {reason}", one.address()));
     log.wait(
         " with another disk (node 00000000000000d2, not 00000000000000bb); remedy: give each server its own myid, or \
          stop the other one if this one replaces it",
@@ -177,8 +181,8 @@ fn an_id_whose_first_owner_is_connected() {
     // The second server is admitted after the first exits.
     drop(first);
     second.wait_up(1);
-    log.wait("the server is reachable again server=1");
-    log.wait("the server is accepted again server=2");
+    log.wait("peer is reachable server=1");
+    log.wait("peer connections are accepted again server=2");
 }
 
 #[test]

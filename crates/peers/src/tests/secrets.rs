@@ -179,9 +179,7 @@ fn the_secret_goes_only_where_the_membership_says_that_a_server_is() {
     let two = ensemble.start_as(&[], PROTOCOL, Myself { incarnation: 9, ..myself(2) });
     one.peers.set_targets(vec![two.target()]);
     two.peers.set_targets(vec![one.target()]);
-    log.wait(
-        "server 2 does not know the secret of the ensemble yet; server 1 sends it to the membership address",
-    );
+    log.wait("server 2 has not received the quorum secret yet; server 1 sends it to the membership address");
     assert!(!ensemble.directory(2).join(SECRET_FILE).exists());
     ensemble.join(&[&one, &two]);
     ensemble.secret(2);
@@ -198,9 +196,14 @@ fn a_secret_of_an_operators_is_needed_from_the_start_and_can_be_changed() {
     ensemble.join(&[&one, &two, &three, &none]);
     one.wait_up(2);
     two.wait_up(1);
-    log.wait("refused a server: server 3 and server 1 know different secrets, so they do not belong to one ensemble");
-    log.wait("refused a server: server 4 has no secret, but server 1 has one by quorum.secretFile or");
-    log.wait(&format!("this server refuses {}: server 4 has no secret", none.address()));
+    log.wait("rejected a peer connection: quorum secret mismatch between servers 3 and 1");
+    log.wait(
+        "rejected a peer connection: server 1 requires a quorum secret, but server 4 has none configured",
+    );
+    log.wait(&format!(
+        "this server refuses {}: server 1 requires a quorum secret, but server 4",
+        none.address()
+    ));
     for frame in [b"a", b"b"] {
         assert_eq!(one.send(&two, frame), Sent::Queued);
         assert_eq!(two.wait_frames(1, 1), [&frame[..]]);

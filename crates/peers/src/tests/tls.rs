@@ -124,7 +124,7 @@ fn plain_text_and_tls_do_not_meet_and_both_logs_say_why() {
     let (plain, secure) = (Server::new(1), files.start(2, ONLY_TLS, &files.issue("127.0.0.1")));
     plain.peers.set_targets(vec![secure.target()]);
     let reason = "server 1 uses plaintext, but server 2 requires TLS; remedy: set sslQuorum=true on server 1";
-    log.wait(&format!("refused a server: {reason}"));
+    log.wait(&format!("rejected a peer connection: {reason}"));
     log.wait(&format!("{} refuses this server: {reason}", secure.address()));
     plain.peers.set_targets(Vec::new());
     secure.peers.set_targets(vec![plain.target()]);
@@ -150,7 +150,7 @@ fn a_certificate_of_another_authority_or_past_its_end_is_refused() {
     let client = files.authority.client("billing", HOUR).unwrap();
     let client = files.start(4, ONLY_TLS, &client);
     client.peers.set_targets(vec![one.target()]);
-    log.wait("refused a server: the certificate of server 4 is a client's");
+    log.wait("rejected a peer connection: the certificate of server 4 is a client certificate");
     let short = files.authority.server(&["127.0.0.1".to_owned()], Duration::ZERO).unwrap();
     let a_second_ago = || SystemTime::now() - Duration::from_secs(1);
     while short.info().unwrap().out_of_date(a_second_ago()).is_none() {
@@ -174,7 +174,7 @@ fn a_certificate_must_be_for_the_host_that_the_membership_names() {
     let reason = "the certificate of server 3 is for zk9.example.com, but its address in the membership is \
      zk1.example.com";
     third.peers.set_targets(vec![one.target()]);
-    log.wait(&format!("refused a server: {reason}"));
+    log.wait(&format!("rejected a peer connection: {reason}"));
     log.wait(&format!("refuses this server: {reason}"));
     third.peers.set_targets(Vec::new());
     one.peers.set_targets(vec![third.target()]);
@@ -228,7 +228,7 @@ fn a_server_finds_new_files_by_itself() {
     let (log, files) = (Log::start(), Files::new());
     let write = |key| files.security(ONLY_TLS, &key, NameCheck::Required);
     let mut tls = PeerTls::load(&write(files.issue("127.0.0.1")), Arc::default()).unwrap().unwrap();
-    assert_eq!(log.count("TLS between servers"), 1);
+    assert_eq!(log.count("quorum TLS enabled"), 1);
     Arc::get_mut(&mut tls).unwrap().reload_interval = Duration::from_millis(1);
     write(files.issue("127.0.0.1"));
     let settings = PeerSettings { tls: Some(tls), ..PeerSettings::default() };
@@ -273,7 +273,7 @@ fn a_certificate_for_another_address_is_refused_even_from_the_membership_address
     let [one, two] =
         [(1, "127.0.0.1"), (2, "127.0.0.2")].map(|(id, name)| files.start(id, ONLY_TLS, &files.issue(name)));
     two.peers.set_targets(vec![one.target()]);
-    log.wait("refused a server: the certificate of server 2 is for 127.0.0.2");
+    log.wait("rejected a peer connection: the certificate of server 2 is for 127.0.0.2");
 }
 
 #[test]

@@ -124,9 +124,8 @@ fn initialize(
     let myself = introduction.of(None, node, (0, 0), says);
     let (peers, address_book) = start_peers(config, ensemble, &directory, myself, sender, certificates)?;
     address_book.update_peers(&peers);
-    let ended = |_| {
-        RecoveryError::from(DataError::Inconsistent("stopped before it belonged to a cluster".to_owned()))
-    };
+    let ended =
+        |_| RecoveryError::from(DataError::Inconsistent("stopped before joining a cluster".to_owned()));
     let announce = |text| peers.set_members(text);
     let outcome = discovery::wait((node, &unborn.prior_data), ensemble, &home, events, waits_for, announce)
         .map_err(ended)?;

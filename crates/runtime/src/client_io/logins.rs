@@ -102,7 +102,7 @@ pub(crate) fn jaas_file(path: &Path) -> Result<JaasFile, LoginsError> {
 fn parse(path: &Path) -> Result<JaasFile, Cause> {
     let file = JaasFile::parse(&jaas::text(File::open(path)?)?, &|_property| None)?;
     if file.has_passwords()
-        && let Some(warning) = ostler_tls::exposed(path, "the passwords of clients")
+        && let Some(warning) = ostler_tls::exposed(path, "client passwords")
     {
         tracing::warn!(file = %path.display(), "{warning}");
     }

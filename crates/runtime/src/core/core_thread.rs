@@ -315,7 +315,7 @@ impl CoreThread {
                     server = server.get(),
                     %node,
                     version,
-                    "link to server is up"
+                    "peer connection established"
                 );
                 self.links.insert(node, link);
                 self.rejoin.is_here(server);
@@ -325,15 +325,12 @@ impl CoreThread {
                 }
             }
             PeerEvent::Down { server_id, node_id } => {
-                tracing::info!(server = server_id.get(), "link to server is down");
+                tracing::info!(server = server_id.get(), "peer disconnected");
                 self.links.remove(&NodeId(node_id));
                 self.core.link_down(NodeId(node_id), false, now);
             }
             PeerEvent::Gone { server_id, node_id } => {
-                tracing::info!(
-                    server = server_id.get(),
-                    "the server's process has exited: its port refuses connections"
-                );
+                tracing::info!(server = server_id.get(), "peer is down: connection refused");
                 if let Some((_, address_book)) = &self.peers {
                     address_book.peer_exited(server_id);
                 }

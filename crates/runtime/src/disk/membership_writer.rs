@@ -101,13 +101,13 @@ impl MembershipWatch {
             Some(ClientAddressChange::Changed) => tracing::warn!(
                 setting = format_args!("server.{server}"),
                 value = %member.spec,
-                "reconfig has changed this server's own address for clients: it keeps listening on the old \
-                 one, and the new one takes effect when this server is restarted"
+                "reconfig changed this server's client address: it keeps listening on the old one, and the \
+                 new one takes effect when this server is restarted"
             ),
             Some(ClientAddressChange::Reverted) => tracing::info!(
                 setting = format_args!("server.{server}"),
                 value = %member.spec,
-                "reconfig has changed this server's own address for clients back to the one it listens on: no restart is \
+                "reconfig changed this server's client address back to the one it listens on: no restart is \
                  needed"
             ),
             None => {}

@@ -34,7 +34,7 @@ impl HttpPorts {
         }
         let (server, context) = (HttpServer::start(Sizes::new(config).bodies)?, ContextSlot::default());
         if let Some((config, address)) = config.admin.as_ref().zip(ports.addresses.admin) {
-            tracing::info!(%address, "serving HTTP for operators");
+            tracing::info!(%address, "admin HTTP server listening");
             let routes = http::admin_routes(config, context.clone());
             server.serve(admin, routes, http::admin_limits(config), https)?;
         }

@@ -19,7 +19,8 @@ pub enum PastError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(
-        "the store has no snapshot: specify the directory or the s3://BUCKET/PREFIX that the servers back up to"
+        "the store has no snapshot: check that the path matches ostler.backup.to, or wait for the first \
+         backup"
     )]
     Empty,
     #[error("the store has no backup of cluster {wanted:016x}. It has{}", Lines(.known))]

@@ -355,12 +355,12 @@ impl fmt::Display for PastReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let PastReport { cluster_id, snapshot_ms, entries, time_ms, zxid, next_ms, unknown_until_ms, .. } =
             self;
-        write!(f, "cluster {cluster_id} as it was after {}, transaction {zxid}; ", Utc(*time_ms))?;
+        write!(f, "cluster {cluster_id} at {}, zxid {zxid} ", Utc(*time_ms))?;
         match (next_ms, unknown_until_ms) {
-            (Some(next_ms), _) => write!(f, "the next log entry is from {}", Utc(*next_ms))?,
-            (None, Some(until_ms)) => write!(f, "the store has no log from there to {}", Utc(*until_ms))?,
-            (None, None) => write!(f, "the store has no later state")?,
+            (Some(next_ms), _) => write!(f, "(next log entry at {})", Utc(*next_ms))?,
+            (None, Some(until_ms)) => write!(f, "(the backup has a gap until {})", Utc(*until_ms))?,
+            (None, None) => write!(f, "(latest available)")?,
         }
-        write!(f, " (from the snapshot of {} and {entries} log entries)", Utc(*snapshot_ms))
+        write!(f, ", from the snapshot of {} and {entries} log entries", Utc(*snapshot_ms))
     }
 }

@@ -97,7 +97,7 @@ impl fmt::Display for Shown {
                         _ => write!(f, ": --zxid {zxid} is the last state that contains it"),
                     }
                 }
-                None => f.write_str(", nor in any earlier state in the store"),
+                None => f.write_str(" at that time or at any earlier time in the backup"),
             };
         };
         let ShownZnode { data, data_base64, acl, version, children, is_ephemeral } = znode;

@@ -183,7 +183,7 @@ fn gaps_in_the_store_are_reported_and_worked_around() {
     let told = read(store, Moment::At(time(3))).unwrap().told;
     assert_eq!((told.time_ms, told.next_ms), (time(2), None));
     assert_eq!(told.unknown_until_ms, Some(time(4)), "in whole seconds");
-    assert!(told.to_string().contains("has no log from there to"), "{told}");
+    assert!(told.to_string().contains("has a gap until"), "{told}");
 
     // A corrupt snapshot is skipped, as at server startup.
     put_log(store, 3, 4);

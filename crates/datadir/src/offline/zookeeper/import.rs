@@ -160,7 +160,7 @@ pub fn import_zookeeper(options: &ImportOptions, progress: Tell<'_>) -> Result<I
     let mut replayed = source.replay(options.ignore_gaps, &mut *progress)?;
     if source.was_written_since(began) {
         replayed.notes.push(format!(
-            "{origin} has written to its log meanwhile, so it is running: this import is usable for a \
+            "{origin} is still running and wrote to its log during the import: this import is usable for a \
              rehearsal, but lacks all later writes"
         ));
     }
@@ -219,7 +219,7 @@ fn fill(
 ) -> Result<ImportReport, MigrationError> {
     let ImportedState { state, mut report } = build_state(origin, replayed, &options.into)?;
     let znodes = report.znodes;
-    progress(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));
+    progress(format_args!("writing {znodes} znodes to {} and verifying them", options.into.display()));
     report.cluster_id = format!("{:016x}", target.fill(state)?.cluster_id);
     Ok(report)
 }
@@ -306,7 +306,7 @@ impl fmt::Display for ImportReport {
         let ImportReport { origin, snapshot, transactions, zxid, znodes, ephemerals, sessions, .. } = self;
         writeln!(f, "{}: cluster {}", self.data_dir.display(), self.cluster_id)?;
         if *origin == Origin::Export {
-            writeln!(f, "  from an export; zxids continue after {zxid}: no client has seen a later one")?;
+            writeln!(f, "  from an export; new zxids start after {zxid}, above any that clients have seen")?;
         } else {
             let snapshot = snapshot.as_deref().unwrap_or("an empty server");
             writeln!(f, "  from {snapshot} and {transactions} transactions after it, up to zxid {zxid}")?;

@@ -300,7 +300,7 @@ fn no_server_starts_from_half_an_import() {
 #[test]
 fn a_server_that_runs_is_noticed_by_what_it_writes() {
     let root = copy("stopped");
-    let is_noted = |report: ImportReport| report.notes.iter().any(|note| note.contains("it is running"));
+    let is_noted = |report: ImportReport| report.notes.iter().any(|note| note.contains("still running"));
     assert!(!is_noted(import(root.path(), &root.path().join("one")).unwrap()));
     let log = fs::File::options().append(true).open(root.path().join(VERSION_2).join("log.26")).unwrap();
     log.set_modified(SystemTime::now() + Duration::from_secs(60)).unwrap();

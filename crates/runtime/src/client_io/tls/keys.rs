@@ -33,7 +33,7 @@ impl Keys {
         ends: Arc<CertificateExpiry>,
     ) -> Result<(Arc<Keys>, KeyWatch), TlsError> {
         let (loaded, reloader) = Reloader::server(settings.clone())?;
-        log_loaded(&loaded, "TLS for clients");
+        log_loaded(&loaded, "client TLS enabled");
         ends.track("clients", &loaded);
         let trust_store = settings.trust_store.as_ref().map(|store| store.path.display().to_string());
         let keys = Arc::new(Keys {

@@ -32,7 +32,11 @@ impl Line {
 /// Returns the text if the line is to be written now, and counts it otherwise.
 pub fn due(line: Line) -> Option<&'static str> {
     // Tests run many servers in one process and expect the lines of each.
-    (cfg!(test) || LIMITER.is_due(line, Instant::now())).then_some(line.text)
+    #[cfg(any(test, feature = "testing"))]
+    if crate::testing::is_log_captured() {
+        return Some(line.text);
+    }
+    LIMITER.is_due(line, Instant::now()).then_some(line.text)
 }
 
 /// Writes the pending summaries. Called when logging shuts down.

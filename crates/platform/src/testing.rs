@@ -31,11 +31,17 @@ impl Write for LogLines {
     }
 }
 
+/// With a single dispatcher, the first thread to reach a call site decides for all threads whether it is
+/// enabled.
+static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
+
+/// Whether any test in this process has captured log output.
+pub(crate) fn is_log_captured() -> bool {
+    SECOND.get().is_some()
+}
+
 impl Log {
     pub fn start() -> Log {
-        // With a single dispatcher, the first thread to reach a call site decides for all threads whether it is
-        // enabled.
-        static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| tracing::Dispatch::new(tracing_subscriber::registry()));
         let lines = Arc::new(Mutex::new(Vec::new()));
         let to = LogLines(Arc::clone(&lines));

@@ -184,10 +184,10 @@ async fn the_audit_log_records_changes_and_failed_logins() {
         .await
         .unwrap();
     assert!(no_auth(connect(&server).await.set_data("/ann", b"2", -1).await));
-    log_in(&connect(&server).await, "bob", "wrong").await.unwrap_err();
+    log_in(&connect(&server).await, "bob", "hunter2").await.unwrap_err();
     server.stop();
     let text = std::fs::read_to_string(dir.path().join("zookeeper_audit.log")).unwrap();
-    assert!(!text.contains("secret") && !text.contains("wrong"), "{text}");
+    assert!(!text.contains("secret") && !text.contains("hunter2"), "{text}");
     let lines = text.lines().map(|line| {
         let (_, values) = line.split_once(" audit.Slf4jAuditLogger: ").expect(line);
         let without = |value: &&str| !value.starts_with("session=0x") && !values.starts_with("user=");

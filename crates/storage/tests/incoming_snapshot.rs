@@ -161,7 +161,7 @@ fn a_snapshot_of_another_cluster_or_index_is_refused() {
     let store = store(&disk());
     let stranger = Identity { cluster_id: 0xc2, node_id: 2 };
     let error = receive(&store, &bytes).unwrap().adopt(stranger, &info.ticket()).unwrap_err();
-    let expected = "it is of cluster 00000000000000c1 node 0000000000000001, and this server of cluster \
+    let expected = "it belongs to cluster 00000000000000c1 node 0000000000000001, but this server is cluster \
                     00000000000000c2 node 0000000000000002";
     assert!(error.to_string().contains(expected), "{error}");
     let ticket = ostler_storage::SnapshotTicket { index: 21, ..info.ticket() };

@@ -250,7 +250,7 @@ fn lines_that_make_no_ensemble_are_errors() {
     for name in ["server.one", "server.-1", "server.1.1"] {
         let complaint = case(&with(&format!("{name}=a:1:2"))).complaint();
         assert!(
-            complaint.starts_with(&format!("zoo.cfg:3: {name}: after `server.`, expected a whole number")),
+            complaint.starts_with(&format!("zoo.cfg:3: {name}: after `server.`, expected a 64-bit integer")),
             "{complaint}"
         );
     }

@@ -463,6 +463,15 @@ fn invariants_that_comments_name_exist() {
     assert!(found > 10, "only {found} references found");
 }
 
+fn anchor_of(heading: &str) -> String {
+    heading
+        .to_lowercase()
+        .replace(' ', "-")
+        .chars()
+        .filter(|&c| c.is_alphanumeric() || "-_".contains(c))
+        .collect()
+}
+
 #[test]
 fn links_between_documents_resolve() {
     let mut documents = files(&root().join("docs"), "md");
@@ -472,12 +481,16 @@ fn links_between_documents_resolve() {
     for document in documents {
         let text = read(&document);
         for (at, _) in text.match_indices("](") {
-            let target = text[at + 2..].split([')', '#']).next().unwrap_or_default();
-            if target.is_empty() || target.contains("://") {
+            let link = text[at + 2..].split(')').next().unwrap_or_default();
+            if link.contains("://") {
                 continue;
             }
-            let path = document.parent().unwrap().join(target);
-            assert!(path.exists(), "{} links to {target}, which does not exist", shown(&document));
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let path = if file.is_empty() { document.clone() } else { document.parent().unwrap().join(file) };
+            let exists = path.exists()
+                && (anchor.is_empty()
+                    || headings(&shown(&path)).lines().any(|heading| anchor_of(heading) == anchor));
+            assert!(exists, "{} links to {link}, which does not exist", shown(&document));
         }
     }
 }

@@ -9,7 +9,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "true/false",
         "Makes a server without data import Apache ZooKeeper's data from `dataDir` and `dataLogDir`, and \
          prevents ZooKeeper from starting there again. See [taking over a \
-         volume](migration.md#take-over-a-volume).",
+         volume](../manual/migration.md#take-over-a-volume).",
     ),
     honoured(
         "ostler.takeOverLogDir",
@@ -67,7 +67,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "(the container's, or the machine's)",
         "bytes",
         "Sets the maximum memory of this server. Accepts a unit (`512M`, `2G`). Near this limit or the \
-         container's, [writes that grow the tree are refused](operations.md#memory). 0 disables both \
+         container's, [writes that grow the tree are refused](../manual/operations.md#memory). 0 disables both \
          checks.",
     )
     .alias(&["memoryLimit"]),
@@ -77,7 +77,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "path",
         "Specifies a file with the shared secret that authenticates servers to each other. The secret \
          must have at least 32 characters and be the same on every server. If unset, the servers agree on \
-         a secret automatically. See [between servers](security.md#between-servers).",
+         a secret automatically. See [between servers](../manual/security.md#between-servers).",
     ),
     honoured(
         "ostler.sessionExpiriesPerSecond",
@@ -85,7 +85,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "sessions/s",
         "Limits the rate of session expiries, with bursts of up to a twentieth of the value. 0 disables \
          the limit. Only the leader's value applies. See [many sessions are about to \
-         expire](troubleshooting.md#many-sessions-are-about-to-expire), which also covers the next two \
+         expire](../manual/troubleshooting.md#many-sessions-are-about-to-expire), which also covers the next two \
          settings.",
     ),
     honoured(
@@ -107,21 +107,21 @@ pub(super) const SETTINGS: &[Setting] = &[
         "(none)",
         "scheme:id,...",
         "Lists the identities that may read [session \
-         records](troubleshooting.md#why-did-my-session-expire), besides the super user. Uses ACL syntax: \
+         records](../manual/troubleshooting.md#why-did-my-session-expire), besides the super user. Uses ACL syntax: \
          `digest:user:hash`, `sasl:user`, `x509:name`, `ip:address/bits` or `world:anyone`.",
     ),
     honoured(
         "ostler.http.anonymousZnodes",
         "(false; true in ensembles created before 0.3.0)",
         "true/false",
-        "Allows remote clients to access znodes [over HTTP](security.md#the-http-port) without a verified \
+        "Allows remote clients to access znodes [over HTTP](../manual/security.md#the-http-port) without a verified \
          identity, provided that the plaintext client port would accept them.",
     ),
     honoured(
         "ostler.jaasFile",
         "(none)",
         "path",
-        "Specifies the JAAS file with the users for [SASL authentication](security.md#logins-by-sasl), \
+        "Specifies the JAAS file with the users for [SASL authentication](../manual/security.md#logins-by-sasl), \
          which Apache ZooKeeper takes as a Java option. Every server must have the same users.",
     )
     .alias(&["java.security.auth.login.config"]),
@@ -160,7 +160,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.backup.to",
         "(none)",
         "path or s3://bucket/prefix",
-        "Specifies the destination of [backups](operations.md#backups). Use the same value on every \
+        "Specifies the destination of [backups](../manual/operations.md#backups). Use the same value on every \
          server; one of them writes the backups. S3 credentials are read from the environment.",
     ),
     honoured(

@@ -105,7 +105,7 @@ fn written(state: &State) -> Vec<u8> {
     let lists = state.acl_lists().map(|(id, list)| (id.into(), &list[..]));
     let mut writer = SnapshotWriter::new(&mut out, &sessions, lists).expect("a vector takes everything");
     let shown =
-        state.show_stored(|znode| writer.znode(znode.path, znode.data, znode.acl.into(), &znode.stat));
+        state.for_each_stored_znode(|znode| writer.znode(znode.path, znode.data, znode.acl.into(), &znode.stat));
     shown.expect("a vector takes everything");
     let digest = TreeDigest { zxid: state.last_zxid(), digest: state.tree_digest() };
     writer.finish(digest).expect("a vector takes everything");

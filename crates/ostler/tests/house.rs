@@ -85,27 +85,30 @@ fn shown(path: &Path) -> String {
     path.strip_prefix(root()).unwrap_or(path).display().to_string()
 }
 
-/// The features that a crate asks of a dependency.
+/// The features that a manifest enables for a dependency.
 fn enabled_features(dependency: &toml::Value) -> Vec<&str> {
     let features = dependency.get("features").and_then(toml::Value::as_array);
     features.into_iter().flatten().filter_map(toml::Value::as_str).collect()
 }
 
-/// Returns whether a feature, with or without its crate, is `simulation`, or `testing`, which may enable it.\nfn is_test_only(feature: &str) -> bool {\n    matches!(feature.rsplit('/').next(), Some("simulation" | "testing"))\n}\n\n/// Lists the ways in which a manifest could enable the feature `simulation` outside tests, the fuzz targets and the
-/// simulator. A feature `testing` may enable it, and is subject to the same rules.
+/// Returns whether a feature, with or without its crate, is `simulation`, or `testing`, which may enable it.
+fn is_test_only(feature: &str) -> bool {
+    matches!(feature.rsplit('/').next(), Some("simulation" | "testing"))
+}
+
+/// Lists the ways in which a manifest could enable the feature `simulation` outside tests, the fuzz targets and the
+/// simulator.
 fn simulation_leaks(name: &str, manifest: &Table) -> Vec<String> {
     let table = |key: &str| manifest.get(key).and_then(toml::Value::as_table).into_iter().flatten();
     let mut leaks = Vec::new();
     for (key, dependency) in table("dependencies").filter(|_| !["sim", "fuzz"].contains(&name)) {
-        let features = enabled_features(dependency);
-        if key == "ostler-sim" || features.contains(&"simulation") || features.contains(&"testing") {
+        if key == "ostler-sim" || enabled_features(dependency).into_iter().any(is_test_only) {
             leaks.push(format!("{name} enables `simulation` through its dependency {key}"));
         }
     }
     for (feature, enabled) in table("features") {
         let mut enabled = enabled.as_array().into_iter().flatten().filter_map(toml::Value::as_str);
-        let is_for_tests = |other: &str| matches!(other.rsplit('/').next(), Some("simulation" | "testing"));
-        if feature != "testing" && enabled.any(is_for_tests) {
+        if feature != "testing" && enabled.any(is_test_only) {
             leaks.push(format!("{name} enables `simulation` through its feature {feature}"));
         } else if feature == "simulation" && !WITH_SIMULATION.contains(&name) {
             leaks.push(format!("{name} has an unexpected feature `simulation`"));

@@ -58,7 +58,10 @@ impl FromStr for LogLevels {
         let mut targets = Targets::new();
         // An alias replaces an earlier level of the same target, so specific modules are applied last.
         let mut items: Vec<&str> = text.split(',').map(str::trim).collect();
-        items.sort_by_key(|item| item.split('=').next().map(str::trim) != Some(targets::SERVER));
+        items.sort_by_key(|item| {
+            let module = item.split_once('=').map_or("", |(module, _)| module.trim());
+            (!module.starts_with(targets::SERVER), module.len())
+        });
         for item in items {
             let bad = || BadLevel { item: item.to_owned() };
             let (module, level) = match item.split_once('=') {
@@ -194,6 +197,9 @@ mod tests {
             assert!(levels.targets.would_enable(target, &Level::DEBUG), "{target}");
         }
         assert!(!levels.targets.would_enable("ostler_peers::dialer", &Level::WARN));
+
+        let levels: LogLevels = "ostler_server::tls::ends=debug,ostler_server::tls=warn".parse().unwrap();
+        assert!(levels.targets.would_enable("ostler_platform::tls", &Level::DEBUG));
 
         let levels: LogLevels = "warn,ostler_server::events=debug".parse().unwrap();
         assert!(levels.targets.would_enable("ostler_runtime::session_log", &Level::DEBUG));

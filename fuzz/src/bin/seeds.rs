@@ -271,7 +271,7 @@ fn configurations(seeds: &mut Seeds) -> io::Result<()> {
 fn peers(seeds: &mut Seeds) -> io::Result<()> {
     use ostler_engine::{PeerFrame, Report};
     use ostler_server::peers::{
-        Greeting, Hello, Myself, PROTOCOL, Purpose, Refusal, RefusalCode, PeerStatus, Versions,
+        Greeting, Hello, Myself, PROTOCOL, PeerStatus, Purpose, Refusal, RefusalCode, Versions,
     };
     use ostler_types::{LogIndex, SessionId, Term};
     let from = Myself {

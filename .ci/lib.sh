@@ -28,3 +28,10 @@ from_conda() {
     fi
     PATH=$directory/bin:$PATH
 }
+
+# package_crates [OPTION...]: runs `cargo package` for the published crates.
+package_crates() {
+    local directory unpublished=()
+    for directory in testing/*/; do unpublished+=(--exclude "ostler-$(basename "$directory")"); done
+    cargo package --workspace "${unpublished[@]}" --no-verify --allow-dirty --quiet "$@"
+}

@@ -100,7 +100,7 @@ impl SnapshotPurger {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use ostler_storage::SimDisk;
 
     use super::*;

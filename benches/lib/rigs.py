@@ -1,12 +1,15 @@
 """The servers that are compared: one or three of a kind, on their defaults, with an empty directory each."""
 
+import os
 import re
 import shlex
 import shutil
 import threading
+from pathlib import Path
 
 import etcd
 import servers
+import slow_disk
 import toolchain
 
 KINDS = servers.SERVERS
@@ -27,7 +30,7 @@ RESTART_PAUSE_S = 1
 class Rig:
     """One server, or several that replicate each other. The directory goes when it is closed."""
 
-    def __init__(self, kind, count, work, heap_mb=HEAP_MB, snap_count=0):
+    def __init__(self, kind, count, work, heap_mb=HEAP_MB, snap_count=0, slow=False):
         self.kind = kind
         snapshots = {"snapCount": snap_count} if snap_count else {}
         self.directory = work / f"{kind}-{count}"
@@ -43,6 +46,10 @@ class Rig:
                 lines = (line.split("=", 1) for line in server.config_file.read_text().splitlines())
                 members = {key: value for key, value in lines if key.startswith("server.")}
                 self._settle(server, {**ENSEMBLE_SETTINGS, **snapshots, **members}, heap_mb)
+        self.disk = slow_disk.SlowDisk(self.directory) if slow else None
+        if slow:
+            for server in self.servers:
+                server.command = self.disk.command(server.command)
         self.stopping = threading.Event()
         self.keepers = []
 
@@ -71,6 +78,11 @@ class Rig:
         return sorted(self.servers, key=lambda server: not server.leads)
 
     @property
+    def follower_address(self):
+        """The connection string with the leader last."""
+        return ",".join(server.address for server in reversed(self.leader_first))
+
+    @property
     def strict_address(self):
         """The connection string with the leader first, and ports where reads are linearizable."""
         if self.kind != "ostler":
@@ -82,6 +94,20 @@ class Rig:
     def pids(self):
         """The processes that run."""
         return [server.process.pid for server in self.servers if server.running]
+
+    @property
+    def compiler_seconds(self):
+        """CPU time that the just-in-time compilers of the JVMs have used so far."""
+        ticks = 0
+        for file in (file for pid in self.pids for file in Path(f"/proc/{pid}/task").glob("*/stat")):
+            try:
+                name, _, fields = file.read_text().rpartition(")")
+            except OSError:
+                # The thread has ended.
+                continue
+            if "CompilerThre" in name:
+                ticks += sum(map(int, fields.split()[11:13]))
+        return ticks / os.sysconf("SC_CLK_TCK")
 
     @property
     def command(self):
@@ -100,6 +126,8 @@ class Rig:
             server.launch()
         for server in self.servers:
             server.wait_until_it_serves()
+        if self.disk:
+            self.disk.verify(self.address)
 
     def keep_running(self):
         """Starts each server again a second after it ends, until the rig is closed."""

@@ -11,6 +11,7 @@ sys.path[:0] = [str(HERE), str(HERE.parent.parent / "compat" / "lib")]
 
 import client_workloads  # noqa: E402
 import tables  # noqa: E402
+import targets  # noqa: E402
 import workloads  # noqa: E402
 import write_alone  # noqa: E402
 
@@ -89,6 +90,31 @@ class Tables(unittest.TestCase):
             tables.write({"x": "1", "y": "2", "z": "3"}, (first, last))
             self.assertEqual(first.read_text(), block("x", "1"))
             self.assertEqual(last.read_text(), block("y", "2") + "\n" + block("z", "3"))
+
+
+class Targets(unittest.TestCase):
+    @staticmethod
+    def last_row(workload, *measured, more=()):
+        rows = [row(kind, {"operations_per_second": rate, "latency_us": {"p99": p99}}, workload) for kind, rate, p99 in measured]
+        made = tables.tables(results(*more, *rows), workloads.all_workloads(True, 1), targets.lines)
+        return made[workload.split("/")[1]].splitlines()[2]
+
+    def test_each_missed_condition_is_named(self):
+        alone = [row("ostler", {"operations_per_second": 1000, "latency_us": {"p99": 1}}, "disk/shared-session/set/2ms")]
+        for ours, expected in (((800, 1000), "| 8.00 | 80% | 4 x: met |"),
+                               ((800, 2000), "| 8.00 | 80% | 4 x: **missed** (p99) |"),
+                               ((600, 1000), "| 6.00 | 60% | 4 x: **missed** (share) |"),
+                               ((300, 1000), "| 3.00 | 30% | 4 x: **missed** (rate, share) |")):
+            line = self.last_row("disk/shared-session/90-10/2ms", ("ostler", *ours), ("zookeeper", 100, 2000), more=alone)
+            self.assertTrue(line.endswith(expected), line)
+
+    def test_the_bandwidth_of_the_disk_is_an_alternative_target(self):
+        for disk, expected in ((110, "| 110 | 91% | 2 x or 80% of disk: met |"), (200, "| 50% | 2 x or 80% of disk: **missed** (rate) |")):
+            line = self.last_row("disk/large/1MB/0ms", ("ostler", 100, 1), ("zookeeper", 90, 2), (workloads.DISK, disk, 0))
+            self.assertTrue(line.endswith(expected), line)
+
+    def test_no_verdict_without_both_servers(self):
+        self.assertEqual(self.last_row("disk/large/1MB/0ms", ("ostler", 100, 1000)), "| set of 1 MB | 1 | +0 ms | 100 | 1.0 | – | – |  |")
 
 
 class WriteAlone(unittest.TestCase):

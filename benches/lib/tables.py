@@ -80,8 +80,8 @@ def measured(rounds):
     return f"Measured: {'; '.join(f'{servers} {text}' for servers, text in texts.items())}."
 
 
-def tables(results, all_workloads):
-    """Markdown by the name of the table; only those for which there are results."""
+def tables(results, all_workloads, with_targets=None):
+    """Markdown by the name of the table; only those for which there are results. `with_targets` is `targets.lines`."""
     table_of = {workload.name: workload.table for workload in all_workloads}
     reports, rounds = {}, {}
     for row in results["rows"]:
@@ -92,19 +92,26 @@ def tables(results, all_workloads):
             by_day[day] = max(by_day.get(day, 0), row["round"])
     made = {}
     for table in rounds:
-        kinds = [kind for kind in rigs.NAMES if any(w.table == table and kind in w.kinds for w in all_workloads)]
-        columns = [(count, kind) for count in sorted(rounds[table]) for kind in kinds]
-        heads = " | ".join(f"{SERVERS[count]}: {rigs.NAMES[kind]}" for count, kind in columns)
-        lines = [f"| | | {heads} |", f"|---|---|{'---:|' * len(columns)}"]
-        for workload in all_workloads:
-            of_workload = [reports.get((workload.name, *column), []) for column in columns]
-            if workload.table == table and any(of_workload):
-                for line, figure in enumerate(workload.figures):
-                    cells = " | ".join(cell(figure, found) for found in of_workload)
-                    lines.append(f"| {workload.label if line == 0 else ''} | {figure.name} | {cells} |")
+        members = [workload for workload in all_workloads if workload.table == table]
+        lines = by_figure(members, sorted(rounds[table]), reports) if members[0].figures else with_targets(members, reports)
         made[table] = f"{with_notes(lines)}\n\n{measured(rounds[table])}"
     made["machine"] = f"{computer(results['machine'])}. The processor and the day are below each table."
     return made
+
+
+def by_figure(members, counts, reports):
+    """The table of these workloads, with a row for each of their figures."""
+    kinds = [kind for kind in rigs.NAMES if any(kind in workload.kinds for workload in members)]
+    columns = [(count, kind) for count in counts for kind in kinds]
+    heads = " | ".join(f"{SERVERS[count]}: {rigs.NAMES[kind]}" for count, kind in columns)
+    lines = [f"| | | {heads} |", f"|---|---|{'---:|' * len(columns)}"]
+    for workload in members:
+        of_workload = [reports.get((workload.name, *column), []) for column in columns]
+        if any(of_workload):
+            for line, figure in enumerate(workload.figures):
+                cells = " | ".join(cell(figure, found) for found in of_workload)
+                lines.append(f"| {workload.label if line == 0 else ''} | {figure.name} | {cells} |")
+    return lines
 
 
 def with_notes(lines):

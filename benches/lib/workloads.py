@@ -1,6 +1,12 @@
 """What is measured: every workload is arguments of `ostler bench`, and the figures of its report that the tables show."""
 
 from dataclasses import dataclass, field
+from typing import Optional
+
+from slow_disk import DELAYS_MS
+
+# Measured like a kind of server: the disk alone writes and syncs the bytes of a workload.
+DISK = "disk"
 
 
 @dataclass(frozen=True)
@@ -14,6 +20,17 @@ class Figure:
     scale: float = 1.0
     # Whether it means less where the generator was the bottleneck. CPU time and counts are the server's in any case.
     judged: bool = True
+
+
+@dataclass(frozen=True)
+class Target:
+    """The result that Ostler must reach."""
+
+    # Multiple of ZooKeeper's rate, by the number of servers.
+    times: dict
+    lower_p99: bool = True
+    # The workload with the same depth and only writes.
+    writes_alone: str = ""
 
 
 @dataclass(frozen=True)
@@ -44,6 +61,12 @@ class Workload:
     x: float = 0
     # More arguments, by kind of server; {pids} stands for the processes.
     more: dict = field(default_factory=dict)
+    # Time added to every fsync. With a number, even 0, the first session is a follower's and targets.py makes the table.
+    fsync_ms: Optional[int] = None
+    target: Optional[Target] = None
+    # For `DISK`: the size of one request, and the requests in flight, which can share an fsync.
+    logged_bytes: int = 0
+    in_flight: int = 0
 
 
 # Resident memory of a JVM is mostly garbage: this says how many bytes of its heap are alive.
@@ -139,6 +162,7 @@ def all_workloads(quick, seconds):
                 curve=f"outstanding-{mix}", x=16 * outstanding))
 
     made.extend(peers(quick, seconds))
+    made.extend(on_slow_disks(seconds))
 
     # Open loops at rates that both can keep up with: what users feel on a server that is not at its limit.
     for mix, rate in (("set", 2_000), ("get", 10_000), ("90/10", 5_000)):
@@ -196,6 +220,36 @@ def peers(quick, seconds):
             yield throughput(f"peers/{mix}-{sessions}x{outstanding}", "peers", f"{label}, {sessions * outstanding} in flight", mix,
                              sessions, outstanding, seconds, "--value-bytes", 256, figures=PEERS, rig="peers", kinds=kinds,
                              strict=True)
+
+
+def on_slow_disks(seconds):
+    """Loads that depend on the time of an fsync, each with every delay."""
+
+    def cells(name, table, label, *load, target=lambda _: None, **options):
+        for delay in DELAYS_MS:
+            # The znodes are kept for the next delay.
+            arguments = ("throughput", *load, "--seconds", seconds, "--warmup", 1, "--keep", "--root", f"/bench-{name}")
+            # ZooKeeper keeps its last 500 transactions on the heap, also those of 1 MB.
+            yield Workload(f"disk/{table}/{name}/{delay}ms", arguments, (), table, label, rig="slow-disk", heap_mb=4000,
+                           fsync_ms=delay, target=target(delay), **options)
+
+    deep = ("--sessions", 1, "--outstanding", 256)
+    for get in (90, 50):
+        yield from cells(f"{get}-{100 - get}", "shared-session", f"{get} % get, {100 - get} % set", "--mix", f"{get}/{100 - get}",
+                         *deep, target=lambda delay: Target({1: 4, 3: 4}, writes_alone=f"disk/shared-session/set/{delay}ms"))
+    yield from cells("set", "shared-session", "set alone", "--mix", "set", *deep)
+    yield from cells("set-16x1", "one-request", "set, 16 x 1", "--mix", "set", "--sessions", 16, "--outstanding", 1,
+                     target=lambda _: Target({1: 2.5, 3: 3.5}, lower_p99=False))
+
+    # A setData in a multi: header, path, value and version.
+    multi_bytes = 10_000 * (9 + 4 + len("/bench-multi/d0000000/n0000000") + 4 + 8 + 4)
+    for name, label, size, load in (
+        ("100kB", "set of 100 kB", 100_000, ("--mix", "set", "--value-bytes", 100_000, "--znodes", 16)),
+        ("1MB", "set of 1 MB", 1_000_000, ("--mix", "set", "--value-bytes", 1_000_000, "--znodes", 16)),
+        ("multi", "multi of 10,000 sets", multi_bytes, ("--mix", "multi", "--multi-ops", 10_000, "--value-bytes", 8, "--znodes", 20_000)),
+    ):
+        yield from cells(name, "large", label, *load, "--sessions", 4, "--outstanding", 1, target=lambda _: Target({1: 2, 3: 2}),
+                         kinds=("ostler", "zookeeper", DISK), logged_bytes=size, in_flight=4)
 
 
 def storms(quick):

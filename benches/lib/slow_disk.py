@@ -1,0 +1,77 @@
+"""A disk with a slower fsync, for servers of any kind, and the bandwidth of that disk without a server."""
+
+from __future__ import annotations
+
+import os
+import struct
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import generator
+import toolchain
+
+SOURCE = Path(__file__).with_suffix(".c")
+# A local SSD, and the usual range of network block storage.
+DELAYS_MS = (0, 2, 10)
+# Appending to a file makes fdatasync write its size too, so logs allocate this much in advance.
+SEGMENT_BYTES = 64 << 20
+
+
+def library() -> Path:
+    """Compiles the preloaded library if its source has changed."""
+
+    def build(directory: Path) -> None:
+        toolchain.run([toolchain.tool("gcc"), "-std=gnu11", "-O2", "-Wall", "-shared", "-fPIC", SOURCE, "-o", directory / "slow_disk.so"])
+
+    return Path(toolchain.once(toolchain.WORK / "slow-disk", SOURCE.read_text(), build)) / "slow_disk.so"
+
+
+class SlowDisk:
+    """Sets the fsync delay of running processes. It starts at zero."""
+
+    def __init__(self, directory: Path) -> None:
+        self.control = directory / "slow-disk"
+        self.control.write_bytes(bytes(8))
+
+    def command(self, words: list[str]) -> list[str]:
+        """The same command on this disk."""
+        return ["env", f"LD_PRELOAD={library()}", f"SLOW_DISK_CONTROL={self.control}", *words]
+
+    def delay(self, milliseconds: int) -> None:
+        """Adds this time to every later fsync and fdatasync."""
+        # Truncating the file would crash the processes that have mapped it.
+        with self.control.open("r+b") as control:
+            control.write(struct.pack("q", milliseconds * 1000))
+
+    def verify(self, address: str) -> None:
+        """Fails unless writes to these servers wait for the delay. A static binary or a log opened with O_DSYNC would not."""
+        milliseconds = 20
+        self.delay(milliseconds)
+        load = ("--mix", "set", "--sessions", 1, "--outstanding", 1, "--znodes", 1, "--warmup", 0.05, "--seconds", 0.3)
+        median_us = generator.report("throughput", *load, "--server", address)["latency_us"]["p50"]
+        self.delay(0)
+        if median_us < milliseconds * 1000:
+            raise toolchain.SetupError(f"the slow disk has no effect: a write takes {median_us:.0f} µs with a delay of {milliseconds} ms")
+
+
+def syncs_per_second(directory: Path, writers: int, size: int, delay_ms: int, seconds: float) -> float:
+    """The mean rate of concurrent writers that each append `size` bytes to a file of their own and sync it."""
+    data = os.urandom(size)
+
+    def write(_: int) -> float:
+        with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
+            begun, syncs, allocated = time.monotonic(), 0, 0
+            while (elapsed := time.monotonic() - begun) < seconds:
+                if (syncs + 1) * size > allocated:
+                    os.posix_fallocate(file.fileno(), allocated, SEGMENT_BYTES)
+                    allocated += SEGMENT_BYTES
+                file.write(data)
+                time.sleep(delay_ms / 1000)
+                os.fdatasync(file.fileno())
+                syncs += 1
+            return syncs / elapsed
+
+    with ThreadPoolExecutor(writers) as pool:
+        return sum(pool.map(write, range(writers))) / writers

@@ -1,7 +1,8 @@
 """kazoo's own test suite, from its source archive, on its threading handler, with one server or several.
 
 kazoo's harness starts its servers itself, by calling `java`. `shim/java` (lib/stand_in.py) starts the server under test
-instead, on the configuration the harness wrote, so their files stay as they are.
+instead, on the configuration the harness wrote, so their files stay as they are. `pytest_races.py` orders kazoo's threads
+where its tests depend on the scheduler.
 """
 
 import contextlib
@@ -62,6 +63,7 @@ def run(kit):
         ZOOKEEPER_CLUSTER_SIZE=str(kit.servers),
         ZOOKEEPER_PORT_OFFSET=str(ports[0]),
         PYTHONDONTWRITEBYTECODE="1",
+        PYTHONPATH=str(kit.source),
     )
     # A listed skip is never run: it would only wait for a server that is not there.
     skipped, deselect = [], []
@@ -72,7 +74,7 @@ def run(kit):
             deselect.append(f"--deselect={case}")
     arguments = [
         environment_python(kit),
-        *("-m", "pytest", "-v", "-p", "no:cacheprovider", "--color=no"),
+        *("-m", "pytest", "-v", "-p", "no:cacheprovider", "-p", "pytest_races", "--color=no"),
         *(f"--timeout={CASE_LIMIT_S}", "--timeout-method=signal", f"--junitxml={junit}"),
         *deselect,
         *selection(kit),

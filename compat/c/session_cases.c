@@ -111,11 +111,11 @@ static void silent_client_expires(void) {
 }
 
 static void idle_client_is_kept_by_pings(void) {
-    struct client *c = connected_to(server_address(), 1000, NULL), *other = connected();
+    struct client *c = connected_to(server_address(), 2000, NULL), *other = connected();
     const char *path = fresh(c);
     make_ephemeral(c, under(path, "e"));
-    /* The case is the waiting: four timeouts without a request of the program's own. */
-    sleep(4);
+    /* No request for more than two timeouts. The client reconnects if a ping takes a third of the timeout. */
+    sleep(5);
     catch_up(other);
     SAME(stat_of(other, under(path, "e")).ephemeralOwner, zoo_client_id(c->handle)->client_id);
     SAME(c->connects, 1);

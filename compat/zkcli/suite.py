@@ -2,7 +2,9 @@
 
 `scripts/*.cli` hold one command per line. The expected answers, in `expected/`, were recorded from Apache ZooKeeper
 with `compat/run --server zookeeper --record zkcli`. Every command is a case; so is the list of watch events of each
-script, because the shell prints those whenever they arrive.
+script, because the shell prints those whenever they arrive. It prints them on another thread, for which `sync` waits. A
+script therefore needs a `sync` between an event and the next `ls` (whose line is printed in pieces), `printwatches` or
+its end.
 """
 
 import difflib
@@ -50,6 +52,8 @@ def play(kit, script):
     address = next((line.removeprefix("# address: ") for line in lines if line.startswith("# address: ")), None)
     commands = [line for line in lines if not line.startswith("#")]
     typed = "".join(f"{command}\nls {MARK}{number}\n" for number, command in enumerate(commands))
+    # The end of input would leave the session open, and its expiry would shift the zxids of a later script.
+    typed += "quit\n"
     done = subprocess.run(
         shell(kit, address or kit.server.address),
         input=typed,

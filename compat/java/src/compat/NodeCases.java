@@ -16,6 +16,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
+import org.apache.zookeeper.Op;
 import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.data.Stat;
 
@@ -205,9 +206,12 @@ final class NodeCases {
 
     private static void ttlRemoved(World world) throws Exception {
         World.controlAddress();
+        String parent = world.path("parent");
+        // One transaction, so that the parent cannot expire before it has a child.
+        world.zk().multi(List.of(
+            Op.create(parent, null, OPEN_ACL_UNSAFE, CreateMode.PERSISTENT_WITH_TTL, 100),
+            Op.create(parent + "/x", null, OPEN_ACL_UNSAFE, CreateMode.PERSISTENT)));
         String brief = createTtl(world, "brief", CreateMode.PERSISTENT_WITH_TTL, 100);
-        String parent = createTtl(world, "parent", CreateMode.PERSISTENT_WITH_TTL, 100);
-        world.zk().create(parent + "/x", null, OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);
         Check.eventually("the node is removed", () -> world.zk().exists(brief, false) == null);
         Check.that(world.zk().exists(parent, false) != null, "a node with a child was removed");
     }

@@ -153,23 +153,24 @@ final class SessionCases {
         String path = zk.create(world.path("e"), null, OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL);
         world.zk().sync(path);
         Check.that(world.zk().exists(path, watch) != null, "the ephemeral is there");
+        long asked = System.nanoTime();
+        zk.exists(path, false);
         proxy.refuse();
-        long lost = System.nanoTime();
         events.expect(KeeperState.Disconnected);
         watch.expect(EventType.NodeDeleted, path);
-        long lived = (System.nanoTime() - lost) / 1_000_000;
-        // Not earlier than its timeout after the last request, which came a moment before the cut.
-        Check.that(lived > zk.getSessionTimeout() * 3 / 4, "it expired after " + lived + " ms of " + zk.getSessionTimeout());
+        long lived = (System.nanoTime() - asked) / 1_000_000;
+        // Not earlier than its timeout after the last request.
+        Check.that(lived >= zk.getSessionTimeout(), "it expired after " + lived + " ms of " + zk.getSessionTimeout());
         proxy.welcome();
         events.await(KeeperState.Expired);
         Check.same(ZooKeeper.States.CLOSED, zk.getState());
         Check.fails(Code.SESSIONEXPIRED, () -> zk.exists("/", false));
     }
 
-    /** Pings keep a session alive for several times its timeout. */
+    /** Pings keep a session alive for more than two timeouts. The client reconnects if a ping takes a third of the timeout. */
     private static void idle(World world) throws Exception {
         Events events = new Events();
-        ZooKeeper zk = world.open(world.address, 1000, events);
+        ZooKeeper zk = world.open(world.address, 2000, events);
         String path = zk.create(world.path("e"), null, OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL);
         Thread.sleep(zk.getSessionTimeout() * 2L + 500);
         events.expectNone();

@@ -89,6 +89,8 @@ pub fn parse_membership_context(context: &[u8]) -> Option<Slot> {
 pub struct CommandBuffer {
     bytes: Vec<u8>,
     count: u32,
+    /// The writes before which the replica must pin the state. This is local to the server and not logged.
+    pub(crate) pin_before: Vec<WriteId>,
 }
 
 impl CommandBuffer {

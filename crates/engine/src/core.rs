@@ -579,6 +579,7 @@ impl Core {
             self.apply(now, between_steps)?;
         }
         self.replica.publish_now(&mut self.woken);
+        self.replica.free_old_versions(now);
         // Wake frontends first: clients are waiting for replies, whereas most frames at this point only announce
         // commits.
         let wakes = std::mem::take(&mut self.woken).into_iter().map(CoreEffect::Wake);

@@ -8,7 +8,7 @@
 //! * [`Heartbeats`] collects client activity for the core.
 //!
 //! [`request`] dispatches requests, [`ordering`] decides when each is served, and [`publication`] turns applied writes into
-//! replies and watch events.
+//! replies and watch events. [`pipelined_reads`] serves reads after later writes have been applied.
 
 mod acl_entries;
 mod audit;
@@ -29,6 +29,7 @@ mod login;
 mod long_reply;
 mod ordering;
 mod path_stats;
+mod pipelined_reads;
 mod publication;
 mod read;
 mod read_only;
@@ -97,7 +98,7 @@ pub struct FrontendSettings {
     /// Bounds of a negotiated session timeout, milliseconds.
     pub session_timeout_ms: std::ops::RangeInclusive<u32>,
     /// Number of outstanding requests at which connections are paused: this frontend's share of
-    /// `globalOutstandingLimit`.
+    /// `globalOutstandingLimit`. It may hold more if [`Admission::spare_requests`] allows.
     pub outstanding_limit: usize,
     /// Bytes held by outstanding requests at which connections are paused.
     pub held_limit: usize,
@@ -153,6 +154,11 @@ pub trait Admission: Send + Sync {
     /// `_transient` more.
     fn can_apply(&self, _kept: u64, _transient: u64) -> bool {
         true
+    }
+    /// Records that a frontend's count of outstanding requests has changed from `_reported` to `_outstanding`. Returns the
+    /// part of `globalOutstandingLimit` that the other frontends do not use.
+    fn spare_requests(&self, _reported: usize, _outstanding: usize) -> usize {
+        0
     }
     /// Whether another client may connect now. `renew` is set if the client already has a session.
     fn connect_allowed(&self, renew: bool, now: MonoTime) -> bool;
@@ -332,6 +338,7 @@ impl Frontend {
         if cfg!(debug_assertions) {
             self.check_invariants();
         }
+        self.flow.report_outstanding(&self.settings);
         let report = self.heartbeats.is_report_due(now);
         if !report
             && self.commands.is_empty()
@@ -610,7 +617,7 @@ impl Frontend {
     }
 
     fn watching_changed(&self) {
-        self.inbox.set_watching(!self.watches.is_empty());
+        self.inbox.set_watching(!self.watches.is_empty() || self.flow.has_watching_reads());
         self.stats.watches.set(self.watches.count() as u64);
     }
 
@@ -721,6 +728,12 @@ impl Frontend {
     /// Returns the reason why a connection cannot take another request now.
     fn pause_reason(&self, id: ConnId) -> Option<Pause> {
         self.flow.pause_reason(&self.connections[id], &self.settings, self.long_replies.len())
+    }
+
+    /// Whether another reply may be added to a connection's output.
+    fn has_output_capacity(&self, id: ConnId) -> bool {
+        self.connections[id].output.len() <= flow_control::OUTPUT_HIGH_WATER
+            && !self.flow.is_over_output_limit(&self.settings)
     }
 
     fn pause(&mut self, id: ConnId, why: Pause) {

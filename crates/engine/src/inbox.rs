@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ostler_tree::{Change, EndCause, Verdict};
+use ostler_tree::{Change, EndCause, Pin, Verdict};
 use ostler_types::{Generation, SessionId, WriteId, Zxid};
 use parking_lot::Mutex;
 
@@ -18,6 +18,8 @@ pub enum Published {
     Changed(Arc<Change>),
     /// One command has changed many znodes.
     ChangedMany(Arc<PackedChanges>),
+    /// The state before a write, for the reads that precede it in its session. The write's changes follow.
+    BeforeWrite { id: WriteId, pin: Pin },
     /// A write of one of the frontend's sessions has been applied or rejected.
     Replied {
         id: WriteId,
@@ -112,7 +114,7 @@ impl Inbox {
         std::mem::take(&mut *queue)
     }
 
-    /// Whether the frontend has any watch. Set under the state's read lock, read under its write lock: a change
+    /// Whether the frontend has any watch, or a read that will set one at an earlier state. Set under the state's read lock, read under its write lock: a change
     /// is published to every frontend that had a watch before it.
     pub fn is_watching(&self) -> bool {
         self.watching.load(Ordering::Relaxed)

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use ostler_tree::incremental_apply::StateLock as _;
 use ostler_tree::{
     Change, Command, EndCause, EndCondition, Moment, Outcome, QuotaExceeded, SecretChange, Session,
@@ -47,6 +47,8 @@ const STALE_HANDSHAKE_MS: Millis = Millis(5_000);
 const CHECKPOINT_ENTRIES: u64 = 64;
 /// Checkpoints kept for comparison.
 const CHECKPOINTS: usize = 256;
+/// Interval at which old versions of znodes are freed if no write does so.
+const FREE_VERSIONS_MS: Millis = Millis(20);
 
 /// Configuration of the replica.
 #[derive(Clone, Debug)]
@@ -182,6 +184,9 @@ pub struct Replica {
     pending: Pending,
     /// Sessions whose connection is on this server: their generations, and the frontends that have them.
     attached: HashMap<SessionId, (Generation, FrontendId), FixedState>,
+    /// Pending writes that were submitted ahead of earlier reads of their sessions.
+    pin_before: HashSet<WriteId, FixedState>,
+    free_versions_at: MonoTime,
     /// Handshakes that wait for the lane to open.
     early: VecDeque<(FrontendId, Handshake)>,
     changes: Vec<Change>,
@@ -232,6 +237,8 @@ impl Replica {
             lane: Lane::Closed,
             pending: Pending::default(),
             attached: HashMap::default(),
+            pin_before: HashSet::default(),
+            free_versions_at: MonoTime::ZERO,
             early: VecDeque::new(),
             changes: Vec::new(),
             published,
@@ -304,6 +311,7 @@ impl Replica {
         if installs != self.installs {
             return;
         }
+        self.pin_before.extend(commands.pin_before.drain(..));
         if !commands.is_empty() {
             if self.is_snapshot_behind() {
                 self.held_back.push_back(commands.take_bytes());
@@ -453,7 +461,12 @@ impl Replica {
             while let Some(command) =
                 next.take_if(|command| left == scaled(SLICE) || guard.work_of(command) <= left)
             {
-                left = left.saturating_sub(guard.work_of(&command));
+                let work = guard.work_of(&command);
+                left = left.saturating_sub(work);
+                // While its pin is unpublished, a long command would have to save every znode that it changes.
+                if self.pin_for_earlier_reads(&command, &guard.state) && work > scaled(SLICE) {
+                    self.publish(&guard.state, woken);
+                }
                 self.apply_one(&mut guard, &command, leader.as_deref_mut(), now)?;
                 budget.done += 1;
                 if !batch.is_next_long() {
@@ -518,6 +531,29 @@ impl Replica {
         self.checkpoints.iter().copied()
     }
 
+    /// Pins the state for the frontend if the command is a write that reads precede. Returns whether it did.
+    fn pin_for_earlier_reads(&mut self, command: &DecodedCommand<'_>, state: &State) -> bool {
+        if !self.pin_before.is_empty()
+            && let Some(Key::Write(id)) = Key::of(command)
+            && self.pin_before.contains(&id)
+            && let Some(frontend) = self.frontend_of(id)
+        {
+            self.published[frontend.0 as usize].push(Published::BeforeWrite { id, pin: state.pin() });
+            return true;
+        }
+        false
+    }
+
+    /// Frees the old versions of znodes that no pin needs any more, a few at a time.
+    pub(crate) fn free_old_versions(&mut self, now: MonoTime) {
+        if now >= self.free_versions_at {
+            self.free_versions_at = now + FREE_VERSIONS_MS;
+            if self.state.read().has_old_versions_to_free() {
+                self.state.write().free_old_versions();
+            }
+        }
+    }
+
     /// Applies one command and dispatches its outcome.
     fn apply_one(
         &mut self,
@@ -551,6 +587,9 @@ impl Replica {
             Outcome::Write(Verdict::Void(Void::Gap)) | Outcome::EndVoid { reason: Void::Gap, .. }
         );
         let completed = key.filter(|_| !is_gap).and_then(|key| self.pending.complete(key));
+        if let (Some(Key::Write(id)), Some(_)) = (key, completed) {
+            self.pin_before.remove(&id);
+        }
         let origin = Origin { key, is_ours: completed.is_some(), waiter: completed.flatten() };
         self.dispatch_outcome(outcome, origin, state, leader, now);
         Ok(())
@@ -762,11 +801,15 @@ impl Replica {
         if let Verdict::Applied { over_quota, .. } = &mut verdict {
             self.over_quota.append(over_quota);
         }
-        if let Some(&(owner, frontend)) = self.attached.get(&id.session)
-            && owner == id.generation
-        {
+        if let Some(frontend) = self.frontend_of(id) {
             self.published[frontend.0 as usize].push(Published::Replied { id, verdict });
         }
+    }
+
+    /// The frontend with the connection that sent a write, if that connection still owns the session.
+    fn frontend_of(&self, id: WriteId) -> Option<FrontendId> {
+        let &(owner, frontend) = self.attached.get(&id.session)?;
+        (owner == id.generation).then_some(frontend)
     }
 
     /// Replies to a local connection that has requested a session.
@@ -815,6 +858,7 @@ impl Replica {
     pub(crate) fn begin_install(&mut self, woken: &mut Vec<FrontendId>) {
         self.installs += 1;
         self.pending.discard_all();
+        self.pin_before.clear();
         self.held_back.clear();
         self.early.clear();
         self.attached.clear();

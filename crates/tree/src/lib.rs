@@ -40,6 +40,7 @@ pub mod acl;
 mod command;
 mod digest;
 pub mod footprint;
+mod history;
 mod import;
 mod in_doubt;
 pub mod incremental_apply;

@@ -1,151 +1,267 @@
-//! Pins: copy-on-write views of the znodes at one point in time, for long reads that run concurrently with writes.
+//! Pins: copy-on-write views of the znodes at one point in the log, for reads that are served after later writes.
 //!
-//! A pin copies nothing when it is made. Before a slot changes for the first time, its old content is saved for each
-//! pin. So a pin needs memory in proportion to the znodes that change during its life, whatever is read through it.
+//! A pin copies nothing when it is made. The first change of a znode after the newest pin saves the old version in the
+//! [`History`], so the cost of a write does not depend on the number of pins. A version is freed when no pin needs it.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use compact_str::CompactString;
+use ostler_types::Zxid;
+use ostler_types::threshold::scaled;
 
-use crate::acl::AclList;
+use crate::acl::AclCache;
+use crate::history::{History, Newest, PinNumber, VersionKey};
+use crate::state::State;
 use crate::znodes::{Znode, ZnodeId};
 
-/// Memory of an entry in a `BTreeMap` relative to its size: nodes may be half empty.
-const MAP_OVERHEAD: usize = 2;
+/// Versions that are checked for each one that is saved, so that unused versions do not accumulate.
+const CHECKED_PER_SAVE: usize = 2;
+/// Versions that are checked or freed in one step. This takes a fraction of a millisecond.
+const CHECKED_PER_STEP: usize = 2_048;
 
-/// Keeps one state of the znodes readable through [`State::view_at`](crate::State::view_at) until it is dropped.
-pub struct Pin(Arc<Mutex<Saved>>);
+/// Keeps one state of the znodes readable through [`State::view_at`] until its last clone is dropped.
+#[derive(Clone)]
+pub struct Pin(pub(crate) Arc<PinnedState>);
+
+pub(crate) struct PinnedState {
+    pub(crate) number: PinNumber,
+    pub(crate) zxid: Zxid,
+    pub(crate) skips_acl: bool,
+    events: Arc<Events>,
+}
 
 impl Pin {
-    pub(crate) fn saved(&self) -> MutexGuard<'_, Saved> {
-        lock(&self.0)
+    /// The zxid of the pinned state.
+    pub fn zxid(&self) -> Zxid {
+        self.0.zxid
+    }
+
+    /// Makes the pin revocable. While the old versions for all revocable pins exceed `limit` bytes, the oldest of them is
+    /// revoked. Any pin whose lifetime depends on a client must be revocable.
+    pub fn set_limit(&self, limit: usize) {
+        self.0.events.lock().list.push(Event::Limited(self.0.number, limit));
     }
 }
 
-/// The old versions that one pin needs.
+impl fmt::Debug for Pin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Pin").field(&self.0.zxid).finish()
+    }
+}
+
+impl Drop for PinnedState {
+    fn drop(&mut self) {
+        self.events.lock().list.push(Event::Dropped(self.number));
+    }
+}
+
+impl State {
+    /// Pins the current znodes. Only those that are [settled](Self::is_settled_at) now may be read through the pin.
+    pub fn pin(&self) -> Pin {
+        let events = self.tree.znodes.pins.events.clone();
+        let mut queue = events.lock();
+        queue.last_number += 1;
+        let number = queue.last_number;
+        queue.list.push(Event::Added(number));
+        drop(queue);
+        Pin(Arc::new(PinnedState {
+            number,
+            zxid: self.last_zxid(),
+            skips_acl: self.settings.skip_acl,
+            events,
+        }))
+    }
+
+    /// Whether [`free_old_versions`](Self::free_old_versions) has work to do.
+    pub fn has_old_versions_to_free(&self) -> bool {
+        let pins = &self.tree.znodes.pins;
+        !pins.unchecked.is_empty() || pins.events.is_pending.load(Ordering::Relaxed)
+    }
+
+    /// Frees some of the old versions that dropped pins have left. Writes do this too, so it is only needed without them.
+    pub fn free_old_versions(&mut self) {
+        let pins = &mut self.tree.znodes.pins;
+        pins.handle_events();
+        pins.check_versions(scaled(CHECKED_PER_STEP));
+    }
+
+    /// Number of old versions, and of the pins that had not been dropped at the last write or [`Self::free_old_versions`].
+    pub fn retained_for_pins(&self) -> usize {
+        let pins = &self.tree.znodes.pins;
+        pins.history.len() + pins.live.len() + pins.revoked.len()
+    }
+}
+
+/// Changes of the set of pins. Readers make them, and the writer handles them before it changes a znode.
 #[derive(Default)]
-pub(crate) struct Saved {
-    pub(crate) slots: BTreeMap<ZnodeId, SavedSlot>,
+struct Events {
+    is_pending: AtomicBool,
+    queue: Mutex<EventQueue>,
+}
+
+#[derive(Default)]
+struct EventQueue {
+    last_number: PinNumber,
+    list: Vec<Event>,
+}
+
+enum Event {
+    Added(PinNumber),
+    Limited(PinNumber, usize),
+    Dropped(PinNumber),
+}
+
+impl Events {
+    /// Locks the queue for adding an event.
+    fn lock(&self) -> MutexGuard<'_, EventQueue> {
+        let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        self.is_pending.store(true, Ordering::Relaxed);
+        queue
+    }
+
+    fn take(&self) -> Vec<Event> {
+        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        self.is_pending.store(false, Ordering::Relaxed);
+        std::mem::take(&mut queue.list)
+    }
+}
+
+/// The versions for which a pin is the newest that needs them.
+#[derive(Default)]
+struct Holdings {
+    versions: Vec<VersionKey>,
     bytes: usize,
+    is_revocable: bool,
 }
 
-/// The parts of a slot that have changed since the pin was made.
+/// The pins of one tree and their old versions.
+///
+/// # Invariants
+///
+/// * The key of each version is either in `unchecked`, or in the holdings of a pin that needs the version.
+/// * `revocable_bytes` is the sum over the holdings of the revocable pins.
 #[derive(Default)]
-pub(crate) struct SavedSlot {
-    /// Whether a znode was put into the slot. The slot's present znode is then not part of the pinned state.
-    pub(crate) is_refilled: bool,
-    pub(crate) family: Option<ChildLinks>,
-    /// Saved apart from the family, so that a change of a znode does not copy the data of its siblings.
-    pub(crate) content: Option<Box<(Znode, AclList)>>,
-    /// Children that the index of names does not find any more.
-    pub(crate) removed: BTreeMap<CompactString, ZnodeId>,
-}
-
-/// The links that a walk follows from a znode.
-#[derive(Clone, Copy)]
-pub(crate) struct ChildLinks {
-    pub(crate) first_child: Option<ZnodeId>,
-    pub(crate) next_sibling: Option<ZnodeId>,
-    pub(crate) child_count: u32,
-}
-
-impl Saved {
-    /// The entry of a slot, unless the slot has a newer znode by now.
-    fn entry(&mut self, id: ZnodeId) -> Option<&mut SavedSlot> {
-        Some(self.any_entry(id)).filter(|slot| !slot.is_refilled)
-    }
-
-    fn any_entry(&mut self, id: ZnodeId) -> &mut SavedSlot {
-        self.slots.entry(id).or_insert_with(|| {
-            self.bytes += MAP_OVERHEAD * size_of::<(ZnodeId, SavedSlot)>();
-            SavedSlot::default()
-        })
-    }
-}
-
-/// The pins of one tree. Readers add pins, so the list has a lock of its own. Apply does not need to take it.
-#[derive(Default)]
-pub(crate) struct Pins(Mutex<PinList>);
-
-#[derive(Default)]
-struct PinList {
-    pins: Vec<Weak<Mutex<Saved>>>,
-    /// Limit for the old versions of all pins together, bytes.
+pub(crate) struct Pins {
+    pub(crate) history: History,
+    events: Arc<Events>,
+    live: BTreeMap<PinNumber, Holdings>,
+    /// The newest pin that was ever in `live`.
+    newest: PinNumber,
+    /// Pins that were revoked and have not been dropped.
+    revoked: BTreeSet<PinNumber>,
+    /// The versions of dropped and revoked pins. Older pins may still need some of them.
+    unchecked: Vec<Vec<VersionKey>>,
+    revocable_bytes: usize,
     limit: usize,
 }
 
 impl Pins {
-    pub(crate) fn add(&self, limit: usize) -> Pin {
-        let pin = Pin(Arc::default());
-        let mut list = lock(&self.0);
-        list.pins.retain(|pin| pin.strong_count() > 0);
-        list.pins.push(Arc::downgrade(&pin.0));
-        list.limit = limit;
-        pin
-    }
-
     /// Whether the pin belongs to this tree and was not revoked.
     pub(crate) fn has(&self, pin: &Pin) -> bool {
-        lock(&self.0).pins.iter().any(|other| other.as_ptr() == Arc::as_ptr(&pin.0))
+        Arc::ptr_eq(&self.events, &pin.0.events) && !self.revoked.contains(&pin.0.number)
     }
 
-    /// To be called before a znode is put into a slot.
+    /// Call this before a znode is put into a slot.
     pub(crate) fn note_filled(&mut self, id: ZnodeId) {
-        self.save(|saved| saved.any_entry(id).is_refilled = true);
+        self.save(|history, newest| history.save_filled(id, newest));
     }
 
-    /// To be called before the links of a znode change.
+    /// Call this before the links of a znode change.
     pub(crate) fn save_family(&mut self, id: ZnodeId, znode: &Znode) {
-        self.save(|saved| {
-            if let Some(slot) = saved.entry(id) {
-                slot.family.get_or_insert_with(|| znode.family());
-            }
-        });
+        self.save(|history, newest| history.save_links(id, znode, newest));
     }
 
-    /// To be called before the Stat, data or ACL of a znode change, and before it is removed.
-    pub(crate) fn save_content<'a>(&mut self, id: ZnodeId, znode: &Znode, acl: impl Fn() -> &'a AclList) {
-        self.save(|saved| {
-            if let Some(slot) = saved.entry(id).filter(|slot| slot.content.is_none()) {
-                slot.content = Some(Box::new((znode.clone(), acl().clone())));
-                saved.bytes += size_of::<(Znode, AclList)>() + znode.name.len() + znode.data_len();
-            }
-        });
+    /// Call this before the Stat or ACL of a znode change.
+    pub(crate) fn save_meta(&mut self, id: ZnodeId, znode: &Znode, acls: &AclCache) {
+        self.save(|history, newest| history.save_meta(id, &znode.meta, acls.list(znode.meta.acl), newest));
     }
 
-    /// To be called before a znode leaves the index of names.
-    pub(crate) fn save_name(&mut self, id: ZnodeId, znode: &Znode) {
-        self.save(|saved| {
-            if let Some(parent) = znode.parent().filter(|_| saved.entry(id).is_some()) {
-                saved.any_entry(parent).removed.insert(znode.name.clone(), id);
-                saved.bytes += MAP_OVERHEAD * size_of::<(CompactString, ZnodeId)>() + znode.name.len();
-            }
-        });
+    /// Call this before the data of a znode change.
+    pub(crate) fn save_data(&mut self, id: ZnodeId, znode: &Znode) {
+        self.save(|history, newest| history.save_data(id, znode, newest));
     }
 
-    /// Updates every pin. Beyond the limit the pin with the most old versions is revoked: apply never waits for a reader.
+    /// Call this before a znode is removed.
+    pub(crate) fn save_removed(&mut self, id: ZnodeId, znode: &Znode, acls: &AclCache) {
+        self.save(|history, newest| history.save_removed(id, znode, acls.list(znode.meta.acl), newest));
+    }
+
     #[inline]
-    fn save(&mut self, update: impl Fn(&mut Saved)) {
-        let PinList { pins, limit } = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
-        let mut total = 0;
-        pins.retain(|pin| {
-            let Some(pin) = pin.upgrade() else { return false };
-            let mut saved = lock(&pin);
-            update(&mut saved);
-            total += saved.bytes;
-            true
-        });
-        while total > *limit {
-            let bytes = |place: &usize| pins[*place].upgrade().map_or(0, |pin| lock(&pin).bytes);
-            let Some(largest) = (0..pins.len()).max_by_key(bytes) else { break };
-            if let Some(pin) = pins.remove(largest).upgrade() {
-                total -= std::mem::take(&mut *lock(&pin)).bytes;
+    fn save(&mut self, save: impl FnOnce(&mut History, Newest) -> Option<VersionKey>) {
+        if self.events.is_pending.load(Ordering::Relaxed) {
+            self.handle_events();
+        }
+        if let Some((&live, _)) = self.live.last_key_value()
+            && let Some(key) = save(&mut self.history, Newest { live, made: self.newest })
+        {
+            self.assign(key, live);
+            self.check_versions(CHECKED_PER_SAVE);
+        }
+    }
+
+    fn handle_events(&mut self) {
+        for event in self.events.take() {
+            match event {
+                Event::Added(number) => {
+                    self.newest = number;
+                    self.live.insert(number, Holdings::default());
+                }
+                Event::Limited(number, limit) => {
+                    self.limit = limit;
+                    if let Some(holdings) = self.live.get_mut(&number).filter(|held| !held.is_revocable) {
+                        holdings.is_revocable = true;
+                        self.revocable_bytes += holdings.bytes;
+                    }
+                }
+                Event::Dropped(number) => {
+                    self.revoked.remove(&number);
+                    self.release(number);
+                }
             }
         }
     }
-}
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Adds a version to the holdings of a pin.
+    fn assign(&mut self, key: VersionKey, pin: PinNumber) {
+        let holdings = self.live.get_mut(&pin).expect("versions are assigned to live pins");
+        holdings.bytes += key.bytes;
+        if holdings.is_revocable {
+            self.revocable_bytes += key.bytes;
+        }
+        holdings.versions.push(key);
+    }
+
+    fn release(&mut self, pin: PinNumber) {
+        let Some(Holdings { versions, bytes, is_revocable }) = self.live.remove(&pin) else { return };
+        if is_revocable {
+            self.revocable_bytes -= bytes;
+        }
+        if self.live.is_empty() && self.history.len() <= scaled(CHECKED_PER_STEP) {
+            self.history = History::default();
+            self.unchecked.clear();
+        } else if !versions.is_empty() {
+            self.unchecked.push(versions);
+        }
+    }
+
+    /// Frees up to `count` unchecked versions, or assigns them to older pins. Then enforces the limit: apply never waits for a
+    /// reader.
+    fn check_versions(&mut self, count: usize) {
+        for _ in 0..count {
+            let Some(key) = self.unchecked.last_mut().and_then(Vec::pop) else { break };
+            self.unchecked.pop_if(|versions| versions.is_empty());
+            match self.live.range(self.history.needed_by(&key)).next_back() {
+                Some((&pin, _)) => self.assign(key, pin),
+                None => self.history.free(key),
+            }
+        }
+        while self.revocable_bytes > self.limit {
+            let mut revocable = self.live.iter().filter(|(_, holdings)| holdings.is_revocable);
+            let (&oldest, _) = revocable.next().expect("the bytes are those of revocable pins");
+            self.revoked.insert(oldest);
+            self.release(oldest);
+        }
+    }
 }

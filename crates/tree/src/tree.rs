@@ -151,7 +151,7 @@ impl Tree {
 
     /// Adds a restored znode to the derived data, once its path is known.
     pub(crate) fn adopt(&mut self, path: &str, id: ZnodeId) {
-        let znode = self.znodes.edit(id);
+        let znode = self.znodes.edit(id, &self.acls);
         znode.content = digest::of_content(path, znode.data.as_deref());
         self.derive(id, path.len());
         if let Some(QuotaNode::Limits(subtree)) = QuotaNode::at(path) {
@@ -162,8 +162,7 @@ impl Tree {
     /// Removes a znode that has no children.
     pub(crate) fn remove(&mut self, path: &str, id: ZnodeId) {
         self.underive(id, path.len());
-        self.znodes.save_content(id, &self.acls);
-        let znode = self.znodes.remove(id);
+        let znode = self.znodes.remove(id, &self.acls);
         self.remember(Undo::Remove {
             id,
             parent: znode.parent(),
@@ -203,6 +202,7 @@ impl Tree {
         let new = digest::of_content(path, data.as_deref());
         let (mut old_data, mut content) = (data, new);
         let meta = self.znodes.get(id).meta;
+        self.znodes.save_data(id);
         self.alter(id, |znode| {
             std::mem::swap(&mut znode.data, &mut old_data);
             std::mem::swap(&mut znode.content, &mut content);
@@ -298,8 +298,7 @@ impl Tree {
         match step {
             Undo::Insert { id, path_len } => {
                 self.underive(id, path_len);
-                self.znodes.save_content(id, &self.acls);
-                let znode = self.znodes.remove(id);
+                let znode = self.znodes.remove(id, &self.acls);
                 self.acls.release(znode.meta.acl);
             }
             Undo::Remove { id, parent, znode, path_len } => {
@@ -315,11 +314,14 @@ impl Tree {
                 });
                 self.acls.release(undone);
             }
-            Undo::Data { id, meta, data, content } => self.alter(id, |znode| {
-                znode.meta = meta;
-                znode.data = data;
-                znode.content = content;
-            }),
+            Undo::Data { id, meta, data, content } => {
+                self.znodes.save_data(id);
+                self.alter(id, |znode| {
+                    znode.meta = meta;
+                    znode.data = data;
+                    znode.content = content;
+                });
+            }
             Undo::QuotaAdded(subtree) => self.quotas.remove(&subtree),
             Undo::QuotaRemoved(subtree) => self.quotas.add(&subtree),
         }
@@ -327,8 +329,7 @@ impl Tree {
 
     /// Applies a change to a znode and to the sums over all znodes.
     fn alter(&mut self, id: ZnodeId, change: impl FnOnce(&mut Znode)) {
-        self.znodes.save_content(id, &self.acls);
-        let znode = self.znodes.edit(id);
+        let znode = self.znodes.edit(id, &self.acls);
         let before = digest::of_node(znode, self.acls.hash(znode.meta.acl));
         let size = znode.data_len();
         change(znode);

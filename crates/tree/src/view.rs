@@ -1,118 +1,163 @@
-//! Reads the znodes of the present state, or of a [pinned](crate::Pin) one.
+//! Reads the znodes of the current state, or of a [pinned](crate::Pin) one.
 
-use std::sync::MutexGuard;
-
-use ostler_types::{AuthId, Perms, Stat};
+use ostler_types::{Acl, AuthId, Perms, Stat, Zxid};
 
 use crate::acl::AclList;
-use crate::pin::{ChildLinks, Pin, Saved, SavedSlot};
+use crate::history::{ChildLinks, History, OldZnode, PinNumber};
+use crate::pin::Pin;
 use crate::state::State;
 use crate::tree::Tree;
-use crate::znodes::{Owner, Znode, ZnodeId};
+use crate::znodes::{Meta, Owner, Znode, ZnodeId};
 
 /// A znode of a [`View`]. It is valid in that view, and in all views of the same pin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ZnodeKey(ZnodeId);
 
 /// The znodes of one state. All views of a pin list children in the same order.
+#[derive(Clone, Copy)]
 pub struct View<'s> {
     tree: &'s Tree,
-    saved: Option<MutexGuard<'s, Saved>>,
+    pin: Option<PinNumber>,
+    zxid: Zxid,
+    skips_acl: bool,
 }
 
 impl State {
-    /// The present znodes.
+    /// The current znodes.
+    #[inline]
     pub fn view(&self) -> View<'_> {
-        View { tree: &self.tree, saved: None }
-    }
-
-    /// Pins the present znodes. Only those that are [settled](Self::is_settled_at) now may be read through the pin. If the old
-    /// versions for all pins exceed `limit` bytes, the pin that holds the most is revoked.
-    pub fn pin(&self, limit: usize) -> Pin {
-        self.tree.znodes.pins.add(limit)
+        View { tree: &self.tree, pin: None, zxid: self.position.zxid, skips_acl: self.settings.skip_acl }
     }
 
     /// The znodes as they were when the pin was made. `None` if it was revoked, or if a snapshot has replaced the state.
-    pub fn view_at<'s>(&'s self, pin: &'s Pin) -> Option<View<'s>> {
-        self.tree.znodes.pins.has(pin).then(|| View { tree: &self.tree, saved: Some(pin.saved()) })
+    pub fn view_at(&self, pin: &Pin) -> Option<View<'_>> {
+        let (number, zxid, skips_acl) = (pin.0.number, pin.0.zxid, pin.0.skips_acl);
+        self.tree.znodes.pins.has(pin).then_some(View {
+            tree: &self.tree,
+            pin: Some(number),
+            zxid,
+            skips_acl,
+        })
     }
 }
 
-impl View<'_> {
-    /// The znode at `path`, by the rules of [`State::lookup`].
-    pub fn lookup(&self, path: &str) -> Option<ZnodeKey> {
-        if path.is_empty() || path == "/" {
-            return Some(ZnodeKey(ZnodeId::ROOT));
-        }
-        let mut names = path.strip_prefix('/')?.split('/');
-        names.try_fold(ZnodeId::ROOT, |parent, name| self.child(parent, name)).map(ZnodeKey)
+impl<'s> View<'s> {
+    /// The zxid of the last transaction that the view reflects.
+    pub fn zxid(&self) -> Zxid {
+        self.zxid
     }
 
+    /// Whether the view is that of a pin.
+    pub fn is_pinned(&self) -> bool {
+        self.pin.is_some()
+    }
+
+    /// The znode at `path`, by the rules of [`State::lookup`].
+    pub fn lookup(&self, path: &str) -> Option<ZnodeKey> {
+        let znodes = &self.tree.znodes;
+        let Some(pin) = self.pin.filter(|_| path != "/" && !path.is_empty()) else {
+            return znodes.lookup(path).map(ZnodeKey);
+        };
+        let child = |parent, name| self.history().child(parent, name, znodes.child(parent, name), pin);
+        path.strip_prefix('/')?.split('/').try_fold(ZnodeId::ROOT, child).map(ZnodeKey)
+    }
+
+    #[inline]
     pub fn first_child(&self, znode: ZnodeKey) -> Option<ZnodeKey> {
         self.family(znode).first_child.map(ZnodeKey)
     }
 
+    #[inline]
     pub fn next_sibling(&self, znode: ZnodeKey) -> Option<ZnodeKey> {
         self.family(znode).next_sibling.map(ZnodeKey)
     }
 
+    #[inline]
     pub fn child_count(&self, znode: ZnodeKey) -> u32 {
         self.family(znode).child_count
     }
 
+    /// The names of the children, in no particular order.
+    pub fn child_names(&self, znode: ZnodeKey) -> impl ExactSizeIterator<Item = &'s str> + use<'s> {
+        let (view, links) = (*self, self.family(znode));
+        let mut next = links.first_child.map(ZnodeKey);
+        (0..links.child_count).map(move |_| {
+            let child = next.expect("the count is that of the linked children");
+            next = view.next_sibling(child);
+            view.name(child)
+        })
+    }
+
     /// The last component of the path.
-    pub fn name(&self, znode: ZnodeKey) -> &str {
-        &self.znode(znode).name
+    #[inline]
+    pub fn name(&self, znode: ZnodeKey) -> &'s str {
+        &self.identity(znode).name
     }
 
     /// The path. That of the root is empty.
     pub fn path(&self, znode: ZnodeKey) -> String {
-        let line = std::iter::successors(Some(znode), |&at| self.znode(at).parent().map(ZnodeKey));
+        let line = std::iter::successors(Some(znode), |&at| self.identity(at).parent().map(ZnodeKey));
         let mut names: Vec<&str> = line.map(|at| self.name(at)).collect();
         names.reverse();
         names.join("/")
     }
 
     /// The data. Null is not the same as empty.
-    pub fn data(&self, znode: ZnodeKey) -> Option<&[u8]> {
-        self.znode(znode).data.as_deref()
+    #[inline]
+    pub fn data(&self, znode: ZnodeKey) -> Option<&'s [u8]> {
+        self.old(znode)
+            .and_then(OldZnode::data)
+            .unwrap_or_else(|| self.tree.znodes.get(znode.0).data.as_deref())
     }
 
     pub fn stat(&self, znode: ZnodeKey) -> Stat {
-        self.znode(znode).stat_with(self.child_count(znode))
+        if self.pin.is_none() {
+            return self.tree.znodes.get(znode.0).stat();
+        }
+        self.meta(znode).stat(self.data(znode).map_or(0, <[u8]>::len), self.child_count(znode))
     }
 
     pub fn owner(&self, znode: ZnodeKey) -> Owner {
-        self.znode(znode).meta.owner
+        self.meta(znode).owner
     }
 
-    /// Whether the znode's ACL grants one of `wanted` to `auth`. The setting `skipACL` is left to the caller.
+    /// Whether `auth` has any of the permissions `wanted` on the znode, or ACLs are not checked (`skipACL`).
     pub fn allows(&self, znode: ZnodeKey, wanted: Perms, auth: &[AuthId]) -> bool {
-        self.content(znode).map_or_else(|| self.tree.acl(znode.0), |(_, acl)| acl).allows(wanted, auth)
+        self.skips_acl || self.acl(znode).allows(wanted, auth)
     }
 
-    fn child(&self, parent: ZnodeId, name: &str) -> Option<ZnodeId> {
-        let removed = self.slot(parent).and_then(|slot| slot.removed.get(name).copied());
-        let is_old = |&id: &ZnodeId| self.slot(id).is_none_or(|slot| !slot.is_refilled);
-        removed.or_else(|| self.tree.znodes.child(parent, name).filter(is_old))
+    /// The ACL as getACL shows it to `auth`: without ADMIN the hashes of `digest` ids read `x`.
+    pub fn acl_shown_to(&self, znode: ZnodeKey, auth: &[AuthId]) -> Vec<Acl> {
+        self.acl(znode).shown_to(auth, self.skips_acl)
     }
 
-    fn slot(&self, id: ZnodeId) -> Option<&SavedSlot> {
-        self.saved.as_ref()?.slots.get(&id)
+    fn acl(&self, znode: ZnodeKey) -> &'s AclList {
+        self.old(znode).and_then(OldZnode::meta).map_or_else(|| self.tree.acl(znode.0), |(_, acl)| acl)
     }
 
-    fn content(&self, znode: ZnodeKey) -> Option<&(Znode, AclList)> {
-        self.slot(znode.0)?.content.as_deref()
+    fn meta(&self, znode: ZnodeKey) -> &'s Meta {
+        let current = || &self.tree.znodes.get(znode.0).meta;
+        self.old(znode).and_then(OldZnode::meta).map_or_else(current, |(meta, _)| meta)
     }
 
-    /// The links of the result may be newer than the view, except for the parent.
-    fn znode(&self, znode: ZnodeKey) -> &Znode {
-        self.content(znode).map_or_else(|| self.tree.znodes.get(znode.0), |(znode, _)| znode)
+    /// Only the name and parent of the result belong to this view.
+    #[inline]
+    fn identity(&self, znode: ZnodeKey) -> &'s Znode {
+        self.old(znode).and_then(OldZnode::removed).unwrap_or_else(|| self.tree.znodes.get(znode.0))
     }
 
+    #[inline]
     fn family(&self, znode: ZnodeKey) -> ChildLinks {
-        let saved = self.slot(znode.0).and_then(|slot| slot.family);
-        saved.unwrap_or_else(|| self.tree.znodes.get(znode.0).family())
+        self.old(znode).and_then(OldZnode::links).unwrap_or_else(|| self.tree.znodes.get(znode.0).family())
+    }
+
+    #[inline]
+    fn old(&self, znode: ZnodeKey) -> Option<OldZnode<'s>> {
+        Some(self.history().znode(znode.0, self.pin?))
+    }
+
+    fn history(&self) -> &'s History {
+        &self.tree.znodes.pins.history
     }
 }
 
@@ -163,41 +208,105 @@ mod tests {
     }
 
     proptest! {
-        /// Many of the multis fail and are undone, which changes the order of children.
+        /// Pins are made and dropped in any order. Many of the multis fail and are undone, which changes the order of children.
         #[test]
         fn a_pin_shows_its_state_whatever_is_written_later(
-            writes in prop::collection::vec(prop::collection::vec(operation(), 1..4), 30),
+            steps in prop::collection::vec(
+                (prop::collection::vec(operation(), 1..4), 0..3, prop::option::weighted(0.4, 0..8usize)),
+                40,
+            ),
         ) {
             let mut writer = Writer::new();
             PATHS.into_iter().for_each(|path| writer.create(path));
             let mut pins = Vec::new();
-            for (number, operations) in writes.into_iter().enumerate() {
-                if number % 10 == 0 {
-                    pins.push((writer.state.pin(usize::MAX), shown(&writer.state.view())));
+            for (operations, action, dropped) in steps {
+                if action > 0 {
+                    pins.push((writer.state.pin(), shown(&writer.state.view())));
+                }
+                if let Some(dropped) = dropped.filter(|_| !pins.is_empty()) {
+                    let (pin, expected) = pins.remove(dropped % pins.len());
+                    prop_assert_eq!(shown(&writer.state.view_at(&pin).unwrap()), expected);
+                }
+                if action == 2 {
+                    writer.state.free_old_versions();
                 }
                 writer.write(Operation::Multi(operations));
             }
             for (pin, expected) in pins {
                 prop_assert_eq!(shown(&writer.state.view_at(&pin).unwrap()), expected);
+                drop(pin);
+                writer.state.free_old_versions();
             }
+            writer.state.free_old_versions();
+            prop_assert_eq!(writer.state.retained_for_pins(), 0);
         }
     }
 
-    #[test]
-    fn beyond_the_limit_the_pin_with_the_most_old_versions_is_revoked() {
-        let (mut writer, data) = (Writer::new(), vec![7; 10_000]);
-        let set = |path| Operation::SetData { path, data: Some(&data), version: -1 };
-        for path in ["/a", "/b"] {
+    const LARGE: [u8; 10_000] = [7; 10_000];
+
+    fn set(path: &str) -> Operation<'_> {
+        Operation::SetData { path, data: Some(&LARGE), version: -1 }
+    }
+
+    fn with_large_znodes(paths: &[&str]) -> Writer {
+        let mut writer = Writer::new();
+        for path in paths {
             writer.create(path);
             writer.write(set(path));
         }
-        let older = writer.state.pin(25_000);
+        writer
+    }
+
+    fn revocable_pin(writer: &Writer, limit: usize) -> Pin {
+        let pin = writer.state.pin();
+        pin.set_limit(limit);
+        pin
+    }
+
+    #[test]
+    fn beyond_the_limit_the_oldest_revocable_pin_is_revoked() {
+        let mut writer = with_large_znodes(&["/a", "/b"]);
+        let irrevocable = writer.state.pin();
+        let older = revocable_pin(&writer, 25_000);
         (0..5).for_each(|_| writer.write(set("/a")));
-        assert!(writer.state.view_at(&older).is_some(), "a znode is saved once");
-        let newer = writer.state.pin(25_000);
+        let newer = revocable_pin(&writer, 25_000);
         writer.write(set("/b"));
-        assert!(writer.state.view_at(&older).is_none() && older.saved().slots.is_empty());
-        assert!(writer.state.view_at(&newer).is_some());
+        assert!(writer.state.view_at(&older).is_some(), "a znode is saved once for both pins");
+        writer.write(set("/a"));
+        assert!(writer.state.view_at(&older).is_none() && writer.state.view_at(&newer).is_some());
+        writer.state.free_old_versions();
+        let view = writer.state.view_at(&irrevocable).unwrap();
+        assert_eq!(view.stat(view.lookup("/a").unwrap()).version, 1);
         assert!(Writer::new().state.view_at(&newer).is_none(), "it belongs to another tree");
+    }
+
+    #[test]
+    fn a_long_lived_pin_does_not_retain_the_versions_of_later_pins() {
+        let mut writer = with_large_znodes(&["/a"]);
+        let old = revocable_pin(&writer, 15_000);
+        for number in 0..1_000 {
+            let (_pin, path) = (writer.state.pin(), format!("/a/{number}"));
+            writer.write(set("/a"));
+            writer.create(&path);
+            writer.write(Operation::Delete { path: &path, version: -1 });
+            assert!(writer.state.retained_for_pins() < 30);
+        }
+        assert!(writer.state.view_at(&old).is_some());
+    }
+
+    #[test]
+    fn new_children_do_not_copy_the_data_of_their_parent() {
+        let mut writer = with_large_znodes(&["/a"]);
+        let pins: Vec<Pin> = (0..5)
+            .map(|number| {
+                let pin = revocable_pin(&writer, LARGE.len());
+                writer.create(&format!("/a/{number}"));
+                pin
+            })
+            .collect();
+        for (children, pin) in pins.iter().enumerate() {
+            let view = writer.state.view_at(pin).unwrap();
+            assert_eq!(view.child_names(view.lookup("/a").unwrap()).count(), children);
+        }
     }
 }

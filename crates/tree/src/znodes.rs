@@ -15,7 +15,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::acl::{AclCache, AclId};
 use crate::digest::ContentHash;
-use crate::pin::{ChildLinks, Pins};
+use crate::history::ChildLinks;
+use crate::pin::Pins;
 use crate::snapshot::Stash;
 
 /// A znode's index in the slab. Ids are local to one server: they are reused, and are exported only inside a snapshot.
@@ -126,28 +127,29 @@ impl Znode {
 
     /// The Stat as clients see it.
     pub(crate) fn stat(&self) -> Stat {
-        self.stat_with(self.links.child_count)
+        self.meta.stat(self.data_len(), self.links.child_count)
     }
+}
 
-    /// The Stat with another number of children.
-    pub(crate) fn stat_with(&self, child_count: u32) -> Stat {
-        let meta = &self.meta;
+impl Meta {
+    /// The Stat of a znode with these fields.
+    pub(crate) fn stat(&self, data_len: usize, child_count: u32) -> Stat {
         let children = child_count.cast_signed();
         Stat {
-            czxid: meta.czxid,
-            mzxid: meta.mzxid,
-            ctime: meta.ctime,
-            mtime: meta.mtime,
-            version: meta.version,
-            cversion: meta.cversion.wrapping_mul(2).wrapping_sub(children),
-            aversion: meta.aversion,
-            ephemeral_owner: match meta.owner {
+            czxid: self.czxid,
+            mzxid: self.mzxid,
+            ctime: self.ctime,
+            mtime: self.mtime,
+            version: self.version,
+            cversion: self.cversion.wrapping_mul(2).wrapping_sub(children),
+            aversion: self.aversion,
+            ephemeral_owner: match self.owner {
                 Owner::Ephemeral(session) => session,
                 Owner::Persistent | Owner::Container | Owner::Ttl(_) => SessionId::NONE,
             },
-            data_length: i32::try_from(self.data_len()).unwrap_or(i32::MAX),
+            data_length: i32::try_from(data_len).unwrap_or(i32::MAX),
             num_children: children,
-            pzxid: meta.pzxid,
+            pzxid: self.pzxid,
         }
     }
 }
@@ -238,16 +240,18 @@ impl ZnodeStore {
         self.slot(id).expect("ids are only kept while their znode lives")
     }
 
-    /// Returns a znode for modification, after stashing its current version for a snapshot walk.
-    pub(crate) fn edit(&mut self, id: ZnodeId) -> &mut Znode {
+    /// Returns a znode for modification, after saving its current version for a snapshot walk and its Stat for the pins.
+    /// `acls` has its list. Call [`save_data`](Self::save_data) too before replacing the data.
+    pub(crate) fn edit(&mut self, id: ZnodeId, acls: &AclCache) -> &mut Znode {
         self.stash_slot(id);
-        self.get_mut(id)
+        let znode = occupied_mut(&mut self.chunks, id.0);
+        self.pins.save_meta(id, znode, acls);
+        znode
     }
 
-    /// Saves a znode for the pins, before it is edited or removed. `acls` has its list.
-    pub(crate) fn save_content(&mut self, id: ZnodeId, acls: &AclCache) {
-        let znode = occupied(&self.chunks, id.0);
-        self.pins.save_content(id, znode, || acls.list(znode.meta.acl));
+    /// Saves a znode's data for the pins, before they are replaced.
+    pub(crate) fn save_data(&mut self, id: ZnodeId) {
+        self.pins.save_data(id, occupied(&self.chunks, id.0));
     }
 
     /// The znode at `path`. "" and "/" are the root; anything that is not a valid path names nothing.
@@ -386,11 +390,10 @@ impl ZnodeStore {
         index.insert(parent.0, &znode.name, id.0, |other| key(chunks, other));
     }
 
-    /// Takes out a znode without children.
-    pub(crate) fn remove(&mut self, id: ZnodeId) -> Znode {
+    /// Takes out a znode without children. `acls` has its list.
+    pub(crate) fn remove(&mut self, id: ZnodeId, acls: &AclCache) -> Znode {
         self.stash_slot(id);
-        self.pins.save_family(id, occupied(&self.chunks, id.0));
-        self.pins.save_name(id, occupied(&self.chunks, id.0));
+        self.pins.save_removed(id, occupied(&self.chunks, id.0), acls);
         let Links { parent, next, previous, child_count, .. } = self.get(id).links;
         debug_assert_eq!(child_count, 0);
         if parent != NONE {
@@ -492,12 +495,17 @@ impl ZnodeStore {
         }
     }
 
+    /// Returns a znode for a change of its links.
     fn get_mut(&mut self, id: ZnodeId) -> &mut Znode {
-        let znode = &mut self.chunks[id.0 as usize / CHUNK].slots[id.0 as usize % CHUNK];
-        let znode = znode.as_mut().expect("ids are only kept while their znode lives");
+        let znode = occupied_mut(&mut self.chunks, id.0);
         self.pins.save_family(id, znode);
         znode
     }
+}
+
+fn occupied_mut(chunks: &mut [Chunk], id: u32) -> &mut Znode {
+    let znode = &mut chunks[id as usize / CHUNK].slots[id as usize % CHUNK];
+    znode.as_mut().expect("ids are only kept while their znode lives")
 }
 
 fn occupied(chunks: &[Chunk], id: u32) -> &Znode {
@@ -671,7 +679,8 @@ mod tests {
             // Slots are used again.
             assert_eq!(znodes.slots() as usize, 201 * CHUNK, "round {round}");
             assert!(index_capacity(&znodes) >= ZNODES);
-            let mut removed: Vec<(ZnodeId, Znode)> = ids.iter().map(|&id| (id, znodes.remove(id))).collect();
+            let mut removed: Vec<(ZnodeId, Znode)> =
+                ids.iter().map(|&id| (id, znodes.remove(id, &AclCache::new()))).collect();
             assert_eq!(with_memory(&znodes), SPARE_CHUNKS + 1);
             assert!(index_capacity(&znodes) <= TABLES * MIN_SHRINK_CAPACITY, "{}", index_capacity(&znodes));
             // After the undo, each znode is in its original slot.
@@ -681,7 +690,7 @@ mod tests {
             for (number, &id) in ids.iter().enumerate() {
                 assert_eq!(znodes.child(root, &number.to_string()), Some(id));
             }
-            ids.iter().for_each(|&id| drop(znodes.remove(id)));
+            ids.iter().for_each(|&id| drop(znodes.remove(id, &AclCache::new())));
             assert_eq!((znodes.len(), znodes.spare), (1, SPARE_CHUNKS));
         }
     }
@@ -695,7 +704,7 @@ mod tests {
         for round in 0..2 {
             one_in_each().for_each(|id| znodes.reinsert(id, None, znode("")));
             assert_eq!(with_memory(&znodes), CHUNKS);
-            one_in_each().for_each(|id| drop(znodes.remove(id)));
+            one_in_each().for_each(|id| drop(znodes.remove(id, &AclCache::new())));
             assert_eq!(with_memory(&znodes), SPARE_CHUNKS, "round {round}");
         }
         let Znode { meta, content, .. } = znode("");
@@ -703,7 +712,7 @@ mod tests {
             znodes.insert(None, Znode::new(meta, "", None, content));
         }
         assert_eq!(znodes.slots() as usize, CHUNKS * CHUNK);
-        znodes.remove(ZnodeId(5));
+        znodes.remove(ZnodeId(5), &AclCache::new());
         assert_eq!(znodes.insert(None, znode("")), ZnodeId(5));
         assert_eq!(znodes.insert(None, znode("")), ZnodeId((CHUNKS * CHUNK) as u32));
     }
@@ -736,7 +745,7 @@ mod tests {
         let root = znodes.insert(None, znode(""));
         znodes.index.tables[table(name_hash(1, root.0, "last"))] = HashTable::with_capacity(1_000);
         let last = znodes.insert(Some(root), znode("last"));
-        znodes.remove(last);
+        znodes.remove(last, &AclCache::new());
         assert!(index_capacity(&znodes) <= MIN_SHRINK_CAPACITY, "{}", index_capacity(&znodes));
     }
 

@@ -1,5 +1,6 @@
 //! One client connection.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -125,6 +126,15 @@ pub(super) struct InFlight {
     pub(super) bytes: usize,
 }
 
+/// A read that waits for writes in flight without delaying later writes.
+#[derive(Debug)]
+pub(super) struct PipelinedRead {
+    pub(super) request: Deferred,
+    /// The sequence number of the write that precedes it.
+    pub(super) after: Sequence,
+    pub(super) may_watch: bool,
+}
+
 /// A request that cannot be served yet. See [`ordering`](super::ordering) for the rules.
 #[derive(Debug)]
 pub(super) struct Deferred {
@@ -134,10 +144,16 @@ pub(super) struct Deferred {
 }
 
 impl Deferred {
+    pub(super) fn is_sync(&self) -> bool {
+        matches!(self.kind, DeferredKind::Request(OpCode::Sync, _))
+    }
+
     /// Bytes held in memory.
     pub(super) fn bytes(&self) -> usize {
         match &self.kind {
-            DeferredKind::Request(_, body) | DeferredKind::Keeper(_, body) => body.len(),
+            DeferredKind::Request(_, body)
+            | DeferredKind::Keeper(_, body)
+            | DeferredKind::AfterReads(_, body) => body.len(),
             DeferredKind::LongReply(bytes) => *bytes,
             DeferredKind::Snapshot(Some(Ok(bytes))) => bytes.len(),
             DeferredKind::Refused(..)
@@ -151,6 +167,8 @@ impl Deferred {
 #[derive(Debug)]
 pub(super) enum DeferredKind {
     Request(OpCode, Box<[u8]>),
+    /// A write that must not be submitted ahead of pipelined reads.
+    AfterReads(OpCode, Box<[u8]>),
     /// Already rejected. The reply keeps its position in the order.
     Refused(OpCode, ErrorCode),
     /// An unknown operation, answered with zxid -1.
@@ -172,9 +190,11 @@ pub struct Output {
     /// Length of the prefix of `bytes` that is already encoded for the connection's transport, if it has one.
     translated: usize,
     sent: usize,
-    /// Frames queued behind a reply that is built in parts. They are lost if the connection closes before that reply is
-    /// complete.
-    held_back: Option<Vec<u8>>,
+    /// For each reply that is built in parts, the frames queued behind it. They are lost if the connection closes before that
+    /// reply is complete.
+    held_back: VecDeque<Vec<u8>>,
+    /// Total length of `held_back` without its last element.
+    sealed: usize,
     /// Time since which writes to the socket have blocked.
     pub(super) blocked_since: Option<MonoTime>,
 }
@@ -204,7 +224,7 @@ impl Output {
 
     /// The number of unsent bytes, including those that are held back.
     pub(super) fn len(&self) -> usize {
-        self.bytes.len() - self.sent + self.held_back.as_ref().map_or(0, Vec::len)
+        self.bytes.len() - self.sent + self.sealed + self.held_back.back().map_or(0, Vec::len)
     }
 
     /// Drops the unsent bytes.
@@ -214,23 +234,33 @@ impl Output {
 
     /// Returns the buffer to which complete frames are appended.
     pub(super) fn bytes(&mut self) -> &mut Vec<u8> {
-        self.held_back.as_mut().unwrap_or(&mut self.bytes)
+        self.held_back.back_mut().unwrap_or(&mut self.bytes)
     }
 
     /// Reserves the next position for a reply that is built in parts. Other frames are held back until
     /// [`release`](Self::release).
     pub(super) fn hold_back(&mut self) {
-        self.held_back = Some(Vec::new());
+        self.sealed += self.held_back.back().map_or(0, Vec::len);
+        self.held_back.push_back(Vec::new());
     }
 
-    /// Returns the buffer to which the parts of such a reply are appended.
+    /// Number of positions that are reserved.
+    pub(super) fn reserved(&self) -> usize {
+        self.held_back.len()
+    }
+
+    /// Returns the buffer to which the parts of the first such reply are appended.
     pub(super) fn front(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
 
-    /// Appends the held-back frames after a reply that is now complete.
+    /// Appends the held-back frames up to the next reserved position, after a reply that is now complete.
     pub(super) fn release(&mut self) {
-        self.bytes.extend(self.held_back.take().unwrap_or_default());
+        let frames = self.held_back.pop_front().unwrap_or_default();
+        if !self.held_back.is_empty() {
+            self.sealed -= frames.len();
+        }
+        self.bytes.extend(frames);
     }
 
     /// Exempts the output so far from transport encoding.
@@ -409,6 +439,12 @@ impl Connection {
             .deferred()
             .iter()
             .any(|deferred| matches!(deferred.kind, DeferredKind::Request(op, _) if is_match(op)))
+    }
+
+    /// The first pipelined read, if the connection is open and the writes before that read are answered.
+    pub(super) fn due_read(&self) -> Option<&Deferred> {
+        let (read, write) = (self.flow.pipelined().front()?, self.flow.in_flight().front()?);
+        (self.end.is_none() && read.after < write.sequence).then_some(&read.request)
     }
 
     /// The id of the newest write or close.

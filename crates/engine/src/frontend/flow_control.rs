@@ -12,7 +12,7 @@ use ostler_types::ErrorCode;
 use ostler_types::time::MonoTime;
 
 use super::FrontendSettings;
-use super::connection::{Connection, Deferred, DeferredKind, InFlight, Pause};
+use super::connection::{Connection, Deferred, DeferredKind, InFlight, Pause, PipelinedRead};
 use super::connections::Connections;
 use crate::{ConnId, ConnToken};
 
@@ -40,6 +40,7 @@ const MAX_BEHIND_LONG_REPLY: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct ConnectionFlow {
     in_flight: VecDeque<InFlight>,
+    pipelined: VecDeque<PipelinedRead>,
     deferred: VecDeque<Deferred>,
     paused: Option<Pause>,
     /// Index in [`FlowControl::paused`], while paused.
@@ -62,14 +63,20 @@ impl ConnectionFlow {
         &self.in_flight
     }
 
-    /// Requests that have not been served yet, oldest first. All arrived after those [in flight](Self::in_flight).
+    /// Reads between and behind the writes in flight, oldest first.
+    pub(super) fn pipelined(&self) -> &VecDeque<PipelinedRead> {
+        &self.pipelined
+    }
+
+    /// First the reads whose replies have a reserved position in the output. Then the requests that have not been served yet,
+    /// oldest first, which arrived after all those in flight or pipelined.
     pub(super) fn deferred(&self) -> &VecDeque<Deferred> {
         &self.deferred
     }
 
     /// Number of unanswered requests.
     pub(super) fn outstanding(&self) -> usize {
-        self.in_flight.len() + self.deferred.len()
+        self.in_flight.len() + self.pipelined.len() + self.deferred.len()
     }
 
     pub(super) fn paused(&self) -> Option<Pause> {
@@ -87,7 +94,12 @@ impl ConnectionFlow {
     }
 
     fn held_bytes(&self) -> usize {
-        self.in_flight.iter().map(|write| write.bytes).chain(self.deferred.iter().map(Deferred::bytes)).sum()
+        let waiting = self.pipelined.iter().map(|read| &read.request).chain(&self.deferred);
+        self.in_flight.iter().map(|write| write.bytes).chain(waiting.map(Deferred::bytes)).sum()
+    }
+
+    fn watching_reads(&self) -> usize {
+        self.pipelined.iter().filter(|read| read.may_watch).count()
     }
 
     /// Whether further requests must stay in the socket until a long reply is sent. They would use up the limit that all
@@ -102,19 +114,26 @@ impl ConnectionFlow {
 ///
 /// # Invariants
 ///
-/// * `outstanding`, `held_bytes`, `unsent` and the totals of `input` equal the sums over all connections.
+/// * `outstanding`, `held_bytes`, `watching_reads`, `unsent` and the totals of `input` equal the sums over all connections.
 /// * `paused` contains exactly the paused connections, each at its `paused_at`.
 /// * An existing connection is in a wait queue, once, exactly if its flag for that queue is set. Entries of removed
 ///   connections are dropped lazily.
 /// * An open connection that is paused for [`Pause::Capacity`] or [`Pause::Input`] is in the matching queue.
 /// * A connection with `is_runnable` is in `runnable`.
 /// * The writes in flight on a connection have consecutive sequence numbers.
+/// * A connection has pipelined reads only while it has writes in flight.
 #[derive(Debug, Default)]
 pub(super) struct FlowControl {
-    /// Number of requests that are in flight or deferred.
+    /// Number of requests that are in flight, pipelined or deferred.
     outstanding: usize,
-    /// Bytes that those requests hold.
+    /// The value of `outstanding` that the other frontends know.
+    reported: usize,
+    /// The part of the global limit that they left unused at the time.
+    spare: usize,
+    /// Bytes that the outstanding requests hold.
     held_bytes: usize,
+    /// Number of pipelined reads that may set a watch.
+    watching_reads: usize,
     /// Bytes of unsent output.
     unsent: usize,
     /// Connections that are not read from, unordered.
@@ -154,8 +173,46 @@ impl FlowControl {
         in_flight.push_back(write);
     }
 
+    /// Removes the oldest write. After the last one, the reads behind it become the first unserved deferred requests.
     pub(super) fn pop_in_flight(&mut self, connection: &mut Connection) -> Option<InFlight> {
-        connection.flow.in_flight.pop_front().inspect(|write| self.release(1, write.bytes))
+        let flow = &mut connection.flow;
+        let write = flow.in_flight.pop_front()?;
+        self.release(1, write.bytes);
+        debug_assert!(
+            flow.pipelined.front().is_none_or(|read| read.after >= write.sequence),
+            "invariant 7b: the reads before a write are served before it is answered"
+        );
+        if flow.in_flight.is_empty() {
+            while let Some(read) = flow.pipelined.pop_back() {
+                self.watching_reads -= usize::from(read.may_watch);
+                flow.deferred.insert(connection.output.reserved(), read.request);
+            }
+        }
+        Some(write)
+    }
+
+    pub(super) fn push_pipelined(&mut self, connection: &mut Connection, read: PipelinedRead) {
+        self.charge(read.request.bytes());
+        self.watching_reads += usize::from(read.may_watch);
+        connection.flow.pipelined.push_back(read);
+    }
+
+    pub(super) fn pop_pipelined(&mut self, connection: &mut Connection) -> Option<PipelinedRead> {
+        let read = connection.flow.pipelined.pop_front()?;
+        self.release(1, read.request.bytes());
+        self.watching_reads -= usize::from(read.may_watch);
+        Some(read)
+    }
+
+    pub(super) fn has_watching_reads(&self) -> bool {
+        self.watching_reads > 0
+    }
+
+    /// Queues a pipelined read that has been served by reserving the next position in the output.
+    pub(super) fn push_reserved(&mut self, connection: &mut Connection, request: Deferred) {
+        self.charge(request.bytes());
+        connection.flow.deferred.insert(connection.output.reserved(), request);
+        connection.output.hold_back();
     }
 
     /// Queues a request that has just arrived.
@@ -201,6 +258,7 @@ impl FlowControl {
         self.release_input(&mut connections[id]);
         let connection = connections.remove(id);
         self.release(connection.flow.outstanding(), connection.flow.held_bytes());
+        self.watching_reads -= connection.flow.watching_reads();
         self.unsent -= connection.flow.unsent;
         for queue in [&mut self.capacity_queue, &mut self.output_queue, &mut self.input.queue] {
             if queue.len() > 2 * connections.len() + QUEUE_SLACK {
@@ -228,6 +286,13 @@ impl FlowControl {
 /// Limits. `long_replies` is the number of long replies in progress. These wait only for each other, so they do not count
 /// against [`FrontendSettings::outstanding_limit`].
 impl FlowControl {
+    /// Exchanges the counts of outstanding requests with the other frontends. A session is served by one frontend, and
+    /// would otherwise be limited to that frontend's share however idle the others are.
+    pub(super) fn report_outstanding(&mut self, settings: &FrontendSettings) {
+        let reported = std::mem::replace(&mut self.reported, self.outstanding);
+        self.spare = settings.admission.spare_requests(reported, self.outstanding);
+    }
+
     /// Returns the reason why a connection cannot take another request now.
     pub(super) fn pause_reason(
         &self,
@@ -273,7 +338,7 @@ impl FlowControl {
 
     fn has_capacity(&self, settings: &FrontendSettings, long_replies: usize) -> bool {
         let outstanding = self.outstanding.saturating_sub(long_replies);
-        outstanding < settings.outstanding_limit && self.held_bytes < held_limit(settings)
+        outstanding < settings.outstanding_limit.max(self.spare) && self.held_bytes < held_limit(settings)
     }
 }
 
@@ -435,6 +500,7 @@ impl FlowControl {
             |of: &dyn Fn(&ConnectionFlow) -> usize| connections.iter().map(|c| of(&c.flow)).sum::<usize>();
         debug_assert_eq!(self.outstanding, sum(&ConnectionFlow::outstanding));
         debug_assert_eq!(self.held_bytes, sum(&ConnectionFlow::held_bytes));
+        debug_assert_eq!(self.watching_reads, sum(&ConnectionFlow::watching_reads));
         debug_assert_eq!(self.unsent, sum(&|flow| flow.unsent));
         debug_assert_eq!(self.input.reserved, sum(&|flow| flow.input.reserved()));
         debug_assert_eq!(self.input.unreserved, sum(&|flow| flow.input.unreserved));
@@ -451,16 +517,20 @@ impl FlowControl {
         for connection in connections.iter() {
             let flow = &connection.flow;
             debug_assert!(flow.paused.is_none() || self.paused[flow.paused_at] == connection.token.id);
+            debug_assert!(flow.pipelined.is_empty() || !flow.in_flight.is_empty());
             debug_assert!(flow.is_in_capacity_queue || !waits_for(connection, Pause::Capacity));
             debug_assert!(flow.input.is_queued || !waits_for(connection, Pause::Input));
         }
     }
 
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 10] {
+    pub(super) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 11] {
         let FlowControl {
             outstanding,
+            reported: _,
+            spare: _,
             held_bytes,
+            watching_reads,
             unsent,
             paused,
             capacity_queue,
@@ -476,6 +546,7 @@ impl FlowControl {
             ("bytes of output", *unsent),
             ("requests", *outstanding),
             ("bytes of requests", *held_bytes),
+            ("pipelined reads with watches", *watching_reads),
             ("bytes reserved for unfinished requests", input.reserved),
             ("bytes counted for released input", input.unreserved.saturating_sub(buffered)),
             ("connections in the input queue", input.queue.len()),

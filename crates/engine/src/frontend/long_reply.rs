@@ -3,7 +3,8 @@
 //! A short reply is built at once. For a long reply the state is [pinned](ostler_tree::Pin), the watches are set, and
 //! the reply reserves its position in the connection's output: later events and pings are held back behind it. The
 //! reply is then built in parts, one per iteration of the I/O thread's loop, so that other clients are not delayed.
-//! Concurrent writes do not affect it.
+//! Concurrent writes do not affect it. A pipelined read cannot wait for capacity in the output, so it takes the same path
+//! whatever the length of its reply. Only in that case does a connection have several such replies.
 //!
 //! A frame starts with its length. The start of a reply is buffered. If there is more, the rest is encoded twice: once
 //! to measure it, and once as the client reads it. So the memory for a reply does not depend on its length.
@@ -16,15 +17,16 @@ mod source;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ostler_tree::{Pin, State};
+use ostler_tree::{Pin, State, View};
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
+use ostler_types::{AuthId, ErrorCode, Xid};
 use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, Reads, ReplyForm, reply_head};
 use ostler_wire::{OpCode, ReplyWriter, Request};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind};
+use super::read::read_acl;
 use super::request::RequestContext;
 use crate::{ConnId, ConnToken};
 
@@ -33,7 +35,7 @@ pub(super) use long_request::LongRequest;
 pub use long_request::ReadMemory;
 use long_request::Reservation;
 use outline::Outline;
-use source::{Requester, Source};
+use source::Source;
 
 /// The server's value for [`FrontendSettings::children_at_once`](crate::FrontendSettings::children_at_once). At about
 /// 70 ns per name, dominated by cache misses, a step delays other clients by less than half a millisecond.
@@ -49,12 +51,12 @@ const MAX_ACTIVE_REPLIES: usize = 4;
 /// Old versions of znodes may take this fraction of the spare memory, if that is more than their fixed limit.
 const PINNED_IN_HEADROOM: u64 = 4;
 
-/// The long replies of a frontend. The request of each is at the front of its connection's deferred queue.
+/// The long replies of a frontend. Their requests are at the front of their connections' deferred queues.
 #[derive(Default)]
 pub(super) struct LongReplies {
     /// Replies that have not started, oldest first.
     queued: VecDeque<ReadRequest>,
-    /// Replies in progress, in round-robin order.
+    /// The first reply in progress of each connection, in round-robin order.
     active: VecDeque<ActiveReply>,
     /// Set while the first queued reply waits for a partially applied command.
     pub(super) is_blocked: bool,
@@ -82,22 +84,35 @@ struct ReadRequest {
 struct ActiveReply {
     request: ReadRequest,
     pin: Pin,
-    zxid: Zxid,
-    /// The identities and `skipACL` at the time of the pin.
+    /// The identities at the time of the pin.
     auth: Arc<[AuthId]>,
-    skips_acl: bool,
     /// Positioned after the bytes that are buffered or sent.
     encoder: Encoder,
     stage: Stage,
+    /// The later replies of the same connection.
+    following: VecDeque<ActiveReply>,
 }
 
 enum Stage {
+    /// A pipelined read waits for the client to read the earlier output.
+    Waiting,
     /// The frame so far, with a placeholder for its head.
     Buffering(Vec<u8>),
     /// A second encoder runs ahead to the end. `bytes` includes the buffer.
     Measuring { buffer: Vec<u8>, ahead: Encoder, bytes: usize },
     /// The head is in the output.
     Sending { bytes: usize },
+}
+
+impl Stage {
+    fn buffering() -> Stage {
+        Stage::Buffering(vec![0; REPLY_HEAD_BYTES])
+    }
+
+    /// Whether the reply holds a buffer outside the output.
+    fn has_buffer(&self) -> bool {
+        matches!(self, Stage::Buffering(_) | Stage::Measuring { .. })
+    }
 }
 
 /// The result of a successful step.
@@ -118,13 +133,13 @@ enum Failure {
 
 impl Frontend {
     /// Whether a request is for a list of children that is too long for one step.
-    pub(super) fn is_long_list(&self, request: &Request<'_>, state: &State) -> bool {
+    pub(super) fn is_long_list(&self, request: &Request<'_>, view: View<'_>) -> bool {
         let (Request::GetChildren { path, .. } | Request::GetChildren2 { path, .. }) = request else {
             return false;
         };
-        state.lookup(path).is_some_and(|znode| {
-            znode.children().len() > self.settings.children_at_once
-                || znode.children().map(str::len).sum::<usize>() > PART_BYTES.1
+        view.lookup(path).is_some_and(|znode| {
+            let names = view.child_names(znode);
+            names.len() > self.settings.children_at_once || names.map(str::len).sum::<usize>() > PART_BYTES.1
         })
     }
 
@@ -137,7 +152,7 @@ impl Frontend {
         body: &[u8],
         waiting: impl FnOnce() -> DeferredKind,
     ) {
-        let RequestContext { id, xid, state, .. } = cx;
+        let RequestContext { id, state, .. } = cx;
         let mut outline = Outline::new(code, is_keepers);
         if !self.check_outline(cx, op, &mut outline, body) {
             return;
@@ -145,13 +160,40 @@ impl Frontend {
         if !outline::is_settled(Reads { code, body, limits: self.settings.limits }, state) {
             return self.block_read(cx, waiting());
         }
-        // The attempt would be wasted on a list that is known to be long.
-        let is_long = outline.form == ReplyForm::Single && !is_keepers;
-        if !is_long && self.reply_at_once(id, xid, &outline, body, state) {
-            return self.answered_locally(cx, op);
+        if !self.reply_at_once(cx, (op, is_keepers), &outline, body) {
+            let connection = self.connections[id].token;
+            self.enqueue(cx, ReadRequest { connection, op, outline, body: body.to_vec(), reservation: None });
         }
-        let connection = self.connections[id].token;
-        self.enqueue(cx, ReadRequest { connection, op, outline, body: body.to_vec(), reservation: None });
+    }
+
+    /// Serves a pipelined read. If its reply cannot be added to the output now, it gets a reserved position there.
+    pub(super) fn serve_pinned_reads(
+        &mut self,
+        cx: RequestContext<'_>,
+        pin: &Pin,
+        (op, code, is_keepers): (OpCode, i32, bool),
+        body: Box<[u8]>,
+    ) {
+        let RequestContext { id, xid, received, .. } = cx;
+        let mut outline = Outline::new(code, is_keepers);
+        let is_answered = op != OpCode::GetAcl
+            && (!self.check_outline(cx, op, &mut outline, &body)
+                || self.has_output_capacity(id) && self.reply_at_once(cx, (op, is_keepers), &outline, &body));
+        if is_answered {
+            return;
+        }
+        let (connection, kind) = (self.connections[id].token, DeferredKind::LongReply(body.len()));
+        let request = ReadRequest { connection, op, outline, body: body.into(), reservation: None };
+        let reply = self.begin_long_reply(request, pin.clone(), Stage::Waiting, cx.state);
+        let is_first = self.connections[id].output.reserved() == 0;
+        self.flow.push_reserved(&mut self.connections[id], Deferred { xid, received, kind });
+        let active = &mut self.long_replies.active;
+        if is_first {
+            active.push_back(reply);
+        } else {
+            let first = active.iter_mut().rfind(|first| first.request.connection == connection);
+            first.expect("a reserved position has a reply").following.push_back(reply);
+        }
     }
 
     /// Completes the outline of a request, or rejects the request. Returns whether it is valid.
@@ -177,22 +219,30 @@ impl Frontend {
         false
     }
 
-    /// Appends the whole reply to the output if it fits in one part. Returns whether it fit.
-    fn reply_at_once(&mut self, id: ConnId, xid: Xid, outline: &Outline, body: &[u8], state: &State) -> bool {
+    /// Answers a request if its reply fits in one part. Returns whether it fit.
+    fn reply_at_once(
+        &mut self,
+        cx: RequestContext<'_>,
+        (op, is_keepers): (OpCode, bool),
+        outline: &Outline,
+        body: &[u8],
+    ) -> bool {
+        // ZooKeeper's single reads get here only if they are known to be long.
+        if outline.form == ReplyForm::Single && !is_keepers {
+            return false;
+        }
+        let RequestContext { id, xid, state, view, .. } = cx;
         let (bytes, settings) = (self.part_bytes(), &self.settings);
         let connection = &mut self.connections[id];
-        let requester = Requester { auth: &connection.auth, skips_acl: state.settings().skip_acl };
-        let source = Source::new(state.view(), state, settings, requester, outline, body);
+        let source = Source::new(view, state, settings, &connection.auth, outline, body);
         let out = connection.output.bytes();
         let start = out.len();
         out.extend_from_slice(&[0; REPLY_HEAD_BYTES]);
         // A list also visits the parent.
         let mut part = Part::new(out, outline.form, bytes, settings.children_at_once + 1);
-        let result = Encoder::default().advance(&source, &mut part);
-        drop(source);
-        match result {
+        match Encoder::default().advance(&source, &mut part) {
             Ok(true) => {
-                let head = reply_head(xid, state.last_zxid(), out.len() - start);
+                let head = reply_head(xid, view.zxid(), out.len() - start);
                 out[start..][..REPLY_HEAD_BYTES].copy_from_slice(&head);
             }
             Ok(false) => {
@@ -201,21 +251,29 @@ impl Frontend {
             }
             Err(error) => {
                 out.truncate(start);
-                connection.reply_error(xid, state.last_zxid(), error);
+                connection.reply_error(xid, view.zxid(), error);
             }
         }
-        self.set_read_watches(id, outline, body, state);
+        self.set_read_watches(id, outline, body, view, state);
+        self.answered_locally(cx, op);
         true
     }
 
-    /// Sets the watches of a request whose reply reflects the current state.
-    fn set_read_watches(&mut self, id: ConnId, outline: &Outline, body: &[u8], state: &State) {
+    /// Sets the watches of a request. The connection must have the events up to `view`, and no later ones.
+    fn set_read_watches(
+        &mut self,
+        id: ConnId,
+        outline: &Outline,
+        body: &[u8],
+        view: View<'_>,
+        state: &State,
+    ) {
         if outline.watching.is_empty() {
             return;
         }
-        let requester = Requester { auth: &self.connections[id].auth, skips_acl: state.settings().skip_acl };
-        let watches = Source::new(state.view(), state, &self.settings, requester, outline, body)
-            .watches(&outline.watching);
+        let auth = &self.connections[id].auth;
+        let watches =
+            Source::new(view, state, &self.settings, auth, outline, body).watches(&outline.watching);
         for (read, modes) in watches {
             self.watch(id, read.path(), modes);
         }
@@ -229,7 +287,7 @@ impl Frontend {
 
     /// Whether a long reply can start or continue now.
     pub(super) fn has_long_reply_work(&self) -> bool {
-        self.can_start_long_reply() || self.long_replies.active.iter().any(|active| self.is_active(active))
+        self.can_start_long_reply() || self.next_active().is_some()
     }
 
     fn can_start_long_reply(&self) -> bool {
@@ -245,8 +303,17 @@ impl Frontend {
     fn is_active(&self, active: &ActiveReply) -> bool {
         let token = active.request.connection;
         !self.connections.is_open(token)
-            || !matches!(active.stage, Stage::Sending { .. })
+            || active.stage.has_buffer()
             || self.connections[token.id].output.unsent().is_empty()
+    }
+
+    /// Returns the index of the reply that gets the next step.
+    fn next_active(&self) -> Option<usize> {
+        let active = &self.long_replies.active;
+        let may_buffer = active.iter().filter(|reply| reply.stage.has_buffer()).count() < MAX_ACTIVE_REPLIES;
+        active
+            .iter()
+            .position(|reply| self.is_active(reply) && (may_buffer || !matches!(reply.stage, Stage::Waiting)))
     }
 
     /// Closes connections that have read nothing of a long reply for a session timeout. A client that only sends pings
@@ -287,11 +354,14 @@ impl Frontend {
         if self.can_start_long_reply() {
             self.start_long_reply(&state);
         }
-        let next = self.long_replies.active.iter().position(|active| self.is_active(active));
-        if let Some(active) = next.and_then(|next| self.long_replies.active.remove(next))
-            && self.connections.is_open(active.request.connection)
-        {
-            self.advance_reply(active, &state, now);
+        let mut next = self.next_active().and_then(|next| self.long_replies.active.remove(next));
+        while let Some(active) = next.filter(|active| self.connections.is_open(active.request.connection)) {
+            let id = active.request.connection.id;
+            next = self.advance_reply(active, &state, now);
+            // Short replies of one connection share a step, up to the size of a part.
+            if self.connections[id].output.unsent().len() >= self.part_bytes() {
+                self.long_replies.active.extend(next.take());
+            }
         }
         self.run_ready(&state, now);
     }
@@ -313,29 +383,39 @@ impl Frontend {
             return;
         }
         let id = request.connection.id;
-        self.set_read_watches(id, &request.outline, &request.body, state);
-        let pin = state.pin(self.pinned_limit());
-        let connection = &mut self.connections[id];
-        connection.output.hold_back();
-        self.long_replies.active.push_back(ActiveReply {
-            request,
-            pin,
-            zxid: state.last_zxid(),
-            auth: connection.auth.clone(),
-            skips_acl: state.settings().skip_acl,
-            encoder: Encoder::default(),
-            stage: Stage::Buffering(vec![0; REPLY_HEAD_BYTES]),
-        });
+        let reply = self.begin_long_reply(request, state.pin(), Stage::buffering(), state);
+        self.connections[id].output.hold_back();
+        self.long_replies.active.push_back(reply);
     }
 
-    fn advance_reply(&mut self, mut active: ActiveReply, state: &State, now: MonoTime) {
-        let id = active.request.connection.id;
+    /// Sets the watches of a request, and keeps its pin for as long as the client takes to read the reply.
+    fn begin_long_reply(
+        &mut self,
+        request: ReadRequest,
+        pin: Pin,
+        stage: Stage,
+        state: &State,
+    ) -> ActiveReply {
+        let (id, view) = (request.connection.id, state.view_at(&pin).expect("the pin is in use"));
+        self.set_read_watches(id, &request.outline, &request.body, view, state);
+        pin.set_limit(self.pinned_limit());
+        let auth = self.connections[id].auth.clone();
+        ActiveReply { request, pin, auth, encoder: Encoder::default(), stage, following: VecDeque::new() }
+    }
+
+    /// Builds one part of a reply. If that completes it, returns the next reply of the connection.
+    fn advance_reply(
+        &mut self,
+        mut active: ActiveReply,
+        state: &State,
+        now: MonoTime,
+    ) -> Option<ActiveReply> {
+        let (id, zxid) = (active.request.connection.id, active.pin.zxid());
         if !self.lease_holds(id, now) {
-            return self.close(id, ConnectionEnd::LeaseOver);
+            self.close(id, ConnectionEnd::LeaseOver);
+            return None;
         }
-        let Some(&Deferred { xid, received, .. }) = self.connections[id].flow.deferred().front() else {
-            return;
-        };
+        let &Deferred { xid, received, .. } = self.connections[id].flow.deferred().front()?;
         let progress = self.build_part(&mut active, xid, state);
         let is_sending = matches!(active.stage, Stage::Sending { .. });
         let connection = &mut self.connections[id];
@@ -345,48 +425,62 @@ impl Frontend {
                 if is_sending {
                     self.flush(id);
                 }
-                return;
+                return None;
             }
             Ok(Progress::Done { bytes }) => bytes,
             Err(Failure::Limit(_)) if is_sending || !recovers_from_errors(connection) => {
-                return self.close(id, ConnectionEnd::ReadTooLarge);
+                self.close(id, ConnectionEnd::ReadTooLarge);
+                return None;
             }
             Err(Failure::Read(error) | Failure::Limit(error)) => {
                 let code = connection.error_code(error);
-                ReplyWriter::begin_with_code(connection.output.front(), xid, active.zxid, code);
+                ReplyWriter::begin_with_code(connection.output.front(), xid, zxid, code);
                 REPLY_HEAD_BYTES
             }
         };
         connection.output.release();
         let request = self.flow.pop_deferred(connection);
         debug_assert!(matches!(request, Some(Deferred { kind: DeferredKind::LongReply(_), .. })));
-        self.answered_with(id, (active.request.op, bytes), xid, active.zxid, received, now);
+        self.answered_with(id, (active.request.op, bytes), xid, zxid, received, now);
         self.make_runnable(id);
+        let next = active.following.pop_front()?;
+        Some(ActiveReply { following: active.following, ..next })
     }
 
     fn build_part(&mut self, active: &mut ActiveReply, xid: Xid, state: &State) -> Result<Progress, Failure> {
         let ActiveReply {
-            request: ReadRequest { connection, outline, body, .. },
+            request: ReadRequest { connection, op, outline, body, .. },
             pin,
-            zxid,
             auth,
-            skips_acl,
             encoder,
             stage,
+            ..
         } = active;
         let (part_bytes, settings) = (self.part_bytes(), &self.settings);
         let has_capacity = self.flow.unsent() <= settings.unsent_limit / 2;
         let buffer_bytes = if has_capacity { scaled(settings.unsent_limit / BUFFERS_IN_UNSENT) } else { 0 };
         let view = state.view_at(pin).ok_or(Failure::Limit(super::RESOURCES_EXHAUSTED))?;
-        let source =
-            Source::new(view, state, settings, Requester { auth, skips_acl: *skips_acl }, outline, body);
         let output = &mut self.connections[connection.id].output;
+        // An ACL is no longer than the request that set it, so it needs no parts.
+        if *op == OpCode::GetAcl
+            && let Ok(Request::GetAcl { path }) = Request::decode(*op, body, settings.limits)
+        {
+            let (acl, stat) = read_acl(&view, &path, auth).map_err(Failure::Read)?;
+            let start = output.front().len();
+            ReplyWriter::begin(output.front(), xid, view.zxid(), None).acl_and_stat(&acl, &stat);
+            return Ok(Progress::Done { bytes: output.front().len() - start });
+        }
+        if matches!(stage, Stage::Waiting) {
+            *stage = Stage::buffering();
+        }
+        let source = Source::new(view, state, settings, auth, outline, body);
         let (form, visits) = (outline.form, settings.children_at_once);
         let mut send = |mut buffer: Vec<u8>, bytes: usize| {
-            buffer[..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(xid, *zxid, bytes));
+            buffer[..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(xid, view.zxid(), bytes));
             output.append_front(buffer);
         };
         match stage {
+            Stage::Waiting => unreachable!("the stage was replaced above"),
             Stage::Buffering(buffer) => {
                 let mut part = Part::new(buffer, form, part_bytes, visits);
                 let is_done = encoder.advance(&source, &mut part).map_err(Failure::Read)?;

@@ -1,10 +1,11 @@
 //! The order in which the requests of one connection are served.
 //!
-//! Replies are sent in request order; only pings and authentication bypass it. A connection has two queues: the writes in
-//! flight, and behind them the deferred requests. The rules are:
+//! Replies are sent in request order; only pings and authentication bypass it. A connection has three queues: the writes in
+//! flight, the [pipelined reads](super::pipelined_reads) between them, and behind both the deferred requests. The rules are:
 //!
-//! 1. A request waits behind deferred requests. So a write is not applied before an earlier read is served.
-//! 2. A read, or a rejection, waits for the writes in flight. So a session reads its own writes.
+//! 1. A request waits behind deferred requests.
+//! 2. A read, or a rejection, waits for the earlier writes in flight. So a session reads its own writes. The read is pipelined
+//!    if it can be served from a pinned state, and deferred otherwise.
 //! 3. Every request waits for a reconfig in flight, whose reply comes later than the replies to writes that are applied after
 //!    it (invariant 15).
 //! 4. A `sync`, or a read on a linearizable connection, then waits for a barrier.
@@ -35,6 +36,7 @@ impl Connection {
             DeferredKind::Keeper(op, _) => !op.is_write(),
             DeferredKind::Refused(..)
             | DeferredKind::Unknown
+            | DeferredKind::AfterReads(..)
             | DeferredKind::Snapshot(Some(_))
             | DeferredKind::LongRead(_) => true,
             DeferredKind::Snapshot(None) | DeferredKind::LongReply(_) => return true,
@@ -59,6 +61,7 @@ pub(super) fn can_share_barrier(kind: &DeferredKind) -> bool {
         DeferredKind::LongRead(_) => true,
         DeferredKind::Refused(..)
         | DeferredKind::Unknown
+        | DeferredKind::AfterReads(..)
         | DeferredKind::Snapshot(_)
         | DeferredKind::LongReply(_) => false,
     }
@@ -67,7 +70,14 @@ pub(super) fn can_share_barrier(kind: &DeferredKind) -> bool {
 impl Frontend {
     /// Queues a request that has just arrived.
     pub(super) fn defer(&mut self, id: ConnId, xid: Xid, kind: DeferredKind, now: MonoTime) {
-        self.flow.push_deferred(&mut self.connections[id], Deferred { xid, received: now, kind });
+        let request = Deferred { xid, received: now, kind };
+        if self.connections[id].flow.deferred().is_empty()
+            && let Some(pinnable) = self.as_pinnable(id, &request.kind)
+        {
+            self.pipeline_read(id, request, pinnable);
+        } else {
+            self.flow.push_deferred(&mut self.connections[id], request);
+        }
     }
 
     /// Returns the request that is being served to the front of the queue (rule 5).
@@ -94,6 +104,19 @@ impl Frontend {
         }
     }
 
+    /// Defers the write that is being served if reads are pipelined. Returns whether it was deferred.
+    pub(super) fn wait_for_reads(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) -> bool {
+        let must_wait = !self.connections[cx.id].flow.pipelined().is_empty();
+        if must_wait {
+            self.defer_at_front(cx, DeferredKind::AfterReads(op, body.into()));
+        }
+        must_wait
+    }
+
+    pub(super) fn needs_barrier(&self, id: ConnId, is_sync: bool) -> bool {
+        (is_sync || self.connections[id].is_linearizable) && !self.settings.lease.is_alone()
+    }
+
     /// Defers the read that is being served if it needs a barrier (rule 4). Returns whether it was deferred.
     pub(super) fn wait_for_barrier(
         &mut self,
@@ -103,14 +126,10 @@ impl Frontend {
     ) -> bool {
         let connection = &mut self.connections[cx.id];
         debug_assert!(connection.flow.in_flight().is_empty(), "a read is served after the writes before it");
-        if connection.barrier.use_passed(is_sync) {
+        if connection.barrier.use_passed(is_sync) || !self.needs_barrier(cx.id, is_sync) {
             return false;
         }
-        let needs_barrier = is_sync || connection.is_linearizable;
-        if !needs_barrier || self.settings.lease.is_alone() {
-            return false;
-        }
-        self.barriers.add_for_read(connection);
+        self.barriers.add_for_read(&mut self.connections[cx.id]);
         self.stats.barriers.set(self.barriers.len() as u64);
         self.defer_at_front(cx, kind());
         true
@@ -121,7 +140,10 @@ impl Frontend {
         if !self.lease_holds(id, now) {
             return self.close(id, ConnectionEnd::LeaseOver);
         }
+        self.serve_due_reads_early(id, state, now);
         loop {
+            let first = self.connections[id].flow.deferred().front();
+            let pinnable = first.and_then(|first| self.as_pinnable(id, &first.kind));
             let connection = &mut self.connections[id];
             if connection.end.is_some() {
                 return;
@@ -135,15 +157,23 @@ impl Frontend {
             if self.flow.is_over_output_limit(&self.settings) {
                 return self.flow.wait_for_shared_output(connection);
             }
-            if connection.must_keep_waiting(&first.kind) {
+            if pinnable.is_none() && connection.must_keep_waiting(&first.kind) {
                 // A pause for output is over. A pause for capacity is not: other connections have waited longer.
                 if matches!(connection.flow.paused(), Some(Pause::Output | Pause::SharedOutput)) {
                     self.resume_input(id, state, now);
                 }
                 return;
             }
-            let Deferred { xid, received, kind } = self.flow.pop_deferred(connection).expect("checked above");
-            self.serve_deferred(RequestContext { id, xid, received, state, now }, kind);
+            let request = self.flow.pop_deferred(connection).expect("checked above");
+            if let Some(pinnable) = pinnable {
+                self.pipeline_read(id, request, pinnable);
+            } else {
+                let Deferred { xid, received, kind } = request;
+                self.serve_deferred(
+                    RequestContext { received, ..RequestContext::new(id, xid, state, now) },
+                    kind,
+                );
+            }
         }
         self.close_if_stopped(id);
         // A connection that waits for capacity keeps its position in the queue, unless it has no outstanding requests.
@@ -155,7 +185,7 @@ impl Frontend {
 
     fn serve_deferred(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
         match kind {
-            DeferredKind::Request(op, body) => self.serve(cx, op, &body),
+            DeferredKind::Request(op, body) | DeferredKind::AfterReads(op, body) => self.serve(cx, op, &body),
             DeferredKind::Keeper(op, body) => self.serve_keeper(cx, op, &body),
             DeferredKind::LongRead(request) => self.serve_long_request(cx, request),
             DeferredKind::Refused(..) | DeferredKind::Unknown => self.answer_refused(cx, &kind),

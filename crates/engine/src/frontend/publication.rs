@@ -31,6 +31,7 @@ impl Frontend {
             Published::ChangedMany(changes) => {
                 changes.unpack().for_each(|change| self.notify(&change, state, now))
             }
+            Published::BeforeWrite { id, pin } => self.serve_reads_before(id, &pin, state, now),
             Published::Replied { id, verdict } => self.answer_write(id, verdict, now),
             Published::SessionReady { connection, session, generation, timeout_ms } => {
                 self.session_ready(connection, session, generation, timeout_ms, zxid, state, now);
@@ -140,17 +141,20 @@ impl Frontend {
                 && own > limit / self.connections.len()
     }
 
+    /// Returns the open connection whose oldest write in flight is this one. There is none if the write is from an older
+    /// connection of the session, or was applied out of sequence.
+    pub(super) fn awaiting_connection(&self, write: WriteId) -> Option<ConnId> {
+        let id = self.connections.of_session(write.session)?;
+        let connection = &self.connections[id];
+        let is_awaited = connection.generation == write.generation
+            && connection.end.is_none()
+            && connection.flow.in_flight().front().is_some_and(|front| front.sequence == write.sequence);
+        is_awaited.then_some(id)
+    }
+
     fn answer_write(&mut self, write: WriteId, verdict: Verdict, now: MonoTime) {
-        let WriteId { session, generation, sequence } = write;
-        let Some(id) = self.connections.of_session(session) else { return };
+        let Some(id) = self.awaiting_connection(write) else { return };
         let connection = &mut self.connections[id];
-        // The result is for an older connection of the session, or this connection no longer waits for it.
-        if connection.generation != generation
-            || connection.end.is_some()
-            || connection.flow.in_flight().front().is_none_or(|front| front.sequence != sequence)
-        {
-            return;
-        }
         let (zxid, result) = match verdict {
             Verdict::Applied { zxid, result, .. } => (zxid, result),
             // The result arrives when the reconfig completes. Until then the request stays at the front.
@@ -177,7 +181,9 @@ impl Frontend {
         encode_result(connection.output.bytes(), xid, zxid, &result, code);
         self.answered(id, op, xid, zxid, received, now);
         let connection = &self.connections[id];
-        if connection.flow.in_flight().is_empty() {
+        if connection.due_read().is_some() {
+            self.make_runnable(id);
+        } else if connection.flow.in_flight().is_empty() {
             if !connection.flow.deferred().is_empty()
                 || matches!(connection.flow.paused(), Some(Pause::Capacity | Pause::LongRequest))
             {
@@ -234,9 +240,9 @@ impl Frontend {
         self.answered_with(id, (op, bytes), xid, zxid, received, now);
     }
 
-    /// Like [`answered`](Self::answered), for a reply that carries the zxid of the current state.
+    /// Like [`answered`](Self::answered), for a reply that carries the zxid of the state that was read.
     pub(super) fn answered_locally(&mut self, cx: RequestContext<'_>, op: OpCode) {
-        self.answered(cx.id, op, cx.xid, cx.state.last_zxid(), cx.received, cx.now);
+        self.answered(cx.id, op, cx.xid, cx.view.zxid(), cx.received, cx.now);
     }
 
     /// Like [`answered`](Self::answered), for a reply of known length that may be partly sent already.

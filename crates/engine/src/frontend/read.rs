@@ -1,8 +1,8 @@
 //! Serves reads from this server's tree. The caller holds the state's read lock, so the read, its watch and the
 //! position of its reply in the output are consistent.
 
-use ostler_tree::{State, ZnodeRef};
-use ostler_types::{ErrorCode, Perms, Stat, Xid};
+use ostler_tree::{View, ZnodeKey};
+use ostler_types::{Acl, AuthId, ErrorCode, Perms, Stat};
 use ostler_wire::{ReplyWriter, Request};
 
 use super::records::{is_record, record_read};
@@ -14,12 +14,12 @@ use crate::watches::Modes;
 
 impl Frontend {
     pub(super) fn serve_read(&mut self, cx: RequestContext<'_>, request: &Request<'_>) {
-        let RequestContext { id, xid, state, .. } = cx;
+        let RequestContext { id, xid, state, view, .. } = cx;
         if self.refuses_watch(id, request) {
-            self.connections[id].reply_error(xid, state.last_zxid(), RESOURCES_EXHAUSTED);
+            self.connections[id].reply_error(xid, view.zxid(), RESOURCES_EXHAUSTED);
             return self.answered_locally(cx, request.op());
         }
-        let read = match self.try_read(id, xid, request, state) {
+        let read = match self.try_read(&cx, request) {
             // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
             Err(ErrorCode::NoNode) if let Some(target) = record_read(request) => {
                 if let Some(read) = self.snapshot_read(id, request, target) {
@@ -27,88 +27,73 @@ impl Frontend {
                 }
                 self.read_records(cx, request, target)
             }
-            Err(ErrorCode::NoNode) => self.read_keeper_znode(id, xid, request, state),
+            Err(ErrorCode::NoNode) => self.read_keeper_znode(&cx, request),
             read => read,
         };
         match read {
             Ok(()) => self.recognise_keeper(id, request, state),
-            Err(error) => self.connections[id].reply_error(xid, state.last_zxid(), error),
+            Err(error) => self.connections[id].reply_error(xid, view.zxid(), error),
         }
         self.answered_locally(cx, request.op());
     }
 
     /// Appends the complete reply to the output, or nothing on error.
-    fn try_read(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        request: &Request<'_>,
-        state: &State,
-    ) -> Result<(), ErrorCode> {
+    fn try_read(&mut self, cx: &RequestContext<'_>, request: &Request<'_>) -> Result<(), ErrorCode> {
+        let (id, view) = (cx.id, &cx.view);
         match request {
             Request::Exists { path, watch } => {
-                let stat = self.exists(id, path, *watch, state)?;
-                self.begin_reply(id, xid, state).stat(&stat);
+                let stat = self.exists(id, path, *watch, view)?;
+                self.begin_reply(cx).stat(&stat);
             }
             Request::GetData { path, watch } => {
-                let znode = self.readable(id, path, state)?;
+                let znode = self.readable(id, path, view)?;
                 self.watch_if(*watch, id, path, Modes::DATA);
-                self.begin_reply(id, xid, state).data_and_stat(znode.data(), &znode.stat());
+                self.begin_reply(cx).data_and_stat(view.data(znode), &view.stat(znode));
             }
             Request::GetChildren { path, watch } => {
-                let znode = self.readable(id, path, state)?;
+                let znode = self.readable(id, path, view)?;
                 self.watch_if(*watch, id, path, Modes::CHILD);
-                self.begin_reply(id, xid, state).strings(znode.children());
+                self.begin_reply(cx).strings(view.child_names(znode));
             }
             Request::GetChildren2 { path, watch } => {
-                let znode = self.readable(id, path, state)?;
+                let znode = self.readable(id, path, view)?;
                 self.watch_if(*watch, id, path, Modes::CHILD);
-                self.begin_reply(id, xid, state).children_and_stat(znode.children(), &znode.stat());
+                self.begin_reply(cx).children_and_stat(view.child_names(znode), &view.stat(znode));
             }
             Request::GetAllChildrenNumber { path } => {
-                self.readable(id, path, state)?;
-                let count = state.all_descendants_count(path).ok_or(ErrorCode::NoNode)?;
-                self.begin_reply(id, xid, state).int(i32::try_from(count).unwrap_or(i32::MAX));
+                self.readable(id, path, view)?;
+                let count = cx.state.all_descendants_count(path).ok_or(ErrorCode::NoNode)?;
+                self.begin_reply(cx).int(i32::try_from(count).unwrap_or(i32::MAX));
             }
             Request::GetAcl { path } => {
-                let znode = state.lookup(path).ok_or(ErrorCode::NoNode)?;
-                let auth = &self.connections[id].auth;
-                if !state.is_allowed(&znode, Perms::READ | Perms::ADMIN, auth) {
-                    return Err(ErrorCode::NoAuth);
-                }
-                let acl = state.acl_shown_to(&znode, auth);
-                self.begin_reply(id, xid, state).acl_and_stat(&acl, &znode.stat());
+                let (acl, stat) = read_acl(view, path, &self.connections[id].auth)?;
+                self.begin_reply(cx).acl_and_stat(&acl, &stat);
             }
             Request::GetEphemerals { prefix } => {
                 let prefix = prefix.as_deref().unwrap_or_default();
                 // Java's `trim`: control characters too, but none beyond ASCII.
                 let all = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
-                let paths = state.ephemerals_of(self.connections[id].session);
+                let paths = cx.state.ephemerals_of(self.connections[id].session);
                 let shown = paths.iter().filter(|path| all || path.starts_with(prefix));
-                self.begin_reply(id, xid, state).strings(shown);
+                self.begin_reply(cx).strings(shown);
             }
             Request::WhoAmI => {
                 let auth = self.connections[id].auth.clone();
                 let shown = auth.iter().map(|id| (&*id.scheme, display_name(&id.scheme, &id.id)));
-                self.begin_reply(id, xid, state).who_am_i(shown);
+                self.begin_reply(cx).who_am_i(shown);
             }
             // The barrier has passed already. The reply is the path, a string, which may be null: the same bytes as a buffer.
             Request::Sync { path } => {
-                self.begin_reply(id, xid, state).token(path.as_deref().map(str::as_bytes));
+                self.begin_reply(cx).token(path.as_deref().map(str::as_bytes));
             }
-            _ => self.change_watches(id, xid, request, state)?,
+            _ => self.change_watches(cx, request)?,
         }
         Ok(())
     }
 
     /// Serves a request that only concerns the connection's watches.
-    fn change_watches(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        request: &Request<'_>,
-        state: &State,
-    ) -> Result<(), ErrorCode> {
+    fn change_watches(&mut self, cx: &RequestContext<'_>, request: &Request<'_>) -> Result<(), ErrorCode> {
+        let &RequestContext { id, xid, state, .. } = cx;
         match request {
             Request::SetWatches(watches) => self.set_watches(id, watches, state),
             Request::SetWatches2 { one_shot, persistent, persistent_recursive } => {
@@ -120,7 +105,7 @@ impl Frontend {
             Request::AddWatch { path, mode } => {
                 self.watch(id, path, (*mode).into());
                 // The body is an ErrorResponse with code 0.
-                self.begin_reply(id, xid, state).int(0);
+                self.begin_reply(cx).int(0);
                 return Ok(());
             }
             Request::CheckWatches { path, kind } => {
@@ -143,38 +128,28 @@ impl Frontend {
             ReplyWriter::begin(self.connections[id].output.bytes(), xid, CATCH_UP_ZXID, None);
             return Ok(());
         }
-        self.begin_reply(id, xid, state);
+        self.begin_reply(cx);
         Ok(())
     }
 
     /// Begins a successful reply.
-    pub(super) fn begin_reply(&mut self, id: ConnId, xid: Xid, state: &State) -> ReplyWriter<'_> {
-        let output = self.connections[id].output.bytes();
-        ReplyWriter::begin(output, xid, state.last_zxid(), None)
+    pub(super) fn begin_reply(&mut self, cx: &RequestContext<'_>) -> ReplyWriter<'_> {
+        let output = self.connections[cx.id].output.bytes();
+        ReplyWriter::begin(output, cx.xid, cx.view.zxid(), None)
     }
 
-    fn exists(&mut self, id: ConnId, path: &str, watch: bool, state: &State) -> Result<Stat, ErrorCode> {
+    fn exists(&mut self, id: ConnId, path: &str, watch: bool, view: &View<'_>) -> Result<Stat, ErrorCode> {
         if path.contains('\0') {
             return Err(ErrorCode::BadArguments);
         }
-        let znode = state.lookup(path);
-        if let Some(znode) = &znode {
-            self.require_read(id, znode, state)?;
-        }
+        let znode = self.readable(id, path, view);
         // A missing znode is watched for its creation. Virtual znodes are never watched.
-        self.watch_if(watch && !is_record(path), id, path, Modes::DATA);
-        znode.map(|znode| znode.stat()).ok_or(ErrorCode::NoNode)
+        self.watch_if(watch && znode != Err(ErrorCode::NoAuth) && !is_record(path), id, path, Modes::DATA);
+        znode.map(|znode| view.stat(znode))
     }
 
-    fn require_read(&self, id: ConnId, node: &ZnodeRef<'_>, state: &State) -> Result<(), ErrorCode> {
-        let auth = &self.connections[id].auth;
-        if state.is_allowed(node, Perms::READ, auth) { Ok(()) } else { Err(ErrorCode::NoAuth) }
-    }
-
-    fn readable<'s>(&self, id: ConnId, path: &str, state: &'s State) -> Result<ZnodeRef<'s>, ErrorCode> {
-        let node = state.lookup(path).ok_or(ErrorCode::NoNode)?;
-        self.require_read(id, &node, state)?;
-        Ok(node)
+    fn readable(&self, id: ConnId, path: &str, view: &View<'_>) -> Result<ZnodeKey, ErrorCode> {
+        lookup(view, path, Perms::READ, &self.connections[id].auth)
     }
 
     pub(super) fn watch_if(&mut self, is_wanted: bool, id: ConnId, path: &str, modes: Modes) {
@@ -192,6 +167,18 @@ impl Frontend {
         self.watches.add(id, path, modes);
         self.watching_changed();
     }
+}
+
+/// Returns the znode at `path` if `auth` has one of the permissions `wanted` on it.
+fn lookup(view: &View<'_>, path: &str, wanted: Perms, auth: &[AuthId]) -> Result<ZnodeKey, ErrorCode> {
+    let znode = view.lookup(path).ok_or(ErrorCode::NoNode)?;
+    if view.allows(znode, wanted, auth) { Ok(znode) } else { Err(ErrorCode::NoAuth) }
+}
+
+/// Returns the result of getACL.
+pub(super) fn read_acl(view: &View<'_>, path: &str, auth: &[AuthId]) -> Result<(Vec<Acl>, Stat), ErrorCode> {
+    let znode = lookup(view, path, Perms::READ | Perms::ADMIN, auth)?;
+    Ok((view.acl_shown_to(znode, auth), view.stat(znode)))
 }
 
 /// The part of an identity that whoAmI shows (protocol, "Other operations in brief").

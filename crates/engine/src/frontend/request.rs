@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use ostler_tree::{Command, EndCause, EndCondition, Operation, State};
+use ostler_tree::{Command, EndCause, EndCondition, Operation, State, View};
 use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode, Slot, Xid, Zxid};
 use ostler_wire::keeper::KeeperOp;
@@ -38,13 +38,15 @@ pub(super) struct RequestContext<'s> {
     pub(super) received: MonoTime,
     /// The replicated state. The read lock is held and the inbox is drained.
     pub(super) state: &'s State,
+    /// The znodes at the request's place in its session's order. Only for a pipelined read are they older than `state`.
+    pub(super) view: View<'s>,
     pub(super) now: MonoTime,
 }
 
 impl<'s> RequestContext<'s> {
     /// The context of a request that has just arrived.
     pub(super) fn new(id: ConnId, xid: Xid, state: &'s State, now: MonoTime) -> Self {
-        RequestContext { id, xid, received: now, state, now }
+        RequestContext { id, xid, received: now, state, view: state.view(), now }
     }
 }
 
@@ -234,10 +236,13 @@ impl Frontend {
     }
 
     pub(super) fn answer_refused(&mut self, cx: RequestContext<'_>, kind: &DeferredKind) {
-        let RequestContext { id, xid, received, state, now } = cx;
-        debug_assert!(self.connections[id].flow.in_flight().is_empty(), "replies are sent in request order");
+        let RequestContext { id, xid, received, view, now, .. } = cx;
+        debug_assert!(
+            view.is_pinned() || self.connections[id].flow.in_flight().is_empty(),
+            "replies are sent in request order"
+        );
         let (op, zxid, error) = match kind {
-            DeferredKind::Refused(op, error) => (*op, state.last_zxid(), *error),
+            DeferredKind::Refused(op, error) => (*op, view.zxid(), *error),
             _ => (OpCode::Check, NO_ZXID, ErrorCode::Unimplemented),
         };
         self.connections[id].reply_error(xid, zxid, error);
@@ -250,6 +255,8 @@ impl Frontend {
         let waiting = || DeferredKind::Request(op, body.into());
         match kind(op) {
             Kind::Close if self.connections[id].is_read_only => self.end_read_only(cx),
+            // Replies that wait for the client to read its output would be lost when the connection closes.
+            Kind::Close if self.wait_for_reads(cx, op, body) => {}
             Kind::Close => self.submit_close(cx),
             Kind::Write => self.submit_write(cx, op, body),
             Kind::Read if self.wait_for_barrier(cx, op == OpCode::Sync, waiting) => {}
@@ -258,7 +265,7 @@ impl Frontend {
             }
             _ => match Request::decode(op, body, self.settings.limits) {
                 Ok(request) if !is_settled(&request, state) => self.block_read(cx, waiting()),
-                Ok(request) if self.is_long_list(&request, state) && !self.refuses_watch(id, &request) => {
+                Ok(request) if self.is_long_list(&request, cx.view) && !self.refuses_watch(id, &request) => {
                     self.serve_reads(cx, (op, op.code(), false), body, waiting);
                 }
                 Ok(request) => self.serve_read(cx, &request),
@@ -279,6 +286,10 @@ impl Frontend {
         }
         let to_records =
             decoded.as_ref().ok().and_then(|request| self.validate_records_write(id, request, state));
+        // The command that kills a session precedes the numbered write, so a pin before that write would come too late.
+        if matches!(to_records, Some(Ok(RecordsWrite::Kill(_)))) && self.wait_for_reads(cx, op, body) {
+            return;
+        }
         let write = decoded.as_ref().ok().map(WriteRequest::ZooKeeper);
         let cost = write.map_or(Cost::default(), |write| self.cost_of(id, write, Some(state)));
         let refusal = if let Err(error) = &decoded
@@ -372,7 +383,12 @@ impl Frontend {
     /// Assigns the session's next sequence number to a write. Returns the offset of its command in the buffer.
     pub(super) fn assign_sequence(&mut self, id: ConnId) -> usize {
         let connection = &mut self.connections[id];
+        let follows_reads =
+            connection.flow.pipelined().back().is_some_and(|read| read.after == connection.sequence);
         connection.sequence = connection.sequence.next();
+        if follows_reads {
+            self.commands.pin_before.push(connection.newest_write());
+        }
         self.commands.len()
     }
 
@@ -506,8 +522,8 @@ impl Frontend {
 
     fn submit_close(&mut self, cx: RequestContext<'_>) {
         let RequestContext { id, xid, received, state, .. } = cx;
+        self.assign_sequence(id);
         let connection = &mut self.connections[id];
-        connection.sequence = connection.sequence.next();
         let sequence = connection.sequence;
         let owner = state.session(connection.session).map_or(Slot::NONE, |row| row.server);
         self.commands.push_command(&Command::EndSession {

@@ -112,7 +112,11 @@ impl Frontend {
             let ArrivingWatches { xid, op, received, reader } = *arriving;
             self.connections[id].start_discarding(reader.left());
             // The rest is served like a request without watches. It may have to wait for a barrier.
-            self.serve(RequestContext { id, xid, received, state, now }, op, &NO_WATCHES);
+            self.serve(
+                RequestContext { received, ..RequestContext::new(id, xid, state, now) },
+                op,
+                &NO_WATCHES,
+            );
             return Some(taken);
         }
         let connection = &mut self.connections[id];

@@ -15,6 +15,7 @@ mod long_replies;
 mod memory;
 mod order;
 mod permissions;
+mod pipelined_reads;
 mod read_only;
 mod reconfig;
 mod records;

@@ -30,7 +30,7 @@ fn a_read_waits_for_the_writes_before_it_and_sees_them() {
 }
 
 #[test]
-fn a_write_behind_a_waiting_read_is_not_applied_before_that_read_is_served() {
+fn a_waiting_read_does_not_show_a_later_write() {
     let mut world = World::new();
     let (s, other) = (world.connect(0, 10_000), world.connect(1, 10_000));
     world.must(s.peer, &create_with("/a", b"old", 0));

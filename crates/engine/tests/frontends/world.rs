@@ -95,6 +95,7 @@ pub struct Room {
     pub largest_write: AtomicU64,
     /// The bound for the growth of the tree by the last write.
     pub last_kept: AtomicU64,
+    pub spare_requests: AtomicU64,
 }
 
 impl Admission for Room {
@@ -121,6 +122,10 @@ impl Admission for Room {
     fn can_apply(&self, kept: u64, transient: u64) -> bool {
         self.last_kept.store(kept, Ordering::Relaxed);
         kept + transient <= self.largest_write.load(Ordering::Relaxed)
+    }
+
+    fn spare_requests(&self, _reported: usize, _outstanding: usize) -> usize {
+        self.spare_requests.load(Ordering::Relaxed) as usize
     }
 
     fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
@@ -211,8 +216,16 @@ impl World {
         let state: SharedState = Arc::new(parking_lot::RwLock::new(State::with_index_seed(7)));
         let [writes, deletes, memory] = [true; 3].map(AtomicBool::new);
         let [memory_left, headroom, largest_write, last_kept] = [u64::MAX; 4].map(AtomicU64::new);
-        let room =
-            Arc::new(Room { writes, deletes, memory, memory_left, headroom, largest_write, last_kept });
+        let room = Arc::new(Room {
+            writes,
+            deletes,
+            memory,
+            memory_left,
+            headroom,
+            largest_write,
+            last_kept,
+            spare_requests: AtomicU64::new(0),
+        });
         let lease = Arc::new(Lease::new(Millis(800)));
         let recorder = Arc::new(Recorder::default());
         let audited = Arc::<Audited>::default();

@@ -34,6 +34,9 @@ pub struct ResourceLimits {
     /// Another server whose log cannot grow, while there is no quorum without it. The flag is read for every write.
     log_full_elsewhere: (AtomicBool, parking_lot::Mutex<Option<ServerId>>),
     memory: Memory,
+    /// `globalOutstandingLimit`, and the sum of the outstanding requests that the workers have reported.
+    max_outstanding: usize,
+    outstanding: AtomicUsize,
     /// Number of rejected connections and throttled handshakes, for the metrics.
     rejected: AtomicU64,
     throttled: AtomicU64,
@@ -123,9 +126,16 @@ impl ResourceLimits {
             log_obstacle: Mutex::new(None),
             log_full_elsewhere: Default::default(),
             memory: Memory::default(),
+            max_outstanding: 0,
+            outstanding: AtomicUsize::new(0),
             rejected: AtomicU64::new(0),
             throttled: AtomicU64::new(0),
         }
+    }
+
+    /// Sets the number of outstanding requests that the workers share.
+    pub fn with_max_outstanding(self, max_outstanding: usize) -> ResourceLimits {
+        ResourceLimits { max_outstanding, ..self }
     }
 
     /// Sets the enabled four-letter words.
@@ -256,6 +266,16 @@ impl Admission for ResourceLimits {
 
     fn can_apply(&self, kept: u64, transient: u64) -> bool {
         self.memory.can_apply(kept, transient)
+    }
+
+    fn spare_requests(&self, reported: usize, outstanding: usize) -> usize {
+        // Without a change, a load keeps the cache line shared between the workers.
+        let total = if outstanding == reported {
+            self.outstanding.load(Ordering::Relaxed)
+        } else {
+            self.outstanding.fetch_add(outstanding.wrapping_sub(reported), Ordering::Relaxed)
+        };
+        self.max_outstanding.saturating_sub(total - reported)
     }
 
     fn connect_allowed(&self, renew: bool, now: MonoTime) -> bool {

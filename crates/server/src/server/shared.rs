@@ -50,6 +50,7 @@ impl Shared {
             state: Arc::new(RwLock::new(state)),
             resources: Arc::new(
                 ResourceLimits::new(&config.listen, places, clock::now())
+                    .with_max_outstanding(config.requests.max_outstanding.get() as usize)
                     .with_four_letter_words(config.words),
             ),
             lease: Arc::new(Lease::new(Millis::from_duration(config.elections.longest_election()))),

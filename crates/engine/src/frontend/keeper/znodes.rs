@@ -2,7 +2,7 @@
 //! appear in no list of children. A real `/keeper` znode hides them.
 
 use ostler_tree::{Settings, State, View};
-use ostler_types::{Acl, ErrorCode, Perms, Stat, Xid};
+use ostler_types::{Acl, ErrorCode, Perms, Stat};
 use ostler_wire::keeper::{
     API_VERSION, AVAILABILITY_ZONE, FEATURE_FLAGS, Feature, MAX_REQUEST_SIZE, feature_flags,
 };
@@ -10,6 +10,7 @@ use ostler_wire::{Request, frame};
 
 use crate::ConnId;
 use crate::command::ProgramAnnouncement;
+use crate::frontend::request::RequestContext;
 use crate::frontend::{Frontend, FrontendSettings};
 use crate::watches::Modes;
 
@@ -47,6 +48,11 @@ fn features(state: &State) -> impl Iterator<Item = Feature> {
     always.into_iter().chain(writes.into_iter().filter(|_| has_writes(state))).chain(ttl)
 }
 
+/// Whether `path` is that of one of these znodes.
+pub(in crate::frontend) fn is_virtual(path: &str) -> bool {
+    matches!(path, FEATURE_FLAGS | API_VERSION | MAX_REQUEST_SIZE | AVAILABILITY_ZONE)
+}
+
 /// Returns the data of a virtual znode. Call this only for paths that are not in the tree.
 pub(in crate::frontend) fn data_at(
     path: &str,
@@ -54,7 +60,7 @@ pub(in crate::frontend) fn data_at(
     settings: &FrontendSettings,
     state: &State,
 ) -> Option<Vec<u8>> {
-    if !path.starts_with(ROOT) || view.lookup(ROOT).is_some() {
+    if !is_virtual(path) || view.lookup(ROOT).is_some() {
         return None;
     }
     match path {
@@ -79,10 +85,8 @@ impl Frontend {
     /// Serves a read of a virtual znode. Appends the complete reply to the output, or nothing on error.
     pub(in crate::frontend) fn read_keeper_znode(
         &mut self,
-        id: ConnId,
-        xid: Xid,
+        cx: &RequestContext<'_>,
         request: &Request<'_>,
-        state: &State,
     ) -> Result<(), ErrorCode> {
         let (Request::Exists { path, .. }
         | Request::GetData { path, .. }
@@ -92,23 +96,21 @@ impl Frontend {
         else {
             return Err(ErrorCode::NoNode);
         };
-        let data = data_at(path, &state.view(), &self.settings, state).ok_or(ErrorCode::NoNode)?;
+        let data = data_at(path, &cx.view, &self.settings, cx.state).ok_or(ErrorCode::NoNode)?;
         let stat = stat_of(&data);
         match request {
             Request::GetData { watch, .. } => {
                 // The watch fires if a real znode is created at this path.
-                self.watch_if(*watch, id, path, Modes::DATA);
-                self.begin_reply(id, xid, state).data_and_stat(Some(&data), &stat);
+                self.watch_if(*watch, cx.id, path, Modes::DATA);
+                self.begin_reply(cx).data_and_stat(Some(&data), &stat);
             }
-            Request::GetChildren { .. } => self.begin_reply(id, xid, state).strings([""; 0]),
-            Request::GetChildren2 { .. } => {
-                self.begin_reply(id, xid, state).children_and_stat([""; 0], &stat)
-            }
+            Request::GetChildren { .. } => self.begin_reply(cx).strings([""; 0]),
+            Request::GetChildren2 { .. } => self.begin_reply(cx).children_and_stat([""; 0], &stat),
             Request::GetAcl { .. } => {
                 let acl = [Acl::new(Perms::READ, "world", "anyone")];
-                self.begin_reply(id, xid, state).acl_and_stat(&acl, &stat);
+                self.begin_reply(cx).acl_and_stat(&acl, &stat);
             }
-            _ => self.begin_reply(id, xid, state).stat(&stat),
+            _ => self.begin_reply(cx).stat(&stat),
         }
         Ok(())
     }

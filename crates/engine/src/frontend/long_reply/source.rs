@@ -12,13 +12,6 @@ use crate::frontend::keeper::znodes;
 use crate::frontend::records::is_record;
 use crate::watches::Modes;
 
-/// The identities of a client at the time of its read.
-#[derive(Clone, Copy)]
-pub(super) struct Requester<'s> {
-    pub(super) auth: &'s [AuthId],
-    pub(super) skips_acl: bool,
-}
-
 /// The inputs of a reply. Results may depend on `state` only through `view`, because a reply is measured before it is sent.
 pub(super) struct Source<'s, 'b> {
     pub(super) view: View<'s>,
@@ -26,7 +19,8 @@ pub(super) struct Source<'s, 'b> {
     form: ReplyForm,
     state: &'s State,
     settings: &'s FrontendSettings,
-    requester: Requester<'s>,
+    /// The identities of the client at the time of its read.
+    auth: &'s [AuthId],
 }
 
 /// The znode that a read names.
@@ -41,12 +35,12 @@ impl<'s, 'b> Source<'s, 'b> {
         view: View<'s>,
         state: &'s State,
         settings: &'s FrontendSettings,
-        requester: Requester<'s>,
+        auth: &'s [AuthId],
         outline: &Outline,
         body: &'b [u8],
     ) -> Self {
         let reads = Reads { code: outline.code, body, limits: settings.limits };
-        Source { view, reads, form: outline.form, state, settings, requester }
+        Source { view, reads, form: outline.form, state, settings, auth }
     }
 
     /// Looks up the znode and checks the READ permission.
@@ -56,7 +50,7 @@ impl<'s, 'b> Source<'s, 'b> {
             return Err(ErrorCode::BadArguments);
         }
         if self.form == ReplyForm::ZooKeeper && is_record(path) {
-            let is_admin = self.settings.auth.is_admin(self.requester.auth);
+            let is_admin = self.settings.auth.is_admin(self.auth);
             return Err(if is_admin { ErrorCode::Unimplemented } else { ErrorCode::NoAuth });
         }
         match self.view.lookup(path) {
@@ -73,7 +67,7 @@ impl<'s, 'b> Source<'s, 'b> {
     }
 
     pub(super) fn may_read(&self, znode: ZnodeKey) -> bool {
-        self.requester.skips_acl || self.view.allows(znode, Perms::READ, self.requester.auth)
+        self.view.allows(znode, Perms::READ, self.auth)
     }
 
     /// The watches that the reads at these offsets set. A read that fails sets none, except for exists of a missing znode.

@@ -221,9 +221,14 @@ impl Client {
 
     /// Returns whether the client is blocked until the next response arrives.
     fn awaits_answer(&self) -> bool {
-        let must_wait =
-            |sent: &Sent| matches!(sent.what, Purpose::Close | Purpose::Doubts | Purpose::Features);
-        self.pending.len() >= PIPELINE || self.pending.iter().any(must_wait)
+        self.pending.len() >= PIPELINE || self.has_blocking_request()
+    }
+
+    /// Returns whether a request is pending that no other may follow.
+    fn has_blocking_request(&self) -> bool {
+        self.pending
+            .iter()
+            .any(|sent| matches!(sent.what, Purpose::Close | Purpose::Doubts | Purpose::Features))
     }
 
     fn is_closing(&self) -> bool {

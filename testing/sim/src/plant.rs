@@ -156,6 +156,8 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::OwnClock), Promise::Dates, Scenario::PausesAndSkew),
     bug(Plant::Inside(Planted::ReadOnlyAnytime), Promise::ReadOnly, Scenario::Calm),
     bug(Plant::Inside(Planted::ReadBeforeOwnWrite), Promise::Fifo, Scenario::Chaos),
+    bug(Plant::Inside(Planted::ReadAfterOwnWrite), Promise::Fifo, Scenario::Calm),
+    bug(Plant::Inside(Planted::PipelinedWatchUnannounced), Promise::Watches, Scenario::Chaos),
     bug(Plant::Inside(Planted::NoBarrier), Promise::Order, Scenario::Chaos),
     bug_of_programs(Plant::Inside(Planted::LossUntold), Promise::ClientStates),
     bug_of_programs(Plant::Inside(Planted::SentCalledUnsent), Promise::ClientAnswers),

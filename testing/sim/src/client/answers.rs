@@ -54,6 +54,7 @@ impl World {
         } else if zxid > 0 {
             checkers.watches.shown(client, &mut state.table, zxid, &checkers.model)?;
         }
+        let previous = state.last_zxid;
         if zxid > 0 {
             state.last_zxid = zxid;
         }
@@ -65,6 +66,11 @@ impl World {
                 let expected = state.pending.front().map(|sent| sent.xid);
                 checkers.fifo.answered(client, xid.0, expected)?;
                 let sent = state.pending.pop_front().expect("checked above");
+                let may_be_refused =
+                    header.err == ErrorCode::ThrottledOp.code() || header.err == OUT_OF_MEMORY;
+                if matches!(sent.what, Purpose::Write(_)) && !may_be_refused {
+                    checkers.fifo.placed(client, zxid, previous)?;
+                }
                 self.outcome.answers += 1;
                 self.answered(client, &sent, header, body)?;
                 // The pipeline has a free slot for the next request.

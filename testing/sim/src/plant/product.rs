@@ -41,6 +41,10 @@ pub enum Planted {
     PasswordUnchecked,
     /// Reads do not wait for their session's writes.
     ReadBeforeOwnWrite,
+    /// The state for a pipelined read is pinned after the session's next write, if that write changes no znode.
+    ReadAfterOwnWrite,
+    /// The changes after a pipelined read are not published to a frontend that has no watch yet.
+    PipelinedWatchUnannounced,
     /// A server that installs a snapshot keeps its clients' connections.
     InstallKeepsClients,
     /// `sync` and linearizable reads do not wait for committed entries.

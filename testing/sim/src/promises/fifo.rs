@@ -33,6 +33,19 @@ impl Fifo {
         }
     }
 
+    /// Checks the zxid of an applied write against that of the client's previous response. Responses show the state at their
+    /// zxid, so an equal one means that an earlier read has shown this write.
+    pub(crate) fn placed(&mut self, client: usize, zxid: i64, previous: i64) -> CheckResult {
+        self.checks += 1;
+        if zxid <= previous {
+            return violation!(
+                Fifo,
+                "client {client} is shown {previous:#x} ahead of its own write {zxid:#x}"
+            );
+        }
+        Ok(())
+    }
+
     /// Checks that a response belongs to the oldest pending request, whose xid is `expected`.
     pub(crate) fn answered(&mut self, client: usize, xid: i32, expected: Option<i32>) -> CheckResult {
         self.checks += 1;

@@ -10,6 +10,10 @@ use crate::world::World;
 
 /// One in this many requests starts a burst.
 const RARE: u64 = 2_500;
+/// One in this many requests starts a deep pipeline.
+const DEEP: u64 = 300;
+/// Maximum number of requests in such a pipeline.
+const MAX_DEPTH: u64 = 120;
 /// Maximum size of an operation that creates a znode with its own ACL.
 const OP_BYTES: usize = 104;
 /// Maximum number of znodes that one request creates.
@@ -25,6 +29,10 @@ pub(super) const STEP_US: Micros = 13_000;
 impl World {
     /// Starts a burst with a small probability. Returns whether it did.
     pub(super) fn may_burst(&mut self, client: usize) -> bool {
+        if self.random.below(DEEP) == 0 {
+            self.pipeline_deeply(client);
+            return true;
+        }
         if self.random.below(RARE) > 0 {
             return false;
         }
@@ -35,6 +43,16 @@ impl World {
             _ => self.clients[client].work.race = STEPS,
         }
         true
+    }
+
+    /// Sends many requests of the usual mix at once, as the threads of a program do on a shared session.
+    fn pipeline_deeply(&mut self, client: usize) {
+        self.rare("deep pipelines of reads and writes");
+        for _ in 0..self.random.between(MAX_DEPTH / 10, MAX_DEPTH) {
+            if self.clients[client].is_up() && !self.clients[client].has_blocking_request() {
+                self.send_next_request(client);
+            }
+        }
     }
 
     /// Sends a multi that creates as many ephemerals as fit, each with its own ACL, and may fail at the end. Servers

@@ -100,8 +100,9 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
                 | StartError::Tls(_)
                 | StartError::Logins(_)
                 | StartError::PeerTls(_)
+                | StartError::Secret(_)
                 | StartError::QuorumLogins(_) => Exit::Usage,
-                StartError::Listen(_) | StartError::Secret(_) | StartError::System(_) => Exit::Failure,
+                StartError::Listen(_) | StartError::System(_) => Exit::Failure,
             }
         }
     }

@@ -71,3 +71,19 @@ fn a_server_with_another_secret_is_refused_with_the_remedy_on_both_sides() {
         assert!(!file(&ensemble, id).exists(), "a configured secret is not copied to the data directory");
     }
 }
+
+#[test]
+fn an_unusable_secret_file_is_a_configuration_error() {
+    let mut ensemble = Ensemble::new(2);
+    let path = ensemble.server_dir(1).join("secret");
+    let setting = format!("quorum.secretFile={}", path.display());
+    ensemble.configure(1, &[(1, "participant"), (2, "participant")], &setting);
+    for (content, reason) in [(None, "No such file"), (Some("short"), "a secret must have at least")] {
+        if let Some(content) = content {
+            fs::write(&path, content).unwrap();
+        }
+        ensemble.start(1);
+        assert_eq!(ensemble.wait_for_exit(1), Some(2));
+        assert!(ensemble.log(1).contains(reason), "{}", ensemble.log(1));
+    }
+}

@@ -27,7 +27,6 @@ const SCRATCH_BYTES: usize = 128 << 10;
 
 /// Answers four-letter words and disconnects clients until it is dropped.
 pub struct NotServingResponder {
-    waits_for: StartupStatus,
     stop: Arc<AtomicBool>,
     thread: Option<SideThread>,
 }
@@ -46,17 +45,18 @@ struct EarlyConnection {
 
 impl NotServingResponder {
     /// Serves `ports` on a new thread. Each listener must be non-blocking and is paired with a TLS-only flag. Without
-    /// `keys`, TLS connections are closed.
+    /// `keys`, TLS connections are closed. `srvr` reports `waits_for`.
     pub fn start(
         ports: Vec<(TcpListener, bool)>,
         whitelist: Whitelist,
         keys: Option<Arc<Keys>>,
+        waits_for: StartupStatus,
     ) -> std::io::Result<NotServingResponder> {
-        let (waits_for, stop) = (StartupStatus::default(), Arc::new(AtomicBool::new(false)));
+        let stop = Arc::new(AtomicBool::new(false));
         // Connections beyond this limit are closed immediately.
         let max_connections = connection_limit();
         let thread = side_task::spawn("turn-away", {
-            let (waits_for, stop) = (waits_for.clone(), stop.clone());
+            let stop = stop.clone();
             move || {
                 let (mut connections, mut scratch) = (Vec::new(), vec![0; SCRATCH_BYTES]);
                 while !stop.load(Ordering::Relaxed) {
@@ -76,12 +76,7 @@ impl NotServingResponder {
                 }
             }
         })?;
-        Ok(NotServingResponder { waits_for, stop, thread: Some(thread) })
-    }
-
-    /// Returns the shared slot for the reason why the server is not ready, which `srvr` reports.
-    pub fn waits_for(&self) -> StartupStatus {
-        self.waits_for.clone()
+        Ok(NotServingResponder { stop, thread: Some(thread) })
     }
 }
 
@@ -238,14 +233,16 @@ mod tests {
         let port = TcpListener::bind("127.0.0.1:0").unwrap();
         port.set_nonblocking(true).unwrap();
         let address = port.local_addr().unwrap();
-        let turned_away = NotServingResponder::start(
+        let waits_for = StartupStatus::default();
+        let _responder = NotServingResponder::start(
             vec![(port, false)],
             [Word::Srvr, Word::Ruok, Word::Stat].into_iter().collect(),
             None,
+            waits_for.clone(),
         )
         .unwrap();
         assert_eq!(exchange(address, b"srvr", false), four_letter::NOT_SERVING);
-        *turned_away.waits_for().lock() = "server 3 is missing".to_owned();
+        *waits_for.lock() = "server 3 is missing".to_owned();
         for hangs_up in [false, true] {
             assert_eq!(exchange(address, b"ruok", hangs_up), "imok");
             assert_eq!(exchange(address, b"ruok\n", hangs_up), "imok");

@@ -42,6 +42,7 @@ use ostler_platform::bandwidth_limit::BandwidthLimit;
 use ostler_platform::clock;
 use ostler_platform::listen::ListenError;
 use ostler_platform::side_task::{self, SideThread};
+use ostler_platform::startup::StartupStatus;
 use ostler_runtime::audit::{AuditError, AuditLog, AuditThread};
 use ostler_runtime::backups;
 use ostler_runtime::bootstrap::ensemble::{self, BootstrapError, Opened};
@@ -203,7 +204,8 @@ impl Server {
         audit: Option<Arc<AuditLog>>,
     ) -> Result<Server, StartError> {
         let certificates = Arc::default();
-        let web = HttpPorts::start(&config, &mut ports, &certificates)?;
+        let waits_for = StartupStatus::default();
+        let web = HttpPorts::start(&config, &mut ports, &certificates, &waits_for)?;
         let logins = config.auth.sasl.as_ref().map(logins::open).transpose()?;
         let access = Access { logins, audit, certificates };
         let secure = TlsParts::new(&config, workers::count(&config), &access)?;
@@ -215,9 +217,15 @@ impl Server {
         let in_ensemble = config.ensemble.as_ref().is_some_and(|ensemble| ensemble.servers.len() > 1);
         let early_keys = secure.as_ref().and_then(TlsParts::early_keys);
         let turned_away = in_ensemble
-            .then(|| NotServingResponder::start(ports.clients.ports()?, config.words, early_keys))
+            .then(|| {
+                NotServingResponder::start(
+                    ports.clients.ports()?,
+                    config.words,
+                    early_keys,
+                    waits_for.clone(),
+                )
+            })
             .transpose()?;
-        let waits_for = turned_away.as_ref().map(NotServingResponder::waits_for).unwrap_or_default();
         let opened = ensemble::open(&config, &core, &events, &waits_for, &access.certificates)?;
         let super_file = super_user::configure(&mut config, ports.clients.is_local()?);
         if opened.peers.is_none() {

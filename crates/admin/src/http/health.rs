@@ -9,6 +9,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::time::{Duration, Instant};
 
 use hyper::{Method, StatusCode};
+use ostler_platform::startup::StartupStatus;
 use ostler_runtime::messages::{CoreEvent, WorkerMessage};
 use ostler_runtime::stats::Mode;
 use parking_lot::Mutex;
@@ -45,19 +46,26 @@ const READY: &[Check] = &[Check::Data, Check::Majority, Check::Disk];
 const HEALTHY: &[Check] =
     &[Check::Threads, Check::Data, Check::Majority, Check::Disk, Check::Log, Check::Memory, Check::Snapshots];
 
-pub(super) fn add(routes: &mut Routes, slot: &ContextSlot) {
+pub(super) fn add(routes: &mut Routes, slot: &ContextSlot, waits_for: &StartupStatus) {
     let probes = Arc::new(ThreadProbes::default());
     for (path, checks) in [("/livez", ALIVE), ("/readyz", READY), ("/ready", READY), ("/health", HEALTHY)] {
-        let (slot, probes) = (slot.clone(), probes.clone());
+        let (slot, probes, waits_for) = (slot.clone(), probes.clone(), waits_for.clone());
         routes.add(Method::GET, path, move |request: Request| {
             let context = slot.get().map(|context| &**context);
             let excluded: Vec<String> = request.parameters("exclude").collect();
-            let health = Health::of(checks, &excluded, |check| check.fault(context, &probes));
+            let health = Health::of(checks, &excluded, |check| match context {
+                Some(context) => check.fault(context, &probes),
+                None => (check == Check::Data).then(|| starting_reason(&waits_for.lock())),
+            });
             let mode = context.and_then(|context| context.server.metrics.mode());
             let response = health.response(mode);
             async { response }
         });
     }
+}
+
+fn starting_reason(waits_for: &str) -> String {
+    format!("the server is starting: {}", if waits_for.is_empty() { "loading its data" } else { waits_for })
 }
 
 impl Check {
@@ -74,10 +82,7 @@ impl Check {
     }
 
     /// Runs the check and returns the reason if it fails.
-    fn fault(self, context: Option<&Context>, probes: &ThreadProbes) -> Option<String> {
-        let Some(context) = context else {
-            return (self == Check::Data).then(|| "the server is starting: loading its data".to_owned());
-        };
+    fn fault(self, context: &Context, probes: &ThreadProbes) -> Option<String> {
         let trouble = |is_meant: fn(&Trouble) -> bool| {
             context.server.metrics.troubles().find(is_meant).map(|trouble| trouble.to_string())
         };
@@ -263,7 +268,7 @@ mod tests {
     async fn a_server_that_reads_its_data_is_alive_and_not_ready() {
         let slot = ContextSlot::default();
         let mut routes = Routes::new(slot.clone());
-        add(&mut routes, &slot);
+        add(&mut routes, &slot, &StartupStatus::default());
         for (path, status) in
             [("/livez", 200), ("/readyz", 503), ("/health", 503), ("/health?exclude=data", 200)]
         {

@@ -44,6 +44,7 @@ pub(crate) use routes::starting;
 pub use server::{HttpServer, Limits};
 
 use ostler_config::AdminConfig;
+use ostler_platform::startup::StartupStatus;
 
 /// Maximum concurrent connections to the admin port. A browser opens six.
 pub const ADMIN_CONNECTIONS: usize = 64;
@@ -57,12 +58,12 @@ pub fn admin_limits(config: &AdminConfig) -> Limits {
     Limits { connections: ADMIN_CONNECTIONS, idle_timeout: config.idle_timeout, keep_alive: true }
 }
 
-/// Returns the routes of the admin port.
-pub fn admin_routes(config: &AdminConfig, context: ContextSlot) -> Routes {
+/// Returns the routes of the admin port. The health probes report `waits_for` until `context` is set.
+pub fn admin_routes(config: &AdminConfig, context: ContextSlot, waits_for: &StartupStatus) -> Routes {
     let mut routes = Routes::new(context.clone());
     commands::add(&mut routes, &context, config);
     console::add(&mut routes);
-    health::add(&mut routes, &context);
+    health::add(&mut routes, &context, waits_for);
     metrics::add(&mut routes, true);
     api::add(&mut routes);
     routes

@@ -175,7 +175,8 @@ impl Routes {
 }
 
 pub(crate) fn starting() -> Response {
-    let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, "the server is starting: loading its data\n");
+    let mut response =
+        plain(StatusCode::SERVICE_UNAVAILABLE, "the server is starting: /readyz shows the reason\n");
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
     response
 }

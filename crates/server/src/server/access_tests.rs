@@ -72,7 +72,7 @@ impl World {
         let config = parse("zoo.cfg", text.as_bytes(), &Overrides::default()).unwrap().config;
         let admin = config.admin.clone().unwrap();
         let server = Server::start(config).unwrap();
-        World { routes: admin_routes(&admin, server.http_context()), server, _dir: dir }
+        World { routes: admin_routes(&admin, server.http_context(), &Default::default()), server, _dir: dir }
     }
 
     async fn ask(&self, peer: Peer, method: Method, path: &str, body: &'static str) -> (u16, String) {

@@ -6,6 +6,7 @@ use std::sync::mpsc::{Sender, channel};
 
 use ostler_admin::http::{self, Context, ContextSlot, HttpServer, Https};
 use ostler_config::ServerConfig;
+use ostler_platform::startup::StartupStatus;
 use ostler_platform::tls::CertificateExpiry;
 use ostler_runtime::limits::memory::Sizes;
 
@@ -26,6 +27,7 @@ impl HttpPorts {
         config: &ServerConfig,
         ports: &mut Ports,
         certificates: &Arc<CertificateExpiry>,
+        waits_for: &StartupStatus,
     ) -> std::io::Result<Option<HttpPorts>> {
         let https = https(config, ports, certificates);
         let (admin, scrapers) = (std::mem::take(&mut ports.admin), std::mem::take(&mut ports.metrics));
@@ -35,7 +37,7 @@ impl HttpPorts {
         let (server, context) = (HttpServer::start(Sizes::new(config).bodies)?, ContextSlot::default());
         if let Some((config, address)) = config.admin.as_ref().zip(ports.addresses.admin) {
             tracing::info!(%address, "admin HTTP server listening");
-            let routes = http::admin_routes(config, context.clone());
+            let routes = http::admin_routes(config, context.clone(), waits_for);
             server.serve(admin, routes, http::admin_limits(config), https)?;
         }
         Ok(Some(HttpPorts { server, context, scrapers, pulse: None }))

@@ -85,12 +85,15 @@ async fn backup_status(access: &Access, answers: &[ServerStatus], time_limit: Du
     for answer in answers.iter().filter(|answer| answer.state.stats().is_some_and(ServerStats::is_ostler)) {
         let response =
             four_letter::ask(access, &answer.member.address.to_string(), b"mntr", time_limit).await;
-        let response = response.unwrap_or_default();
+        let Some(response) = response.ok().filter(|response| !response.is_empty()) else {
+            status = BackupStatus::NoResponse;
+            continue;
+        };
         if let Some(age) = backup_age_in(&response) {
             return BackupStatus::Age(age);
         }
         if response.contains(four_letter::NOT_ALLOWED) {
-            status = BackupStatus::Unknown;
+            status = BackupStatus::NotAllowed;
         }
     }
     status
@@ -112,7 +115,20 @@ fn zxid(answer: &ServerStatus) -> Option<Zxid> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::members::Member;
     use super::*;
+
+    #[tokio::test]
+    async fn a_server_that_does_not_respond_may_have_a_backup() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = silent.local_addr().unwrap().to_string().parse().unwrap();
+        let state = State::read(
+            "Zookeeper version: 3.9.5-ostler-0.2.0, built on 2026-11-20 00:00 UTC\nZxid: 0x1\nMode: standalone\n",
+        );
+        let answers = [ServerStatus { member: Member { id: None, role: None, address }, state }];
+        let status = backup_status(&Access::default(), &answers, Duration::from_millis(10)).await;
+        assert!(matches!(status, BackupStatus::NoResponse), "{status:?}");
+    }
 
     #[test]
     fn only_a_backup_that_exists_has_an_age() {

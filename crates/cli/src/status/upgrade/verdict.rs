@@ -27,7 +27,9 @@ pub(super) enum BackupStatus {
     /// No server reports a backup.
     NotFound,
     /// No server reports a backup, but at least one does not allow `mntr`.
-    Unknown,
+    NotAllowed,
+    /// No server reports a backup, but at least one did not respond to `mntr`.
+    NoResponse,
 }
 
 /// Result of an upgrade check.
@@ -88,7 +90,7 @@ impl Verdict {
             notes: notes(&answers, stopped).into_iter().chain([backup(backup_status)]).collect(),
             backup_age_s: match backup_status {
                 BackupStatus::Age(age_s) => Some(age_s),
-                BackupStatus::NotFound | BackupStatus::Unknown => None,
+                BackupStatus::NotFound | BackupStatus::NotAllowed | BackupStatus::NoResponse => None,
             },
             members: answers,
         }
@@ -222,7 +224,10 @@ fn backup(status: BackupStatus) -> String {
         BackupStatus::NotFound => {
             return "No backup found. Create one with `ostler snapshot save`.".to_owned();
         }
-        BackupStatus::Unknown => {
+        BackupStatus::NoResponse => {
+            return "Backup status unknown: a server did not respond to mntr.".to_owned();
+        }
+        BackupStatus::NotAllowed => {
             return "Backup status unknown: add mntr to 4lw.commands.whitelist.".to_owned();
         }
     };
@@ -410,7 +415,8 @@ mod tests {
             "The newest backup is 2 days old. Create a new one with `ostler snapshot save`."
         );
         assert!(backup(BackupStatus::NotFound).starts_with("No backup found."));
-        assert!(backup(BackupStatus::Unknown).starts_with("Backup status unknown: add mntr"));
+        assert!(backup(BackupStatus::NoResponse).starts_with("Backup status unknown: a server did not"));
+        assert!(backup(BackupStatus::NotAllowed).starts_with("Backup status unknown: add mntr"));
     }
 
     #[test]

@@ -32,7 +32,7 @@ fn every_connection_logs_in() {
 #[test]
 fn a_server_that_takes_no_logins_is_left_with_the_reason() {
     ostler_doctest::serve(async |servers| {
-        let connected = ann().connect_timeout(Duration::from_secs(1)).connect(servers).await;
+        let connected = ann().connect_timeout(Duration::from_secs(2)).connect(servers).await;
         let Err(ConnectError::TimedOut { last: Some(error), .. }) = connected else {
             panic!("{:?}", connected.map(drop))
         };

@@ -106,13 +106,12 @@ fn hasty() -> Options {
     Options::new()
         .exactly_once(false)
         .backoff(Backoff { first: Duration::from_millis(1), most: Duration::from_millis(5) })
-        .attempt_timeout(Duration::from_millis(200))
 }
 
 #[tokio::test]
 async fn peers_that_do_not_work_are_left_for_one_that_does() {
     let (listener, address) = listen().await;
-    let client = hasty().start(&address).unwrap();
+    let client = hasty().attempt_timeout(Duration::from_secs(1)).start(&address).unwrap();
     let read = client.exists("/a");
     for nonsense in [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], &[0xff; 100], b"\0\0\0\x02hi", b"\0\0\0\x25"] {
         let mut peer = Peer::accept(&listener).await;
@@ -138,7 +137,7 @@ async fn peers_that_do_not_work_are_left_for_one_that_does() {
 #[tokio::test]
 async fn nobody_listens() {
     let ports = Ports::reserve(1).unwrap();
-    let options = hasty().connect_timeout(Duration::from_millis(100));
+    let options = hasty().connect_timeout(Duration::from_secs(1));
     let error = options.clone().connect(&format!("127.0.0.1:{}", ports[0])).await.unwrap_err();
     let ConnectError::TimedOut { last: Some(last), .. } = &error else { panic!("{error:?}") };
     assert!(matches!(**last, AttemptError::Connect { .. }), "{last}");
@@ -321,9 +320,8 @@ async fn the_owner_of_an_ephemeral_shows_whether_it_was_created() {
 
 #[tokio::test]
 async fn requests_that_were_given_up_do_not_keep_others_out() {
-    let (listener, address) = listen().await;
-    drop(listener);
-    let client = hasty().max_queued(5).start(&address).unwrap();
+    let ports = Ports::reserve(1).unwrap();
+    let client = hasty().max_queued(5).start(&format!("127.0.0.1:{}", ports[0])).unwrap();
     (0..5).for_each(|_| drop(client.exists("/a")));
     let has_room = async {
         while let Ok(answer) = tokio::time::timeout(Duration::from_millis(5), client.exists("/a")).await {

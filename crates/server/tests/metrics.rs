@@ -180,7 +180,8 @@ async fn ends_of_sessions_are_counted_by_cause() {
     let options = ConnectOptions { keep_alive: false, ..ConnectOptions::default() };
     let (closing, _events) = Client::connect(server.address(), &options).await.unwrap();
     closing.close().await.unwrap();
-    let session_timeout = Duration::from_millis(200);
+    // The server drops a handshake that waits for a third of the timeout.
+    let session_timeout = Duration::from_secs(2);
     let (silent, _events) =
         Client::connect(server.address(), &ConnectOptions { session_timeout, ..options }).await.unwrap();
     let since = Instant::now();

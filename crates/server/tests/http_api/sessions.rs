@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use crate::support::{SUPER, World, block_on, wait_for};
 
-/// Timeout of the sessions that are meant to expire.
-const SHORT: Duration = Duration::from_millis(400);
-const LONG: Duration = Duration::from_secs(4);
+/// Timeout of the sessions that are meant to expire. The server drops a handshake that waits for a third of it.
+const SHORT: Duration = Duration::from_secs(2);
+const LONG: Duration = Duration::from_secs(60);
 
 /// A client that sends heartbeats only on demand.
 async fn connect(world: &World, session_timeout: Duration) -> Client {
@@ -57,7 +57,7 @@ fn sessions_are_listed_explained_and_ended() {
 
 #[test]
 fn sessions_that_are_lost_together_are_one_event() {
-    let world = World::new("");
+    let world = World::new("maxSessionTimeout=60000");
     block_on(async {
         let stays = connect(&world, LONG).await;
         let mut silent = Vec::new();

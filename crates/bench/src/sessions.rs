@@ -236,6 +236,7 @@ mod tests {
     #[test]
     fn lost_sessions_are_counted() {
         let server = FakeServer::start(Fault::CloseOnPing);
-        assert_eq!(measure(&args(&server)).unwrap().lost, 70);
+        // With more sessions, the first could be lost while the others are still being opened, which is an error.
+        assert_eq!(measure(&SessionsArgs { sessions: 1, ..args(&server) }).unwrap().lost, 1);
     }
 }

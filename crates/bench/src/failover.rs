@@ -7,6 +7,7 @@
 mod args;
 mod checker;
 mod outcome;
+mod pipeline;
 mod servers;
 mod writer;
 
@@ -24,6 +25,7 @@ use super::random::Random;
 use super::{BenchError, Outcome, Result, report};
 use checker::Checker;
 use outcome::{Event, Failover, Observed};
+use pipeline::Checked;
 use servers::Servers;
 use writer::{Plan, Writer};
 
@@ -60,7 +62,8 @@ async fn measure(args: &FailoverArgs) -> Result<Failover> {
     for number in 0..servers.len() * args.clients as usize {
         writers.push(Writer::new(plan.clone(), number, number % servers.len()));
     }
-    let mut run = Run { args, servers, checker, writers, random: Random::new(args.seed), events: Vec::new() };
+    let mut run =
+        Run { args, plan, servers, checker, writers, random: Random::new(args.seed), events: Vec::new() };
     for round in 1..=args.rounds {
         run.round(round).await?;
     }
@@ -77,6 +80,7 @@ async fn measure(args: &FailoverArgs) -> Result<Failover> {
 
 struct Run<'a> {
     args: &'a FailoverArgs,
+    plan: Rc<Plan>,
     servers: Servers,
     checker: Checker,
     /// Empty while the writers run as tasks.
@@ -105,7 +109,9 @@ impl Run<'_> {
     async fn event(&mut self, round: u32, victim: Option<usize>) -> Result<Event> {
         let leader = self.servers.leader(RECOVERY_LIMIT).await?;
         let number = self.events.len();
-        self.checker.create_parents(number, self.writers.len()).await?;
+        let writers = self.writers.len();
+        let pipelines = if self.args.check_order.is_some() { self.servers.len() } else { 0 };
+        self.checker.create_parents(number, writers + pipelines).await?;
         let stop = Rc::new(Cell::new(false));
         let mut running: Vec<JoinHandle<Writer>> = Vec::new();
         self.connect_all_home().await?;
@@ -116,6 +122,9 @@ impl Run<'_> {
                 writer
             }));
         }
+        let checking: Vec<_> = (0..pipelines)
+            .map(|home| self.start_pipeline(home, Plan::home(&self.args.root, number, writers + home), &stop))
+            .collect();
         tokio::time::sleep(BASELINE).await;
         let began = Instant::now();
         self.act(victim).await?;
@@ -128,13 +137,16 @@ impl Run<'_> {
         }
         // Report the observations even if the servers did not recover.
         let observed = Observed::of(&self.writers, victim, began);
-        let verdict = match recovered {
-            Ok(()) => self.checker.verdict(number, &self.writers).await?,
-            Err(error) => {
-                eprintln!("round {round}: {observed:?}");
-                return Err(error);
-            }
-        };
+        if let Err(error) = recovered {
+            eprintln!("round {round}: {observed:?}");
+            return Err(error);
+        }
+        let mut order = None;
+        for pipeline in checking {
+            let checked = pipeline.await.expect("a pipeline neither panics nor is cancelled")?;
+            order.get_or_insert_with(Checked::default).add(&checked);
+        }
+        let verdict = self.checker.verdict(number, &self.writers).await?;
         Ok(Event {
             round,
             action: self.args.action,
@@ -143,7 +155,20 @@ impl Run<'_> {
             recovered_ms: recovered_after.as_secs_f64() * 1e3,
             observed,
             verdict,
+            order,
         })
+    }
+
+    /// Starts a session of `--check-order` on the server `home`.
+    fn start_pipeline(
+        &mut self,
+        home: usize,
+        parent: String,
+        stop: &Rc<Cell<bool>>,
+    ) -> JoinHandle<Result<Checked>> {
+        let (plan, stop) = (self.plan.clone(), stop.clone());
+        let (depth, seed) = (self.args.check_order.unwrap_or(1) as usize, self.random.below_u64(u64::MAX));
+        spawn_local(async move { pipeline::check(&plan, home, parent, (depth, seed), |_| stop.get()).await })
     }
 
     /// Connects every client to its home server, with limited concurrency.

@@ -16,7 +16,7 @@ use ostler_wire::{ConnectRequest, ConnectResponse, Limits, OpCode, ReplyWriter, 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Nothing,
-    /// Every setData is refused.
+    /// Every setData and multi is refused.
     RefuseSets,
     /// A connection that sends a setData is closed.
     CloseOnSet,
@@ -42,17 +42,15 @@ struct Shared {
 impl FakeServer {
     /// Serves until the test's process ends.
     pub(super) fn start(fault: Fault) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
         let shared = Arc::<Shared>::default();
-        let server = FakeServer { address, shared: Arc::clone(&shared) };
-        thread::spawn(move || {
-            for stream in listener.incoming() {
-                let shared = Arc::clone(&shared);
-                thread::spawn(move || serve(stream.unwrap(), fault, &shared));
-            }
-        });
-        server
+        let (connecting, answering) = (Arc::clone(&shared), Arc::clone(&shared));
+        let address = listen(
+            move || {
+                connecting.sessions_open.fetch_add(1, Ordering::SeqCst);
+            },
+            move |payload, out| answer(payload, fault, &answering, out),
+        );
+        FakeServer { address, shared }
     }
 
     /// Returns all paths.
@@ -86,7 +84,24 @@ impl FakeServer {
     }
 }
 
-fn serve(mut stream: TcpStream, fault: Fault, shared: &Shared) {
+/// Accepts every session and passes its requests to `answer`, which returns `false` to close the connection. Returns the
+/// address.
+pub(super) fn listen(
+    on_connect: impl Fn() + Clone + Send + 'static,
+    answer: impl Fn(&[u8], &mut Vec<u8>) -> bool + Clone + Send + 'static,
+) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        for stream in listener.incoming() {
+            let (on_connect, answer) = (on_connect.clone(), answer.clone());
+            thread::spawn(move || serve(stream.unwrap(), on_connect, answer));
+        }
+    });
+    address
+}
+
+fn serve(mut stream: TcpStream, on_connect: impl Fn(), answer: impl Fn(&[u8], &mut Vec<u8>) -> bool) {
     let (mut input, mut out) = (Vec::new(), Vec::new());
     stream.set_nodelay(true).unwrap();
     let mut connected = false;
@@ -97,7 +112,7 @@ fn serve(mut stream: TcpStream, fault: Fault, shared: &Shared) {
             let payload = &input[used..][range];
             if !connected {
                 connected = true;
-                shared.sessions_open.fetch_add(1, Ordering::SeqCst);
+                on_connect();
                 ConnectResponse {
                     protocol_version: 0,
                     timeout_ms: ConnectRequest::decode(payload).unwrap().timeout_ms,
@@ -106,7 +121,7 @@ fn serve(mut stream: TcpStream, fault: Fault, shared: &Shared) {
                     read_only: Some(false),
                 }
                 .encode(&mut out);
-            } else if !answer(payload, fault, shared, &mut out) {
+            } else if !answer(payload, &mut out) {
                 // Flush earlier replies. The client may have disconnected.
                 let _ = stream.write_all(&out);
                 return;
@@ -179,6 +194,9 @@ fn answer(payload: &[u8], fault: Fault, shared: &Shared, out: &mut Vec<u8>) -> b
             }
         }
         Request::Sync { path: Some(path) } => body = Box::new(move |reply| reply.path(&path)),
+        Request::Multi(_) if fault == Fault::RefuseSets => {
+            body = Box::new(|reply| reply.multi(|results| results.error(Some(ErrorCode::NoAuth))));
+        }
         Request::Multi(operations) => {
             body = Box::new(move |reply| {
                 reply.multi(|results| operations.iter().for_each(|_| results.set_data(&Stat::default())));

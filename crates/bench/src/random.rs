@@ -21,6 +21,11 @@ impl Random {
     pub(super) fn below(&mut self, bound: u32) -> u32 {
         ((u64::from((self.next() >> 32) as u32) * u64::from(bound)) >> 32) as u32
     }
+
+    /// Like [`below`](Self::below), for larger bounds.
+    pub(super) fn below_u64(&mut self, bound: u64) -> u64 {
+        ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
+    }
 }
 
 /// Data of `len` bytes that does not compress.

@@ -49,6 +49,10 @@ pub struct FailoverArgs {
     /// Maximum number of writes in flight per client
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..))]
     pub outstanding: u32,
+    /// Add one session per server that keeps N reads and writes in flight, and checks that every reply and watch event
+    /// matches the order of its requests
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub check_order: Option<u32>,
     /// Session timeout to request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 10_000, value_parser = clap::value_parser!(i32).range(1..))]
     pub session_timeout_ms: i32,
@@ -59,7 +63,7 @@ pub struct FailoverArgs {
     /// Keep the znodes after the run
     #[arg(long)]
     pub keep: bool,
-    /// Random seed for `kill-random`
+    /// Random seed for `kill-random` and --check-order
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
     /// Print JSON instead of text

@@ -7,6 +7,7 @@ use std::time::Instant;
 use serde::Serialize;
 
 use super::args::{Action, FailoverArgs};
+use super::pipeline::Checked;
 use super::writer::Writer;
 use crate::report::Report;
 
@@ -36,6 +37,8 @@ pub(super) struct Event {
     pub(super) observed: Observed,
     #[serde(flatten)]
     pub(super) verdict: Verdict,
+    /// Set with `--check-order`.
+    pub(super) order: Option<Checked>,
 }
 
 /// Client-side observations for one event. Surviving servers are all except the victim, or all servers for `kill-all`.
@@ -91,6 +94,8 @@ pub(super) struct Total {
     pub(super) ephemerals_lost: u64,
     /// The sum over all events or the count of the final whole-tree comparison, whichever is larger.
     pub(super) servers_that_differ: u64,
+    /// Set with `--check-order`.
+    pub(super) order: Option<Checked>,
 }
 
 /// Minimum, median and maximum, in milliseconds.
@@ -139,6 +144,10 @@ impl Failover {
     pub(super) fn new(args: &FailoverArgs, events: Vec<Event>, differing: u64, missing: u64) -> Failover {
         let sum = |figure: fn(&Event) -> u64| events.iter().map(figure).sum::<u64>();
         let spread = |figure: fn(&Event) -> f64| Spread::of(events.iter().map(figure).collect());
+        let mut order = None;
+        for checked in events.iter().filter_map(|event| event.order.as_ref()) {
+            order.get_or_insert_with(Checked::default).add(checked);
+        }
         let total = Total {
             acknowledged: sum(|event| event.observed.acknowledged),
             write_gap_ms: spread(|event| event.observed.write_gap_ms),
@@ -152,6 +161,7 @@ impl Failover {
             out_of_order: sum(|event| event.verdict.out_of_order),
             ephemerals_lost: sum(|event| event.verdict.ephemerals_lost),
             servers_that_differ: sum(|event| event.verdict.servers_that_differ).max(differing),
+            order,
         };
         Failover {
             action: args.action,
@@ -182,6 +192,7 @@ impl Total {
             + self.out_of_order
             + self.ephemerals_lost
             + self.servers_that_differ
+            + self.order.as_ref().map_or(0, |order| order.violations.len() as u64)
     }
 }
 
@@ -211,7 +222,10 @@ impl fmt::Display for Event {
         if !observed.errors.is_empty() {
             write!(f, "\n  {}", observed.errors.join("\n  "))?;
         }
-        Ok(())
+        self.order
+            .iter()
+            .flat_map(|order| &order.violations)
+            .try_for_each(|text| write!(f, "\n  order violated at {text}"))
     }
 }
 
@@ -240,7 +254,12 @@ impl Report for Failover {
         writeln!(out, "  writes repeated                {}", self.total.repeated)?;
         writeln!(out, "  writes out of order            {}", self.total.out_of_order)?;
         writeln!(out, "  ephemerals lost                {}", self.total.ephemerals_lost)?;
-        writeln!(out, "  servers that differ            {}", self.total.servers_that_differ)
+        writeln!(out, "  servers that differ            {}", self.total.servers_that_differ)?;
+        if let Some(Checked { replies, events, reconnects, violations }) = &self.total.order {
+            let checked = format!("{replies} replies, {events} events, {reconnects} reconnects");
+            writeln!(out, "  violations of order            {} in {checked}", violations.len())?;
+        }
+        Ok(())
     }
 }
 

@@ -14,9 +14,9 @@ use ostler_wire::{AclEntry, Create, CreateForm, Request, Response};
 use crate::{BenchError, Result};
 
 /// Delay after a failed connection attempt.
-const PAUSE: Duration = Duration::from_millis(20);
+pub(super) const PAUSE: Duration = Duration::from_millis(20);
 /// A client that cannot connect for this long gives up.
-const CONNECT_LIMIT: Duration = Duration::from_secs(120);
+pub(super) const CONNECT_LIMIT: Duration = Duration::from_secs(120);
 /// Errors kept for the report.
 const ERRORS_KEPT: usize = 4;
 
@@ -75,6 +75,17 @@ impl Observations {
 }
 
 impl Plan {
+    /// Returns the options that resume a session, or open a new one.
+    pub(super) fn options(&self, resume: Option<Session>, last_zxid_seen: Zxid) -> ConnectOptions {
+        ConnectOptions {
+            session_timeout: self.session_timeout,
+            connect_timeout: self.session_timeout / 3,
+            resume,
+            last_zxid_seen: Some(last_zxid_seen),
+            ..ConnectOptions::default()
+        }
+    }
+
     /// Returns the parent znode of `writer` in an event.
     pub(super) fn home(root: &str, event: usize, writer: usize) -> String {
         format!("{root}/e{event}/c{writer}")
@@ -213,13 +224,7 @@ impl Writer {
 
     /// Tries to resume the session, or to open one if there is none; returns whether there is a connection now.
     async fn connect(&mut self) -> bool {
-        let options = ConnectOptions {
-            session_timeout: self.plan.session_timeout,
-            connect_timeout: self.plan.session_timeout / 3,
-            resume: self.session.clone(),
-            last_zxid_seen: Some(self.last_zxid_seen),
-            ..ConnectOptions::default()
-        };
+        let options = self.plan.options(self.session.clone(), self.last_zxid_seen);
         let address = self.plan.addresses[self.at].as_str();
         let client = match self.plan.access.connect(address, &options).await {
             Ok((client, _events)) => client,

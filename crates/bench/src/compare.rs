@@ -129,9 +129,10 @@ fn throughput_args(args: &CompareArgs, is_a: bool, mix: &Mix, cell: Cell) -> Thr
             json: args.json,
             access: args.access.clone(),
         },
-        sessions: cell.sessions,
-        outstanding: cell.outstanding,
+        sessions: Some(cell.sessions),
+        outstanding: Some(cell.outstanding),
         rate: None,
+        profile: None,
         mix: mix.clone(),
         load: args.load.clone(),
     }

@@ -37,6 +37,7 @@ pub use sessions::SessionsArgs;
 pub use storm::{StormArgs, StormEvent};
 pub use throughput::args::{CreateIn, LoadArgs, ThroughputArgs};
 pub use throughput::mix::Mix;
+pub use throughput::profile::Profile;
 
 /// Error that aborts a benchmark.
 #[derive(Debug, thiserror::Error)]

@@ -132,7 +132,7 @@ fn measure(args: &MemoryArgs, pids: &[u32]) -> Result<MemoryMeasurement> {
         znodes: args.znodes,
         siblings: args.siblings.min(args.znodes),
         value_bytes: vec![args.value_bytes],
-        children: 0,
+        listed: Vec::new(),
     };
     znodes::prepare(target, root, &shape, 0)?;
     rest(args.settle);

@@ -3,8 +3,8 @@
 //! ```text
 //! ROOT/d0000003/n0003017             targets of requests, `--siblings` per parent
 //! ROOT/d0000003/x00012-000000009     created by session 12 among them
-//! ROOT/s00012/c000000009             created by session 12 below its own parent
-//! ROOT/p/c0000004                    children listed by the `children` operation
+//! ROOT/s00012/c0000000009            created by session 12 below its own parent
+//! ROOT/p0/c0000004                   children listed by the `children` operation
 //! ROOT/n0000000, ROOT/v0000007       the watched znode; the ephemeral znode of a storm victim
 //! ```
 
@@ -12,6 +12,8 @@
 pub(super) const ZNODE_DIGITS: usize = 7;
 pub(super) const SESSION_DIGITS: usize = 5;
 pub(super) const CREATED_DIGITS: usize = 9;
+/// Digits that the server appends to the name of a sequential znode.
+pub(super) const SEQUENCE_DIGITS: usize = 10;
 
 /// A parent of znodes that requests choose from.
 pub(super) fn parent(root: &str, parent: u32) -> String {
@@ -35,17 +37,23 @@ pub(super) fn session(root: &str, session: u32) -> String {
 
 /// A znode that a session creates under its private parent.
 pub(super) fn created(root: &str, session: u32, number: u32) -> String {
-    format!("{root}/s{session:0SESSION_DIGITS$}/c{number:0CREATED_DIGITS$}")
+    format!("{}{number:0SEQUENCE_DIGITS$}", created_prefix(root, session))
 }
 
-/// The znode whose children are listed.
-pub(super) fn listed(root: &str) -> String {
-    format!("{root}/p")
+/// The same without its number.
+pub(super) fn created_prefix(root: &str, session: u32) -> String {
+    format!("{root}/s{session:0SESSION_DIGITS$}/c")
 }
 
-/// A child of the listed znode.
-pub(super) fn child(root: &str, number: u32) -> String {
-    format!("{root}/p/c{number:0ZNODE_DIGITS$}")
+/// A znode whose children are listed.
+pub(super) fn listed(root: &str, index: usize) -> String {
+    format!("{root}/p{index}")
+}
+
+/// A child of a listed znode, with a name of at least `name_bytes`.
+pub(super) fn child(root: &str, index: usize, number: u32, name_bytes: u32) -> String {
+    let digits = ZNODE_DIGITS.max((name_bytes as usize).saturating_sub(1));
+    format!("{root}/p{index}/c{number:0digits$}")
 }
 
 /// The znode that all sessions watch.

@@ -96,7 +96,7 @@ fn measure(args: &RestartArgs) -> Result<RestartMeasurement> {
         znodes: args.znodes,
         siblings: args.siblings.min(args.znodes),
         value_bytes: vec![args.value_bytes],
-        children: 0,
+        listed: Vec::new(),
     };
     let guard = Guard::set()?;
     let start = |command: &String| Process::start(args, command, &guard);

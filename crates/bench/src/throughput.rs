@@ -7,6 +7,7 @@
 
 pub(super) mod args;
 pub(super) mod mix;
+pub(super) mod profile;
 pub(super) mod report;
 mod schedule;
 mod worker;
@@ -24,6 +25,7 @@ use super::{Outcome, Result, report as reports, znodes};
 pub(super) use args::{LoadArgs, ThroughputArgs};
 use mix::Operation;
 use ostler_cli::Progress;
+use profile::Profile;
 use report::{Measurement, OperationStats, ServerProcess};
 use worker::{Counts, Notice, Shared, Stage, Worker};
 
@@ -40,11 +42,11 @@ pub(super) fn run(args: &ThroughputArgs) -> Result<Outcome> {
 /// Prepares the znodes, measures, and removes them, also if the measurement failed.
 pub(super) fn measure(args: &ThroughputArgs) -> Result<Measurement> {
     let (target, root) = (&args.target.target(), args.target.root.as_str());
-    let shape = args.load.shape(args.mix.has(Operation::Children));
-    let creates = args.mix.has(Operation::Create) || args.mix.has(Operation::Delete);
-    znodes::prepare(target, root, &shape, if creates { args.sessions } else { 0 })?;
+    let profile = args.to_profile();
+    let shape = profile.shape(&args.load);
+    znodes::prepare(target, root, &shape, if profile.creates() { profile.sessions } else { 0 })?;
     let mut created = Vec::new();
-    let measured = run_load(args, &mut created);
+    let measured = run_load(args, &profile, &mut created);
     let removed = match &measured {
         Ok(_) if args.load.keep => znodes::keep(target, root, &shape, &created),
         _ => znodes::remove(target, root),
@@ -54,19 +56,20 @@ pub(super) fn measure(args: &ThroughputArgs) -> Result<Measurement> {
     Ok(measurement)
 }
 
-fn run_load(args: &ThroughputArgs, created: &mut Vec<String>) -> Result<Measurement> {
+fn run_load(args: &ThroughputArgs, profile: &Profile, created: &mut Vec<String>) -> Result<Measurement> {
     let pids = args.target.pids();
-    let threads = args.load.threads.min(args.sessions);
+    let threads = args.load.threads.min(profile.sessions);
     let shared = Arc::new(Shared::default());
     let (notify, notices) = mpsc::channel();
     let workers: Vec<_> = (0..threads)
         .map(|thread| {
             // Distribute the sessions evenly, in consecutive ranges.
-            let share = |n: u32| u64::from(args.sessions) * u64::from(n) / u64::from(threads);
+            let share = |n: u32| u64::from(profile.sessions) * u64::from(n) / u64::from(threads);
             let sessions = share(thread) as u32..share(thread + 1) as u32;
-            let (args, shared, notify) = (args.clone(), shared.clone(), notify.clone());
+            let (args, profile, shared, notify) =
+                (args.clone(), profile.clone(), shared.clone(), notify.clone());
             thread::spawn(move || {
-                let outcome = Worker::run(&args, sessions, (thread, threads), &shared, &notify);
+                let outcome = Worker::run(&args, &profile, sessions, (thread, threads), &shared, &notify);
                 if outcome.is_err() {
                     // The main thread may have given up already.
                     let _ = notify.send(Notice::Failed);
@@ -110,11 +113,12 @@ fn run_load(args: &ThroughputArgs, created: &mut Vec<String>) -> Result<Measurem
         return Err(error);
     }
     created.append(&mut total.created);
-    Ok(measurement(args, &total, &before?, &after?))
+    Ok(measurement(args, profile, &total, &before?, &after?))
 }
 
 fn measurement(
     args: &ThroughputArgs,
+    profile: &Profile,
     total: &Counts,
     before: &UsageSample,
     after: &UsageSample,
@@ -155,17 +159,19 @@ fn measurement(
     });
     let server_cores = server_process.as_ref().map(|server| server.cpu_cores);
     let (p50, p99) = (latency_us.p50, latency_us.p99);
+    let shape = profile.shape(&args.load);
     Measurement {
         server: args.target.server.clone(),
-        sessions: args.sessions,
-        outstanding: args.rate.is_none().then_some(args.outstanding),
-        mix: args.mix.to_string(),
-        value_bytes: args.load.value_bytes.clone(),
-        znodes: args.load.znodes,
-        siblings: args.load.siblings.min(args.load.znodes),
+        sessions: profile.sessions,
+        outstanding: args.rate.is_none().then_some(profile.outstanding),
+        mix: profile.name.clone(),
+        value_bytes: shape.value_bytes,
+        znodes: shape.znodes,
+        siblings: shape.siblings,
         seconds: args.load.seconds.as_secs_f64(),
         operations,
         operations_per_second: total.operations_per_second,
+        events: total.events,
         failed: total.failed,
         first_error: total.first_error,
         unanswered: total.unanswered,
@@ -235,6 +241,22 @@ mod tests {
     }
 
     #[test]
+    fn a_request_of_a_profile_counts_as_failed_if_its_outcome_differs() {
+        let server = FakeServer::start(Fault::RefuseSets);
+        let failures = |requests: &str| {
+            let profile = Some(Profile::with_requests(requests).unwrap());
+            let measurement = measure(&ThroughputArgs { profile, ..args(&server, "--threads 1") }).unwrap();
+            assert!(measurement.operations > 0 && server.znodes().is_empty());
+            (measurement.failed / measurement.operations, measurement.first_error)
+        };
+        let expected = r#"[1, {"op": "get", "fails": true}], [1, {"op": "create", "fails": true}],
+            [1, {"op": "children", "count": 3, "name_bytes": 20}]"#;
+        assert_eq!(failures(expected), (0, None));
+        // The error of a multi is in its results, not in the header.
+        assert_eq!(failures(r#"[1, {"op": "multi", "ops": [{"op": "set"}]}]"#), (1, Some(-102)));
+    }
+
+    #[test]
     fn a_lost_connection_is_no_measurement_and_leaves_nothing_either() {
         let server = FakeServer::start(Fault::CloseOnSet);
         for more in ["--threads 2", "--rate 500"] {
@@ -291,8 +313,8 @@ mod tests {
 
         let server = FakeServer::start(Fault::Nothing);
         let create = args(&server, "--mix create");
-        znodes::prepare(&server.address.as_str().into(), "/ostler-bench", &create.load.shape(true), 5)
-            .unwrap();
+        let shape = args(&server, "--mix children").to_profile().shape(&create.load);
+        znodes::prepare(&server.address.as_str().into(), "/ostler-bench", &shape, 5).unwrap();
         server.insert("/ostler-bench/s00003/c000000001", b"");
         server.insert("/ostler-bench/v0000001", b"");
         assert_eq!(server.znodes().len(), 1 + 4 + 20 + 1 + 10 + 5 + 2);

@@ -23,8 +23,14 @@ pub(super) struct Shape {
     /// Number of znodes per parent.
     pub(super) siblings: u32,
     pub(super) value_bytes: Vec<u32>,
-    /// Number of children of the listed znode; 0 if there is no such znode.
-    pub(super) children: u32,
+    pub(super) listed: Vec<Listed>,
+}
+
+/// A znode whose children are listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Listed {
+    pub(super) count: u32,
+    pub(super) name_bytes: u32,
 }
 
 impl Shape {
@@ -66,10 +72,13 @@ pub(super) fn prepare(target: &Target, root: &str, shape: &Shape, sessions: u32)
                 shape.path(root, (number * turns + turn) as u32)
             })?;
         }
-        if shape.children > 0 {
-            bulk::create(job("parents created"), 1, b"", |_| paths::listed(root))?;
-            bulk::create(job("children created"), shape.children.into(), b"", |number| {
-                paths::child(root, number as u32)
+        if !shape.listed.is_empty() {
+            let count = shape.listed.len() as u64;
+            bulk::create(job("parents created"), count, b"", |index| paths::listed(root, index as usize))?;
+        }
+        for (index, listed) in shape.listed.iter().enumerate() {
+            bulk::create(job("children created"), listed.count.into(), b"", |number| {
+                paths::child(root, index, number as u32, listed.name_bytes)
             })?;
         }
     }

@@ -3,8 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::super::random::Random;
-
 /// Type of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -20,7 +18,7 @@ pub(crate) enum Operation {
     Create,
     /// delete of the oldest znode the session has created; a create if there is none.
     Delete,
-    /// multi of setData.
+    /// multi of setData, or of the operations in a profile.
     Multi,
 }
 
@@ -58,25 +56,9 @@ pub struct Mix {
 }
 
 impl Mix {
-    /// The next operation.
-    pub(super) fn draw(&self, random: &mut Random) -> Operation {
-        self.choose(random.below(self.total))
-    }
-
-    /// The operation for a number below the total weight.
-    fn choose(&self, mut number: u32) -> Operation {
-        for (operation, &weight) in Operation::ALL.into_iter().zip(&self.weights) {
-            if number < weight {
-                return operation;
-            }
-            number -= weight;
-        }
-        unreachable!("the number is below the total weight")
-    }
-
-    /// Whether this operation happens.
-    pub(crate) fn has(&self, operation: Operation) -> bool {
-        self.weights[operation as usize] > 0
+    /// Returns the operations that occur.
+    pub(super) fn weights(&self) -> impl Iterator<Item = (Operation, u32)> {
+        Operation::ALL.into_iter().zip(self.weights).filter(|&(_, weight)| weight > 0)
     }
 }
 
@@ -114,8 +96,7 @@ fn expected() -> String {
 
 impl fmt::Display for Mix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = Operation::ALL.into_iter().zip(self.weights).filter(|&(_, weight)| weight > 0);
-        let all: Vec<_> = all.collect();
+        let all: Vec<_> = self.weights().collect();
         match all[..] {
             [(only, _)] => f.write_str(only.name()),
             [(Operation::Get, get), (Operation::Set, set)] if self.total == 100 => write!(f, "{get}/{set}"),
@@ -133,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_operation_is_drawn_by_its_weight() {
+    fn each_operation_has_its_weight() {
         for (text, expected) in [
             ("get", vec![(Operation::Get, 1)]),
             ("90/10", vec![(Operation::Get, 90), (Operation::Set, 10)]),
@@ -144,15 +125,7 @@ mod tests {
             ),
         ] {
             let mix: Mix = text.parse().unwrap();
-            let mut drawn = [0; Operation::COUNT];
-            for number in 0..mix.total {
-                drawn[mix.choose(number) as usize] += 1;
-            }
-            for operation in Operation::ALL {
-                let weight = expected.iter().find(|(other, _)| *other == operation).map_or(0, |&(_, n)| n);
-                assert_eq!(drawn[operation as usize], weight, "{text}: {operation:?}");
-                assert_eq!(mix.has(operation), weight > 0);
-            }
+            assert_eq!(mix.weights().collect::<Vec<_>>(), expected, "{text}");
         }
     }
 

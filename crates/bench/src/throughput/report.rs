@@ -22,6 +22,9 @@ pub(crate) struct Measurement {
     pub(crate) seconds: f64,
     pub(crate) operations: u64,
     pub(crate) operations_per_second: f64,
+    /// Watch events received.
+    pub(crate) events: u64,
+    /// Requests that failed, or that succeeded although the profile says that they fail (code 0).
     pub(crate) failed: u64,
     pub(crate) first_error: Option<i32>,
     /// Requests of an open loop without a reply 30 s after its end.
@@ -78,6 +81,9 @@ impl Report for Measurement {
             for figures in &self.by_operation {
                 write_latency(out, figures.operation, &figures.latency_us)?;
             }
+        }
+        if self.events > 0 {
+            writeln!(out, "  events      {:>10.0} per second", self.events as f64 / seconds)?;
         }
         if let Some(server) = &self.server_process {
             writeln!(

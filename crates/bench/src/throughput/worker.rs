@@ -7,12 +7,15 @@ use std::sync::{OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use ostler_wire::ReplyHeader;
+use ostler_types::Xid;
+use ostler_wire::multi::OpResult;
+use ostler_wire::{OpCode, ReplyHeader, Response};
 
 use super::args::{CreateIn, ThroughputArgs};
 use super::mix::Operation;
+use super::profile::Profile;
 use super::schedule::Schedule;
-use super::workload::Workload;
+use super::workload::{History, Sent, Workload};
 use crate::fleet::{Fleet, Handler, REPLY_TIMEOUT};
 use crate::process::ThreadUsageSample;
 use crate::random::Random;
@@ -81,6 +84,7 @@ pub(super) struct Counts {
     pub(super) latencies: [Histogram<u64>; Operation::COUNT],
     /// Send delay behind schedule in an open loop, in nanoseconds.
     pub(super) late: Histogram<u64>,
+    pub(super) events: u64,
     pub(super) failed: u64,
     pub(super) first_error: Option<i32>,
     /// Requests without a reply.
@@ -96,6 +100,7 @@ impl Counts {
         Counts {
             latencies: [(); Operation::COUNT].map(|()| new_histogram()),
             late: new_histogram(),
+            events: 0,
             failed: 0,
             first_error: None,
             unanswered: 0,
@@ -114,6 +119,7 @@ impl Counts {
             mine.add(theirs).expect("all histograms have the same bounds");
         }
         self.late.add(&other.late).expect("all histograms have the same bounds");
+        self.events += other.events;
         self.failed += other.failed;
         self.first_error = self.first_error.or(other.first_error);
         self.unanswered += other.unanswered;
@@ -144,15 +150,14 @@ pub(super) struct Worker<'a> {
 
 struct Session {
     next_xid: i32,
-    created: u32,
-    deleted: u32,
+    history: History,
     /// Oldest first, which is the order of the replies.
     in_flight: VecDeque<InFlightRequest>,
 }
 
 struct InFlightRequest {
     xid: i32,
-    operation: Operation,
+    sent: Sent,
     /// Send time, or the scheduled send time in an open loop.
     since: Instant,
 }
@@ -162,6 +167,7 @@ impl<'a> Worker<'a> {
     /// `threads`.
     pub(super) fn run(
         args: &'a ThroughputArgs,
+        profile: &Profile,
         sessions: Range<u32>,
         (thread, threads): (u32, u32),
         shared: &'a Shared,
@@ -169,6 +175,7 @@ impl<'a> Worker<'a> {
     ) -> Result<Counts> {
         let mut fleet = Fleet::new(&args.target.target(), args.load.session_timeout_ms)?;
         fleet.open(sessions.len())?;
+        let workload = Workload::new(&args.target.root, profile, &args.load);
         // Fails only if the main thread has exited.
         let _ = notify.send(Notice::Ready);
         while shared.get() == Stage::Prepare {
@@ -177,12 +184,12 @@ impl<'a> Worker<'a> {
         let mut worker = Worker {
             args,
             shared,
-            workload: Workload::new(&args.target.root, &args.load),
+            workload,
             random: Random::new(u64::from(sessions.start)),
             first_session: sessions.start,
             sessions: sessions
                 .clone()
-                .map(|_| Session { next_xid: 1, created: 0, deleted: 0, in_flight: VecDeque::new() })
+                .map(|_| Session { next_xid: 1, history: History::default(), in_flight: VecDeque::new() })
                 .collect(),
             now: Instant::now(),
             stage: Stage::WarmUp,
@@ -193,7 +200,7 @@ impl<'a> Worker<'a> {
             counts: Counts::new(),
         };
         match args.rate {
-            None => worker.closed_loop(&mut fleet)?,
+            None => worker.closed_loop(&mut fleet, profile.outstanding)?,
             Some(rate) => {
                 minimize_timer_slack();
                 let schedule = Schedule::new(rate, thread, threads);
@@ -205,10 +212,10 @@ impl<'a> Worker<'a> {
         Ok(worker.counts)
     }
 
-    fn closed_loop(&mut self, fleet: &mut Fleet) -> Result<()> {
+    fn closed_loop(&mut self, fleet: &mut Fleet, outstanding: u32) -> Result<()> {
         for index in 0..self.sessions.len() {
             fleet.send(index, |out| {
-                for _ in 0..self.args.outstanding {
+                for _ in 0..outstanding {
                     self.send_next(index, self.now, out);
                 }
             })?;
@@ -254,7 +261,7 @@ impl<'a> Worker<'a> {
         for session in &mut self.sessions {
             for request in session.in_flight.drain(..) {
                 let waited = request.since.elapsed().as_nanos() as u64;
-                self.counts.latencies[request.operation as usize].saturating_record(waited);
+                self.counts.latencies[request.sent.operation as usize].saturating_record(waited);
                 self.counts.unanswered += 1;
             }
         }
@@ -292,24 +299,13 @@ impl<'a> Worker<'a> {
     }
 
     fn send_next(&mut self, index: usize, since: Instant, out: &mut Vec<u8>) {
-        let mut operation = self.args.mix.draw(&mut self.random);
         let session = &mut self.sessions[index];
-        if operation == Operation::Delete && session.deleted == session.created {
-            operation = Operation::Create;
-        }
-        let number = match operation {
-            Operation::Create => &mut session.created,
-            Operation::Delete => &mut session.deleted,
-            _ => &mut 0,
-        };
-        *number += 1;
-        let number = *number;
         let xid = session.next_xid;
         session.next_xid = xid.checked_add(1).unwrap_or(1);
-        session.in_flight.push_back(InFlightRequest { xid, operation, since });
+        let number = self.first_session + index as u32;
+        let sent = self.workload.append(xid, number, &mut session.history, &mut self.random, out);
+        session.in_flight.push_back(InFlightRequest { xid, sent, since });
         self.in_flight += 1;
-        let session = self.first_session + index as u32;
-        self.workload.append(operation, xid, session, number, &mut self.random, out);
     }
 
     /// Returns the znodes created under shared parents that still exist.
@@ -317,10 +313,10 @@ impl<'a> Worker<'a> {
         if self.args.load.create_in == CreateIn::Own || !self.args.load.keep {
             return Vec::new();
         }
-        let parents = self.args.load.shape(false).parents();
+        let parents = self.workload.shape().parents();
         let root = &self.args.target.root;
         let all = self.sessions.iter().zip(self.first_session..).flat_map(|(session, number)| {
-            let left = session.deleted + 1..=session.created;
+            let left = session.history.znodes();
             left.map(move |created| paths::created_among(root, created % parents, number, created))
         });
         all.collect()
@@ -334,10 +330,14 @@ impl Handler for Worker<'_> {
     }
 
     fn on_reply(&mut self, index: usize, payload: &[u8], out: &mut Vec<u8>) -> Result<()> {
-        let Ok((header, _)) = ReplyHeader::decode(payload) else {
+        let Ok((header, body)) = ReplyHeader::decode(payload) else {
             return Err(BenchError::Protocol { index });
         };
-        if header.xid == ostler_types::Xid::PING {
+        if header.xid == Xid::PING {
+            return Ok(());
+        }
+        if header.xid == Xid::NOTIFICATION {
+            self.counts.events += u64::from(self.stage == Stage::Measure);
             return Ok(());
         }
         let Some(first) =
@@ -355,10 +355,12 @@ impl Handler for Worker<'_> {
         };
         if counts {
             let latency_ns = (self.now - first.since).as_nanos() as u64;
-            self.counts.latencies[first.operation as usize].saturating_record(latency_ns);
-            if header.err != 0 {
+            self.counts.latencies[first.sent.operation as usize].saturating_record(latency_ns);
+            let is_multi = header.err == 0 && first.sent.operation == Operation::Multi;
+            let error = if is_multi { error_of_multi(body) } else { header.err };
+            if (error != 0) != first.sent.must_fail {
                 self.counts.failed += 1;
-                self.counts.first_error.get_or_insert(header.err);
+                self.counts.first_error.get_or_insert(error);
             }
         }
         if self.stage != Stage::Stop && !is_open_loop {
@@ -366,4 +368,16 @@ impl Handler for Worker<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the code of the operation that made a multi fail, or 0.
+fn error_of_multi(body: &[u8]) -> i32 {
+    // All results of a failed multi have the type -1, so a successful one need not be decoded.
+    if body.starts_with(&(-1_i32).to_be_bytes())
+        && let Ok(Response::Multi { results }) = Response::decode(OpCode::Multi, body)
+        && let Some(OpResult::Error(code)) = results.into_iter().find(|result| *result != OpResult::Error(0))
+    {
+        return code;
+    }
+    0
 }

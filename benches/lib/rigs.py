@@ -129,6 +129,10 @@ class Rig:
         if self.disk:
             self.disk.verify(self.address)
 
+    def delay_fsync(self, milliseconds):
+        """Adds this time to every later fsync. The rig must be `slow`."""
+        self.disk.delay(milliseconds)
+
     def keep_running(self):
         """Starts each server again a second after it ends, until the rig is closed."""
         for server in self.servers:

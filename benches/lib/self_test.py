@@ -1,5 +1,6 @@
 """Tests of what needs no server: `python3 benches/lib/self_test.py`."""
 
+import json
 import sys
 import tempfile
 import unittest
@@ -7,9 +8,11 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 HERE = Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent.parent / "compat" / "lib")]
+sys.path[:0] = [str(HERE), *(str(HERE.parent.parent / "compat" / name) for name in ("lib", "golden"))]
 
 import client_workloads  # noqa: E402
+import jute  # noqa: E402
+import recording  # noqa: E402
 import tables  # noqa: E402
 import targets  # noqa: E402
 import workloads  # noqa: E402
@@ -115,6 +118,45 @@ class Targets(unittest.TestCase):
 
     def test_no_verdict_without_both_servers(self):
         self.assertEqual(self.last_row("disk/large/1MB/0ms", ("ostler", 100, 1000)), "| set of 1 MB | 1 | +0 ms | 100 | 1.0 | – | – |  |")
+
+
+class Recording(unittest.TestCase):
+    def test_traffic_is_reduced_to_a_profile(self):
+        def request(xid, name, *body):
+            return 0, True, b"".join(jute.frame(jute.i32(xid) + jute.i32(jute.OPCODES[name]) + sum(body, [])))
+
+        def reply(xid, error, *body):
+            return 0, False, b"".join(jute.frame(jute.i32(xid) + jute.i64(1) + jute.i32(error) + sum(body, [])))
+
+        path = jute.buffer("/a")
+        create = (1, path + jute.buffer(bytes(60)) + jute.acl(jute.OPEN) + jute.i32(jute.EPHEMERAL_SEQUENTIAL))
+        multi = request(3, "multi", jute.multi_ops([create, (13, path + jute.i32(5))]))[2]
+        chunks = [
+            (0, True, b"".join(jute.frame(jute.connect_request()))), (0, False, b"".join(jute.frame(jute.i32(0)))),
+            request(1, "delete", path, jute.i32(-1)),
+            # The recording starts here, with one request in flight.
+            request(2, "getData", path, jute.boolean(True)), (0, True, multi[:9]), (0, True, multi[9:]), request(-2, "ping"),
+            reply(1, 0), reply(2, 0, jute.buffer(bytes(1000))), reply(-1, 0), reply(-2, 0),
+            reply(3, 0, jute.multi_ops([(-1, jute.i32(0)), (-1, jute.i32(-103))])),
+            request(4, "getChildren", path, jute.boolean(False)), reply(4, 0, jute.strings(["abcd"] * 7)),
+            request(5, "exists", path, jute.boolean(False)), reply(5, -101),
+            request(6, "sync", path), reply(6, 0, path), request(7, "exists", path, jute.boolean(False))]
+        profile = json.loads(recording.profile("test", "", chunks, 3))
+        self.assertEqual([op for _, op in profile["requests"]], [
+            {"op": "get", "bytes": 1024, "watch": True},
+            {"op": "multi", "ops": [{"op": "create", "bytes": 64, "sequential": True, "ephemeral": True}, {"op": "check", "fails": True}]},
+            {"op": "children", "count": 8, "name_bytes": 4},
+            {"op": "exists", "fails": True}])
+        recorded = profile["recorded"]
+        self.assertEqual((recorded["requests"], recorded["omitted"], recorded["events"], recorded["max_in_flight"]), (5, {"sync": 1}, 1, 3))
+        self.assertEqual((profile["sessions"], profile["outstanding"]), (1, 2))
+
+    def test_burst(self):
+        self.assertEqual(recording.burst({0: [True, False] * 50}), 1)
+        self.assertEqual(recording.burst({0: ([True] * 20 + [False] * 20) * 50}), 10)
+
+    def test_every_application_has_a_profile(self):
+        self.assertEqual({file.stem for file in workloads.PROFILES.iterdir()}, set(workloads.APPLICATIONS))
 
 
 class WriteAlone(unittest.TestCase):

@@ -1,12 +1,21 @@
 """What is measured: every workload is arguments of `ostler bench`, and the figures of its report that the tables show."""
 
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Optional
 
 from slow_disk import DELAYS_MS
 
 # Measured like a kind of server: the disk alone writes and syncs the bytes of a workload.
 DISK = "disk"
+# Loads that benches/record has recorded.
+PROFILES = Path(__file__).resolve().parent.parent / "profiles"
+APPLICATIONS = {
+    "clickhouse": "ClickHouse, inserts and merges",
+    "kafka": "Kafka, controller failover",
+    "curator-cache": "Curator, loading a cache",
+    "curator-locks": "Curator, locks",
+}
 
 
 @dataclass(frozen=True)
@@ -240,6 +249,8 @@ def on_slow_disks(seconds):
     yield from cells("set", "shared-session", "set alone", "--mix", "set", *deep)
     yield from cells("set-16x1", "one-request", "set, 16 x 1", "--mix", "set", "--sessions", 16, "--outstanding", 1,
                      target=lambda _: Target({1: 2.5, 3: 3.5}, lower_p99=False))
+    for name, label in APPLICATIONS.items():
+        yield from cells(name, "applications", label, "--profile", PROFILES / f"{name}.json", target=lambda _: Target({1: 1, 3: 1}))
 
     # A setData in a multi: header, path, value and version.
     multi_bytes = 10_000 * (9 + 4 + len("/bench-multi/d0000000/n0000000") + 4 + 8 + 4)

@@ -730,12 +730,6 @@ impl Frontend {
         self.flow.pause_reason(&self.connections[id], &self.settings, self.long_replies.len())
     }
 
-    /// Whether another reply may be added to a connection's output.
-    fn has_output_capacity(&self, id: ConnId) -> bool {
-        self.connections[id].output.len() <= flow_control::OUTPUT_HIGH_WATER
-            && !self.flow.is_over_output_limit(&self.settings)
-    }
-
     fn pause(&mut self, id: ConnId, why: Pause) {
         self.flow.pause(&mut self.connections[id], why);
     }

@@ -114,8 +114,8 @@ impl Inbox {
         std::mem::take(&mut *queue)
     }
 
-    /// Whether the frontend has any watch, or a read that will set one at an earlier state. Set under the state's read lock, read under its write lock: a change
-    /// is published to every frontend that had a watch before it.
+    /// Whether the frontend has any watch, or a pipelined read that may set one. Set under the state's read lock and read under
+    /// its write lock: a change is published to every frontend that had a watch before it.
     pub fn is_watching(&self) -> bool {
         self.watching.load(Ordering::Relaxed)
     }

@@ -199,7 +199,7 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         ConnectionEnd::AuthFailed => "authentication failed, or the client has to log in first",
         ConnectionEnd::NotReading => "client is not reading its replies",
         ConnectionEnd::ReadTooLarge => {
-            "a multiRead or a list exceeds the limits for long reads; read fewer znodes at once, or give the server more memory"
+            "a read exceeds the limits for long reads; read fewer znodes at once, or give the server more memory"
         }
         ConnectionEnd::LeaseOver => {
             "no contact with a quorum for too long, or out of disk space; the client should try another \

@@ -38,8 +38,8 @@ impl Pin {
         self.0.zxid
     }
 
-    /// Makes the pin revocable. While the old versions for all revocable pins exceed `limit` bytes, the oldest of them is
-    /// revoked. Any pin whose lifetime depends on a client must be revocable.
+    /// Makes the pin revocable. While the old versions for all revocable pins exceed `limit` bytes, the one that holds
+    /// the most is revoked. Any pin whose lifetime depends on a client must be revocable.
     pub fn set_limit(&self, limit: usize) {
         self.0.events.lock().list.push(Event::Limited(self.0.number, limit));
     }
@@ -80,7 +80,7 @@ impl State {
         !pins.unchecked.is_empty() || pins.events.is_pending.load(Ordering::Relaxed)
     }
 
-    /// Frees some of the old versions that dropped pins have left. Writes do this too, so it is only needed without them.
+    /// Frees some of the old versions that dropped pins have left. Writes do this only while other pins exist.
     pub fn free_old_versions(&mut self) {
         let pins = &mut self.tree.znodes.pins;
         pins.handle_events();
@@ -258,10 +258,20 @@ impl Pins {
             }
         }
         while self.revocable_bytes > self.limit {
-            let mut revocable = self.live.iter().filter(|(_, holdings)| holdings.is_revocable);
-            let (&oldest, _) = revocable.next().expect("the bytes are those of revocable pins");
-            self.revoked.insert(oldest);
-            self.release(oldest);
+            self.revoke_largest();
+        }
+    }
+
+    /// Revokes the pin that holds the most, and the others that need its largest version. They would inherit its holdings.
+    fn revoke_largest(&mut self) {
+        let revocable = self.live.values().filter(|holdings| holdings.is_revocable);
+        let versions = revocable.max_by_key(|holdings| holdings.bytes).map(|holdings| &holdings.versions);
+        let largest = versions.into_iter().flatten().max_by_key(|key| key.bytes);
+        let sharing = self.history.needed_by(largest.expect("the bytes are those of revocable pins"));
+        let revocable = self.live.range(sharing).filter(|(_, holdings)| holdings.is_revocable);
+        for pin in revocable.map(|(&pin, _)| pin).collect::<Vec<_>>() {
+            self.revoked.insert(pin);
+            self.release(pin);
         }
     }
 }

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_the_limit_the_oldest_revocable_pin_is_revoked() {
+    fn beyond_the_limit_the_revocable_pin_that_holds_the_most_is_revoked() {
         let mut writer = with_large_znodes(&["/a", "/b"]);
         let irrevocable = writer.state.pin();
         let older = revocable_pin(&writer, 25_000);
@@ -273,11 +273,11 @@ mod tests {
         writer.write(set("/b"));
         assert!(writer.state.view_at(&older).is_some(), "a znode is saved once for both pins");
         writer.write(set("/a"));
-        assert!(writer.state.view_at(&older).is_none() && writer.state.view_at(&newer).is_some());
+        assert!(writer.state.view_at(&older).is_some() && writer.state.view_at(&newer).is_none());
         writer.state.free_old_versions();
         let view = writer.state.view_at(&irrevocable).unwrap();
         assert_eq!(view.stat(view.lookup("/a").unwrap()).version, 1);
-        assert!(Writer::new().state.view_at(&newer).is_none(), "it belongs to another tree");
+        assert!(Writer::new().state.view_at(&older).is_none(), "it belongs to another tree");
     }
 
     #[test]

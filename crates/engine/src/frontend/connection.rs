@@ -132,6 +132,13 @@ pub(super) struct PipelinedRead {
     pub(super) request: Deferred,
     /// The sequence number of the write that precedes it.
     pub(super) after: Sequence,
+    pub(super) estimate: ReadEstimate,
+}
+
+/// The expected effects of a read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadEstimate {
+    pub(super) reply_bytes: usize,
     pub(super) may_watch: bool,
 }
 

@@ -12,7 +12,7 @@ use ostler_types::ErrorCode;
 use ostler_types::time::MonoTime;
 
 use super::FrontendSettings;
-use super::connection::{Connection, Deferred, DeferredKind, InFlight, Pause, PipelinedRead};
+use super::connection::{Connection, Deferred, DeferredKind, InFlight, Pause, PipelinedRead, ReadEstimate};
 use super::connections::Connections;
 use crate::{ConnId, ConnToken};
 
@@ -33,14 +33,40 @@ const HELD_HEADROOM_DIVISOR: u64 = 64;
 const MIN_HELD_BYTES: usize = 64 << 10;
 /// Entries that a queue may hold for removed connections, beyond one for each existing connection.
 const QUEUE_SLACK: usize = 1024;
+/// Limit for a connection's output plus the estimated replies to its pipelined reads, in bytes. These replies are built in one
+/// step, which delays other clients by about a millisecond.
+const PIPELINED_OUTPUT: usize = 4 << 20;
+/// That limit is at most this fraction of [`FrontendSettings::unsent_limit`].
+const PIPELINES_IN_UNSENT: usize = 8;
 /// Maximum number of requests that are read from a connection behind its long reply.
 const MAX_BEHIND_LONG_REPLY: usize = 8;
+
+/// Sums over the estimates of pipelined reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Estimates {
+    reply_bytes: usize,
+    /// Number of reads that may set a watch.
+    watching: usize,
+}
+
+impl Estimates {
+    fn add(&mut self, estimate: ReadEstimate) {
+        self.reply_bytes += estimate.reply_bytes;
+        self.watching += usize::from(estimate.may_watch);
+    }
+
+    fn subtract(&mut self, estimate: ReadEstimate) {
+        self.reply_bytes -= estimate.reply_bytes;
+        self.watching -= usize::from(estimate.may_watch);
+    }
+}
 
 /// The flow control state of one connection.
 #[derive(Debug, Default)]
 pub(super) struct ConnectionFlow {
     in_flight: VecDeque<InFlight>,
     pipelined: VecDeque<PipelinedRead>,
+    estimates: Estimates,
     deferred: VecDeque<Deferred>,
     paused: Option<Pause>,
     /// Index in [`FlowControl::paused`], while paused.
@@ -98,10 +124,6 @@ impl ConnectionFlow {
         self.in_flight.iter().map(|write| write.bytes).chain(waiting.map(Deferred::bytes)).sum()
     }
 
-    fn watching_reads(&self) -> usize {
-        self.pipelined.iter().filter(|read| read.may_watch).count()
-    }
-
     /// Whether further requests must stay in the socket until a long reply is sent. They would use up the limit that all
     /// connections share.
     fn is_backed_up(&self) -> bool {
@@ -114,7 +136,7 @@ impl ConnectionFlow {
 ///
 /// # Invariants
 ///
-/// * `outstanding`, `held_bytes`, `watching_reads`, `unsent` and the totals of `input` equal the sums over all connections.
+/// * `outstanding`, `held_bytes`, `estimates`, `unsent` and the totals of `input` equal the sums over all connections.
 /// * `paused` contains exactly the paused connections, each at its `paused_at`.
 /// * An existing connection is in a wait queue, once, exactly if its flag for that queue is set. Entries of removed
 ///   connections are dropped lazily.
@@ -132,8 +154,7 @@ pub(super) struct FlowControl {
     spare: usize,
     /// Bytes that the outstanding requests hold.
     held_bytes: usize,
-    /// Number of pipelined reads that may set a watch.
-    watching_reads: usize,
+    estimates: Estimates,
     /// Bytes of unsent output.
     unsent: usize,
     /// Connections that are not read from, unordered.
@@ -184,7 +205,8 @@ impl FlowControl {
         );
         if flow.in_flight.is_empty() {
             while let Some(read) = flow.pipelined.pop_back() {
-                self.watching_reads -= usize::from(read.may_watch);
+                self.estimates.subtract(read.estimate);
+                flow.estimates.subtract(read.estimate);
                 flow.deferred.insert(connection.output.reserved(), read.request);
             }
         }
@@ -193,19 +215,21 @@ impl FlowControl {
 
     pub(super) fn push_pipelined(&mut self, connection: &mut Connection, read: PipelinedRead) {
         self.charge(read.request.bytes());
-        self.watching_reads += usize::from(read.may_watch);
+        self.estimates.add(read.estimate);
+        connection.flow.estimates.add(read.estimate);
         connection.flow.pipelined.push_back(read);
     }
 
     pub(super) fn pop_pipelined(&mut self, connection: &mut Connection) -> Option<PipelinedRead> {
         let read = connection.flow.pipelined.pop_front()?;
         self.release(1, read.request.bytes());
-        self.watching_reads -= usize::from(read.may_watch);
+        self.estimates.subtract(read.estimate);
+        connection.flow.estimates.subtract(read.estimate);
         Some(read)
     }
 
     pub(super) fn has_watching_reads(&self) -> bool {
-        self.watching_reads > 0
+        self.estimates.watching > 0
     }
 
     /// Queues a pipelined read that has been served by reserving the next position in the output.
@@ -258,7 +282,7 @@ impl FlowControl {
         self.release_input(&mut connections[id]);
         let connection = connections.remove(id);
         self.release(connection.flow.outstanding(), connection.flow.held_bytes());
-        self.watching_reads -= connection.flow.watching_reads();
+        connection.flow.pipelined.iter().for_each(|read| self.estimates.subtract(read.estimate));
         self.unsent -= connection.flow.unsent;
         for queue in [&mut self.capacity_queue, &mut self.output_queue, &mut self.input.queue] {
             if queue.len() > 2 * connections.len() + QUEUE_SLACK {
@@ -319,6 +343,25 @@ impl FlowControl {
         len > LARGE_REQUEST && self.held_bytes >= held_limit(settings).saturating_mul(LARGE_REQUEST_FACTOR)
     }
 
+    /// Whether the output has capacity for the reply to another pipelined read. Half of the shared limit is left to others.
+    pub(super) fn can_pipeline(
+        &self,
+        connection: &Connection,
+        reply_bytes: usize,
+        settings: &FrontendSettings,
+    ) -> bool {
+        let own = connection.output.len() + connection.flow.estimates.reply_bytes + reply_bytes;
+        let all = self.unsent + self.estimates.reply_bytes + reply_bytes;
+        own <= pipelined_output_limit(settings) && all <= settings.unsent_limit / 2
+    }
+
+    /// Whether the output has capacity for the reply to a pipelined read that is due. The margin is for events, replies to
+    /// writes, and znodes that have grown.
+    pub(super) fn can_answer_pipelined(&self, connection: &Connection, settings: &FrontendSettings) -> bool {
+        connection.output.len() <= pipelined_output_limit(settings) + OUTPUT_HIGH_WATER
+            && !self.is_over_output_limit(settings)
+    }
+
     pub(super) fn is_over_output_limit(&self, settings: &FrontendSettings) -> bool {
         self.unsent > settings.unsent_limit
     }
@@ -340,6 +383,10 @@ impl FlowControl {
         let outstanding = self.outstanding.saturating_sub(long_replies);
         outstanding < settings.outstanding_limit.max(self.spare) && self.held_bytes < held_limit(settings)
     }
+}
+
+fn pipelined_output_limit(settings: &FrontendSettings) -> usize {
+    PIPELINED_OUTPUT.min(settings.unsent_limit / PIPELINES_IN_UNSENT)
 }
 
 /// Returns [`FrontendSettings::held_limit`], or less while memory is scarce.
@@ -500,7 +547,8 @@ impl FlowControl {
             |of: &dyn Fn(&ConnectionFlow) -> usize| connections.iter().map(|c| of(&c.flow)).sum::<usize>();
         debug_assert_eq!(self.outstanding, sum(&ConnectionFlow::outstanding));
         debug_assert_eq!(self.held_bytes, sum(&ConnectionFlow::held_bytes));
-        debug_assert_eq!(self.watching_reads, sum(&ConnectionFlow::watching_reads));
+        debug_assert_eq!(self.estimates.reply_bytes, sum(&|flow| flow.estimates.reply_bytes));
+        debug_assert_eq!(self.estimates.watching, sum(&|flow| flow.estimates.watching));
         debug_assert_eq!(self.unsent, sum(&|flow| flow.unsent));
         debug_assert_eq!(self.input.reserved, sum(&|flow| flow.input.reserved()));
         debug_assert_eq!(self.input.unreserved, sum(&|flow| flow.input.unreserved));
@@ -518,6 +566,7 @@ impl FlowControl {
             let flow = &connection.flow;
             debug_assert!(flow.paused.is_none() || self.paused[flow.paused_at] == connection.token.id);
             debug_assert!(flow.pipelined.is_empty() || !flow.in_flight.is_empty());
+            debug_assert!(!flow.pipelined.is_empty() || flow.estimates == Estimates::default());
             debug_assert!(flow.is_in_capacity_queue || !waits_for(connection, Pause::Capacity));
             debug_assert!(flow.input.is_queued || !waits_for(connection, Pause::Input));
         }
@@ -530,7 +579,7 @@ impl FlowControl {
             reported: _,
             spare: _,
             held_bytes,
-            watching_reads,
+            estimates,
             unsent,
             paused,
             capacity_queue,
@@ -546,7 +595,7 @@ impl FlowControl {
             ("bytes of output", *unsent),
             ("requests", *outstanding),
             ("bytes of requests", *held_bytes),
-            ("pipelined reads with watches", *watching_reads),
+            ("estimates of pipelined reads", estimates.reply_bytes + estimates.watching),
             ("bytes reserved for unfinished requests", input.reserved),
             ("bytes counted for released input", input.unreserved.saturating_sub(buffered)),
             ("connections in the input queue", input.queue.len()),

@@ -34,7 +34,7 @@ impl Frontend {
             return;
         }
         if self.connections[id].must_defer(!op.is_write()) {
-            self.defer(id, xid, DeferredKind::Keeper(op, body.into()), now);
+            self.pipeline_or_defer(cx, DeferredKind::Keeper(op, body.into()));
         } else {
             self.serve_keeper(cx, op, body);
         }

@@ -3,8 +3,8 @@
 //! A short reply is built at once. For a long reply the state is [pinned](ostler_tree::Pin), the watches are set, and
 //! the reply reserves its position in the connection's output: later events and pings are held back behind it. The
 //! reply is then built in parts, one per iteration of the I/O thread's loop, so that other clients are not delayed.
-//! Concurrent writes do not affect it. A pipelined read cannot wait for capacity in the output, so it takes the same path
-//! whatever the length of its reply. Only in that case does a connection have several such replies.
+//! Concurrent writes do not affect it. A pipelined read that finds the output full takes the same path, whatever the length
+//! of its reply. Only in that case does a connection have several such replies.
 //!
 //! A frame starts with its length. The start of a reply is buffered. If there is more, the rest is encoded twice: once
 //! to measure it, and once as the client reads it. So the memory for a reply does not depend on its length.
@@ -172,13 +172,13 @@ impl Frontend {
         cx: RequestContext<'_>,
         pin: &Pin,
         (op, code, is_keepers): (OpCode, i32, bool),
-        body: Box<[u8]>,
+        body: &[u8],
     ) {
         let RequestContext { id, xid, received, .. } = cx;
         let mut outline = Outline::new(code, is_keepers);
         let is_answered = op != OpCode::GetAcl
-            && (!self.check_outline(cx, op, &mut outline, &body)
-                || self.has_output_capacity(id) && self.reply_at_once(cx, (op, is_keepers), &outline, &body));
+            && (!self.check_outline(cx, op, &mut outline, body)
+                || self.can_reply_at_once(id) && self.reply_at_once(cx, (op, is_keepers), &outline, body));
         if is_answered {
             return;
         }
@@ -527,7 +527,7 @@ impl Frontend {
         self.settings.read_memory.pinned_limit().max(spare)
     }
 
-    fn part_bytes(&self) -> usize {
+    pub(super) fn part_bytes(&self) -> usize {
         (self.settings.unsent_limit / PARTS_IN_UNSENT).clamp(PART_BYTES.0, PART_BYTES.1)
     }
 }

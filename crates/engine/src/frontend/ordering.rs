@@ -5,7 +5,7 @@
 //!
 //! 1. A request waits behind deferred requests.
 //! 2. A read, or a rejection, waits for the earlier writes in flight. So a session reads its own writes. The read is pipelined
-//!    if it can be served from a pinned state, and deferred otherwise.
+//!    if a pinned state can serve it and the output has capacity for its reply. Otherwise it is deferred.
 //! 3. Every request waits for a reconfig in flight, whose reply comes later than the replies to writes that are applied after
 //!    it (invariant 15).
 //! 4. A `sync`, or a read on a linearizable connection, then waits for a barrier.
@@ -70,13 +70,18 @@ pub(super) fn can_share_barrier(kind: &DeferredKind) -> bool {
 impl Frontend {
     /// Queues a request that has just arrived.
     pub(super) fn defer(&mut self, id: ConnId, xid: Xid, kind: DeferredKind, now: MonoTime) {
-        let request = Deferred { xid, received: now, kind };
+        self.flow.push_deferred(&mut self.connections[id], Deferred { xid, received: now, kind });
+    }
+
+    /// Queues a request that has just arrived, as a pipelined read if possible (rule 2).
+    pub(super) fn pipeline_or_defer(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
+        let RequestContext { id, xid, received, view, .. } = cx;
         if self.connections[id].flow.deferred().is_empty()
-            && let Some(pinnable) = self.as_pinnable(id, &request.kind)
+            && let Some(estimate) = self.admit_pipelined(id, &kind, view)
         {
-            self.pipeline_read(id, request, pinnable);
+            self.pipeline_read(id, Deferred { xid, received, kind }, estimate);
         } else {
-            self.flow.push_deferred(&mut self.connections[id], request);
+            self.defer(id, xid, kind, received);
         }
     }
 
@@ -143,7 +148,7 @@ impl Frontend {
         self.serve_due_reads_early(id, state, now);
         loop {
             let first = self.connections[id].flow.deferred().front();
-            let pinnable = first.and_then(|first| self.as_pinnable(id, &first.kind));
+            let estimate = first.and_then(|first| self.admit_pipelined(id, &first.kind, state.view()));
             let connection = &mut self.connections[id];
             if connection.end.is_some() {
                 return;
@@ -157,7 +162,7 @@ impl Frontend {
             if self.flow.is_over_output_limit(&self.settings) {
                 return self.flow.wait_for_shared_output(connection);
             }
-            if pinnable.is_none() && connection.must_keep_waiting(&first.kind) {
+            if estimate.is_none() && connection.must_keep_waiting(&first.kind) {
                 // A pause for output is over. A pause for capacity is not: other connections have waited longer.
                 if matches!(connection.flow.paused(), Some(Pause::Output | Pause::SharedOutput)) {
                     self.resume_input(id, state, now);
@@ -165,8 +170,8 @@ impl Frontend {
                 return;
             }
             let request = self.flow.pop_deferred(connection).expect("checked above");
-            if let Some(pinnable) = pinnable {
-                self.pipeline_read(id, request, pinnable);
+            if let Some(estimate) = estimate {
+                self.pipeline_read(id, request, estimate);
             } else {
                 let Deferred { xid, received, kind } = request;
                 self.serve_deferred(

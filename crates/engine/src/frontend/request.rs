@@ -184,7 +184,7 @@ impl Frontend {
                     return;
                 }
                 if self.connections[id].must_defer(is_read(op)) {
-                    self.defer(id, xid, DeferredKind::Request(op, body.into()), now);
+                    self.pipeline_or_defer(cx, DeferredKind::Request(op, body.into()));
                 } else {
                     self.serve(cx, op, body);
                 }

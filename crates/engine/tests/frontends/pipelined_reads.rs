@@ -102,15 +102,37 @@ fn a_read_is_served_before_a_long_multi_behind_it() {
     assert_eq!((xids(&frames), data_of(&frames[1])), (vec![1, 2, EVENT, 3], b"1".to_vec()));
 }
 
-/// A client that reads nothing, with `reads` reads of a large znode, each followed by a write.
+#[test]
+fn a_consumer_that_deletes_large_znodes_behind_its_reads_gets_them_all() {
+    let read_memory = ostler_engine::ReadMemory::new(4 << 20, LARGE / 2);
+    let mut world = World::with(&Options { read_memory, ..Options::default() });
+    let peer = world.connect(0, 10_000).peer;
+    let paths: Vec<String> = (0..40).map(|number| format!("/{number}")).collect();
+    for path in &paths {
+        world.must(peer, &create_with(path, &vec![7; LARGE], 0));
+    }
+    world.takes(peer, 0);
+    let requests: Vec<_> = paths.iter().flat_map(|path| [get(path, false), delete(path)]).collect();
+    apply_ahead_of_frontend(&mut world, peer, &requests);
+    assert!(!world.exists("/5") && world.exists("/20"), "deletes go ahead only while the replies fit");
+    wake(&mut world, peer);
+    world.advance(Millis(200));
+    assert_eq!(world.state.read().retained_for_pins(), 0);
+    world.takes(peer, usize::MAX);
+    let frames = wake(&mut world, peer);
+    assert!(frames.len() == 80 && frames.iter().step_by(2).all(|frame| data_of(frame).len() == LARGE));
+}
+
+/// A client that reads nothing, with `reads` reads of a znode that has grown since they arrived. A write follows each.
 fn stalled_reader(options: &Options, reads: usize) -> (World, Peer) {
     let mut world = World::with(options);
     let peer = world.connect(0, 10_000).peer;
-    world.must(peer, &create_with("/large", &vec![7; LARGE], 0));
     world.must(peer, &create("/a", 0));
     world.takes(peer, 0);
+    let value = vec![7; LARGE];
     let pairs = std::iter::repeat_n([get("/large", true), set("/a", b"x")], reads).flatten();
-    let requests: Vec<_> = [set("/a", b"x")].into_iter().chain(pairs).chain([delete("/large")]).collect();
+    let requests: Vec<_> =
+        [create_with("/large", &value, 0)].into_iter().chain(pairs).chain([delete("/large")]).collect();
     apply_ahead_of_frontend(&mut world, peer, &requests);
     assert!(!world.exists("/large"));
     assert_eq!(wake(&mut world, peer), []);
@@ -123,7 +145,7 @@ fn replies_are_built_only_as_fast_as_the_client_reads_them() {
     world.ask(peer, 83, &Request::CloseSession);
     world.takes(peer, LARGE);
     while world.closed(peer).is_none() {
-        assert!(world.unsent(peer) < 4 * LARGE, "{} bytes", world.unsent(peer));
+        assert!(world.unsent(peer) < 6 << 20, "{} bytes", world.unsent(peer));
         world.advance(Millis(50));
     }
     let frames = world.frames(peer);
@@ -137,9 +159,9 @@ fn replies_are_built_only_as_fast_as_the_client_reads_them() {
 #[test]
 fn a_client_that_does_not_read_cannot_retain_old_versions_beyond_the_limit() {
     let read_memory = ostler_engine::ReadMemory::new(4 << 20, LARGE / 2);
-    let (mut world, peer) = stalled_reader(&Options { read_memory, ..Options::default() }, 10);
+    let (mut world, peer) = stalled_reader(&Options { read_memory, ..Options::default() }, 30);
     world.advance(Millis(200));
-    assert!(world.state.read().retained_for_pins() <= 10, "only the revoked pins are left");
+    assert!(world.state.read().retained_for_pins() <= 30, "only the revoked pins are left");
     world.takes(peer, usize::MAX);
     world.advance(Millis(50));
     assert_eq!(world.closed(peer), Some(ConnectionEnd::ReadTooLarge));
@@ -181,7 +203,7 @@ fn request() -> impl Strategy<Value = Request<'static>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, rng_seed: prop::test_runner::RngSeed::Fixed(31), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 40, rng_seed: prop::test_runner::RngSeed::Fixed(31), ..ProptestConfig::default() })]
 
     #[test]
     fn pipelining_changes_no_byte_of_the_replies_and_events(

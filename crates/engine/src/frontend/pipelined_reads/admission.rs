@@ -1,0 +1,104 @@
+//! Decides whether writes may be submitted ahead of a read.
+//!
+//! Once they are, the reply cannot wait for the client to consume earlier output: the data that it shows may be gone by then.
+//! So its length is estimated from the current state, and the read is admitted only if the output has capacity for it.
+
+use ostler_tree::View;
+use ostler_wire::keeper::{Read, Reads};
+use ostler_wire::{OpCode, Request};
+
+use crate::ConnId;
+use crate::frontend::Frontend;
+use crate::frontend::connection::{DeferredKind, ReadEstimate};
+use crate::frontend::keeper::znodes;
+use crate::frontend::records::is_record;
+
+/// Assumed length of a reply or result without its data and names, in bytes.
+const RESULT_BYTES: usize = 100;
+/// Assumed length of a child's name in a list, in bytes.
+const NAME_BYTES: usize = 40;
+/// Assumed length of an ACL, or of a child's Stat and data in a list, in bytes.
+const DETAIL_BYTES: usize = 400;
+
+impl Frontend {
+    /// Returns the estimate for a request that is next behind the writes in flight, if it is a read that may be pipelined.
+    pub(in crate::frontend) fn admit_pipelined(
+        &self,
+        id: ConnId,
+        kind: &DeferredKind,
+        view: View<'_>,
+    ) -> Option<ReadEstimate> {
+        let connection = &self.connections[id];
+        let newest = connection.flow.in_flight().back()?;
+        // The old versions for a pin take memory that no limit can reclaim until the read is served.
+        if matches!(newest.op, OpCode::Reconfig | OpCode::CloseSession)
+            || !self.settings.admission.growth_allowed()
+        {
+            return None;
+        }
+        let estimate = match *kind {
+            DeferredKind::Keeper(op, ref body) if !op.is_write() => {
+                self.estimate_reads(op.code(), body, view)
+            }
+            DeferredKind::Request(op, ref body) => self.estimate(op, body, view),
+            _ => None,
+        };
+        estimate.filter(|estimate| self.flow.can_pipeline(connection, estimate.reply_bytes, &self.settings))
+    }
+
+    /// Returns `None` unless the request depends on nothing but znodes and the connection's watches. A pin does not cover the
+    /// counts and indexes that the other reads use.
+    fn estimate(&self, op: OpCode, body: &[u8], view: View<'_>) -> Option<ReadEstimate> {
+        let decode = || Request::decode(op, body, self.settings.limits).ok();
+        let (reply_bytes, may_watch) = match op {
+            OpCode::Exists
+            | OpCode::GetData
+            | OpCode::GetChildren
+            | OpCode::GetChildren2
+            | OpCode::MultiRead => {
+                return self.estimate_reads(op.code(), body, view);
+            }
+            OpCode::Sync | OpCode::CheckWatches | OpCode::RemoveWatches => (RESULT_BYTES + body.len(), false),
+            OpCode::AddWatch => (RESULT_BYTES, true),
+            OpCode::GetAcl if matches!(decode()?, Request::GetAcl { path } if !is_virtual(&path)) => {
+                (DETAIL_BYTES, false)
+            }
+            _ => return None,
+        };
+        Some(ReadEstimate { reply_bytes, may_watch })
+    }
+
+    /// Returns `None` if the reply is likely to be built in parts, for which a pin must last as long as the client takes.
+    fn estimate_reads(&self, code: i32, body: &[u8], view: View<'_>) -> Option<ReadEstimate> {
+        let (mut estimate, mut visits) = (ReadEstimate { reply_bytes: 0, may_watch: false }, 0);
+        for read in (Reads { code, body, limits: self.settings.limits }).iter() {
+            let read = read.ok().filter(|read| !is_virtual(read.path()))?;
+            let znode = || view.lookup(read.path());
+            let (bytes, children) = match &read {
+                Read::Exists { .. } => (0, 0),
+                Read::GetData { .. } => {
+                    (znode().and_then(|znode| view.data(znode)).map_or(0, <[u8]>::len), 0)
+                }
+                Read::List(list) => {
+                    let children = znode().map_or(0, |znode| view.child_count(znode) as usize);
+                    let details = if list.with_stats || list.with_data { DETAIL_BYTES } else { 0 };
+                    (children * (NAME_BYTES + details), children)
+                }
+                Read::ListRecursive { .. } => return None,
+            };
+            estimate.reply_bytes += RESULT_BYTES + bytes;
+            estimate.may_watch |= read.wants_watch();
+            visits += 1 + children;
+            // The data of a single getData are sent in one piece.
+            let is_long = estimate.reply_bytes > self.part_bytes() && code != OpCode::GetData.code();
+            if is_long || visits > self.settings.children_at_once + 1 {
+                return None;
+            }
+        }
+        Some(estimate)
+    }
+}
+
+fn is_virtual(path: &str) -> bool {
+    is_record(path) || znodes::is_virtual(path)
+}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import struct
 import tempfile
@@ -15,8 +16,8 @@ import toolchain
 SOURCE = Path(__file__).with_suffix(".c")
 # A local SSD, and the usual range of network block storage.
 DELAYS_MS = (0, 2, 10)
-# Appending to a file makes fdatasync write its size too, so logs allocate this much in advance.
-SEGMENT_BYTES = 64 << 20
+# The bandwidth is that of overwriting a file of this size, as a log with recycled segments does. Appending is slower.
+FILE_BYTES = 64 << 20
 
 
 def library() -> Path:
@@ -57,21 +58,22 @@ class SlowDisk:
 
 
 def syncs_per_second(directory: Path, writers: int, size: int, delay_ms: int, seconds: float) -> float:
-    """The mean rate of concurrent writers that each append `size` bytes to a file of their own and sync it."""
-    data = os.urandom(size)
+    """The mean rate of concurrent writers that each write `size` bytes to a file of their own and sync it."""
+    data, places = os.urandom(size), max(FILE_BYTES // size, 1)
 
-    def write(_: int) -> float:
-        with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
-            begun, syncs, allocated = time.monotonic(), 0, 0
-            while (elapsed := time.monotonic() - begun) < seconds:
-                if (syncs + 1) * size > allocated:
-                    os.posix_fallocate(file.fileno(), allocated, SEGMENT_BYTES)
-                    allocated += SEGMENT_BYTES
-                file.write(data)
+    def write(file: int) -> float:
+        begun, syncs = time.monotonic(), 0
+        while (elapsed := time.monotonic() - begun) < seconds:
+            os.pwrite(file, data, syncs % places * size)
+            if delay_ms:
                 time.sleep(delay_ms / 1000)
-                os.fdatasync(file.fileno())
-                syncs += 1
-            return syncs / elapsed
+            os.fdatasync(file)
+            syncs += 1
+        return syncs / elapsed
 
-    with ThreadPoolExecutor(writers) as pool:
-        return sum(pool.map(write, range(writers))) / writers
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(writers) as pool:
+        files = [stack.enter_context(tempfile.TemporaryFile(dir=directory)).fileno() for _ in range(writers)]
+        for file in files:
+            os.pwrite(file, data * places, 0)
+            os.fsync(file)
+        return sum(pool.map(write, files)) / writers

@@ -10,6 +10,7 @@ pub mod snapshot_purge;
 pub mod take_over;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod threads;
 
 /// Work directory in which `new_data` builds [`SUBDIRECTORY`](ostler_storage::SUBDIRECTORY).
 const IMPORT_WORK_DIR: &str = "ostler.importing";

@@ -19,6 +19,7 @@ use ostler_types::time::{Millis, MonoTime};
 
 use crate::IMPORT_WORK_DIR;
 pub use crate::error::RecoveryError;
+use crate::threads::Threads;
 
 /// The data recovered at startup.
 pub struct Recovered {
@@ -124,7 +125,8 @@ pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Resul
     }
     let (began, created) = (Instant::now(), data.recovered.created);
     let mut progress = Progress::new();
-    let data = ostler_node::Recovered::read(data_dir, data, random_id(), &mut |info, read| {
+    let threads = Threads::one_per_core();
+    let data = ostler_node::Recovered::read_on(data_dir, data, random_id(), &threads, &mut |info, read| {
         progress.report(info, read)
     })?;
     tracing::info!(
@@ -194,23 +196,30 @@ impl Progress {
     }
 }
 
+/// Restores a state on the calling thread alone, as background work.
 pub fn restore(reader: SnapshotReader, info: &SnapshotInfo) -> Result<State, DataError> {
+    let mut progress = Progress::new();
+    ostler_node::restore(reader, info, random_id(), &mut |read| progress.report(info, read))
+}
+
+/// Restores a state on all cores.
+pub fn restore_in_parallel(reader: SnapshotReader, info: &SnapshotInfo) -> Result<State, DataError> {
     let mut progress = Progress::new();
     restore_with_progress(reader, info, &mut |read| progress.report(info, read))
 }
 
-/// Restores a state, and periodically reports the number of uncompressed bytes read.
+/// Restores a state on all cores, and periodically reports the number of uncompressed bytes read.
 pub(crate) fn restore_with_progress(
     reader: SnapshotReader,
     info: &SnapshotInfo,
     report: &mut dyn FnMut(u64),
 ) -> Result<State, DataError> {
-    ostler_node::restore(reader, info, random_id(), report)
+    ostler_node::restore_on(reader, info, random_id(), &Threads::one_per_core(), report)
 }
 
 /// Reads a snapshot without holding the directory's lock, for `ostler check`.
 pub(crate) fn read_snapshot(info: &SnapshotInfo) -> Result<State, DataError> {
-    restore(SnapshotReader::open(&RealDisk, &info.path)?, info)
+    restore_in_parallel(SnapshotReader::open(&RealDisk, &info.path)?, info)
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ pub use bootstrap::{
 pub use core_schedule::CoreSchedule;
 pub use initial_state::{initial_state, write_initial_state};
 pub use lost_data::{LostData, SetAside};
-pub use recovery::{DataError, Recovered, log_entries, replicator, restore};
+pub use recovery::{DataError, Recovered, log_entries, replicator, restore, restore_on};
 pub use rejoin::Rejoin;
 pub use snapshots::{SnapshotInProgress, SnapshotRequest, SnapshotWriteProgress, offer, ticket_from};
 pub use startup::{DataDirState, DataPaths, SECRET_FILE, StartupHooks, StartupState, Uninitialized};

@@ -8,13 +8,18 @@ use ostler_replication::{
 };
 use ostler_storage::{
     DataDir, DataDirError, DiskError, Entry, Identity, Log, RecoverError, RecoveredData, SnapshotError,
-    SnapshotInfo, SnapshotReader, SnapshotStore,
+    SnapshotInfo, SnapshotReader, SnapshotStore, StoredBlock,
 };
 use ostler_tree::State;
-use ostler_tree::snapshot::{RestoreError, Restorer};
+use ostler_tree::snapshot::{Executor, RestoreError, Restorer, Sequential};
 use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use crate::snapshots;
+
+/// Bytes of a snapshot that are decompressed at a time, per thread.
+const BATCH_BYTES_PER_THREAD: u64 = 16 << 20;
+/// A batch is at most this fraction of the snapshot, or one block, so that it adds little to the state's memory.
+const MIN_BATCHES: u64 = 32;
 
 /// An error that prevents a server from starting with its data. The data is left unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -70,11 +75,25 @@ impl Recovered {
         hash_seed: u64,
         on_progress: &mut dyn FnMut(&SnapshotInfo, u64),
     ) -> Result<Recovered, DataError> {
+        Recovered::read_on(data_dir, data, hash_seed, &Sequential, on_progress)
+    }
+
+    /// Like [`read`](Self::read), with the threads of `executor`.
+    ///
+    /// # Errors
+    /// As [`read`](Self::read).
+    pub fn read_on(
+        data_dir: DataDir,
+        data: RecoveredData,
+        hash_seed: u64,
+        executor: &dyn Executor,
+        on_progress: &mut dyn FnMut(&SnapshotInfo, u64),
+    ) -> Result<Recovered, DataError> {
         let RecoveredData { log, recovered, snapshots, snapshot, .. } = data;
         let state = match &snapshot {
-            Some(info) => {
-                restore(snapshots.read(info)?, info, hash_seed, &mut |bytes| on_progress(info, bytes))?
-            }
+            Some(info) => restore_on(snapshots.read(info)?, info, hash_seed, executor, &mut |bytes| {
+                on_progress(info, bytes)
+            })?,
             None => State::with_index_seed(hash_seed),
         };
         let hard_state = recovered.hard_state.unwrap_or_default();
@@ -184,24 +203,42 @@ pub fn replicator(
 /// # Errors
 /// Fails if the snapshot is unreadable or does not match its header.
 pub fn restore(
-    mut reader: SnapshotReader,
+    reader: SnapshotReader,
     info: &SnapshotInfo,
     hash_seed: u64,
     on_progress: &mut dyn FnMut(u64),
 ) -> Result<State, DataError> {
+    restore_on(reader, info, hash_seed, &Sequential, on_progress)
+}
+
+/// Like [`restore`], with the threads of `executor`.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_on(
+    mut reader: SnapshotReader,
+    info: &SnapshotInfo,
+    hash_seed: u64,
+    executor: &dyn Executor,
+    on_progress: &mut dyn FnMut(u64),
+) -> Result<State, DataError> {
     let wrap = |source| DataError::Snapshot { file: info.path.clone(), source };
     let mut restorer = Restorer::new(hash_seed);
-    let mut bytes = 0;
+    let batch_bytes = (info.raw_bytes / MIN_BATCHES).min(BATCH_BYTES_PER_THREAD * executor.threads() as u64);
+    let (mut batch, mut bytes) = (Vec::new(), 0);
     loop {
-        let block = reader.next_block()?;
-        if block.is_empty() {
+        let has_more = read_batch(&mut reader, batch_bytes, executor, &mut batch);
+        if !batch.is_empty() {
+            bytes += batch.len() as u64;
+            on_progress(bytes);
+            restorer.feed_on(&batch, executor).map_err(wrap)?;
+        }
+        if !has_more? {
             break;
         }
-        bytes += block.len() as u64;
-        on_progress(bytes);
-        restorer.feed(block).map_err(wrap)?;
     }
-    let state = restorer.finish().map_err(wrap)?;
+    drop(batch);
+    let state = restorer.finish_on(executor).map_err(wrap)?;
     if state.applied_index().0 != info.meta.index {
         return Err(DataError::Inconsistent(format!(
             "snapshot {} has index {} in its header but contains index {}",
@@ -211,6 +248,39 @@ pub fn restore(
         )));
     }
     Ok(state)
+}
+
+/// Replaces `batch` with the next blocks, until it has `bytes` bytes. Returns whether the file may have more. After an
+/// error, `batch` has the blocks before the defect.
+fn read_batch(
+    reader: &mut SnapshotReader,
+    bytes: u64,
+    executor: &dyn Executor,
+    batch: &mut Vec<u8>,
+) -> Result<bool, SnapshotError> {
+    let (mut blocks, mut length) = (Vec::new(), 0);
+    let mut has_more = loop {
+        match reader.next_stored_block() {
+            Ok(Some(block)) => {
+                length += block.raw_len();
+                blocks.push(block);
+            }
+            end => break end.map(|_| false),
+        }
+        if length as u64 >= bytes {
+            break Ok(true);
+        }
+    };
+    batch.resize(length, 0);
+    let mut rest = &mut batch[..];
+    let parts =
+        blocks.iter().map(|block| (block, rest.split_off_mut(..block.raw_len()).expect("it was counted")));
+    let results = executor.map(parts, |(block, part)| block.decompress(part));
+    if let Some((at, Err(error))) = results.into_iter().enumerate().find(|(_, result)| result.is_err()) {
+        batch.truncate(blocks[..at].iter().map(StoredBlock::raw_len).sum());
+        has_more = Err(error);
+    }
+    has_more
 }
 
 /// Converts storage entries to replication entries.

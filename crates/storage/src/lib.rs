@@ -65,6 +65,6 @@ pub use log::{
 pub use sim_disk::{Fault, SimDisk};
 pub use snapshot::{
     IncomingSnapshot, Newest, Origin, SnapshotError, SnapshotFile, SnapshotInfo, SnapshotMeta,
-    SnapshotReader, SnapshotStore, SnapshotTicket, SnapshotWriter,
+    SnapshotReader, SnapshotStore, SnapshotTicket, SnapshotWriter, StoredBlock,
 };
 pub use write_failure::{WriteFailure, WriteFailureKind};

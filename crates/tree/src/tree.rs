@@ -1,13 +1,15 @@
 //! The znodes and all data derived from them: ACL reference counts, digests, sizes, ephemerals and quotas. Every change
 //! is composed of the primitives here, each of which can be undone exactly.
 
+mod bulk;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_types::{Acl, Perms, SessionId, Zxid};
 
 use crate::acl::{AclCache, AclId, AclList};
 use crate::digest::{self, ContentHash, Sums};
-use crate::quota::{QuotaNode, QuotaPaths};
+use crate::quota::QuotaPaths;
 use crate::transaction::CONFIG_PATH;
 use crate::znodes::{Meta, Owner, Znode, ZnodeId, ZnodeStore};
 
@@ -147,16 +149,6 @@ impl Tree {
         self.derive(id, path.len());
         self.remember(Undo::Insert { id, path_len: path.len() });
         id
-    }
-
-    /// Adds a restored znode to the derived data, once its path is known.
-    pub(crate) fn adopt(&mut self, path: &str, id: ZnodeId) {
-        let znode = self.znodes.edit(id, &self.acls);
-        znode.content = digest::of_content(path, znode.data.as_deref());
-        self.derive(id, path.len());
-        if let Some(QuotaNode::Limits(subtree)) = QuotaNode::at(path) {
-            self.quotas.add(subtree);
-        }
     }
 
     /// Removes a znode that has no children.
@@ -344,7 +336,12 @@ impl Tree {
         let znode = self.znodes.get(id);
         self.sums.add(digest::of_node(znode, self.acls.hash(znode.meta.acl)));
         self.data_size += (path_len + znode.data_len()) as u64;
-        match znode.meta.owner {
+        self.register_owner(id);
+    }
+
+    /// Adds a new znode to the ephemerals or to the cleaner's candidates, if it is one.
+    fn register_owner(&mut self, id: ZnodeId) {
+        match self.znodes.get(id).meta.owner {
             Owner::Persistent => {}
             Owner::Ephemeral(session) => {
                 self.ephemeral_count += 1;

@@ -5,6 +5,8 @@
 //! for the index and the allocator's overhead for the data. Slab and index grow in small steps, so that no
 //! single create pays for a reallocation of everything.
 
+mod bulk;
+
 use std::cmp::Ordering;
 use std::fmt;
 
@@ -18,6 +20,8 @@ use crate::digest::ContentHash;
 use crate::history::ChildLinks;
 use crate::pin::Pins;
 use crate::snapshot::Stash;
+
+pub(crate) use bulk::LinkError;
 
 /// A znode's index in the slab. Ids are local to one server: they are reused, and are exported only inside a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -344,17 +348,11 @@ impl ZnodeStore {
 
     /// Adds a znode as the last child of `parent`, which has none of that name.
     pub(crate) fn insert(&mut self, parent: Option<ZnodeId>, znode: Znode) -> ZnodeId {
-        let id = self.insert_unlinked(znode);
+        let id = self.free_id();
+        self.fill(id, znode);
         if let Some(parent) = parent {
             self.link(parent, id);
         }
-        id
-    }
-
-    /// Adds a znode without a parent, to be attached by [`ZnodeStore::link`].
-    pub(crate) fn insert_unlinked(&mut self, znode: Znode) -> ZnodeId {
-        let id = self.free_id();
-        self.fill(id, znode);
         id
     }
 
@@ -368,7 +366,12 @@ impl ZnodeStore {
     }
 
     /// Makes `id` the last child of `parent`, which has none of that name.
-    pub(crate) fn link(&mut self, parent: ZnodeId, id: ZnodeId) {
+    fn link(&mut self, parent: ZnodeId, id: ZnodeId) {
+        self.append_child(parent, id);
+        self.index_name(parent, id);
+    }
+
+    fn append_child(&mut self, parent: ZnodeId, id: ZnodeId) {
         let first = self.get(parent).links.first_child;
         let last = if first == NONE { NONE } else { self.get(ZnodeId(first)).links.previous };
         {
@@ -384,7 +387,9 @@ impl ZnodeStore {
             self.get_mut(ZnodeId(first)).links.previous = id.0;
         }
         self.get_mut(parent).links.child_count += 1;
+    }
 
+    fn index_name(&mut self, parent: ZnodeId, id: ZnodeId) {
         let Self { index, chunks, .. } = self;
         let znode = occupied(chunks, id.0);
         index.insert(parent.0, &znode.name, id.0, |other| key(chunks, other));

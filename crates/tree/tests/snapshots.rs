@@ -7,7 +7,7 @@ mod writes;
 
 use commands::{Auth, List, Op, Step, dump, session_id, take, world};
 use ostler_tree::State;
-use ostler_tree::snapshot::{Progress, RestoreError};
+use ostler_tree::snapshot::{Executor, Job, Progress, RestoreError, Restorer};
 use ostler_types::Xid;
 use stream::{restore, snapshot};
 use writes::{create, write};
@@ -214,6 +214,75 @@ fn znodes_that_do_not_make_a_tree_are_refused() {
         let error = error_of(&[&STREAM[..first(ZNODE).0], &znodes.concat(), footer]);
         assert_eq!(error, Some(RestoreError::Inconsistent(what)));
     }
+}
+
+#[test]
+fn the_first_znode_that_cannot_be_linked_determines_the_error() {
+    let (_, footer) = first(FOOTER);
+    let defects = [
+        (9_999_999, "x", "a znode has no parent"),
+        (2, "x", "an ephemeral znode has children"),
+        (1, "e", "two znodes have the same path"),
+    ];
+    let filler: Vec<u8> = (10..20_000).flat_map(|id| znode(id, 1, &id.to_string(), None)).collect();
+    for (parent, name, what) in defects {
+        for (later_parent, later_name, _) in defects {
+            let (root, ephemeral) = (znode(1, NONE, "", None), znode(2, 1, "e", Some(1)));
+            let (defect, later) =
+                (znode(5, parent, name, None), znode(30_000, later_parent, later_name, None));
+            let stream =
+                [&STREAM[..first(ZNODE).0], &root, &ephemeral, &defect, &filler, &later, footer].concat();
+            assert_eq!(restore_backwards(&stream, usize::MAX).err(), Some(RestoreError::Inconsistent(what)));
+        }
+    }
+}
+
+/// Runs jobs in the opposite order.
+struct Backwards;
+
+impl Executor for Backwards {
+    fn threads(&self) -> usize {
+        11
+    }
+
+    fn run(&self, jobs: Vec<Job<'_>>) {
+        jobs.into_iter().rev().for_each(|job| job());
+    }
+}
+
+fn restore_backwards(stream: &[u8], piece: usize) -> Result<State, RestoreError> {
+    let mut restorer = Restorer::new(5);
+    stream.chunks(piece).try_for_each(|piece| restorer.feed_on(piece, &Backwards))?;
+    restorer.finish_on(&Backwards)
+}
+
+#[test]
+fn a_tree_of_many_jobs_is_restored_in_any_order_and_can_be_changed() {
+    let mut state = world();
+    let mut apply = |session, op| write(&mut state, session, op).map(drop).unwrap();
+    let text = |path: String| &*path.leak();
+    for number in 0..300 {
+        apply(1, create(text(format!("/gap{number}")), "", 0));
+    }
+    for number in 0..100 {
+        apply(1, create(text(format!("/{number}")), "", 0));
+    }
+    // Some children get lower ids than their parents, and some ids stay unused.
+    let delete = |number| Op::Delete { path: text(format!("/gap{number}")), version: 0 };
+    (0..150).for_each(|number| apply(1, delete(number)));
+    for number in 0..17_000 {
+        apply(3, create(text(format!("/{}/{number}", number / 3 % 100)), "data", i32::from(number % 7 == 0)));
+    }
+    (150..300).for_each(|number| apply(1, delete(number)));
+    let stream = snapshot(&mut state);
+    let mut restored = restore_backwards(&stream, 300_001).unwrap();
+    for state in [&mut state, &mut restored] {
+        assert_eq!(state.recompute_digests(), (state.agreement_digest(), state.tree_digest()));
+        (0..2_000).for_each(|number| _ = write(state, 1, create(text(format!("/7/{number}")), "", 0)));
+        take(state, &Step::Kill { session: 3 });
+    }
+    assert_eq!(restored.approximate_data_size(), state.approximate_data_size());
+    assert!(dump(&restored) == dump(&state));
 }
 
 #[test]

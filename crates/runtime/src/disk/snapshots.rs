@@ -218,7 +218,7 @@ impl SnapshotWriter {
                      the snapshot"
                 ));
             }
-            recovery::restore(self.store.read(&info)?, &info)
+            recovery::restore_in_parallel(self.store.read(&info)?, &info)
         });
         match restored {
             Ok(state) => {

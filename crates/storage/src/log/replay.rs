@@ -121,15 +121,16 @@ fn read_all(scanner: &mut Scanner<'_>, disk: &dyn Disk) -> Result<Option<SpareAn
     let chain_from = seqs.windows(2).rposition(|w| w[0] + 1 != w[1]).map_or(0, |i| i + 1);
     let (before_gap, chain) = seqs.split_at(chain_from);
     let mut pending: Option<(ScannedSegment, Vec<u8>)> = None;
-    let mut spare = None;
+    let (mut spare, mut buffer) = (None, Vec::new());
     for &seq in chain {
         let path = segment::path(dir, seq, "wal");
-        let bytes = read_file(disk, &path)?;
+        let bytes = read_file(disk, &path, std::mem::take(&mut buffer))?;
         match scanner.header(seq, &path, &bytes)? {
             Some(header) => {
                 match pending.take() {
                     Some((previous, content)) => {
-                        scanner.closed_segment(previous, &content, &header, &path)?
+                        scanner.closed_segment(previous, &content, &header, &path)?;
+                        buffer = content;
                     }
                     None => scanner.begin(&header),
                 }
@@ -180,7 +181,8 @@ fn written(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|b| *b != 0).map_or(0, |last| last + 1)
 }
 
-fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, OpenError> {
+/// Reads a segment, into `used` if that has its size: touching new memory takes longer than reading from the page cache.
+fn read_file(disk: &dyn Disk, path: &Path, mut used: Vec<u8>) -> Result<Vec<u8>, OpenError> {
     let file = disk.open(path, OpenMode::Read).on("open", path)?;
     let len = file.len().on("examine", path)?;
     if len > MAX_SEGMENT_FILE {
@@ -191,6 +193,12 @@ fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, OpenError> {
         )
         .into());
     }
+    if used.len() as u64 == len {
+        let read = read_full(&*file, &mut used, 0).on("read", path)?;
+        used.truncate(read);
+        return Ok(used);
+    }
+    drop(used);
     let mut bytes = vec![0; len as usize];
     let mut part = vec![0; READ_STEP.min(bytes.len())];
     let mut read = 0;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use format::{Origin, SnapshotMeta};
 pub use incoming::{IncomingSnapshot, SnapshotFile, SnapshotTicket};
-pub use reader::SnapshotReader;
+pub use reader::{SnapshotReader, StoredBlock};
 pub use writer::SnapshotWriter;
 
 use crate::WriteFailureKind;

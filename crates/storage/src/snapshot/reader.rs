@@ -34,6 +34,34 @@ pub struct SnapshotReader {
     ended: bool,
 }
 
+/// A block that matches its checksum and is not decompressed yet.
+pub struct StoredBlock {
+    stored: Vec<u8>,
+    raw_len: usize,
+    path: PathBuf,
+    offset: u64,
+}
+
+impl StoredBlock {
+    /// Returns the size of its part of the stream, in bytes.
+    pub fn raw_len(&self) -> usize {
+        self.raw_len
+    }
+
+    /// Decompresses the block into `out`, which has [`raw_len`](Self::raw_len) bytes.
+    ///
+    /// # Errors
+    /// Fails if the block is corrupt.
+    pub fn decompress(&self, out: &mut [u8]) -> Result<(), SnapshotError> {
+        match Decompressor::new().on("decompress", &self.path)?.decompress_to_buffer(&self.stored, out) {
+            Ok(n) if n == self.raw_len => Ok(()),
+            _ => Err(Damage::new(&self.path, self.offset, UNDECODABLE).into()),
+        }
+    }
+}
+
+const UNDECODABLE: &str = "the block cannot be decompressed";
+
 impl SnapshotReader {
     /// Opens a file and reads its header and footer.
     ///
@@ -108,11 +136,27 @@ impl SnapshotReader {
             self.block.reserve(raw_len);
             match self.decompressor.decompress_to_buffer(&self.stored, &mut self.block) {
                 Ok(n) if n == raw_len => {}
-                _ => return Err(Damage::new(&self.path, at, "the block cannot be decompressed").into()),
+                _ => return Err(Damage::new(&self.path, at, UNDECODABLE).into()),
             }
             self.consumed = raw_len;
         }
         Ok(&self.block)
+    }
+
+    /// Returns the next block for another thread to decompress, or `None` when the whole file has been checked.
+    ///
+    /// # Errors
+    /// As [`SnapshotReader::next_block`].
+    pub fn next_stored_block(&mut self) -> Result<Option<StoredBlock>, SnapshotError> {
+        Ok(self.next_stored()?.map(|raw_len| {
+            let stored = std::mem::take(&mut self.stored);
+            StoredBlock {
+                offset: self.offset - stored.len() as u64,
+                stored,
+                raw_len,
+                path: self.path.clone(),
+            }
+        }))
     }
 
     /// Reads and checks the rest of the file without decompressing it.

@@ -1,13 +1,20 @@
 //! Restores a snapshot, validating all of its content.
+//!
+//! Records are validated in order, on the calling thread. Copying znodes, linking them and computing their digests take
+//! most of the time, and are jobs for an [`Executor`].
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::executor::{Executor, Sequential};
 use super::records::{self, Footer, Kind, PREFIX, ZnodeRecord};
 use crate::acl::AclId;
 use crate::digest;
 use crate::state::{State, TREE_DIGEST_LIMIT};
-use crate::znodes::{Owner, PathCursor, Znode, ZnodeId};
+use crate::znodes::{LinkError, Meta, Owner, Znode, ZnodeId};
+
+/// The payload of a valid znode record, and the state's id of its ACL.
+type ValidZnode<'a> = (&'a [u8], AclId);
 
 /// Builds a [`State`] from the stream of a snapshot, fed in pieces of any size.
 ///
@@ -23,8 +30,6 @@ pub struct Restorer {
     /// Maps the snapshot's ACL ids to the state's. Holds one reference to each until the restore finishes.
     acls: BTreeMap<u32, AclId>,
     znodes: ZnodeIds,
-    /// Child and parent by the ids of the snapshot; a parent may come after its children.
-    links: Vec<(ZnodeId, u32)>,
     root: Option<ZnodeId>,
     /// Amount that the sessions' last writes added to the digest in the older format.
     last_writes: u64,
@@ -82,7 +87,6 @@ impl Restorer {
             footer: None,
             acls: BTreeMap::new(),
             znodes: ZnodeIds::default(),
-            links: Vec::new(),
             root: None,
             last_writes: 0,
         }
@@ -92,8 +96,15 @@ impl Restorer {
     ///
     /// # Errors
     /// The first invalid record. The restorer cannot be used afterwards.
-    /// The first record that is wrong; the restorer is of no use afterwards.
-    pub fn feed(&mut self, mut bytes: &[u8]) -> Result<(), RestoreError> {
+    pub fn feed(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
+        self.feed_on(bytes, &Sequential)
+    }
+
+    /// Like [`feed`](Self::feed), with the threads of `executor`. They pay off for pieces of a megabyte or more.
+    ///
+    /// # Errors
+    /// As [`feed`](Self::feed).
+    pub fn feed_on(&mut self, mut bytes: &[u8], executor: &dyn Executor) -> Result<(), RestoreError> {
         while !self.partial.is_empty() {
             let missing = record_length(&self.partial).map_or(4, |length| length) - self.partial.len();
             let (more, rest) = bytes.split_at(missing.min(bytes.len()));
@@ -104,15 +115,18 @@ impl Restorer {
             }
             if record_length(&self.partial) == Some(self.partial.len()) {
                 let record = std::mem::take(&mut self.partial);
-                self.record(&record)?;
+                let znode = self.record(&record)?;
+                self.store(znode.as_slice(), executor);
                 self.partial = record;
                 self.partial.clear();
             }
         }
+        let mut znodes = Vec::new();
         while let Some(record) = record_length(bytes).and_then(|length| bytes.get(..length)) {
-            self.record(record)?;
+            znodes.extend(self.record(record)?);
             bytes = &bytes[record.len()..];
         }
+        self.store(&znodes, executor);
         self.partial.extend_from_slice(bytes);
         Ok(())
     }
@@ -122,14 +136,23 @@ impl Restorer {
     /// # Errors
     /// `Truncated` without the last byte of the footer; `Inconsistent` if the records do not make one tree with
     /// sessions for its ephemerals and the counts and digests of the footer.
-    pub fn finish(mut self) -> Result<State, RestoreError> {
+    pub fn finish(self) -> Result<State, RestoreError> {
+        self.finish_on(&Sequential)
+    }
+
+    /// Like [`finish`](Self::finish), with the threads of `executor`.
+    ///
+    /// # Errors
+    /// As [`finish`](Self::finish).
+    pub fn finish_on(mut self, executor: &dyn Executor) -> Result<State, RestoreError> {
         let footer = self.footer.filter(|_| self.partial.is_empty()).ok_or(RestoreError::Truncated)?;
         let root = self.root.ok_or(RestoreError::Inconsistent("there is no root znode"))?;
         if root != ZnodeId::ROOT {
             return Err(RestoreError::Inconsistent("the root znode is not the first"));
         }
-        self.link()?;
-        self.derive()?;
+        self.link(executor)?;
+        let derived = self.state.tree.derive_all(executor);
+        derived.ok_or(RestoreError::Inconsistent("some znodes are not below the root"))?;
         for &acl in self.acls.values() {
             self.state.tree.acls.release(acl);
         }
@@ -147,8 +170,8 @@ impl Restorer {
         Ok(state)
     }
 
-    /// Processes one complete record.
-    fn record(&mut self, record: &[u8]) -> Result<(), RestoreError> {
+    /// Processes one complete record. A znode is returned, and must be [stored](Self::store).
+    fn record<'a>(&mut self, record: &'a [u8]) -> Result<Option<ValidZnode<'a>>, RestoreError> {
         let offset = self.offset;
         self.offset += record.len() as u64;
         let damaged = |what| RestoreError::Damaged { offset, what };
@@ -166,7 +189,12 @@ impl Restorer {
         self.load_record(kind, version, payload).map_err(damaged)
     }
 
-    fn load_record(&mut self, kind: Kind, version: u8, payload: &[u8]) -> Result<(), &'static str> {
+    fn load_record<'a>(
+        &mut self,
+        kind: Kind,
+        version: u8,
+        payload: &'a [u8],
+    ) -> Result<Option<ValidZnode<'a>>, &'static str> {
         const UNREADABLE: &str = "its fields cannot be read";
         match kind {
             Kind::Header => self.state.position = records::header(payload).ok_or(UNREADABLE)?,
@@ -207,18 +235,19 @@ impl Restorer {
                     return Err("duplicate ACL");
                 }
             }
-            Kind::Znode => self.znode(records::znode(payload).ok_or(UNREADABLE)?)?,
+            Kind::Znode => {
+                return Ok(Some((payload, self.znode(records::znode(payload).ok_or(UNREADABLE)?)?)));
+            }
             Kind::Footer => self.footer = Some(records::footer(payload).ok_or(UNREADABLE)?),
         }
-        Ok(())
+        Ok(None)
     }
 
-    /// Stores a znode. It is linked to its parent after all znodes are read.
-    fn znode(&mut self, record: ZnodeRecord<'_>) -> Result<(), &'static str> {
-        let ZnodeRecord { id, parent, mut meta, name, data } = record;
+    /// Validates a znode, and takes a reference to its ACL.
+    fn znode(&mut self, record: ZnodeRecord<'_>) -> Result<AclId, &'static str> {
+        let ZnodeRecord { id, parent, meta, name, .. } = record;
         let acl = *self.acls.get(&meta.acl.0).ok_or("its ACL does not come before it")?;
         self.state.tree.acls.share(acl);
-        meta.acl = acl;
         if parent.is_some() == (name.is_empty() || name.contains('/')) {
             return Err("invalid znode name");
         }
@@ -227,54 +256,34 @@ impl Restorer {
         {
             return Err("its session does not exist");
         }
+        let new = self.znodes.push(id).ok_or("duplicate znode id")?;
+        if parent.is_none() && self.root.replace(new).is_some() {
+            return Err("it is a second root");
+        }
+        Ok(acl)
+    }
+
+    /// Stores znodes. They are linked after all are read, because a parent may come after its children.
+    fn store(&mut self, znodes: &[ValidZnode<'_>], executor: &dyn Executor) {
         // The content hash needs the path, so it is computed after linking.
         let content = digest::of_content("", None);
-        let znode = Znode::new(meta, name, data.map(Into::into), content);
-        let new = self.state.tree.znodes.insert_unlinked(znode);
-        if !self.znodes.insert(id, new) {
-            return Err("duplicate znode id");
-        }
-        match parent {
-            Some(parent) => self.links.push((new, parent)),
-            None if self.root.is_none() => self.root = Some(new),
-            None => return Err("it is a second root"),
-        }
-        Ok(())
+        let decode = |&(payload, acl): &ValidZnode<'_>| {
+            let ZnodeRecord { parent, meta, name, data, .. } =
+                records::znode(payload).expect("the record was validated");
+            (Znode::new(Meta { acl, ..meta }, name, data.map(Into::into), content), parent)
+        };
+        self.state.tree.znodes.extend_unlinked(znodes, decode, executor);
     }
 
-    fn link(&mut self) -> Result<(), RestoreError> {
-        let znodes = &mut self.state.tree.znodes;
-        for (child, parent) in std::mem::take(&mut self.links) {
-            let parent =
-                self.znodes.get(parent).ok_or(RestoreError::Inconsistent("a znode has no parent"))?;
-            if let Owner::Ephemeral(_) = znodes.get(parent).meta.owner {
-                return Err(RestoreError::Inconsistent("an ephemeral znode has children"));
-            }
-            if znodes.child(parent, &znodes.get(child).name).is_some() {
-                return Err(RestoreError::Inconsistent("two znodes have the same path"));
-            }
-            znodes.link(parent, child);
-        }
-        Ok(())
-    }
-
-    /// Computes the path-dependent data of every znode reachable from the root. Znodes on a cycle are not reachable.
-    fn derive(&mut self) -> Result<(), RestoreError> {
-        let tree = &mut self.state.tree;
-        let mut reached = 0;
-        let mut cursor = PathCursor::at_root();
-        loop {
-            reached += 1;
-            let (id, path) = cursor.znode();
-            tree.adopt(path, id);
-            if !cursor.advance(&tree.znodes) {
-                break;
-            }
-        }
-        if reached != tree.znodes.len() {
-            return Err(RestoreError::Inconsistent("some znodes are not below the root"));
-        }
-        Ok(())
+    fn link(&mut self, executor: &dyn Executor) -> Result<(), RestoreError> {
+        let ids = std::mem::take(&mut self.znodes);
+        self.state.tree.znodes.link_all(|parent| ids.get(parent), executor).map_err(|error| {
+            RestoreError::Inconsistent(match error {
+                LinkError::NoParent => "a znode has no parent",
+                LinkError::EphemeralParent => "an ephemeral znode has children",
+                LinkError::SamePath => "two znodes have the same path",
+            })
+        })
     }
 }
 
@@ -284,23 +293,24 @@ fn record_length(bytes: &[u8]) -> Option<usize> {
     usize::try_from(length).ok()?.checked_add(4)
 }
 
-/// Maps the snapshot's znode ids to the state's. Snapshot ids are ascending and nearly dense, so a sorted list
-/// suffices.
+/// The snapshot's znode ids, which are ascending and nearly dense. The position of each is its id in the state.
 #[derive(Default)]
-struct ZnodeIds(Vec<(u32, ZnodeId)>);
+struct ZnodeIds(Vec<u32>);
 
 impl ZnodeIds {
-    /// Whether `id` was greater than all before it.
-    fn insert(&mut self, id: u32, new: ZnodeId) -> bool {
-        if self.0.last().is_some_and(|&(last, _)| last >= id) {
-            return false;
-        }
-        self.0.push((id, new));
-        true
+    /// Returns `None` unless `id` is greater than all before it.
+    fn push(&mut self, id: u32) -> Option<ZnodeId> {
+        self.0.last().is_none_or(|&last| last < id).then(|| {
+            self.0.push(id);
+            ZnodeId((self.0.len() - 1) as u32)
+        })
     }
 
     fn get(&self, id: u32) -> Option<ZnodeId> {
-        let at = self.0.binary_search_by_key(&id, |&(old, _)| old).ok()?;
-        Some(self.0[at].1)
+        // An id exceeds its position by at most the number of unused ids.
+        let unused = *self.0.last()? as usize + 1 - self.0.len();
+        let from = (id as usize).saturating_sub(unused);
+        let candidates = self.0.get(from..self.0.len().min(id as usize + 1))?;
+        Some(ZnodeId((from + candidates.binary_search(&id).ok()?) as u32))
     }
 }

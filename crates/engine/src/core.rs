@@ -8,6 +8,7 @@
 //!   server serves its clients ([`SessionReports`]).
 
 mod agreement;
+mod catch_up;
 mod clock;
 mod disk_space;
 mod durability;
@@ -367,6 +368,7 @@ impl Core {
         };
         core.applied = core.replica.state().read().applied_index();
         core.note_membership();
+        core.measure_state();
         if core.replicator.is_alone() {
             core.replicator.campaign();
         }
@@ -383,6 +385,7 @@ impl Core {
 
     /// Advances the Raft clock by one tick. Missed ticks are not replayed, because that would depose a leader.
     pub fn tick(&mut self, now: MonoTime) {
+        self.measure_state();
         self.replicator.tick();
         self.lease.set_election_tick(self.replicator.election_tick());
         // A leader with a stalled disk could keep leading without ever completing a write. If all disks are slow,
@@ -840,6 +843,7 @@ impl Core {
         self.applied = index;
         self.clock.applied(&self.replica.state().read(), self.replicator.is_leader(), now);
         self.replicator.applied(index);
+        self.contact.report_progress(self.replicator.last().0, now);
         self.check_own_membership(was_node);
         if self.replicator.is_leader() && self.leader.is_none() && term == self.replicator.term() {
             self.become_leader(now);

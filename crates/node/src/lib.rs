@@ -11,6 +11,7 @@
 //! * [`CoreSchedule`] schedules the events and ticks of the core.
 //! * [`AppendQueue`] queues the core's log writes, and the frames that must wait for them.
 //! * [`SnapshotInProgress`] writes a snapshot while the state continues to change.
+//! * [`LogCursors`] reads the log for lagging followers, and [`LogPurge`] keeps it for them.
 //! * [`Rejoin`] decides when a running member must discard its data and rejoin.
 
 mod append_queue;
@@ -18,6 +19,7 @@ mod bootstrap;
 mod core_schedule;
 mod files;
 mod initial_state;
+mod log_reads;
 mod lost_data;
 mod recovery;
 mod rejoin;
@@ -31,6 +33,7 @@ pub use bootstrap::{
 };
 pub use core_schedule::CoreSchedule;
 pub use initial_state::{initial_state, write_initial_state};
+pub use log_reads::{LogCursorError, LogCursors, LogPurge};
 pub use lost_data::{LostData, SetAside};
 pub use recovery::{DataError, Recovered, log_entries, replicator, restore, restore_on};
 pub use rejoin::Rejoin;

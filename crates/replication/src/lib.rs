@@ -23,24 +23,25 @@
 //! assert_eq!(committed.last().unwrap().data, "batch");
 //! ```
 
+mod catch_up;
 mod commit_notice;
 mod election_timeout;
 mod entry;
 mod log_view;
 mod message;
-mod retention;
 
 use bytes::Bytes;
 use ostler_types::{LogIndex, NodeId, Term};
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 
+use catch_up::CatchUps;
 use commit_notice::is_commit_notice;
 use election_timeout::ElectionTiming;
 use entry::from_raft;
 use log_view::LogView;
-use retention::CatchingUp;
 
+pub use catch_up::{LogRead, LogReadOutcome};
 pub use entry::{EntryError, EntryKind, LogEntry, MembershipEntry, Step};
 pub use message::{MessageError, PeerMessage, SnapshotOffer};
 
@@ -79,7 +80,7 @@ pub struct Settings {
     pub heartbeat_ticks: usize,
     /// Seed for the election timeouts. The same seed gives the same timeouts.
     pub seed: u64,
-    /// Bytes of applied entries to keep in memory. A follower that needs older entries receives a snapshot.
+    /// Bytes of applied entries to keep in memory. Older entries are read from the disk ([`LogRead`]).
     pub keep_bytes: usize,
     /// Maximum bytes of log entries in one message; a single entry may exceed it. Keep it small: heartbeats queue
     /// behind a message, and up to 64 messages may be in flight to a follower.
@@ -197,7 +198,7 @@ pub struct Replicator {
     /// after a restart, so it is written together with the next entries.
     unwritten: Option<HardState>,
     applied: u64,
-    catching_up: CatchingUp,
+    catch_ups: CatchUps,
     /// Round and index of a snapshot that is being installed. This node must not campaign until the round is durable,
     /// because the library would read entries that the snapshot has replaced.
     installing: Option<(u64, u64)>,
@@ -264,7 +265,7 @@ impl Replicator {
             settings,
             unwritten: None,
             applied: snapshot_index,
-            catching_up: CatchingUp::default(),
+            catch_ups: CatchUps::new(snapshot_index),
             installing: None,
             vote,
             pending_vote_round: None,
@@ -296,7 +297,7 @@ impl Replicator {
 
     /// Advances the logical clock by one tick.
     pub fn tick(&mut self) {
-        self.catching_up.tick();
+        self.catch_ups.tick();
         self.release();
         let counts_for_elections = self.timing.tick(self.settings.election_ticks);
         if self.is_leader() {
@@ -352,8 +353,8 @@ impl Replicator {
     /// Fails if this node has lost acknowledged entries, or a committed entry differs from the leader's. The server
     /// must stop.
     pub fn receive(&mut self, message: PeerMessage) -> Result<(), HistoryError> {
-        self.catching_up.heard(message.from());
         let message = message.0;
+        self.catch_ups.heard(&message);
         let last = self.node.raft.raft_log.last_index();
         // A heartbeat's commit index never exceeds the index that the follower has acknowledged.
         if message.get_msg_type() == MessageType::MsgHeartbeat
@@ -385,8 +386,12 @@ impl Replicator {
         let pre_candidate =
             (message.get_msg_type() == MessageType::MsgRequestPreVote).then_some(message.from);
         let notice = is_commit_notice(&message).then_some((message.term, self.node.raft.msgs.len()));
+        let rejection = self.is_current_rejection(&message).then_some((message.from, message.commit));
         // The only error is that the sender is no member.
         let _ = self.node.step(message);
+        if let Some((node, commit)) = rejection {
+            self.skip_divergent_tail(node, commit);
+        }
         if let Some((term, before)) = notice {
             self.drop_notice_response(term, before);
         }
@@ -608,7 +613,9 @@ impl Replicator {
 
     /// Reports that `node` has applied all entries up to `index`, which completes any pending snapshot up to that
     /// index. The node's response to the snapshot may have been lost, and replication is paused until one arrives.
+    /// Entries from the disk are sent only a limited distance ahead of `index`.
     pub fn has_applied(&mut self, node: NodeId, index: LogIndex) {
+        self.catch_ups.has_applied(node, index.0);
         let is_done = |progress: &raft::Progress| {
             progress.state == ProgressState::Snapshot && progress.pending_snapshot <= index.0
         };
@@ -634,6 +641,7 @@ impl Replicator {
     /// The next round of work, if there is any.
     pub fn poll(&mut self) -> Option<Output> {
         self.broadcast_commit();
+        self.drive_catch_ups();
         if !self.node.has_ready() {
             return None;
         }
@@ -658,6 +666,7 @@ impl Replicator {
             let metadata = ready.snapshot().get_metadata().clone();
             let conf_state: ConfState = metadata.get_conf_state().clone();
             self.node.mut_store().install(metadata.index, metadata.term, conf_state);
+            self.catch_ups.raise_horizon(metadata.index);
             self.installing = Some((ready.number(), metadata.index));
             (LogIndex(metadata.index), Term(metadata.term))
         });
@@ -754,7 +763,7 @@ impl Replicator {
         self.set_election_timeout();
     }
 
-    /// Reports that all entries up to `index` are applied. Entries that followers may still need stay in memory, up to
+    /// Reports that all entries up to `index` are applied. The newest of them stay in memory for followers, up to
     /// a limit. The log on disk keeps its entries until a snapshot covers them.
     pub fn applied(&mut self, index: LogIndex) {
         // A snapshot may have been installed meanwhile.

@@ -18,6 +18,8 @@ const MIN_SHRINK_ENTRIES: usize = 1_000;
 /// log. The library needs only the term of the last released entry.
 pub(crate) struct LogView {
     released: (u64, u64),
+    /// Bytes of data in all entries released so far.
+    released_bytes: u64,
     entries: VecDeque<Entry>,
     /// Bytes of data in `entries`.
     bytes: usize,
@@ -25,6 +27,8 @@ pub(crate) struct LogView {
     conf_state: ConfState,
     /// The snapshot offered to followers that lag too far behind.
     offer: Option<SnapshotOffer>,
+    /// Minimum index of the snapshot that the library may send now. `None` if it may send none.
+    allowed: Option<u64>,
     /// Minimum index of a snapshot that the library has requested but that is not available.
     wanted: Cell<Option<u64>>,
     /// Nodes for which the library has requested a snapshot since the last call of `take_far_behind`.
@@ -70,11 +74,13 @@ impl LogView {
         let conf_state = conf_state(&membership.voters, &membership.learners);
         Ok(LogView {
             released: recovered.snapshot,
+            released_bytes: 0,
             entries,
             bytes,
             hard_state,
             conf_state,
             offer: None,
+            allowed: None,
             wanted: Cell::new(None),
             far_behind: RefCell::default(),
         })
@@ -96,6 +102,7 @@ impl LogView {
             match self.entries.front() {
                 Some(entry) if entry.index <= index => {
                     self.released = (entry.index, entry.term);
+                    self.released_bytes += entry.data.len() as u64;
                     self.bytes -= entry.data.len();
                     self.entries.pop_front();
                 }
@@ -129,14 +136,23 @@ impl LogView {
         self.wanted.get().map(LogIndex)
     }
 
-    /// The nodes that were found to need a snapshot since the last call.
+    /// Lets the library send a snapshot at or after `index`, or none.
+    pub(crate) fn allow_snapshot(&mut self, index: Option<u64>) {
+        self.allowed = index;
+    }
+
+    /// The nodes that were found to need released entries since the last call.
     pub(crate) fn take_far_behind(&mut self) -> BTreeSet<NodeId> {
         self.far_behind.take()
     }
 
-    /// Returns the total bytes of entry data.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+    /// Returns the index and term of the last released entry.
+    pub(crate) fn released(&self) -> (u64, u64) {
+        self.released
+    }
+
+    pub(crate) fn released_bytes(&self) -> u64 {
+        self.released_bytes
     }
 
     pub(crate) fn first(&self) -> u64 {
@@ -201,10 +217,11 @@ impl Storage for LogView {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
-        self.far_behind.borrow_mut().insert(NodeId(to));
-        // The entries after the snapshot must be in memory too, or the follower would immediately need another
-        // snapshot.
-        let mut needed = request_index.max(self.released.0);
+        let Some(allowed) = self.allowed else {
+            self.far_behind.borrow_mut().insert(NodeId(to));
+            return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
+        };
+        let mut needed = request_index.max(allowed);
         if let Some(offer) = &self.offer
             && !offer.voters.contains(&NodeId(to))
             && !offer.learners.contains(&NodeId(to))
@@ -242,6 +259,7 @@ mod tests {
             ticket: Bytes::new(),
         };
         view.offer(offer(5, &[]));
+        view.allow_snapshot(Some(1));
         assert!(view.snapshot(0, 2).is_ok());
         assert!(view.snapshot(0, 3).is_err(), "it would not take it");
         assert_eq!(view.wanted_snapshot(), Some(LogIndex(6)));
@@ -350,7 +368,7 @@ mod tests {
     fn entries_that_a_snapshot_replaces_count_no_more() {
         let mut view = four_entries();
         view.install(20, 4, ConfState::default());
-        assert_eq!((view.bytes(), view.first(), view.last(), view.term(20)), (0, 21, 20, Ok(4)));
+        assert_eq!((view.bytes, view.first(), view.last(), view.term(20)), (0, 21, 20, Ok(4)));
     }
 
     #[test]

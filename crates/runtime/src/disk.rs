@@ -1,5 +1,6 @@
 //! The threads that write and read the data directory.
 
+pub mod catch_up;
 pub mod disk_budget;
 pub mod log_writer;
 pub mod membership_writer;

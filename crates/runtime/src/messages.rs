@@ -10,7 +10,7 @@ use ostler_engine::{
     ConnToken, ConnectionInfo, FrontendId, FrontendRequests, LoginAnswer, PathStats, SnapshotRead, WatchInfo,
 };
 use ostler_peers::PeerEvent;
-use ostler_replication::SnapshotOffer;
+use ostler_replication::{LogRead, LogReadOutcome, SnapshotOffer};
 use ostler_tree::State;
 use ostler_types::time::Millis;
 use ostler_types::{AuthId, ErrorCode, LogIndex, SessionId};
@@ -27,6 +27,8 @@ pub enum CoreEvent {
     Peer(PeerEvent),
     /// Rounds up to this number are durable.
     Persisted(u64),
+    /// A read of the log for a lagging follower has completed.
+    LogRead(LogRead, LogReadOutcome),
     /// The log writer found the disk full during shutdown, dropped its pending rounds and exited.
     LogAbandoned,
     /// A snapshot is durable and validated, or has failed. The next one may start.

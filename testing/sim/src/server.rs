@@ -9,13 +9,19 @@ use ostler_engine::{
     AuthSettings, CleanerSettings, Core, CoreSettings, Frontend, FrontendId, FrontendRequests,
     FrontendSettings, FrontendStats, Inbox, Lease, Recorder, Replica, ReplicaSettings, SharedState,
 };
-use ostler_node::{AppendQueue, CoreSchedule, DataPaths, LostData, Recovered, Rejoin, SnapshotInProgress};
-use ostler_replication::{EntryKind, LogEntry, Nodes, Recovered as LogTail, Replicator, SnapshotOffer};
+use ostler_node::{
+    AppendQueue, CoreSchedule, DataPaths, LogCursors, LogPurge, LostData, Recovered, Rejoin,
+    SnapshotInProgress,
+};
+use ostler_replication::{
+    EntryKind, LogEntry, LogRead, LogReadOutcome, Nodes, Recovered as LogTail, Replicator, SnapshotOffer,
+};
 use ostler_storage::{
     DataDir, HardState, Identity, IncomingSnapshot, Log, LogOptions, SimDisk, SnapshotInfo, SnapshotStore,
     SnapshotTicket,
 };
 use ostler_tree::{Member, Settings, State};
+use ostler_types::threshold::scaled;
 use ostler_types::time::Millis;
 use ostler_types::{LogIndex, NodeId};
 use ostler_wire::Limits;
@@ -40,6 +46,8 @@ pub(crate) fn lease_us(timeout_ms: u32, slowness: u64) -> Micros {
 }
 /// Small, so that segments change often.
 const SEGMENT_BYTES: u64 = 64 << 10;
+/// A message has room for a few entries, even with scaled thresholds.
+const MIN_MESSAGE_BYTES: usize = 256;
 /// Id of the cluster that exists from the start.
 pub(crate) const CLUSTER: u64 = 0xc1;
 /// The log's clock at bootstrap, in Unix milliseconds.
@@ -111,6 +119,7 @@ pub(crate) struct Server {
 pub(crate) enum CoreMessage {
     Frontend(FrontendRequests),
     Persisted(u64),
+    LogRead(LogRead, LogReadOutcome),
     Frame {
         node: NodeId,
         bytes: bytes::Bytes,
@@ -198,6 +207,10 @@ pub(crate) struct Process {
     pub(crate) next_turn: NextTurn,
     pub(crate) turns: CoreSchedule,
     pub(crate) log: Log,
+    pub(crate) cursors: LogCursors,
+    /// Reads for lagging followers, each with the time at which the disk performs it.
+    pub(crate) log_reads: VecDeque<(Micros, LogRead)>,
+    pub(crate) purge: LogPurge,
     pub(crate) store: SnapshotStore,
     /// Rounds that the core has handed over to be made durable.
     pub(crate) rounds: AppendQueue,
@@ -408,6 +421,9 @@ impl Server {
             messages: VecDeque::new(),
             next_turn: NextTurn::default(),
             turns: CoreSchedule::new(TICK_MS, now),
+            cursors: LogCursors::new(&log),
+            log_reads: VecDeque::new(),
+            purge: LogPurge::default(),
             log,
             store,
             rounds: AppendQueue::default(),
@@ -455,6 +471,7 @@ impl Server {
         let settings = ostler_replication::Settings {
             seed,
             keep_bytes: if self.remembers_log { usual.keep_bytes } else { kept },
+            message_bytes: scaled(usual.message_bytes).max(MIN_MESSAGE_BYTES),
             ..usual
         };
         ostler_node::replicator(settings, log_tail, snapshot, membership).map_err(|error| error.to_string())

@@ -7,6 +7,7 @@ use ostler_engine::{
     ConnId, ConnectionEnd, CoreEffect, CoreError, CoreNotice, Effect, PEER_VERSION, Persist,
 };
 use ostler_node::{CoreSchedule, DurableRounds};
+use ostler_replication::LogReadOutcome;
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
 use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
@@ -29,6 +30,9 @@ const SLACK_US: Micros = 20_000;
 const CLOCK_SYNC_US: Micros = 2_000_000;
 /// Percentage of the core's iterations that run inline on another thread.
 const INLINE_PERCENT: u64 = 30;
+/// Percentage of slow reads of the log, and their longest duration.
+const SLOW_READ_PERCENT: u64 = 5;
+const SLOW_READ_US: Micros = 100_000;
 /// Interval for rechecking a full disk.
 const FULL_US: Micros = 500_000;
 
@@ -91,7 +95,9 @@ impl World {
             }
         }
         self.observe(server);
+        self.read_log(server);
         if is_tick {
+            self.purge_log(server);
             self.watch_membership(server);
         }
         let Server { clock, incarnation, process, .. } = &mut self.servers[server];
@@ -100,6 +106,50 @@ impl World {
             if process.messages.is_empty() { process.turns.next(&process.core, now) } else { MonoTime::ZERO };
         if let Some(next) = process.next_turn.plan_timer(deadline, clock, at) {
             self.at_time(next, Event::CoreTurn { server, incarnation });
+        }
+    }
+
+    /// Starts the core's reads of the log, and performs those that are due. Some take long enough for the log to be
+    /// purged or the leader to change meanwhile.
+    fn read_log(&mut self, server: usize) {
+        let Server { process: Some(process), stalled_until, .. } = &mut self.servers[server] else { return };
+        for read in process.core.take_log_reads() {
+            let delay =
+                if self.random.chance(SLOW_READ_PERCENT) { self.random.below(SLOW_READ_US) } else { 0 };
+            process.log_reads.push_back((self.now + delay, read));
+        }
+        let Some((_, read)) = process.log_reads.pop_front_if(|(at, _)| *at.max(stalled_until) <= self.now)
+        else {
+            return;
+        };
+        let outcome = process.cursors.read(&read).unwrap_or_else(|error| error.outcome());
+        let (is_leader, machine) = (process.core.is_leader(), &self.servers[server]);
+        if machine.disk.crashed() {
+            return self.disk_failed(server, "reading the log");
+        }
+        if outcome == LogReadOutcome::Unreadable && !machine.may_fail && !machine.is_suspect {
+            return self.fail(format!("server {} cannot read its intact log: {read:?}", server + 1));
+        }
+        self.rare(match outcome {
+            LogReadOutcome::Entries { .. } if is_leader => "log reads for lagging followers",
+            LogReadOutcome::Entries { .. } => "log reads that outlasted their leader",
+            LogReadOutcome::Purged => "log reads of purged entries",
+            LogReadOutcome::Unreadable => "log reads that failed",
+        });
+        self.send_to_core(server, CoreMessage::LogRead(read, outcome));
+    }
+
+    /// Purges the log that snapshots cover and no follower needs.
+    fn purge_log(&mut self, server: usize) {
+        let Some(process) = &mut self.servers[server].process else { return };
+        if process.core.log_needed_after().is_none() {
+            process.cursors.close();
+        }
+        let Some(up_to) = process.purge.take_due(&process.core) else { return };
+        // Segments that cannot be removed now are removed after the next snapshot.
+        let _ = process.log.purge(up_to);
+        if self.servers[server].disk.crashed() {
+            self.disk_failed(server, "purging");
         }
     }
 
@@ -137,6 +187,7 @@ impl World {
         match message {
             CoreMessage::Frontend(requests) => core.receive(requests, now),
             CoreMessage::Persisted(number) => core.persisted(number),
+            CoreMessage::LogRead(read, outcome) => core.log_read(read, outcome),
             CoreMessage::Frame { node, bytes } => core.frame(node, bytes, now)?,
             CoreMessage::LinkUp { peer, node, link, not_member } => {
                 process.links.insert(node, (peer, link));

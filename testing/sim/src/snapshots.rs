@@ -107,7 +107,7 @@ impl World {
         let process = self.servers[server].process.as_mut().expect("the process is running");
         // A snapshot that cannot be removed now is removed with the next one.
         if let Ok(Some(up_to)) = process.store.log_purge_limit(RETAIN) {
-            let _ = process.log.purge(up_to);
+            process.purge.cover(up_to);
         }
         let _ = process.store.purge(RETAIN);
         if self.servers[server].disk.crashed() {

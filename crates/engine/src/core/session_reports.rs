@@ -23,6 +23,8 @@ use crate::peer::{NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report};
 
 /// Interval between reports, and between the leader's confirmation rounds when none is requested.
 const REPORT_MS: Millis = Millis(100);
+/// Interval between the reports of a server that is catching up.
+const PROGRESS_REPORT_MS: Millis = Millis(10);
 /// Minimum interval between the starts of overlapping rounds. If replies are faster, the next round starts as soon as
 /// the previous one is confirmed.
 const ROUND_PAUSE_MS: Millis = Millis(20);
@@ -156,6 +158,14 @@ impl SessionReports {
         }
         self.reached.push_back(ConfirmedContact { at, commit, barriers });
         Some(tick)
+    }
+
+    /// Brings the next report forward if the leader has committed entries beyond `last`, the end of the local log. The
+    /// leader sends entries from its disk only a limited distance ahead of the applied index in the reports.
+    pub(super) fn report_progress(&mut self, last: LogIndex, now: MonoTime) {
+        if self.reached.back().is_some_and(|contact| contact.commit > last) {
+            self.next_report = self.next_report.min(now + PROGRESS_REPORT_MS);
+        }
     }
 
     /// Drops the reports of `node` after a reconnect. The node may have restarted, and must not receive

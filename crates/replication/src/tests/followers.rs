@@ -86,39 +86,32 @@ fn a_node_that_does_not_answer_is_sent_sixty_four_messages_or_one_if_it_cannot_b
 
 #[test]
 fn a_node_that_is_far_behind_is_offered_the_newest_snapshot_again_when_it_has_failed() {
-    let mut nodes = with_one_behind(keeping(2), 5);
+    let mut nodes = with_one_behind(keeping(2), 20);
     assert_eq!(nodes[0].wanted_snapshot(), None);
     assert_eq!(offers(&mut nodes), []);
-    assert_eq!(nodes[0].wanted_snapshot(), Some(LogIndex(4)), "the entries after it are still there");
-    for index in [4, 5, 3] {
+    assert_eq!(nodes[0].wanted_snapshot(), Some(LogIndex(11)), "the log after it is short enough");
+    for index in [11, 12, 10] {
         nodes[0].offer_snapshot(snapshot_at(index));
     }
-    assert_eq!(offers(&mut nodes), [5]);
+    assert_eq!(offers(&mut nodes), [12]);
     assert_eq!(offers(&mut nodes), [], "the download is in progress");
     nodes[0].snapshot_failed(NodeId(3));
-    assert_eq!(offers(&mut nodes), [5]);
+    assert_eq!(offers(&mut nodes), [12]);
+    assert_eq!(nodes[0].take_log_reads(), []);
 }
 
 #[test]
 fn a_snapshot_that_was_written_again_is_offered_with_its_new_ticket() {
-    let mut nodes = with_one_behind(keeping(2), 5);
+    let mut nodes = with_one_behind(keeping(2), 20);
     for ticket in ["old", "new"] {
-        nodes[0].offer_snapshot(SnapshotOffer { ticket: ticket.into(), ..snapshot_at(5) });
+        nodes[0].offer_snapshot(SnapshotOffer { ticket: ticket.into(), ..snapshot_at(20) });
     }
     let tickets: Vec<Bytes> = offered(&mut nodes).into_iter().map(|offer| offer.ticket).collect();
     assert_eq!(tickets, ["new"]);
 }
 
 #[test]
-fn more_is_kept_while_a_node_fetches_a_snapshot_and_nothing_by_a_node_alone() {
-    let mut nodes = with_one_behind(keeping(2), 5);
-    assert_eq!(kept(&nodes[0]), 2);
-    nodes[0].offer_snapshot(snapshot_at(5));
-    assert_eq!(offers(&mut nodes), [5]);
-    (0..40).for_each(|_| _ = write(&mut nodes[0]));
-    exchange(&mut nodes[..2]);
-    assert_eq!((kept(&nodes[0]), kept(&nodes[1])), (32, 2));
-
+fn a_node_alone_keeps_no_applied_entries() {
     let mut alone = led_by_first(1);
     write(&mut alone[0]);
     exchange(&mut alone);
@@ -133,63 +126,196 @@ fn write_without_third(nodes: &mut [Replicator], count: usize) {
     }
 }
 
-#[test]
-fn entries_appended_during_a_snapshot_are_kept_for_the_waiting_node() {
-    let mut nodes = with_one_behind(keeping(2), 5);
-    assert_eq!(offers(&mut nodes), []);
-    write_without_third(&mut nodes, 10);
-    nodes[0].offer_snapshot(snapshot_at(6));
-    assert_eq!(offers(&mut nodes), [6]);
+/// Performs the leader's pending read, on a log whose entries all have term 1. Returns its first index.
+fn read_log(leader: &mut Replicator) -> Option<u64> {
+    let [read] = leader.take_log_reads()[..] else { return None };
+    let entry =
+        |index| LogEntry { term: Term(1), index: LogIndex(index), data: "x".into(), ..LogEntry::default() };
+    let entries = (read.first.0..=read.committed.0.0).take(read.max_bytes).map(entry).collect();
+    leader.log_read(read, LogReadOutcome::Entries { previous_term: Term(1), entries });
+    Some(read.first.0)
 }
 
-/// Returns the number of entries that the leader retains after one more write and `ticks` ticks, during which `heard`
-/// nodes are reachable.
-fn kept_after(nodes: &mut [Replicator], ticks: usize, heard: usize) -> u64 {
-    write_without_third(nodes, 1);
+/// Performs reads and delivers messages until neither is left. Returns the first index of each read.
+fn serve(nodes: &mut [Replicator]) -> Vec<u64> {
+    assert_eq!(offers(nodes), []);
+    let mut reads = Vec::new();
+    while let Some(first) = read_log(&mut nodes[0]) {
+        reads.push(first);
+        exchange(nodes);
+    }
+    reads
+}
+
+/// Returns nodes of which the third has been offered the snapshot at index 20. Each message holds one entry.
+fn with_one_fetching() -> Vec<Replicator> {
+    let mut nodes = with_one_behind(|settings| Settings { keep_bytes: 2, message_bytes: 1, ..settings }, 20);
+    nodes[0].offer_snapshot(snapshot_at(20));
+    assert_eq!(offers(&mut nodes), [20]);
+    nodes
+}
+
+/// Lets node 3 install the snapshot at index 20. Returns its response.
+fn install(nodes: &mut [Replicator]) -> PeerMessage {
+    let mut offer = bare(MessageType::MsgSnapshot, 1, 3, 1);
+    offer.set_snapshot(message::snapshot(&snapshot_at(20)));
+    nodes[2].receive(PeerMessage(offer)).unwrap();
+    outgoing_messages(&mut nodes[2]).remove(0)
+}
+
+/// Like `serve`, with a report of the applied index after each round. Returns whether node 3 has caught up.
+fn serve_with_reports(nodes: &mut [Replicator], rounds: usize) -> bool {
+    for _ in 0..rounds {
+        let applied = nodes[2].committed();
+        nodes[0].has_applied(NodeId(3), applied);
+        serve(nodes);
+    }
+    nodes[2].committed() == nodes[0].committed()
+}
+
+#[test]
+fn the_log_on_disk_is_sent_if_it_is_smaller_than_the_state() {
+    let mut nodes = with_one_behind(keeping(2), 0);
+    nodes[0].set_state_bytes(100);
+    write_without_third(&mut nodes, 50);
+    assert_eq!(serve(&mut nodes), [2]);
+    assert_eq!(nodes[2].committed(), LogIndex(51));
+    assert_eq!((nodes[0].wanted_snapshot(), nodes[0].log_needed_after()), (None, None));
+}
+
+#[test]
+fn one_snapshot_suffices_however_much_is_written_during_its_transfer() {
+    for is_acknowledged in [true, false] {
+        let mut nodes = with_one_fetching();
+        write_without_third(&mut nodes, 200);
+        nodes[0].offer_snapshot(snapshot_at(200));
+        assert_eq!((kept(&nodes[0]), nodes[0].log_needed_after()), (2, Some(LogIndex(20))));
+        let response = install(&mut nodes);
+        if is_acknowledged {
+            nodes[0].receive(response).unwrap();
+        } else {
+            // The node has restarted from the snapshot.
+            nodes[0].snapshot_failed(NodeId(3));
+            serve(&mut nodes);
+        }
+        assert!(serve_with_reports(&mut nodes, 200));
+        assert_eq!(nodes[0].log_needed_after(), None);
+    }
+}
+
+#[test]
+fn entries_from_the_disk_are_sent_only_a_window_ahead_of_the_applied_index() {
+    let mut nodes = with_one_fetching();
+    write_without_third(&mut nodes, 50);
+    let response = install(&mut nodes);
+    nodes[0].receive(response).unwrap();
+    assert_eq!(serve(&mut nodes), [21]);
+    assert_eq!(serve(&mut nodes), []);
+    // After the probe, one entry with its overhead fills a window of 32 bytes.
+    assert_eq!((nodes[2].last().0, nodes[0].log_needed_after()), (LogIndex(22), Some(LogIndex(22))));
+    nodes[0].has_applied(NodeId(3), LogIndex(22));
+    exchange(&mut nodes);
+    assert_eq!(nodes[2].last().0, LogIndex(23));
+
+    // The next append is lost, and the window is full.
+    nodes[0].has_applied(NodeId(3), LogIndex(23));
+    exchange(&mut nodes[..2]);
+    assert_eq!(serve(&mut nodes), [24]);
+    assert_eq!(nodes[2].last().0, LogIndex(25));
+}
+
+#[test]
+fn a_node_that_is_slower_than_the_writes_gets_another_snapshot_when_its_lag_has_doubled() {
+    let mut nodes = with_one_fetching();
+    write_without_third(&mut nodes, 50);
+    let response = install(&mut nodes);
+    nodes[0].receive(response).unwrap();
+    serve(&mut nodes);
+    write_without_third(&mut nodes, 50);
+    assert_eq!(nodes[0].wanted_snapshot(), None);
+    write_without_third(&mut nodes, 20);
+    assert!(nodes[0].wanted_snapshot() > Some(LogIndex(100)));
+}
+
+#[test]
+fn a_failed_read_leads_to_a_snapshot_beyond_the_defect() {
+    for (outcome, wanted) in [(LogReadOutcome::Purged, 2), (LogReadOutcome::Unreadable, 4)] {
+        let mut nodes = with_one_behind(keeping(2), 5);
+        assert_eq!(offers(&mut nodes), []);
+        let [read] = nodes[0].take_log_reads()[..] else { panic!("one read at a time") };
+        assert_eq!((read.first, read.committed), (LogIndex(2), (LogIndex(4), Term(1))));
+        nodes[0].log_read(read, outcome);
+        nodes[0].offer_snapshot(snapshot_at(wanted - 1));
+        assert_eq!(offers(&mut nodes), []);
+        nodes[0].offer_snapshot(snapshot_at(wanted));
+        assert_eq!(offers(&mut nodes), [wanted]);
+    }
+}
+
+#[test]
+fn a_deposed_leader_sends_nothing_that_it_has_read() {
+    let mut nodes = with_one_behind(keeping(2), 5);
+    assert_eq!(offers(&mut nodes), []);
+    nodes[0].receive(PeerMessage(bare(MsgHeartbeat, 2, 1, 2))).unwrap();
+    assert_eq!(read_log(&mut nodes[0]), Some(2));
+    assert!(outgoing_messages(&mut nodes[0]).iter().all(|message| message.to() == NodeId(2)));
+    assert_eq!(nodes[0].log_needed_after(), None);
+}
+
+#[test]
+fn a_divergent_tail_is_replaced_with_one_read() {
+    let log = |terms: &[(u64, u64)], commit| {
+        let terms = terms.iter().flat_map(|&(term, count)| (0..count).map(move |_| Term(term)));
+        let entry = |(term, index)| LogEntry {
+            term,
+            index: LogIndex(index),
+            data: "x".into(),
+            ..LogEntry::default()
+        };
+        let hard_state = HardState { term: 2, vote: NodeId::NONE, commit };
+        Recovered { hard_state, entries: terms.zip(1..).map(entry).collect(), ..Recovered::default() }
+    };
+    let (agreed, divergent) = (log(&[(1, 5), (2, 45)], 50), log(&[(1, 30)], 5));
+    let new =
+        |(id, log)| Replicator::new(keeping(2)(Settings::new(NodeId(id))), log, &of(&[1, 2, 3])).unwrap();
+    let mut nodes = [(1, agreed.clone()), (2, agreed.clone()), (3, divergent)].map(new);
+    nodes[0].set_state_bytes(100);
+    exchange(&mut nodes);
+    nodes[0].campaign();
+    exchange(&mut nodes);
+    let [read] = nodes[0].take_log_reads()[..] else { panic!("one read at a time") };
+    assert_eq!(read.first, LogIndex(6));
+    let entries = agreed.entries[5..].to_vec();
+    nodes[0].log_read(read, LogReadOutcome::Entries { previous_term: Term(1), entries });
+    exchange(&mut nodes);
+    assert_eq!(nodes[2].last(), nodes[0].last());
+}
+
+/// Returns whether the leader keeps its log for node 3 after `ticks` ticks, during which `heard` nodes are reachable.
+fn is_kept_after(nodes: &mut [Replicator], ticks: usize, heard: usize) -> bool {
     for _ in 0..ticks {
         nodes[0].tick();
         exchange(&mut nodes[..heard]);
     }
-    kept(&nodes[0])
+    nodes[0].log_needed_after().is_some()
 }
 
 #[test]
-fn nothing_is_kept_for_a_node_that_waits_for_a_snapshot_and_falls_silent() {
-    let mut nodes = with_one_behind(keeping(2), 5);
+fn the_log_is_kept_for_a_silent_node_as_long_as_its_restart_may_take() {
+    let mut nodes = with_one_behind(keeping(2), 20);
     assert_eq!(offers(&mut nodes), []);
-    assert_eq!(kept_after(&mut nodes, 300, 3), 3);
-    assert_eq!(kept_after(&mut nodes, 200, 2), 4);
-    assert_eq!(kept_after(&mut nodes, 1, 2), 2);
+    nodes[0].set_state_bytes(10 << 20);
+    assert!(is_kept_after(&mut nodes, 300, 3));
+    assert!(is_kept_after(&mut nodes, 210, 2));
+    assert!(!is_kept_after(&mut nodes, 1, 2));
 }
 
 #[test]
-fn entries_are_kept_for_a_silent_node_until_its_fetch_is_given_up() {
-    let mut nodes = with_one_behind(keeping(2), 5);
-    nodes[0].offer_snapshot(snapshot_at(5));
-    assert_eq!(offers(&mut nodes), [5]);
-    nodes[0].tick();
-    assert_eq!(kept_after(&mut nodes, 300, 2), 3);
+fn the_log_is_kept_for_a_silent_node_until_its_fetch_is_given_up() {
+    let mut nodes = with_one_fetching();
+    assert!(is_kept_after(&mut nodes, 300, 2));
     nodes[0].snapshot_failed(NodeId(3));
-    assert_eq!(kept_after(&mut nodes, 0, 2), 2);
-}
-
-#[test]
-fn entries_behind_a_snapshot_are_kept_until_its_receiver_has_them() {
-    let mut nodes = with_one_behind(keeping(2), 5);
-    nodes[0].offer_snapshot(snapshot_at(6));
-    assert_eq!(offers(&mut nodes), [6]);
-    write_without_third(&mut nodes, 10);
-    let mut offer = bare(MessageType::MsgSnapshot, 1, 3, 1);
-    offer.set_snapshot(message::snapshot(&snapshot_at(6)));
-    nodes[2].receive(PeerMessage(offer)).unwrap();
-    outgoing_messages(&mut nodes[2]).into_iter().for_each(|response| nodes[0].receive(response).unwrap());
-    write_without_third(&mut nodes, 10);
-    assert_eq!(kept(&nodes[0]), 20, "none that the snapshot has");
-
-    assert_eq!(offers(&mut nodes), []);
-    assert_eq!(nodes[2].committed(), nodes[0].committed());
-    write_without_third(&mut nodes, 10);
-    assert_eq!(kept(&nodes[0]), 2);
+    assert!(!is_kept_after(&mut nodes, 1, 2));
 }
 
 #[test]

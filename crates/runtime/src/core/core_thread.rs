@@ -10,10 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use ostler_diagnosis::Cause;
 use ostler_engine::{Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Recorder, SessionEnd, SharedState};
-use ostler_node::{CoreSchedule, SnapshotRequest, ticket_from};
+use ostler_node::{CoreSchedule, LogPurge, SnapshotRequest, ticket_from};
 use ostler_peers::{Delivery, PeerEvent, PeerStatus, Peers, Sent};
 use ostler_platform::clock;
-use ostler_replication::SnapshotOffer;
+use ostler_replication::{LogRead, LogReadOutcome, SnapshotOffer};
 use ostler_storage::SnapshotStore;
 use ostler_tree::EndCause;
 use ostler_types::time::{Millis, MonoTime};
@@ -85,6 +85,8 @@ pub struct CoreThread {
     stop_by: Option<MonoTime>,
     core: Core,
     log: LogWriterHandle,
+    log_reads: Option<Sender<LogRead>>,
+    purge: LogPurge,
     snapshots: Sender<SnapshotJob>,
     archive: Sender<DownloadEvent>,
     /// Clients that wait for the next snapshot, and clients that wait for the one being written.
@@ -152,6 +154,8 @@ impl CoreThread {
             stop_by: None,
             core,
             log,
+            log_reads: None,
+            purge: LogPurge::default(),
             snapshots,
             archive,
             snapshot_requesters: Vec::new(),
@@ -175,6 +179,11 @@ impl CoreThread {
             quota_log: QuotaLog::default(),
             rejoin,
         }
+    }
+
+    /// Sets the thread that reads the log for lagging followers. Without one, they receive snapshots.
+    pub fn read_log_with(&mut self, reader: Sender<LogRead>) {
+        self.log_reads = Some(reader);
     }
 }
 
@@ -211,6 +220,7 @@ impl CoreTask for CoreThread {
         self.hand_over(now);
         if is_tick {
             *self.status.lock() = self.core.status();
+            self.purge_log();
             self.watch_membership();
             if let Some((peers, address_book)) = &self.peers {
                 address_book.update_peers(peers);
@@ -250,6 +260,7 @@ impl CoreThread {
             CoreEvent::Frontend(requests) => self.core.receive(requests, now),
             CoreEvent::Peer(event) => self.peer(event, now),
             CoreEvent::Persisted(number) => self.core.persisted(number),
+            CoreEvent::LogRead(read, outcome) => self.core.log_read(read, outcome),
             CoreEvent::SaveSnapshot(requester) => {
                 self.snapshot_requesters.push(requester);
                 self.core.request_snapshot();
@@ -270,7 +281,8 @@ impl CoreThread {
                     None => self.core.snapshot_failed(),
                 }
                 if let Some(up_to) = log_may_go_up_to {
-                    self.log.purge(up_to);
+                    self.purge.cover(up_to);
+                    self.purge_log();
                 }
             }
             CoreEvent::RetrySnapshot => self.core.request_snapshot(),
@@ -297,6 +309,12 @@ impl CoreThread {
             CoreEvent::LogAbandoned => self.is_log_abandoned = true,
         }
         false
+    }
+
+    fn purge_log(&mut self) {
+        if let Some(up_to) = self.purge.take_due(&self.core) {
+            self.log.purge(up_to);
+        }
     }
 
     fn reply_with_deadlines(&self, reply: &SyncSender<Vec<(Millis, SessionId)>>, now: MonoTime) {
@@ -444,6 +462,11 @@ impl CoreThread {
             self.perform(effect);
         }
         self.send(outgoing);
+        for read in self.core.take_log_reads() {
+            if self.log_reads.as_ref().is_none_or(|reader| reader.send(read).is_err()) {
+                self.core.log_read(read, LogReadOutcome::Unreadable);
+            }
+        }
         let over_quota = self.core.take_over_quota();
         if !over_quota.is_empty() && self.core.is_serving() {
             self.quota_log.exceeded(&over_quota, now);

@@ -3,7 +3,7 @@
 //! Only a snapshot lets the log shrink, and a snapshot needs disk space itself. Three rules prevent that deadlock:
 //!
 //! 1. A snapshot is due when the log after the newest one takes an eighth of the space that the log can use.
-//! 2. When space is short, fallbacks are removed: old snapshots, and the log that only they need.
+//! 2. When space is short, fallbacks are removed: old snapshots, and the log that only they or lagging followers need.
 //! 3. The log takes no segment from the space that the next snapshot needs. Writes are refused instead.
 //!
 //! The next snapshot is estimated as the newest one plus the log after it. The log writer applies the rules in

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::Entry;
 use super::record::{self, ChecksumSeed, HEADER, Payload, Slot};
 use super::segment::{self, HeaderSlot, SEGMENT_HEADER, SegmentHeader};
+use super::{Entry, Log};
 use crate::Identity;
 use crate::disk::{Disk, DiskFile, OpenMode, read_full};
 use crate::error::{Damage, DiskError, IoContext};
@@ -41,6 +41,8 @@ pub struct LogReader {
     identity: Identity,
     /// Index of the next entry to return.
     next: u64,
+    /// Term of the entry before `next`, as far as the log has been read.
+    previous_term: u64,
     segment: Option<Segment>,
     /// Entries read but not yet returned, starting at `next`.
     read: VecDeque<Entry>,
@@ -65,11 +67,32 @@ struct Segment {
     buffer_at: u64,
 }
 
+impl Log {
+    /// Creates a reader of this log that starts at index `next`.
+    pub fn reader(&self, next: u64) -> LogReader {
+        LogReader::new(Arc::clone(&self.disk), &self.dir, self.identity, next)
+    }
+}
+
 impl LogReader {
     /// Creates a reader that starts at index `next` of the log in `dir`. The log need not exist yet.
     pub fn new(disk: Arc<dyn Disk>, dir: &Path, identity: Identity, next: u64) -> LogReader {
         let (dir, read) = (dir.to_owned(), VecDeque::new());
-        LogReader { disk, dir, identity, next: next.max(1), segment: None, read, committed: 0 }
+        LogReader {
+            disk,
+            dir,
+            identity,
+            next: next.max(1),
+            previous_term: 0,
+            segment: None,
+            read,
+            committed: 0,
+        }
+    }
+
+    /// Creates another reader of the same log that starts at index `next`.
+    pub fn starting_at(&self, next: u64) -> LogReader {
+        LogReader::new(Arc::clone(&self.disk), &self.dir, self.identity, next)
     }
 
     /// Returns the index of the next entry.
@@ -83,20 +106,52 @@ impl LogReader {
     /// # Errors
     /// See [`LogReadError`]. A later call may succeed.
     pub fn read(&mut self, committed: u64, max_bytes: usize) -> Result<Vec<Entry>, LogReadError> {
-        let result = self.try_read(committed, max_bytes);
-        if result.is_err() {
-            self.segment = None;
-            self.read.clear();
-        }
-        result
+        self.fill(committed, max_bytes).inspect_err(|_| self.reset())?;
+        Ok(self.take_committed(max_bytes))
     }
 
-    fn try_read(&mut self, committed: u64, max_bytes: usize) -> Result<Vec<Entry>, LogReadError> {
+    /// Like [`read`](Self::read), but returns at least one entry, and the term of the entry before the first. The
+    /// caller guarantees that the entry with the index and term `committed` is committed, is in the log, and has not
+    /// been returned yet.
+    ///
+    /// A corrupt record in the last segment looks like the end of the log, and may hide the replacements of the entries
+    /// before it. The term tells these entries from the committed ones.
+    ///
+    /// # Errors
+    /// See [`LogReadError`]. A log that ends before that entry is corrupt.
+    pub fn read_towards(
+        &mut self,
+        committed: (u64, u64),
+        max_bytes: usize,
+    ) -> Result<(u64, Vec<Entry>), LogReadError> {
+        self.fill(0, max_bytes).inspect_err(|_| self.reset())?;
+        if self.read.iter().any(|entry| (entry.index, entry.term) == committed) {
+            self.committed = self.committed.max(committed.0);
+        }
+        let (previous_term, entries) = (self.previous_term, self.take_committed(max_bytes));
+        if entries.is_empty() {
+            let (path, at) = self.segment.as_ref().map_or((&self.dir, 0), |last| (&last.path, last.at));
+            let damage = Damage::new(path, at, format!("the log ends before entry {}", committed.0));
+            self.reset();
+            return Err(damage.into());
+        }
+        Ok((previous_term, entries))
+    }
+
+    /// Makes the next read search for its position.
+    fn reset(&mut self) {
+        self.segment = None;
+        self.read.clear();
+    }
+
+    /// Buffers about `max_bytes` of entries, and further ones until the first is committed or the log ends.
+    fn fill(&mut self, committed: u64, max_bytes: usize) -> Result<(), LogReadError> {
         let mut bytes: usize = self.read.iter().map(size).sum();
         while bytes < max_bytes || self.read.front().is_none_or(|entry| entry.index > self.committed) {
             match self.record()? {
                 Some(Payload::Entry(entry)) => {
-                    bytes += size(&entry);
+                    // Entries before the cursor are not buffered.
+                    bytes += if entry.index >= self.next { size(&entry) } else { 0 };
                     self.take(entry)?;
                 }
                 Some(Payload::HardState(state)) => self.committed = self.committed.max(state.commit),
@@ -105,6 +160,7 @@ impl LogReader {
                     if start.index >= self.next {
                         return Err(LogReadError::Gone { needed: self.next });
                     }
+                    self.previous_term = start.term;
                 }
                 None => {
                     self.committed = self.committed.max(committed);
@@ -112,16 +168,20 @@ impl LogReader {
                 }
             }
         }
+        Ok(())
+    }
+
+    fn take_committed(&mut self, max_bytes: usize) -> Vec<Entry> {
         let mut entries = Vec::new();
         let mut bytes = 0;
         while bytes < max_bytes
             && let Some(entry) = self.read.pop_front_if(|entry| entry.index <= self.committed)
         {
             bytes += size(&entry);
-            self.next = entry.index + 1;
+            (self.next, self.previous_term) = (entry.index + 1, entry.term);
             entries.push(entry);
         }
-        Ok(entries)
+        entries
     }
 
     /// Buffers an entry, discarding the entries that it replaces.
@@ -135,6 +195,8 @@ impl LogReader {
         }
         if entry.index == expected {
             self.read.push_back(entry);
+        } else {
+            self.previous_term = entry.term;
         }
         Ok(())
     }
@@ -148,7 +210,8 @@ impl LogReader {
                     // Rereading returns replaced entries before their replacements.
                     self.committed = 0;
                     self.read.clear();
-                    let Some(segment) = self.find()? else { return Ok(None) };
+                    let Some((segment, header)) = self.find()? else { return Ok(None) };
+                    self.previous_term = header.previous_term;
                     segment
                 }
             };
@@ -170,6 +233,10 @@ impl LogReader {
                 return Ok(Some(payload));
             }
             if header.previous_end != segment.at {
+                // The segment was purged and recycled while it was read.
+                if self.open(segment.seq)?.is_none() {
+                    continue;
+                }
                 let found = format!("the next segment expects this one to end at {}", header.previous_end);
                 return Err(Damage::new(&segment.path, segment.at, found).into());
             }
@@ -179,7 +246,7 @@ impl LogReader {
     }
 
     /// Finds the segment that contains or precedes the next entry. Returns `None` if there is no log yet.
-    fn find(&self) -> Result<Option<Segment>, LogReadError> {
+    fn find(&self) -> Result<Option<(Segment, SegmentHeader)>, LogReadError> {
         let names = self.disk.list(&self.dir).on("list", &self.dir)?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment::parse_name(name)).collect();
         numbers.sort_unstable();
@@ -192,7 +259,7 @@ impl LogReader {
             if let Some((segment, header)) = self.open(seq)?
                 && header.first_index <= self.next
             {
-                return Ok(Some(segment));
+                return Ok(Some((segment, header)));
             }
         }
         if numbers.is_empty() { Ok(None) } else { Err(LogReadError::Gone { needed: self.next }) }

@@ -185,3 +185,32 @@ fn a_segment_that_cannot_be_opened_is_not_called_gone() {
     let mut reader = LogReader::new(Arc::new(RealDisk), dir.path(), ME, 1);
     assert!(matches!(reader.read(0, 1 << 20), Err(LogReadError::Disk(_))));
 }
+
+#[test]
+fn a_read_towards_a_committed_entry_returns_the_previous_term_from_any_position() {
+    let (_disk, mut log) = new_log();
+    log.append(&[Batch { log_start: Some(LogStart { index: 10, term: 1 }), ..Batch::default() }]).unwrap();
+    let term_of = |index: u64| index - 9;
+    for index in 11..=40 {
+        // Each entry replaces an uncommitted one.
+        append(&mut log, term_of(index), index..=index + 1, None);
+    }
+    assert!(log.segments() > 5);
+    for next in 11..=40 {
+        let mut reader = log.reader(next);
+        for index in next..=40 {
+            let (previous_term, entries) = reader.read_towards((40, term_of(40)), 1).unwrap();
+            assert_eq!((previous_term, told(&entries)), (term_of(index - 1), vec![(index, term_of(index))]));
+        }
+    }
+}
+
+#[test]
+fn a_corrupt_record_does_not_make_replaced_entries_look_committed() {
+    let (disk, mut log) = new_log();
+    append(&mut log, 1, 1..=3, None);
+    append(&mut log, 2, 2..=2, None);
+    assert_eq!(told(&log.reader(2).read_towards((2, 2), 1 << 20).unwrap().1), [(2, 2)]);
+    disk.damage(&Path::new(DIR).join("0000000000000001.wal"), |bytes| bytes[3_500] ^= 1);
+    assert!(matches!(log.reader(2).read_towards((2, 2), 1 << 20), Err(LogReadError::Damage(_))));
+}

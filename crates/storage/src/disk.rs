@@ -68,6 +68,13 @@ pub trait DiskFile: Send + Sync {
     fn prepare_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         self.write_all_at(buf, offset)
     }
+    /// Extends the file with zeros to `len` bytes and reserves their space, without writing them. The first write to
+    /// each block then changes the file's metadata, which makes its sync slower. May be [`io::ErrorKind::Unsupported`].
+    fn allocate(&self, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Advises the system that the first `len` bytes are durable and need not be cached.
+    fn evict(&self, _len: u64) {}
     /// Makes the file's bytes and length durable (`fdatasync`).
     fn sync_data(&self) -> io::Result<()>;
     /// The file's length in bytes.
@@ -281,6 +288,21 @@ impl DiskFile for File {
     fn prepare_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         let mut pieces = buf.chunks(PREALLOCATION_CHUNK).zip((offset..).step_by(PREALLOCATION_CHUNK));
         pieces.try_for_each(|(piece, at)| FileExt::write_all_at(self, piece, at))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        Ok(rustix::io::retry_on_intr(|| {
+            rustix::fs::fallocate(self, rustix::fs::FallocateFlags::empty(), 0, len)
+        })?)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, len: u64) {
+        if let Some(len) = std::num::NonZeroU64::new(len) {
+            // A failure affects only the cache.
+            let _ = rustix::fs::fadvise(self, 0, Some(len), rustix::fs::Advice::DontNeed);
+        }
     }
 
     fn sync_data(&self) -> io::Result<()> {

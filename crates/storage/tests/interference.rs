@@ -38,6 +38,23 @@ fn an_append_waits_for_the_segment_that_the_thread_is_making() {
 }
 
 #[test]
+fn large_appends_need_no_support_for_allocating_files() {
+    let (disk, options) = (disk(), LogOptions::with_segment_bytes(1 << 20));
+    let open = || {
+        let disk = Arc::new(Hooked { inner: disk.clone(), hook: Arc::new(|_| Ok(())) });
+        Log::open(disk, Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap()
+    };
+    let entries: Vec<Entry> =
+        (1..=12).map(|index| Entry { term: 1, index, kind: 0, data: vec![1; 400_000].into() }).collect();
+    let (mut log, _) = open();
+    for entry in &entries {
+        log.append(&[Batch { entries: vec![entry.clone()], must_sync: true, ..Batch::default() }]).unwrap();
+    }
+    drop(log);
+    assert!(open().1.entries == entries);
+}
+
+#[test]
 fn the_thread_tries_a_full_disk_no_more_than_once_a_second() {
     let (attempt, attempts) = mpsc::channel();
     let mut log = log_with(move |op| {

@@ -392,7 +392,7 @@ impl Writer {
     }
 
     fn purge(&mut self, up_to: u64) {
-        match self.log.purge(up_to) {
+        match self.log.purge_in_background(up_to) {
             Ok(0) => {}
             Ok(segments) => tracing::debug!(segments, up_to, "purged log segments covered by a snapshot"),
             // Retried after the next snapshot.

@@ -1,6 +1,6 @@
 //! The write-ahead log: Raft's durable state, stored in segment files.
 //!
-//! [`Log::append`] writes any number of batches with one `pwrite` and at most one `fdatasync`. The bytes are
+//! [`Log::append`] writes any number of batches with at most one `fdatasync`. The bytes are
 //! described in `docs/reference/log-and-snapshot.md`.
 
 mod growth;
@@ -19,11 +19,10 @@ use std::sync::Arc;
 use growth::Growth;
 pub use reader::{LogReadError, LogReader};
 pub use record::MAX_ENTRY_BYTES;
-use record::{ChecksumSeed, Encoder};
+use record::{ChecksumSeed, Encoder, Uncopied};
 pub(crate) use replay::{Scan, has_segments, scan, scan_valid_prefix};
-use segment::{SEGMENT_HEADER, SegmentHeader};
+use segment::{SEGMENT_HEADER, SegmentHeader, Spare};
 pub use spare::SegmentAllocator;
-use spare::Spare;
 pub use types::{Batch, Entry, HardState, LogOptions, LogStart, Recovered, Space, TornTail};
 
 use crate::disk::{Disk, DiskFile, OpenMode};
@@ -50,6 +49,10 @@ pub struct Log {
     /// Set by the first failure that leaves the durable state unknown.
     fatal: Option<String>,
     syncs: u64,
+    /// Moving average of the bytes in an append.
+    append_bytes: u64,
+    /// Set while large appends outrun the writing of zeros. Segments are then only allocated.
+    is_bulk: bool,
     buffer: Vec<u8>,
 }
 
@@ -61,6 +64,8 @@ struct Current {
     limit: u64,
     end: u64,
     synced: u64,
+    /// See [`Spare::filled`].
+    filled: u64,
     max_index: u64,
 }
 
@@ -74,6 +79,13 @@ struct FailedAppend {
 
 /// The write buffer is shrunk to this size after each append.
 const KEEP_BUFFER: usize = 1 << 20;
+/// Written zeros spare each sync an update of the file's metadata, but double the bytes that the disk writes. Appends
+/// of this average size do without them if the disk cannot keep up.
+const LARGE_APPEND: u64 = 96 << 10;
+/// Bytes of zeros that are written at once ahead of small appends, in a segment that was only allocated.
+const FILL_AHEAD: u64 = 256 << 10;
+/// Maximum number of file descriptors that one purge leaves to the background thread.
+const MAX_OPEN_REMOVED: usize = 128;
 /// Offsets are 32-bit; see [`segment::MAX_SEGMENT_FILE`].
 const MAX_APPEND: u64 = 1 << 30;
 
@@ -137,7 +149,7 @@ impl Log {
             hard_state: None,
             segment_bytes: options.segment_bytes,
         };
-        segment::make(disk, dir, 1, options.segment_bytes, None, Some(&header))?;
+        segment::make(disk, dir, 1, options.segment_bytes, None, Some(&header), &|| false)?;
         scan(disk, dir, Some(identity), needed)?.ok_or_else(|| OpenError::NoLog { dir: dir.to_owned() })
     }
 
@@ -164,7 +176,7 @@ impl Log {
                     disk.open(&spare.path, OpenMode::Write).on("open", &spare.path)?.into();
                 segment::clear(&*file, 0..spare.dirty).on("clear", &spare.path)?;
                 file.sync_data().on("sync", &spare.path)?;
-                spares.put(Spare { seq: spare.seq, file });
+                spares.put(Spare { seq: spare.seq, file, filled: spare.len });
             } else {
                 disk.remove(&spare.path).on("remove", &spare.path)?;
             }
@@ -180,6 +192,7 @@ impl Log {
                 limit: last.header.segment_bytes,
                 end: last.end,
                 synced: last.end,
+                filled: last.header.segment_bytes,
                 max_index: last.max_index,
             },
             disk,
@@ -196,6 +209,8 @@ impl Log {
             failed_append: None,
             fatal: None,
             syncs: 0,
+            append_bytes: 0,
+            is_bulk: false,
             buffer: Vec::new(),
         };
         log.request_spare();
@@ -223,14 +238,20 @@ impl Log {
             return if must_sync { self.sync() } else { Ok(()) };
         }
         self.clear_failed_append()?;
+        self.append_bytes = (15 * self.append_bytes + size.min(4 * LARGE_APPEND)) / 16;
+        self.is_bulk &= self.has_large_appends();
         let has_records = self.current.end > SEGMENT_HEADER as u64;
         if has_records && self.current.end + size > self.current.limit {
-            self.append_to_next(batches)?;
+            self.append_to_next(batches, size)?;
         } else {
-            self.append_to_current(batches)?;
+            self.append_to_current(batches, size)?;
             if must_sync {
                 self.sync()?;
             }
+        }
+        if self.is_bulk {
+            // The next write reuses these pages, which is several times as fast as filling the cache.
+            self.current.file.evict(self.current.synced);
         }
         self.note_appended(batches);
         self.request_spare();
@@ -261,9 +282,30 @@ impl Log {
     /// # Errors
     /// The log stays usable. The remaining segments are purged by a later call or at the next start.
     pub fn purge(&mut self, up_to_index: u64) -> Result<usize, DiskError> {
+        self.spares.close_removed();
+        self.remove_segments(up_to_index, false)
+    }
+
+    /// Like [`Log::purge`], but leaves the slow part, which frees the space, to the thread in [`SegmentAllocator::run`].
+    /// If the disk has less free space than the log takes, the space is freed at once.
+    ///
+    /// # Errors
+    /// See [`Log::purge`].
+    pub fn purge_in_background(&mut self, up_to_index: u64) -> Result<usize, DiskError> {
+        if self.spares.allocation_failure().is_none()
+            && self.free_bytes().is_ok_and(|free| free > self.file_bytes())
+        {
+            self.remove_segments(up_to_index, true)
+        } else {
+            self.purge(up_to_index)
+        }
+    }
+
+    fn remove_segments(&mut self, up_to_index: u64, in_background: bool) -> Result<usize, DiskError> {
         self.growth.purge(up_to_index);
         let mut freed = None;
         let mut purged = 0;
+        let mut removed = Vec::new();
         while let Some(&(seq, max_index, _)) = self.closed.front() {
             if max_index > up_to_index {
                 break;
@@ -274,7 +316,11 @@ impl Log {
                 self.disk.rename(&path, &free).on("rename", &path)?;
                 freed = Some(free);
             } else {
+                // An open file keeps its space until it is closed.
+                let is_kept_open = in_background && purged < MAX_OPEN_REMOVED;
+                let file = is_kept_open.then(|| self.disk.open(&path, OpenMode::Read).ok()).flatten();
                 self.disk.remove(&path).on("remove", &path)?;
+                removed.extend(file);
             }
             self.closed.pop_front();
             self.first_index = self.first_index.max(max_index + 1);
@@ -283,6 +329,7 @@ impl Log {
         if purged > 0 {
             self.disk.sync_dir(&self.dir).on("sync", &self.dir)?;
         }
+        removed.into_iter().for_each(|file| self.spares.close_later(file));
         // Recycle only after the rename is durable: a zeroed file under the old name would be reported as corrupt.
         if let Some(free) = freed {
             self.spares.recycle(free);
@@ -410,9 +457,10 @@ impl Log {
         Ok(size)
     }
 
-    fn encode(&mut self, batches: &[Batch], seq: u64, offset: u64, synced_to: u64) {
+    fn encode(&mut self, batches: &[Batch], seq: u64, offset: u64, synced_to: u64) -> Vec<Uncopied> {
         let mut encoder = Encoder {
             buffer: &mut self.buffer,
+            uncopied: Vec::new(),
             offset,
             stamp: ChecksumSeed::new(self.identity, seq),
             synced_to: u32::try_from(synced_to).expect("segments are shorter than 4 GiB"),
@@ -428,14 +476,28 @@ impl Log {
                 encoder.hard_state(state);
             }
         }
+        encoder.uncopied
     }
 
-    fn append_to_current(&mut self, batches: &[Batch]) -> Result<(), AppendError> {
+    /// Writes the encoded records in file order.
+    fn write(&self, file: &dyn DiskFile, uncopied: &[Uncopied], mut offset: u64) -> std::io::Result<()> {
+        let mut from = 0;
+        for Uncopied { at, bytes } in uncopied {
+            for piece in [&self.buffer[from..*at], bytes] {
+                file.write_all_at(piece, offset)?;
+                offset += piece.len() as u64;
+            }
+            from = *at;
+        }
+        file.write_all_at(&self.buffer[from..], offset)
+    }
+
+    fn append_to_current(&mut self, batches: &[Batch], size: u64) -> Result<(), AppendError> {
         let Current { seq, end, synced, .. } = self.current;
         self.buffer.clear();
-        self.encode(batches, seq, end, synced);
-        let range = end..end + self.buffer.len() as u64;
-        match self.current.file.write_all_at(&self.buffer, end) {
+        let uncopied = self.encode(batches, seq, end, synced);
+        let range = end..end + size;
+        match self.fill_ahead(range.end).and_then(|()| self.write(&*self.current.file, &uncopied, end)) {
             Ok(()) => {
                 self.current.end = range.end;
                 Ok(())
@@ -449,12 +511,28 @@ impl Log {
         }
     }
 
+    /// Writes the zeros after a small append that ends at `end`, unless they are written already.
+    fn fill_ahead(&mut self, end: u64) -> std::io::Result<()> {
+        if end <= self.current.filled || self.has_large_appends() {
+            return Ok(());
+        }
+        self.current.filled = (end + FILL_AHEAD).next_multiple_of(FILL_AHEAD).min(self.current.limit);
+        segment::write_zeros(&*self.current.file, end..self.current.filled)
+    }
+
+    fn has_large_appends(&self) -> bool {
+        self.append_bytes >= LARGE_APPEND
+    }
+
     /// Rolls over to the next segment and writes the batches there. The new header records where the current segment
     /// ends, so the current segment is synced first. The header is always synced, so only the last segment can lack a
     /// header.
-    fn append_to_next(&mut self, batches: &[Batch]) -> Result<(), AppendError> {
+    fn append_to_next(&mut self, batches: &[Batch], size: u64) -> Result<(), AppendError> {
         self.sync()?;
-        let spare = self.spares.take(self.current.seq + 1).map_err(|e| AppendError::Full(e.shortage()))?;
+        let is_large = self.has_large_appends();
+        let spare =
+            self.spares.take(self.current.seq + 1, is_large).map_err(|e| AppendError::Full(e.shortage()))?;
+        self.is_bulk = is_large && spare.filled < self.options.segment_bytes;
         let header = SegmentHeader {
             seq: spare.seq,
             identity: self.identity,
@@ -466,9 +544,9 @@ impl Log {
         };
         self.buffer.clear();
         self.buffer.extend_from_slice(&header.encode());
-        self.encode(batches, spare.seq, 0, 0);
-        let end = self.buffer.len() as u64;
-        match spare.file.write_all_at(&self.buffer, 0) {
+        let uncopied = self.encode(batches, spare.seq, 0, 0);
+        let end = SEGMENT_HEADER as u64 + size;
+        match self.write(&*spare.file, &uncopied, 0) {
             Ok(()) => {}
             Err(e) if WriteFailureKind::of(&e).is_space() => {
                 let shortage = self.describe("write", spare.seq, e).shortage();
@@ -483,7 +561,8 @@ impl Log {
         }
         self.syncs += 1;
         let limit = self.options.segment_bytes;
-        let next = Current { seq: spare.seq, file: spare.file, limit, end, synced: end, max_index: 0 };
+        let Spare { seq, file, filled } = spare;
+        let next = Current { seq, file, limit, end, synced: end, filled, max_index: 0 };
         let full = std::mem::replace(&mut self.current, next);
         self.closed.push_back((full.seq, full.max_index, full.end.max(full.limit)));
         Ok(())
@@ -515,7 +594,7 @@ impl Log {
 
     fn request_spare(&self) {
         if self.current.end > self.current.limit / 2 {
-            self.spares.want(self.current.seq + 1);
+            self.spares.want(self.current.seq + 1, self.is_bulk);
         }
     }
 

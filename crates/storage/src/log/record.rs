@@ -88,10 +88,21 @@ fn size(payload: usize) -> usize {
     (HEADER + payload + 1).next_multiple_of(ALIGN)
 }
 
+/// An entry's data is written from its own memory if it has at least this many bytes.
+const UNCOPIED_BYTES: usize = 256 << 10;
+
+/// Whole sectors of an entry's data that are left out of the [`Encoder`]'s buffer.
+pub(crate) struct Uncopied {
+    /// Their place in the buffer.
+    pub(crate) at: usize,
+    pub(crate) bytes: Bytes,
+}
+
 /// Encodes records into a buffer that will be written at one offset of one segment.
 pub(crate) struct Encoder<'a> {
     /// The buffer; its first byte goes to `offset` in the file.
     pub(crate) buffer: &'a mut Vec<u8>,
+    pub(crate) uncopied: Vec<Uncopied>,
     pub(crate) offset: u64,
     pub(crate) stamp: ChecksumSeed,
     pub(crate) synced_to: u32,
@@ -99,11 +110,23 @@ pub(crate) struct Encoder<'a> {
 
 impl Encoder<'_> {
     pub(crate) fn entry(&mut self, entry: &Entry) {
+        let offset = self.offset as usize;
         self.record(KIND_ENTRY, |buffer| {
             buffer.extend_from_slice(&entry.term.to_le_bytes());
             buffer.extend_from_slice(&entry.index.to_le_bytes());
             buffer.push(entry.kind);
-            buffer.extend_from_slice(&entry.data);
+            let data = &entry.data;
+            if data.len() < UNCOPIED_BYTES {
+                buffer.extend_from_slice(data);
+                return None;
+            }
+            // Leaving out whole sectors keeps the sector boundaries of the buffer's other bytes.
+            let from = SECTOR - (offset + buffer.len()) % SECTOR;
+            let to = data.len() - (data.len() - from) % SECTOR;
+            buffer.extend_from_slice(&data[..from]);
+            let at = buffer.len();
+            buffer.extend_from_slice(&data[to..]);
+            Some(Uncopied { at, bytes: data.slice(from..to) })
         });
     }
 
@@ -112,6 +135,7 @@ impl Encoder<'_> {
             buffer.extend_from_slice(&state.term.to_le_bytes());
             buffer.extend_from_slice(&state.vote.to_le_bytes());
             buffer.extend_from_slice(&state.commit.to_le_bytes());
+            None
         });
     }
 
@@ -119,21 +143,26 @@ impl Encoder<'_> {
         self.record(KIND_LOG_START, |buffer| {
             buffer.extend_from_slice(&start.index.to_le_bytes());
             buffer.extend_from_slice(&start.term.to_le_bytes());
+            None
         });
     }
 
-    fn record(&mut self, kind: u8, payload: impl FnOnce(&mut Vec<u8>)) {
+    fn record(&mut self, kind: u8, payload: impl FnOnce(&mut Vec<u8>) -> Option<Uncopied>) {
         let start = self.buffer.len();
         debug_assert_eq!((self.offset as usize + start) % ALIGN, 0, "records are aligned");
         // A non-zero filler, so that the header's sector is not counted as a zero sector below.
         self.buffer.resize(start + HEADER, END_MARK);
-        payload(self.buffer);
+        let uncopied = payload(self.buffer);
         self.buffer.push(END_MARK);
         let end = self.buffer.len();
-        let body = &self.buffer[start + HEADER..end - 1];
-        let body_len = u32::try_from(body.len()).expect("append() refuses entries above MAX_ENTRY_BYTES");
-        let payload_crc = crc32c::crc32c_append(self.stamp.seed, body);
-        let zeros = zero_sectors(&self.buffer[start..end], self.offset as usize + start);
+        let (at, sectors) = uncopied.as_ref().map_or((end - 1, &[][..]), |left| (left.at, &left.bytes));
+        let body = [&self.buffer[start + HEADER..at], sectors, &self.buffer[at..end - 1]];
+        let body_len = u32::try_from(body.iter().map(|piece| piece.len()).sum::<usize>())
+            .expect("append() refuses entries above MAX_ENTRY_BYTES");
+        let payload_crc = body.iter().fold(self.stamp.seed, |crc, piece| crc32c::crc32c_append(crc, piece));
+        let zeros =
+            zero_sectors(&self.buffer[start..end], self.offset as usize + start) + zero_sectors(sectors, 0);
+        self.uncopied.extend(uncopied);
 
         let mut header = [0; HEADER];
         header[0..4].copy_from_slice(&body_len.to_le_bytes());
@@ -154,7 +183,7 @@ impl Encoder<'_> {
 fn zero_sectors(bytes: &[u8], offset: usize) -> u32 {
     let first = (SECTOR - offset % SECTOR).min(bytes.len());
     let (head, rest) = bytes.split_at(first);
-    let zero = |piece: &[u8]| u32::from(!piece.is_empty() && piece.iter().all(|b| *b == 0));
+    let zero = |piece: &[u8]| u32::from(piece.first() == Some(&0) && *piece == [0; SECTOR][..piece.len()]);
     zero(head) + rest.chunks(SECTOR).map(zero).sum::<u32>()
 }
 
@@ -305,9 +334,18 @@ mod tests {
 
     fn encode(offset: usize, synced_to: u32, entries: &[Entry]) -> Vec<u8> {
         let mut buffer = Vec::new();
-        let mut encoder = Encoder { buffer: &mut buffer, offset: offset as u64, stamp: stamp(), synced_to };
+        let mut encoder = Encoder {
+            buffer: &mut buffer,
+            uncopied: Vec::new(),
+            offset: offset as u64,
+            stamp: stamp(),
+            synced_to,
+        };
         for entry in entries {
             encoder.entry(entry);
+        }
+        for Uncopied { at, bytes } in encoder.uncopied.into_iter().rev() {
+            buffer.splice(at..at, bytes);
         }
         let mut segment = vec![0; offset];
         segment.extend_from_slice(&buffer);
@@ -316,6 +354,23 @@ mod tests {
 
     fn entry(index: u64, data: Vec<u8>) -> Entry {
         Entry { term: 5, index, kind: 1, data: data.into() }
+    }
+
+    #[test]
+    fn sectors_that_are_not_copied_count_like_the_others() {
+        for (offset, extra) in [(128, 0), (480, 1), (512, 463), (4_096, 511)] {
+            let data = (0..UNCOPIED_BYTES + extra).map(|at| u8::from(at % 3_000 == 1_500)).collect();
+            let entries = [entry(1, data)];
+            let segment = encode(offset, 0, &entries);
+            let payload = Payload::Entry(entries[0].clone());
+            assert!(
+                read(&segment, offset, stamp())
+                    == Slot::Record { payload, synced_to: 0, next: segment.len() }
+            );
+            let end = offset + HEADER + ENTRY_PREFIX + entries[0].data.len() + 1;
+            let header = Header::parse(&segment[offset..], stamp()).unwrap();
+            assert_eq!(header.zero_sectors, zero_sectors(&segment[offset..end], offset));
+        }
     }
 
     proptest! {
@@ -396,7 +451,12 @@ mod tests {
     #[test]
     fn unknown_kinds_are_reported_not_skipped() {
         let mut buffer = Vec::new();
-        Encoder { buffer: &mut buffer, offset: 0, stamp: stamp(), synced_to: 0 }.record(9, |b| b.push(1));
+        let mut encoder =
+            Encoder { buffer: &mut buffer, uncopied: Vec::new(), offset: 0, stamp: stamp(), synced_to: 0 };
+        encoder.record(9, |b| {
+            b.push(1);
+            None
+        });
         assert_eq!(read(&buffer, 0, stamp()), Slot::Unknown { kind: 9, version: 1 });
     }
 

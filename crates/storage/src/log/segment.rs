@@ -57,6 +57,15 @@ pub(crate) struct SegmentHeader {
     pub(crate) segment_bytes: u64,
 }
 
+/// A segment of durable zeros with its final name.
+pub(crate) struct Spare {
+    pub(crate) seq: u64,
+    pub(crate) file: Arc<dyn DiskFile>,
+    /// The zeros are written up to this offset, and the rest is only [allocated](DiskFile::allocate). This affects only
+    /// the speed, so a file that is found at startup counts as written.
+    pub(crate) filled: u64,
+}
+
 /// The result of reading a segment's header.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum HeaderSlot {
@@ -160,6 +169,27 @@ pub(crate) fn zero_fill(file: &dyn DiskFile, range: std::ops::Range<u64>) -> io:
     Ok(())
 }
 
+/// Makes the file `bytes` durable zeros. They are written until `is_hurried`, and the rest is only
+/// [allocated](DiskFile::allocate). Returns the number of bytes written.
+fn preallocate(file: &dyn DiskFile, bytes: u64, is_hurried: &dyn Fn() -> bool) -> io::Result<u64> {
+    let mut filled = 0;
+    while filled < bytes && !is_hurried() {
+        let step = filled..bytes.min(filled + ZERO_STEP as u64);
+        filled = step.end;
+        zero_fill(file, step)?;
+    }
+    if filled == bytes {
+        return Ok(bytes);
+    }
+    // A recycled file still has its old records.
+    file.set_len(filled)?;
+    match file.allocate(bytes) {
+        Ok(()) => file.sync_data().map(|()| filled),
+        // If the cause is more than a lack of support, the writes fail too.
+        Err(_) => zero_fill(file, filled..bytes).map(|()| bytes),
+    }
+}
+
 /// Writes zeros without syncing them.
 pub(crate) fn write_zeros(file: &dyn DiskFile, range: std::ops::Range<u64>) -> io::Result<()> {
     let zeros = vec![0; ZERO_STEP.min(range.end.saturating_sub(range.start) as usize)];
@@ -195,25 +225,26 @@ pub(crate) fn make(
     bytes: u64,
     recycle: Option<PathBuf>,
     header: Option<&SegmentHeader>,
-) -> Result<Arc<dyn DiskFile>, DiskError> {
+    is_hurried: &dyn Fn() -> bool,
+) -> Result<Spare, DiskError> {
     let target = path(dir, seq, "wal");
     let (source, mode) = match recycle {
         Some(free) => (free, OpenMode::Write),
         None => (path(dir, seq, TMP), OpenMode::CreateNew),
     };
-    let attempt = || -> Result<Arc<dyn DiskFile>, DiskError> {
+    let attempt = || -> Result<Spare, DiskError> {
         let file: Arc<dyn DiskFile> = disk.open(&source, mode).on("create", &source)?.into();
         if file.len().on("examine", &source)? > bytes {
             file.set_len(bytes).on("shorten", &source)?;
         }
-        zero_fill(&*file, 0..bytes).on("write zeros to", &source)?;
+        let filled = preallocate(&*file, bytes, is_hurried).on("write zeros to", &source)?;
         if let Some(header) = header {
             file.write_all_at(&header.encode(), 0).on("write", &source)?;
             file.sync_data().on("sync", &source)?;
         }
         disk.rename(&source, &target).on("rename", &source)?;
         disk.sync_dir(dir).on("sync", dir)?;
-        Ok(file)
+        Ok(Spare { seq, file, filled })
     };
     attempt().inspect_err(|_| {
         // Files that cannot be removed now are removed at the next start.

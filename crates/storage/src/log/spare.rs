@@ -1,6 +1,8 @@
 //! Preallocates the next segment before it is needed.
 //!
-//! Zeroing 64 MiB takes a large fraction of a second, so it is done before the current segment is full.
+//! Zeroing 64 MiB takes a large fraction of a second, so it is done before the current segment is full. The zeros are not
+//! written if the log needs the segment earlier.
+//!
 //! [`SegmentAllocator::prepare`] performs one step synchronously, for the simulator and tests. [`SegmentAllocator::run`] is the
 //! loop of the background thread on a real disk.
 
@@ -9,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use super::segment;
+use super::segment::{self, Spare};
 use crate::WriteFailure;
 use crate::disk::{Disk, DiskFile};
 use crate::error::DiskError;
@@ -37,16 +39,14 @@ struct Shared {
 struct State {
     wanted: Option<u64>,
     working: bool,
+    /// Whether the wanted segment is completed without writing its zeros.
+    is_hurried: bool,
+    /// Removed segments. Closing one frees its blocks and cached pages, which takes milliseconds.
+    removed: Vec<Box<dyn DiskFile>>,
     ready: Option<Spare>,
     free: Vec<PathBuf>,
     last_failure: Option<WriteFailure>,
     closed: bool,
-}
-
-/// A durably zero-filled segment with its final name.
-pub(crate) struct Spare {
-    pub(crate) seq: u64,
-    pub(crate) file: Arc<dyn DiskFile>,
 }
 
 impl SegmentAllocator {
@@ -71,13 +71,16 @@ impl SegmentAllocator {
             state.working = true;
             (seq, state.free.pop())
         };
-        let made = self.make(seq, recycle);
+        let mut made = self.make(seq, recycle);
+        if made.is_err() && self.close_removed() {
+            made = self.make(seq, None);
+        }
         let mut state = self.state();
         state.working = false;
         let outcome = match made {
-            Ok(file) => {
+            Ok(spare) => {
                 state.wanted = None;
-                state.ready = Some(Spare { seq, file });
+                state.ready = Some(spare);
                 state.last_failure = None;
                 Ok(true)
             }
@@ -90,7 +93,7 @@ impl SegmentAllocator {
         outcome
     }
 
-    fn make(&self, seq: u64, recycle: Option<PathBuf>) -> Result<Arc<dyn DiskFile>, DiskError> {
+    fn make(&self, seq: u64, recycle: Option<PathBuf>) -> Result<Spare, DiskError> {
         let Shared { disk, dir, segment_bytes, may_leave, .. } = &*self.shared;
         if let Some(may_leave) = may_leave.get()
             && let Ok(free) = disk.free_bytes(dir)
@@ -109,7 +112,7 @@ impl SegmentAllocator {
                 return Err(DiskError::new("create", &segment::path(dir, seq, "wal"), error));
             }
         }
-        segment::make(&**disk, dir, seq, *segment_bytes, recycle, None)
+        segment::make(&**disk, dir, seq, *segment_bytes, recycle, None, &|| self.state().is_hurried)
     }
 
     /// Preallocates spares on request until the log is closed, retrying once a second after a failure. Needs its own
@@ -126,7 +129,13 @@ impl SegmentAllocator {
                     state = self.state();
                 }
                 while !state.closed && (state.wanted.is_none() || state.working) {
-                    state = self.shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+                    if let Some(file) = state.removed.pop() {
+                        drop(state);
+                        drop(file);
+                        state = self.state();
+                    } else {
+                        state = self.shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+                    }
                 }
                 if state.closed {
                     return;
@@ -148,20 +157,34 @@ impl SegmentAllocator {
         }
     }
 
-    /// Requests the preallocation of segment `seq`.
-    pub(crate) fn want(&self, seq: u64) {
+    /// Leaves the closing of a removed segment to [`run`](Self::run).
+    pub(crate) fn close_later(&self, file: Box<dyn DiskFile>) {
+        self.state().removed.push(file);
+        self.shared.changed.notify_all();
+    }
+
+    /// Frees the space of removed segments now. Returns whether there were any.
+    pub(crate) fn close_removed(&self) -> bool {
+        let removed = std::mem::take(&mut self.state().removed);
+        !removed.is_empty()
+    }
+
+    /// Requests the preallocation of segment `seq`, without written zeros if `is_hurried`.
+    pub(crate) fn want(&self, seq: u64, is_hurried: bool) {
         let mut state = self.state();
         if state.ready.is_none() && state.wanted.is_none() {
-            state.wanted = Some(seq);
+            (state.wanted, state.is_hurried) = (Some(seq), is_hurried);
             self.shared.changed.notify_all();
         }
     }
 
-    /// Takes segment `seq`. Waits for a preallocation in progress, or creates the segment now if there is none.
-    pub(crate) fn take(&self, seq: u64) -> Result<Spare, DiskError> {
-        self.want(seq);
+    /// Takes segment `seq`. Cuts a preallocation in progress short, or creates the segment now if there is none:
+    /// without written zeros if it is for large appends.
+    pub(crate) fn take(&self, seq: u64, is_large: bool) -> Result<Spare, DiskError> {
+        self.want(seq, false);
         loop {
             let mut state = self.state();
+            state.is_hurried |= is_large || state.working;
             while state.working {
                 state = self.shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
             }

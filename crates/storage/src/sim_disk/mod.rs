@@ -581,6 +581,10 @@ impl DiskFile for SimFile {
         result
     }
 
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        self.set_len(len.max(self.len()?))
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.disk.state();
         state.alive(self.incarnation)?;

@@ -1,6 +1,7 @@
 //! The log, through its public methods.
 
 mod basics;
+mod bulk;
 mod corruption;
 mod faults;
 mod properties;

@@ -52,7 +52,9 @@ def row(workload: workloads.Workload, count: int, reports: Reports) -> dict[str,
     if target.writes_alone:
         alone = median(workloads.RATE, reports.get((target.writes_alone, count, "ostler"), []))
         cells["share of writes alone"] = f"{rate / alone:.0%}" if alone else "not measured"
-        if alone and rate < OF_WRITES_ALONE * alone:
+        if not alone:
+            missed.append("share not measured")
+        elif rate < OF_WRITES_ALONE * alone:
             missed.append("share")
     if any(report.get("failed") for report in ours + theirs):
         missed.append("requests failed")

@@ -120,10 +120,7 @@ mod tests {
         let line =
             "bench throughput --sessions 3 --depth 4 --mix get=7,multi=3 --seconds 0.5 --json --pid 5,6";
         let Ok(BenchCommand::Throughput(args)) = parse(line) else { panic!("{:?}", parse(line)) };
-        assert_eq!(
-            (args.sessions, args.outstanding, args.mix.to_string()),
-            (Some(3), Some(4), "get=7,multi=3".into())
-        );
+        assert_eq!((args.sessions, args.outstanding, args.mix.to_string()), (3, 4, "get=7,multi=3".into()));
         assert_eq!((args.load.seconds, args.target.json), (Duration::from_millis(500), true));
         assert_eq!(args.target.pids(), [5, 6]);
 

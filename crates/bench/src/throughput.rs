@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn errors_are_counted() {
         let server = FakeServer::start(Fault::RefuseSets);
-        let measurement = measure(&args(&server, "--mix set")).unwrap();
+        let measurement = measure(&args(&server, "--mix set --rate 500")).unwrap();
         assert!(measurement.operations > 0);
         assert_eq!((measurement.failed, measurement.first_error), (measurement.operations, Some(-102)));
         assert_eq!(measurement.outcome().broken, measurement.failed);
@@ -245,7 +245,7 @@ mod tests {
         let server = FakeServer::start(Fault::RefuseSets);
         let failures = |requests: &str| {
             let profile = Some(Profile::with_requests(requests).unwrap());
-            let measurement = measure(&ThroughputArgs { profile, ..args(&server, "--threads 1") }).unwrap();
+            let measurement = measure(&ThroughputArgs { profile, ..args(&server, "--rate 500") }).unwrap();
             assert!(measurement.operations > 0 && server.znodes().is_empty());
             (measurement.failed / measurement.operations, measurement.first_error)
         };

@@ -56,6 +56,9 @@ pub(super) async fn check(
                 pipeline.at = (pipeline.at + 1) % plan.addresses.len();
                 continue;
             }
+            Err(End::Throttled) => {
+                return Err(crate::BenchError::Refused { index: home, code: ErrorCode::ThrottledOp.code() });
+            }
             Err(End::Violated(violation)) => {
                 pipeline.checked.violations.push(format!("{}: {violation}", plan.addresses[pipeline.at]));
             }
@@ -80,6 +83,8 @@ struct Pipeline<'a> {
 /// The reason why a connection is given up.
 enum End {
     Disconnected,
+    /// The server lacks disk space or memory.
+    Throttled,
     Violated(Violation),
 }
 
@@ -95,6 +100,7 @@ impl From<Error> for End {
             Error::OutcomeUnknown(_)
             | Error::NotSent(_)
             | Error::Server(ErrorCode::SessionExpired | ErrorCode::SessionMoved) => End::Disconnected,
+            Error::Server(ErrorCode::ThrottledOp) => End::Throttled,
             other => End::Violated(format!("unexpected error: {other}")),
         }
     }

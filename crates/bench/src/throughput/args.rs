@@ -18,13 +18,13 @@ const MAX_ZNODES: i64 = 10_000_000;
 pub struct ThroughputArgs {
     #[command(flatten)]
     pub target: TargetArgs,
-    /// Sessions, each on its own connection [default: 16, or as in --profile]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..100_000))]
-    pub sessions: Option<u32>,
-    /// Requests in flight per session; the next is sent when a reply arrives [default: 16, or as in --profile]
-    #[arg(long, visible_alias = "depth", value_name = "N",
+    /// Sessions, each on its own connection
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..100_000))]
+    pub sessions: u32,
+    /// Requests in flight per session; the next is sent when a reply arrives
+    #[arg(long, visible_alias = "depth", value_name = "N", default_value_t = 16,
           value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "rate")]
-    pub outstanding: Option<u32>,
+    pub outstanding: u32,
     /// Send at this fixed total rate (requests per second) regardless of replies. Latency is then measured from the
     /// scheduled send time
     #[arg(long, value_name = "N", value_parser = rate)]
@@ -33,9 +33,9 @@ pub struct ThroughputArgs {
     /// and set such as 90/10
     #[arg(long, default_value = "get")]
     pub mix: Mix,
-    /// Replay the recorded load of an application instead of --mix; see benches/README.md
+    /// Replay the recorded load of an application instead of --mix, --sessions and --outstanding; see benches/README.md
     #[arg(long, value_name = "FILE", value_parser = Profile::read,
-          conflicts_with_all = ["mix", "value_bytes", "children", "multi_ops", "create_in"])]
+          conflicts_with_all = ["sessions", "outstanding", "mix", "value_bytes", "children", "multi_ops", "create_in"])]
     pub profile: Option<Profile>,
     #[command(flatten)]
     pub load: LoadArgs,
@@ -95,10 +95,11 @@ pub enum CreateIn {
 impl ThroughputArgs {
     /// Returns the load to generate.
     pub(super) fn to_profile(&self) -> Profile {
-        let mut profile = self.profile.clone().unwrap_or_else(|| Profile::of_mix(&self.mix, &self.load));
-        profile.sessions = self.sessions.unwrap_or(profile.sessions);
-        profile.outstanding = self.outstanding.unwrap_or(profile.outstanding);
-        profile
+        self.profile.clone().unwrap_or_else(|| {
+            let mut profile = Profile::of_mix(&self.mix, &self.load);
+            (profile.sessions, profile.outstanding) = (self.sessions, self.outstanding);
+            profile
+        })
     }
 }
 

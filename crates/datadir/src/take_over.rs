@@ -89,6 +89,7 @@ pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeep
             *waits_for.lock() = format!("this server is taking over the ZooKeeper data: {progress}");
         }
     });
+    waits_for.lock().clear();
     Ok(match read {
         Ok(Some(imported)) => {
             let zxid = imported.state.last_zxid();

@@ -64,8 +64,14 @@ pub(super) fn add(routes: &mut Routes, slot: &ContextSlot, waits_for: &StartupSt
     }
 }
 
+/// The probes are open to any peer, so they omit the text of `waits_for`, which names other servers and files.
 fn starting_reason(waits_for: &str) -> String {
-    format!("the server is starting: {}", if waits_for.is_empty() { "loading its data" } else { waits_for })
+    let reason = if waits_for.is_empty() {
+        "loading its data"
+    } else {
+        "waiting for its ensemble or taking over ZooKeeper data; see srvr or the log"
+    };
+    format!("the server is starting: {reason}")
 }
 
 impl Check {

@@ -58,7 +58,7 @@ pub fn admin_limits(config: &AdminConfig) -> Limits {
     Limits { connections: ADMIN_CONNECTIONS, idle_timeout: config.idle_timeout, keep_alive: true }
 }
 
-/// Returns the routes of the admin port. The health probes report `waits_for` until `context` is set.
+/// Returns the routes of the admin port. Until `context` is set, the health probes report whether `waits_for` has a reason.
 pub fn admin_routes(config: &AdminConfig, context: ContextSlot, waits_for: &StartupStatus) -> Routes {
     let mut routes = Routes::new(context.clone());
     commands::add(&mut routes, &context, config);

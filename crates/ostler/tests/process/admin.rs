@@ -41,7 +41,7 @@ fn a_server_without_a_majority_is_alive_and_not_ready() {
     ensemble.start(1);
     assert_eq!(get(&ensemble, 1, "/livez").0, 200);
     assert_eq!(get(&ensemble, 1, "/readyz").0, 503);
-    let reason = "the server is starting: this server is empty";
+    let reason = "the server is starting: waiting for its ensemble";
     wait_for("the reason for waiting", || get(&ensemble, 1, "/health").1.contains(reason));
     ensemble.start(2);
     ensemble.start(3);

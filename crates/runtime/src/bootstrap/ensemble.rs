@@ -129,6 +129,7 @@ fn initialize(
     let announce = |text| peers.set_members(text);
     let outcome = discovery::wait((node, &unborn.prior_data), ensemble, &home, events, waits_for, announce)
         .map_err(ended)?;
+    waits_for.lock().clear();
     let volume = member.volume.take();
     let recovered = match outcome {
         Some(BootstrapOutcome::Bootstrapped(identity, members)) => {

@@ -7,6 +7,7 @@
 //!                          '------------- inbox + wake-up ------------------------------'  |    |
 //!                                                        log writer <--rounds to persist---'    |
 //!                                                        snapshot writer <--snapshot job--------'
+//!  catch-up: reads the log for lagging followers
 //!  archive: reads snapshot files for the super user's connections
 //!  http: serves the admin API and metrics, from the state and counters of the other threads
 //! ```
@@ -52,6 +53,7 @@ use ostler_runtime::client_io::logins::{self, LoginsError, SlowLogins};
 use ostler_runtime::client_io::tls::{Handshakes, NameLookup};
 use ostler_runtime::client_io::worker::{self, ConnectionDispatcher, StandbySlot, Worker};
 use ostler_runtime::combiner::CoreSender;
+use ostler_runtime::disk::catch_up::CatchUpReader;
 use ostler_runtime::disk::snapshot_download::SnapshotDownloads;
 use ostler_runtime::limits::memory::{MemoryWatch, Sizes};
 use ostler_runtime::messages::{CoreEvent, DownloadEvent, WorkerHandle, WorkerMessage};
@@ -166,6 +168,8 @@ pub struct Server {
 /// The components that run on threads, assembled but not started.
 struct Parts {
     disk: DiskWriters,
+    /// `None` if the server can have no peers.
+    catch_up: Option<CatchUpReader>,
     memory: Option<MemoryWatch>,
     consensus: Consensus,
     workers: Workers,
@@ -273,6 +277,7 @@ impl Server {
         let (archive_sender, archive_events) = channel();
         let handshakes = secure.as_ref().map(|secure| secure.handshakes.clone());
         let unified = secure.as_ref().filter(|secure| secure.is_unified).and(handshakes.clone());
+        let (catch_up, log_reads) = links.as_ref().map(|_| CatchUpReader::new(&log, core.clone())).unzip();
         let (disk, log, snapshots) =
             DiskWriters::new(&config, &shared, log, (&store, snapshot.as_ref()), identity, links.clone());
         let reached = (&archive_sender, &log.inline_writer());
@@ -282,7 +287,10 @@ impl Server {
         let backups = (archive_sender.clone(), store.clone());
         let recovered = RecoveredState { identity, log_tail, snapshot, membership, store };
         let channels = Channels { events, log, snapshots, archive: archive_sender, peers };
-        let consensus = Consensus::new(&config, &shared, recovered, &workers, channels)?;
+        let mut consensus = Consensus::new(&config, &shared, recovered, &workers, channels)?;
+        if let Some(reader) = log_reads {
+            consensus.core.read_log_with(reader);
+        }
         let tls = handshakes.as_ref().map(|handshakes| handshakes.stats()).unwrap_or_default();
         let snapshots_sent = links.as_ref().map(|peers| peers.snapshots_sent()).unwrap_or_default();
         let policy = api::Policy::new(&config, &ports.clients.ports()?, identity)?;
@@ -334,14 +342,35 @@ impl Server {
         let archive = (archive, archive_events);
         Ok((
             server,
-            Parts { disk, memory, consensus, workers, archive, reporting, secure, acceptor, identity },
+            Parts {
+                disk,
+                catch_up,
+                memory,
+                consensus,
+                workers,
+                archive,
+                reporting,
+                secure,
+                acceptor,
+                identity,
+            },
         ))
     }
 
     /// Starts the threads. After an error, [`stop`](Self::stop) joins those already started.
     fn launch(&mut self, parts: Parts) -> Result<(), StartError> {
-        let Parts { disk, memory, consensus, workers, archive, reporting, secure, acceptor, identity } =
-            parts;
+        let Parts {
+            disk,
+            catch_up,
+            memory,
+            consensus,
+            workers,
+            archive,
+            reporting,
+            secure,
+            acceptor,
+            identity,
+        } = parts;
         let (mut archive, archive_events) = archive;
         let Reporting { metrics, reporter, context } = reporting;
         // Do this before serving, so that a slow startup can be monitored.
@@ -349,6 +378,9 @@ impl Server {
             web.attach(&context)?;
         }
         self.launch_disk(disk)?;
+        if let Some(reader) = catch_up {
+            self.rest.push(spawn("catch-up", move || reader.run())?);
+        }
         if let Some(mut memory) = memory {
             let (watch, stop) = channel();
             self.memory_watch = Some(watch);

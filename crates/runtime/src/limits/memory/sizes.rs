@@ -23,7 +23,7 @@ pub struct Sizes {
     pub queue: usize,
     /// Log entries in one peer message.
     pub message: usize,
-    /// Applied log entries that are kept for followers. While one catches up by a snapshot there are 16 times as many.
+    /// Applied log entries that are kept in memory for followers.
     pub entries: usize,
     /// Log entries in one file of a backup, and a part of a snapshot that is read back from the store.
     pub backup: usize,

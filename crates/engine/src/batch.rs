@@ -107,6 +107,11 @@ impl BatchBuilder {
         self.count == 0 && self.closed.is_empty()
     }
 
+    /// Number of collected commands.
+    pub(crate) fn commands(&self) -> u64 {
+        self.closed.iter().map(|&(_, count)| u64::from(count)).sum::<u64>() + u64::from(self.count)
+    }
+
     /// Marks the collected commands as urgent, so that they do not wait for a larger batch.
     pub(crate) fn mark_urgent(&mut self) {
         self.is_urgent = true;

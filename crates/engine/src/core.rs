@@ -34,6 +34,7 @@ use crate::batch::{Batch, BatchBuilder, Proposals};
 use crate::cleaner::CleanerSettings;
 use crate::command::{CommandError, parse_membership_context};
 use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
+use crate::group_commit::GroupCommit;
 use crate::leader::Leader;
 use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd};
@@ -51,10 +52,6 @@ pub use ostler_replication::HardState;
 
 /// Maximum number of rounds in flight to the disk. At the limit, further commands accumulate into one entry.
 const MAX_ROUNDS_IN_FLIGHT: usize = 2;
-/// Minimum size in bytes of a batch that is proposed while another round is being written. A smaller batch would occupy
-/// the next fsync and delay all later commands to the one after it. A larger batch is worth that cost, because the disk
-/// writes it while the previous round is applied.
-const SECOND_ROUND_BYTES: usize = 8 << 10;
 /// Target size of a proposal in bytes, which bounds the I/O and memory of a round. A single entry may exceed it.
 const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 /// Target size of a `Forward` frame in bytes. A single chunk of commands may exceed it.
@@ -281,6 +278,7 @@ pub struct Core {
     leader: Option<Leader>,
     /// On the leader: commands waiting to be proposed.
     batch: BatchBuilder,
+    group_commit: GroupCommit,
     /// The last observed leader and term.
     known: (Option<NodeId>, Term),
     /// Whether commands can be forwarded: this server leads, or its link to the leader is up.
@@ -339,6 +337,7 @@ impl Core {
             lease,
             leader: None,
             batch: BatchBuilder::default(),
+            group_commit: GroupCommit::default(),
             can_forward: false,
             links: BTreeMap::new(),
             unborn: BTreeMap::new(),
@@ -604,7 +603,21 @@ impl Core {
         let leader = self.leader.as_ref().filter(|_| self.may_propose()).and_then(Leader::next_deadline);
         let backlog = (!self.committed.is_empty()).then_some(MonoTime::ZERO);
         let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
-        [leader, self.contact.next_deadline(), campaign, backlog].into_iter().flatten().min()
+        let proposal = self.proposal_deadline_us().map(|at| MonoTime(at.div_ceil(1_000)));
+        [leader, self.contact.next_deadline(), campaign, backlog, proposal].into_iter().flatten().min()
+    }
+
+    /// Sets the monotonic time and the duration of the last write to the log, both in microseconds. Without them, the
+    /// wait for more commands is timed in whole milliseconds.
+    pub fn set_timing(&mut self, now_us: u64, write_us: u64) {
+        self.group_commit.set_time(now_us);
+        self.group_commit.set_write_time(write_us);
+    }
+
+    /// Returns the time in microseconds at which collected commands stop waiting for more.
+    /// [`next_deadline`](Self::next_deadline) includes it, rounded up.
+    pub fn proposal_deadline_us(&self) -> Option<u64> {
+        self.group_commit.holds_until()
     }
 
     /// Takes the effects that the server must perform, in order.
@@ -748,13 +761,15 @@ impl Core {
     }
 
     fn propose(&mut self, now: MonoTime, wall_ms: i64) {
-        let is_due = self.rounds.in_flight() == 0 || self.batch.is_due(SECOND_ROUND_BYTES);
+        self.group_commit.set_time(now.get() * 1_000);
+        let is_due = self.group_commit.is_due(self.rounds.in_flight(), &self.batch);
         if self.batch.is_empty() || !is_due || !self.may_propose() {
             return;
         }
         let stamp = self.log_time(now, wall_ms);
         let witnessed_ms = self.stamped(stamp, now);
         let entries = self.batch.take(MAX_PROPOSAL_BYTES, stamp.time_ms, witnessed_ms);
+        self.group_commit.proposed(&self.batch);
         match self.replicator.propose(entries) {
             // No bookkeeping is needed: at apply time, a command's key identifies the waiting client.
             Ok(_) => {}

@@ -23,6 +23,7 @@ mod core;
 mod deadlines;
 mod expiry;
 mod frontend;
+mod group_commit;
 mod inbox;
 mod leader;
 mod lease;

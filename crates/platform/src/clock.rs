@@ -15,8 +15,13 @@ const CLOCK: ClockId = ClockId::Monotonic;
 /// Returns the time since boot, including suspends, so that a suspend does not extend sessions. Linux's monotonic clock
 /// stops during a suspend.
 pub fn now() -> MonoTime {
+    MonoTime(now_us() / 1_000)
+}
+
+/// Like [`now`], in microseconds.
+pub fn now_us() -> u64 {
     let time = rustix::time::clock_gettime(CLOCK);
-    MonoTime(time.tv_sec as u64 * 1_000 + time.tv_nsec as u64 / 1_000_000)
+    time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1_000
 }
 
 /// Unix milliseconds; 0 for a clock set before 1970.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
+use std::time::Duration;
 
 use ostler_engine::FrontendId;
 use ostler_platform::clock;
@@ -38,7 +39,7 @@ struct CoreLock {
     /// Set if events may have arrived since the last iteration began. Always swapped, so that the thread that clears it
     /// sees those events.
     has_new_events: AtomicBool,
-    /// Time at which the core thread wakes by itself. Written only while `core` is locked.
+    /// Time at which the core thread wakes by itself, in microseconds. Written only while `core` is locked.
     wakes_at: AtomicU64,
     thread: OnceLock<Thread>,
 }
@@ -67,6 +68,9 @@ pub trait CoreTask: Send + 'static {
 
     /// Returns the time at which the core thread must run the next iteration, even without an event.
     fn next_iteration(&self) -> MonoTime;
+
+    /// Returns a time in microseconds that may be earlier than [`next_iteration`](Self::next_iteration).
+    fn short_deadline_us(&self) -> Option<u64>;
 
     /// Returns whether a stop was requested and the log has been flushed or abandoned.
     fn has_stopped(&mut self) -> bool;
@@ -121,10 +125,10 @@ impl CoreSender {
             let follow_up = ostler_platform::side_task::critical(|| core.iterate(RunBy::Inline(caller)));
             pending.has_inbox_work |= follow_up.has_inbox_work;
             pending.has_rounds |= follow_up.has_rounds;
-            let deadline = core.next_iteration();
-            let is_earlier = deadline.get() < shared.wakes_at.load(Ordering::Relaxed);
+            let deadline = deadline_us(&**core);
+            let is_earlier = deadline < shared.wakes_at.load(Ordering::Relaxed);
             if is_earlier {
-                shared.wakes_at.store(deadline.get(), Ordering::Relaxed);
+                shared.wakes_at.store(deadline, Ordering::Relaxed);
             }
             drop(guard);
             if is_earlier {
@@ -156,14 +160,19 @@ impl CoreSender {
                 drop(core);
                 return;
             }
-            let deadline = core.next_iteration();
-            shared.wakes_at.store(deadline.get(), Ordering::Relaxed);
+            let deadline = deadline_us(&**core);
+            shared.wakes_at.store(deadline, Ordering::Relaxed);
             drop(guard);
             if !shared.has_new_events() {
-                std::thread::park_timeout(clock::until(deadline, clock::now()));
+                std::thread::park_timeout(Duration::from_micros(deadline.saturating_sub(clock::now_us())));
             }
         }
     }
+}
+
+/// Returns the time of the core thread's next iteration, in microseconds.
+fn deadline_us(core: &dyn CoreTask) -> u64 {
+    core.next_iteration().get().saturating_mul(1_000).min(core.short_deadline_us().unwrap_or(u64::MAX))
 }
 
 impl CoreLock {
@@ -274,7 +283,7 @@ pub(crate) mod tests {
     fn an_inline_run_wakes_the_core_thread_for_deferred_work() {
         let Server { core, sender, .. } = Server::serving();
         sender.install_core(core);
-        sender.shared.wakes_at.store(clock::now().get(), Ordering::Relaxed);
+        sender.shared.wakes_at.store(clock::now_us(), Ordering::Relaxed);
         let thread = sender.sleeper();
         sender.enqueue(CoreEvent::Deadlines(sync_channel(1).0)).unwrap();
         sender.run_inline(None);

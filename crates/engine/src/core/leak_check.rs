@@ -45,6 +45,7 @@ impl Core {
             budget,
             woken,
             effects,
+            group_commit: _,
             status: _,
         } = self;
         let sessions = replica.state().read().sessions().len();

@@ -69,7 +69,7 @@ const ACCEPTS_PER_ITERATION: usize = 64;
 /// Maximum bytes written to one socket per iteration.
 const FLUSH_BYTES: usize = 256 << 10;
 /// With more writes than this in one iteration, the core runs on its own thread. The worker keeps reading sockets
-/// meanwhile, so the next batch is as large.
+/// meanwhile, so the next batch is as large. A slow disk collects large batches anyway.
 const BULK_WRITES: usize = 64;
 /// At shutdown, the time for a connection to receive its last bytes and close (design, "Graceful stop").
 const LINGER_MS: Millis = Millis(1_000);
@@ -261,7 +261,7 @@ impl Worker {
         let is_sole_client = self.sole_client.has_sole_client();
         let mut next = Next::Continue;
         if let Some(requests) = self.frontend.take_requests(heard_through, now) {
-            let is_bulk = requests.commands.count() > BULK_WRITES;
+            let is_bulk = requests.commands.count() > BULK_WRITES && self.log.is_fast();
             if self.core.enqueue(CoreEvent::Frontend(requests)).is_err() {
                 return Next::Stop;
             }

@@ -216,6 +216,7 @@ impl CoreTask for CoreThread {
                 .iter()
                 .for_each(|reply| self.reply_with_deadlines(reply, now));
         }
+        self.core.set_timing(clock::now_us(), self.log.write_us());
         self.advance(now);
         self.hand_over(now);
         if is_tick {
@@ -240,6 +241,10 @@ impl CoreTask for CoreThread {
         let now = clock::now();
         let next = self.schedule.next(&self.core, now);
         if self.is_stopping { next.min(now + Millis(1)) } else { next }
+    }
+
+    fn short_deadline_us(&self) -> Option<u64> {
+        self.core.proposal_deadline_us()
     }
 
     fn has_stopped(&mut self) -> bool {

@@ -98,6 +98,11 @@ impl LogWriterHandle {
         self.0.wake();
     }
 
+    /// Returns the duration of the last synced write in microseconds, or `u64::MAX` if it is unknown.
+    pub(crate) fn write_us(&self) -> u64 {
+        self.0.took_us.load(Ordering::Relaxed)
+    }
+
     /// Requests a purge of the log up to this index, which snapshots cover.
     pub(crate) fn purge(&self, up_to: u64) {
         self.0.purge_up_to.fetch_max(up_to, Ordering::Relaxed);

@@ -68,8 +68,9 @@ pub trait DiskFile: Send + Sync {
     fn prepare_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         self.write_all_at(buf, offset)
     }
-    /// Extends the file with zeros to `len` bytes and reserves their space, without writing them. The first write to
-    /// each block then changes the file's metadata, which makes its sync slower. May be [`io::ErrorKind::Unsupported`].
+    /// Extends the file with zeros to `len` bytes without writing them. Most file systems reserve their space. The first
+    /// write to each block then changes the file's metadata, which makes its sync slower. May be
+    /// [`io::ErrorKind::Unsupported`].
     fn allocate(&self, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

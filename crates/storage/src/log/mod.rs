@@ -84,8 +84,6 @@ const KEEP_BUFFER: usize = 1 << 20;
 const LARGE_APPEND: u64 = 96 << 10;
 /// Bytes of zeros that are written at once ahead of small appends, in a segment that was only allocated.
 const FILL_AHEAD: u64 = 256 << 10;
-/// Maximum number of file descriptors that one purge leaves to the background thread.
-const MAX_OPEN_REMOVED: usize = 128;
 /// Offsets are 32-bit; see [`segment::MAX_SEGMENT_FILE`].
 const MAX_APPEND: u64 = 1 << 30;
 
@@ -282,7 +280,7 @@ impl Log {
     /// # Errors
     /// The log stays usable. The remaining segments are purged by a later call or at the next start.
     pub fn purge(&mut self, up_to_index: u64) -> Result<usize, DiskError> {
-        self.spares.close_removed();
+        self.spares.remove_discarded();
         self.remove_segments(up_to_index, false)
     }
 
@@ -303,24 +301,19 @@ impl Log {
 
     fn remove_segments(&mut self, up_to_index: u64, in_background: bool) -> Result<usize, DiskError> {
         self.growth.purge(up_to_index);
-        let mut freed = None;
+        let mut freed = Vec::new();
         let mut purged = 0;
-        let mut removed = Vec::new();
         while let Some(&(seq, max_index, _)) = self.closed.front() {
             if max_index > up_to_index {
                 break;
             }
             let path = segment::path(&self.dir, seq, "wal");
-            if freed.is_none() && self.spares.can_recycle() {
+            if in_background || freed.is_empty() && self.spares.can_recycle() {
                 let free = segment::path(&self.dir, seq, segment::FREE);
                 self.disk.rename(&path, &free).on("rename", &path)?;
-                freed = Some(free);
+                freed.push(free);
             } else {
-                // An open file keeps its space until it is closed.
-                let is_kept_open = in_background && purged < MAX_OPEN_REMOVED;
-                let file = is_kept_open.then(|| self.disk.open(&path, OpenMode::Read).ok()).flatten();
                 self.disk.remove(&path).on("remove", &path)?;
-                removed.extend(file);
             }
             self.closed.pop_front();
             self.first_index = self.first_index.max(max_index + 1);
@@ -329,11 +322,8 @@ impl Log {
         if purged > 0 {
             self.disk.sync_dir(&self.dir).on("sync", &self.dir)?;
         }
-        removed.into_iter().for_each(|file| self.spares.close_later(file));
         // Recycle only after the rename is durable: a zeroed file under the old name would be reported as corrupt.
-        if let Some(free) = freed {
-            self.spares.recycle(free);
-        }
+        freed.into_iter().for_each(|free| self.spares.recycle(free));
         Ok(purged)
     }
 

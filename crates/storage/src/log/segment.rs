@@ -181,9 +181,8 @@ fn preallocate(file: &dyn DiskFile, bytes: u64, is_hurried: &dyn Fn() -> bool) -
     if filled == bytes {
         return Ok(bytes);
     }
-    // A recycled file still has its old records.
-    file.set_len(filled)?;
-    match file.allocate(bytes) {
+    // A recycled file still has its old records. It gives up their blocks only if the file system can allocate new ones.
+    match file.allocate(bytes).and_then(|()| file.set_len(filled)).and_then(|()| file.allocate(bytes)) {
         Ok(()) => file.sync_data().map(|()| filled),
         // If the cause is more than a lack of support, the writes fail too.
         Err(_) => zero_fill(file, filled..bytes).map(|()| bytes),

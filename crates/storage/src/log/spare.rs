@@ -7,13 +7,13 @@
 //! loop of the background thread on a real disk.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use super::segment::{self, Spare};
 use crate::WriteFailure;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use crate::error::DiskError;
 
 /// Delay before [`SegmentAllocator::run`] retries after a failure.
@@ -41,8 +41,8 @@ struct State {
     working: bool,
     /// Whether the wanted segment is completed without writing its zeros.
     is_hurried: bool,
-    /// Removed segments. Closing one frees its blocks and cached pages, which takes milliseconds.
-    removed: Vec<Box<dyn DiskFile>>,
+    /// Purged files that are not needed for a spare. Removing one takes milliseconds.
+    discarded: Vec<PathBuf>,
     ready: Option<Spare>,
     free: Vec<PathBuf>,
     last_failure: Option<WriteFailure>,
@@ -72,7 +72,7 @@ impl SegmentAllocator {
             (seq, state.free.pop())
         };
         let mut made = self.make(seq, recycle);
-        if made.is_err() && self.close_removed() {
+        if made.is_err() && self.remove_discarded() {
             made = self.make(seq, None);
         }
         let mut state = self.state();
@@ -106,8 +106,8 @@ impl SegmentAllocator {
                 }
             };
             if let Some(refusal) = refusal {
-                // The snapshot needs this space too. If the removal fails, the next startup removes the file.
-                let _ = recycle.map(|free| disk.remove(&free));
+                // The snapshot needs this space too.
+                recycle.inspect(|free| self.remove(free));
                 let error = io::Error::new(io::ErrorKind::StorageFull, refusal);
                 return Err(DiskError::new("create", &segment::path(dir, seq, "wal"), error));
             }
@@ -129,9 +129,9 @@ impl SegmentAllocator {
                     state = self.state();
                 }
                 while !state.closed && (state.wanted.is_none() || state.working) {
-                    if let Some(file) = state.removed.pop() {
+                    if let Some(path) = state.discarded.pop() {
                         drop(state);
-                        drop(file);
+                        self.remove(&path);
                         state = self.state();
                     } else {
                         state = self.shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
@@ -157,16 +157,16 @@ impl SegmentAllocator {
         }
     }
 
-    /// Leaves the closing of a removed segment to [`run`](Self::run).
-    pub(crate) fn close_later(&self, file: Box<dyn DiskFile>) {
-        self.state().removed.push(file);
-        self.shared.changed.notify_all();
+    /// Removes the discarded files now. Returns whether there were any.
+    pub(crate) fn remove_discarded(&self) -> bool {
+        let discarded = std::mem::take(&mut self.state().discarded);
+        discarded.iter().for_each(|path| self.remove(path));
+        !discarded.is_empty()
     }
 
-    /// Frees the space of removed segments now. Returns whether there were any.
-    pub(crate) fn close_removed(&self) -> bool {
-        let removed = std::mem::take(&mut self.state().removed);
-        !removed.is_empty()
+    fn remove(&self, purged: &Path) {
+        // If the removal fails, the next startup removes the file.
+        let _ = self.shared.disk.remove(purged);
     }
 
     /// Requests the preallocation of segment `seq`, without written zeros if `is_hurried`.
@@ -209,9 +209,15 @@ impl SegmentAllocator {
         self.state().free.is_empty()
     }
 
-    /// Hands over a purged file for the next spare.
+    /// Hands over a purged file for the next spare. If there is one already, [`run`](Self::run) removes the file.
     pub(crate) fn recycle(&self, free: PathBuf) {
-        self.state().free.push(free);
+        let mut state = self.state();
+        if state.free.is_empty() {
+            state.free.push(free);
+        } else {
+            state.discarded.push(free);
+            self.shared.changed.notify_all();
+        }
     }
 
     /// Returns the cause if there is no spare because the last preallocation failed.

@@ -55,7 +55,9 @@ fn recycled_segments_keep_no_old_records() {
     batches[..19].iter().for_each(|batch| log.append(std::slice::from_ref(batch)).unwrap());
     assert_eq!(log.purge_in_background(18).unwrap(), 3);
     batches[19..].iter().for_each(|batch| log.append(std::slice::from_ref(batch)).unwrap());
-    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
+    let files = || std::fs::read_dir(dir.path()).unwrap().count();
+    assert_eq!(files(), 4, "two purged files are left to the thread, and one is recycled");
+    assert_eq!((log.purge(18).unwrap(), files()), (0, 2));
     drop(log);
     let (_, recovered) = open(dir.path(), 19);
     assert_eq!(recovered.cut, None);

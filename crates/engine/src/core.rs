@@ -858,7 +858,9 @@ impl Core {
         self.applied = index;
         self.clock.applied(&self.replica.state().read(), self.replicator.is_leader(), now);
         self.replicator.applied(index);
-        self.contact.report_progress(self.replicator.last().0, now);
+        if self.replicator.is_behind() {
+            self.contact.report_progress(now);
+        }
         self.check_own_membership(was_node);
         if self.replicator.is_leader() && self.leader.is_none() && term == self.replicator.term() {
             self.become_leader(now);

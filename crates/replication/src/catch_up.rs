@@ -2,7 +2,7 @@
 //!
 //! Such a follower receives the entries from the leader's disk, unless a snapshot is smaller. The caller performs each
 //! [`LogRead`], and keeps the log [on disk](Replicator::log_needed_after) until the follower has caught up, however long
-//! its snapshot takes. Only applied entries are read, so no truncation or change of leader invalidates a result.
+//! its snapshot takes. Only committed entries are read, so no truncation or change of leader invalidates a result.
 //!
 //! The library sees only the entries in memory, and requests a snapshot for a follower that needs older ones. That
 //! request starts a catch-up. This module then builds the appends, and records them in the library's progress.
@@ -27,13 +27,13 @@ const READ_MESSAGES: usize = 8;
 const WINDOW_MESSAGES: usize = 32;
 /// Upper bound of the bytes that an entry adds to a message beyond its data.
 const ENTRY_OVERHEAD: usize = 32;
-/// The log is no longer kept for a follower that has been silent for longer, unless it is downloading a snapshot.
+/// The log is no longer kept for a follower that has been silent for longer. One with a stalled disk is silent too.
 const MAX_SILENT_TICKS: u64 = 200;
 /// A follower without memory for two states restarts from the snapshot, so it may be silent for one more tick per this
 /// many bytes of state.
 const STATE_BYTES_PER_TICK: u64 = 1 << 20;
 
-/// A request to read applied entries from the log on disk.
+/// A request to read committed entries from the log on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRead {
     /// The follower that needs them. Its next read usually continues this one.
@@ -73,6 +73,8 @@ pub(crate) struct CatchUps {
     /// Candidates for the horizon, oldest first: the index of a released entry, and the bytes released up to it.
     marks: VecDeque<(u64, u64)>,
     state_bytes: u64,
+    /// On a follower: the commit index in the last append.
+    leader_commit: u64,
 }
 
 #[derive(Default)]
@@ -104,6 +106,7 @@ impl CatchUps {
             horizon: snapshot.max(1),
             marks: VecDeque::new(),
             state_bytes: 0,
+            leader_commit: 0,
         }
     }
 
@@ -113,6 +116,9 @@ impl CatchUps {
     }
 
     pub(crate) fn heard(&mut self, message: &Message) {
+        if message.get_msg_type() == MessageType::MsgAppend {
+            self.leader_commit = message.commit;
+        }
         if let Some(follower) = self.followers.get_mut(&NodeId(message.from)) {
             follower.silent = 0;
             follower.is_append_due |= message.get_msg_type() == MessageType::MsgHeartbeatResponse;
@@ -205,11 +211,21 @@ impl Replicator {
     /// Returns the index after which followers need the log on disk, if any is catching up. A follower whose entries
     /// are purged nevertheless receives another snapshot.
     pub fn log_needed_after(&self) -> Option<LogIndex> {
-        let needed = self.catch_ups.followers.iter().filter_map(|(node, follower)| {
+        let alive = self.catch_ups.followers.iter().filter(|(_, follower)| !self.is_silent(follower));
+        let needed = alive.filter_map(|(node, follower)| {
             let progress = self.node.raft.prs().get(node.0)?;
             Some(follower.horizon.max(progress.matched))
         });
         needed.min().map(LogIndex)
+    }
+
+    fn is_silent(&self, follower: &CatchUp) -> bool {
+        follower.silent > MAX_SILENT_TICKS + self.catch_ups.state_bytes / STATE_BYTES_PER_TICK
+    }
+
+    /// Whether the leader's last append showed committed entries that this node lacks.
+    pub fn is_behind(&self) -> bool {
+        !self.is_leader() && self.catch_ups.leader_commit > self.node.raft.raft_log.last_index()
     }
 
     /// Returns the size of the log, in bytes, above which a snapshot is preferred.
@@ -282,11 +298,10 @@ impl Replicator {
     fn drive_catch_up(&mut self, node: NodeId, follower: &mut CatchUp) -> bool {
         let committed = self.node.raft.raft_log.committed;
         let Some(progress) = self.node.raft.mut_prs().get_mut(node.0) else { return false };
-        if progress.state == ProgressState::Probe
-            && (progress.next_idx..=progress.committed_index.min(committed)).contains(&follower.horizon)
-        {
+        let known = progress.committed_index.min(committed);
+        if progress.state == ProgressState::Probe && progress.next_idx <= known {
             // It has installed a snapshot without acknowledging it, for example by restarting from it.
-            progress.next_idx = follower.horizon + 1;
+            progress.next_idx = known + 1;
         }
         let Progress { state, matched, next_idx, pending_snapshot, .. } = *progress;
         let log = self.node.store();
@@ -296,7 +311,7 @@ impl Replicator {
                 CatchUp { horizon: pending_snapshot, silent, released_at_start, ..CatchUp::default() };
             return true;
         }
-        if follower.silent > MAX_SILENT_TICKS + self.catch_ups.state_bytes / STATE_BYTES_PER_TICK {
+        if self.is_silent(follower) {
             return false;
         }
         if next_idx >= log.first() {

@@ -160,12 +160,10 @@ impl SessionReports {
         Some(tick)
     }
 
-    /// Brings the next report forward if the leader has committed entries beyond `last`, the end of the local log. The
-    /// leader sends entries from its disk only a limited distance ahead of the applied index in the reports.
-    pub(super) fn report_progress(&mut self, last: LogIndex, now: MonoTime) {
-        if self.reached.back().is_some_and(|contact| contact.commit > last) {
-            self.next_report = self.next_report.min(now + PROGRESS_REPORT_MS);
-        }
+    /// Brings the next report forward while this server catches up. The leader sends entries from its disk only a limited
+    /// distance ahead of the applied index in the reports.
+    pub(super) fn report_progress(&mut self, now: MonoTime) {
+        self.next_report = self.next_report.min(now + PROGRESS_REPORT_MS);
     }
 
     /// Drops the reports of `node` after a reconnect. The node may have restarted, and must not receive

@@ -311,11 +311,24 @@ fn the_log_is_kept_for_a_silent_node_as_long_as_its_restart_may_take() {
 }
 
 #[test]
-fn the_log_is_kept_for_a_silent_node_until_its_fetch_is_given_up() {
+fn the_log_is_kept_during_a_fetch_unless_the_node_is_silent() {
     let mut nodes = with_one_fetching();
-    assert!(is_kept_after(&mut nodes, 300, 2));
-    nodes[0].snapshot_failed(NodeId(3));
+    assert!(is_kept_after(&mut nodes, 200, 2));
     assert!(!is_kept_after(&mut nodes, 1, 2));
+    assert!(is_kept_after(&mut nodes, 300, 3));
+}
+
+#[test]
+fn a_node_that_returns_with_an_unacknowledged_snapshot_continues_after_it() {
+    let mut nodes = with_one_fetching();
+    nodes[0].set_state_bytes(1_000);
+    write_without_third(&mut nodes, 5);
+    install(&mut nodes);
+    nodes[0].snapshot_failed(NodeId(3));
+    assert!(!is_kept_after(&mut nodes, 201, 2));
+    nodes[0].take_log_reads().into_iter().for_each(|read| nodes[0].log_read(read, LogReadOutcome::Purged));
+    assert_eq!(serve(&mut nodes), [21]);
+    assert!(nodes[2].is_behind() && serve_with_reports(&mut nodes, 10) && !nodes[2].is_behind());
 }
 
 #[test]

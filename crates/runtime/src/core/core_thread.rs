@@ -287,6 +287,7 @@ impl CoreThread {
                 }
                 if let Some(up_to) = log_may_go_up_to {
                     self.purge.cover(up_to);
+                    self.log.budget().log_covered(up_to);
                     self.purge_log();
                 }
             }

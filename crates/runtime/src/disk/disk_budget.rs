@@ -13,7 +13,7 @@ use std::num::NonZeroU64;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ostler_config::DataConfig;
 use ostler_datadir::snapshot_purge::{MIN_RETAINED_SNAPSHOTS, SnapshotPurger};
@@ -67,6 +67,8 @@ pub struct DiskBudget {
     is_shared: bool,
     /// Whether `Schedule::need` is set. Read in every turn of the core.
     is_needed: AtomicBool,
+    /// Index up to which only lagging followers need the log.
+    covered: AtomicU64,
     schedule: Mutex<Schedule>,
     sizes: Mutex<DiskUsage>,
 }
@@ -115,6 +117,7 @@ impl DiskBudget {
             segment: config.segment_bytes.get(),
             is_shared,
             is_needed: AtomicBool::new(false),
+            covered: AtomicU64::new(0),
             schedule: Mutex::new(Schedule { newest, ..Schedule::default() }),
             sizes: Mutex::default(),
         });
@@ -154,6 +157,11 @@ impl DiskBudget {
                 schedule.retry_at = schedule.need.map(|_| now + (10 * took).clamp(RETRY_MS.0, RETRY_MS.1))
             }
         }
+    }
+
+    /// Records that the retained snapshots no longer need the log up to `index`.
+    pub(crate) fn log_covered(&self, index: u64) {
+        self.covered.store(index, Ordering::Relaxed);
     }
 
     /// Records that the leader's snapshot has replaced the state.
@@ -229,7 +237,13 @@ impl DiskBudget {
     fn reclaim(&self, log: &mut Log, sizes: DiskUsage, is_full: bool) -> Result<(), DiskError> {
         let mut wanted = self.reserved(sizes) + 2 * self.segment;
         // The file system does not report quotas, so `is_full` counts even if much space seems free.
-        if sizes.index == 0 || !is_full && log.free_bytes()? >= wanted {
+        let has_enough = |log: &Log| log.free_bytes().map(|free| !is_full && free >= wanted);
+        if sizes.index == 0 || has_enough(log)? {
+            return Ok(());
+        }
+        // A follower that loses this part of the log only needs another snapshot.
+        log.purge(self.covered.load(Ordering::Relaxed).min(sizes.index))?;
+        if has_enough(log)? {
             return Ok(());
         }
         // Files newer than the verified snapshot may be corrupt, and must not displace it.
@@ -407,6 +421,22 @@ pub(crate) mod tests {
             server.budget.review(&mut server.log, true);
         }
         assert_eq!(server.snapshots(), MIN_RETAINED_SNAPSHOTS);
+    }
+
+    #[test]
+    fn the_log_for_lagging_followers_is_purged_before_any_snapshot() {
+        let mut server = Server::new();
+        for index in 1..=50 {
+            server.write(8_000);
+            if index > 45 {
+                write_snapshot(&server.store, index, b"tree");
+            }
+        }
+        server.budget.snapshot_ended(Some(50), MonoTime::ZERO);
+        server.budget.log_covered(46);
+        server.disk.set_capacity(Some(server.disk.used() + SEGMENT));
+        assert!(server.review() && server.log.segments() < 3);
+        assert_eq!(server.snapshots(), 5);
     }
 
     #[test]

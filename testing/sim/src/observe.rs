@@ -193,6 +193,7 @@ impl Checkers {
                     self.client_answers.applied(mark, *zxid)?;
                 }
             }
+            LogEffect::Created(session) => self.expiry.created(*session, now),
             LogEffect::Cleaned { lasts_ms, written, removed } => {
                 self.cleaner.removed(*lasts_ms, *written, *removed)?;
             }

@@ -45,6 +45,8 @@ pub(crate) struct Expiry {
     steady_since: Micros,
     /// Time of each client's last activity at a server that was allowed to serve it.
     heard: BTreeMap<SessionId, Micros>,
+    /// When the first server applied the creation of a session. A client's first silence starts there.
+    created: BTreeMap<SessionId, Micros>,
     /// Start and end of each server's pauses, oldest first.
     pauses: BTreeMap<usize, Vec<(Micros, Micros)>>,
     /// The leader, its term, and the start of its leadership.
@@ -61,9 +63,13 @@ pub(crate) struct Expiry {
 }
 
 impl Expiry {
+    pub(crate) fn created(&mut self, session: SessionId, now: Micros) {
+        self.created.insert(session, now);
+    }
+
     /// Records that a server has read from a client while its lease was valid.
     pub(crate) fn heard(&mut self, session: SessionId, at: Micros) {
-        let last = *self.heard.entry(session).or_insert(at);
+        let last = self.heard.get(&session).or(self.created.get(&session)).copied().unwrap_or(at);
         if at > last + LONG_US {
             let silence = Silence { since_heard: at - last, stalled: self.stalled(last, at) };
             self.violation.insert(session, (silence, at));

@@ -108,6 +108,8 @@ pub(crate) enum LogEffect {
     /// The cleaner has removed a znode. `lasts_ms` is its lifetime, if limited; `written` and `removed` are the times
     /// of its last write and of the proposal to remove it.
     Cleaned { lasts_ms: Option<i64>, written: Micros, removed: Micros },
+    /// The creation of a session.
+    Created(SessionId),
     /// The end of a session, and its ephemerals.
     Ended { session: SessionId, end: End, owned: Vec<String> },
 }
@@ -348,6 +350,7 @@ impl Model {
                 lane.1 = number;
                 let id = i64::from(server) << 56 | i64::from(boot) << 32 | number as i64;
                 self.sessions.insert(SessionId(id), Session::new(timeout_ms, server, secret, self.zxid));
+                found.push(LogEffect::Created(SessionId(id)));
                 self.begin_transaction();
             }
             Command::Attach { session, seen, timeout_ms, server, secret } => {

@@ -3,7 +3,7 @@
 //! Most clients send their next write when an earlier one is answered. If the disk starts again as soon as it is idle,
 //! those writes just miss the fsync. The clients then form two alternating groups, and every write waits for two
 //! fsyncs. So the leader leaves the disk idle until they are back, but only while it observes that nearly all commands
-//! arrive shortly after a round has become durable. Commands that arrive at their own pace are never delayed.
+//! arrive shortly after a round has become durable. A load whose commands arrive at their own pace is not delayed.
 
 use std::collections::VecDeque;
 

@@ -33,6 +33,8 @@ const INLINE_PERCENT: u64 = 30;
 /// Percentage of slow reads of the log, and their longest duration.
 const SLOW_READ_PERCENT: u64 = 5;
 const SLOW_READ_US: Micros = 100_000;
+/// Percentage of reads of the log that fail. Otherwise a follower that still has clients would rarely need a snapshot.
+const FAILED_READ_PERCENT: u64 = 35;
 /// Interval for rechecking a full disk.
 const FULL_US: Micros = 500_000;
 
@@ -130,6 +132,8 @@ impl World {
         if outcome == LogReadOutcome::Unreadable && !machine.may_fail && !machine.is_suspect {
             return self.fail(format!("server {} cannot read its intact log: {read:?}", server + 1));
         }
+        let fails = !machine.remembers_log && self.random.chance(FAILED_READ_PERCENT);
+        let outcome = if fails { LogReadOutcome::Unreadable } else { outcome };
         self.rare(match outcome {
             LogReadOutcome::Entries { .. } if is_leader => "log reads for lagging followers",
             LogReadOutcome::Entries { .. } => "log reads that outlasted their leader",

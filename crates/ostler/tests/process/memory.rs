@@ -123,10 +123,10 @@ fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_
         }
         client.sync("/").await.unwrap();
         ensemble.stop(3);
-        // More than the log that the others retain for a lagging server.
+        // 240 MB. A follower that is up to 160 MiB behind catches up from the leader's log.
         let changed = [b'y'; VALUE.len()];
         let (client, _events) = Client::connect(ensemble.address(1), &Default::default()).await.unwrap();
-        for number in 0..ZNODES {
+        for number in (0..ZNODES).cycle().take(4 * ZNODES) {
             client.set_data(&format!("/n-{number}"), &changed, -1).await.unwrap();
         }
         client.close().await.unwrap();

@@ -604,7 +604,8 @@ impl Core {
         let backlog = (!self.committed.is_empty()).then_some(MonoTime::ZERO);
         let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
         let proposal = self.proposal_deadline_us().map(|at| MonoTime(at.div_ceil(1_000)));
-        [leader, self.contact.next_deadline(), campaign, backlog, proposal].into_iter().flatten().min()
+        let others = [self.contact.next_deadline(), self.replica.next_deadline()];
+        [leader, campaign, backlog, proposal].into_iter().chain(others).flatten().min()
     }
 
     /// Sets the monotonic time and the duration of the last write to the log, both in microseconds. Without them, the

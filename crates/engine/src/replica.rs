@@ -49,6 +49,8 @@ const CHECKPOINT_ENTRIES: u64 = 64;
 const CHECKPOINTS: usize = 256;
 /// Interval at which old versions of znodes are freed if no write does so.
 const FREE_VERSIONS_MS: Millis = Millis(20);
+/// The same while a step leaves versions unchecked.
+const FREE_VERSIONS_BACKLOG_MS: Millis = Millis(1);
 
 /// Configuration of the replica.
 #[derive(Clone, Debug)]
@@ -187,6 +189,7 @@ pub struct Replica {
     /// Pending writes that were submitted ahead of earlier reads of their sessions.
     pin_before: HashSet<WriteId, FixedState>,
     free_versions_at: MonoTime,
+    has_versions_backlog: bool,
     /// Handshakes that wait for the lane to open.
     early: VecDeque<(FrontendId, Handshake)>,
     changes: Vec<Change>,
@@ -239,6 +242,7 @@ impl Replica {
             attached: HashMap::default(),
             pin_before: HashSet::default(),
             free_versions_at: MonoTime::ZERO,
+            has_versions_backlog: false,
             early: VecDeque::new(),
             changes: Vec::new(),
             published,
@@ -547,11 +551,17 @@ impl Replica {
     /// Frees the old versions of znodes that no pin needs any more, a few at a time.
     pub(crate) fn free_old_versions(&mut self, now: MonoTime) {
         if now >= self.free_versions_at {
-            self.free_versions_at = now + FREE_VERSIONS_MS;
-            if self.state.read().has_old_versions_to_free() {
-                self.state.write().free_old_versions();
-            }
+            let has_work = self.state.read().has_old_versions_to_free();
+            self.has_versions_backlog = has_work && self.state.write().free_old_versions();
+            let interval =
+                if self.has_versions_backlog { FREE_VERSIONS_BACKLOG_MS } else { FREE_VERSIONS_MS };
+            self.free_versions_at = now + interval;
         }
+    }
+
+    /// When [`free_old_versions`](Self::free_old_versions) must be called although nothing else happens.
+    pub(crate) fn next_deadline(&self) -> Option<MonoTime> {
+        self.has_versions_backlog.then_some(self.free_versions_at)
     }
 
     /// Applies one command and dispatches its outcome.

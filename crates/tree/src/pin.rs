@@ -81,10 +81,12 @@ impl State {
     }
 
     /// Frees some of the old versions that dropped pins have left. Writes do this only while other pins exist.
-    pub fn free_old_versions(&mut self) {
+    /// Returns whether versions remain unchecked.
+    pub fn free_old_versions(&mut self) -> bool {
         let pins = &mut self.tree.znodes.pins;
         pins.handle_events();
         pins.check_versions(scaled(CHECKED_PER_STEP));
+        !pins.unchecked.is_empty()
     }
 
     /// Number of old versions, and of the pins that had not been dropped at the last write or [`Self::free_old_versions`].

@@ -18,6 +18,7 @@ impl Replica {
             attached,
             pin_before,
             free_versions_at: _,
+            has_versions_backlog: _,
             early,
             changes,
             published,

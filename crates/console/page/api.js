@@ -5,11 +5,13 @@ import { store, useStore } from "./store.js";
 const base = new URL("../api/v1/", document.baseURI);
 /** Request timeout, in ms. Requests between servers time out sooner. */
 const REQUEST_TIMEOUT_MS = 15_000;
+/** Timeout of a poll that follows a successful one, in ms. It detects a server that hangs. */
+const WATCH_TIMEOUT_MS = 6_000;
 /** Maximum delay between retries while the server is unreachable, in ms. */
-const MAX_RETRY_DELAY_MS = 8_000;
+const MAX_RETRY_DELAY_MS = 4_000;
 
-/** Unix time in ms since which the server has been unreachable, or 0 if it responds. */
-export const unreachableSince = store(0);
+/** Whether the latest request got no response. */
+export const isUnreachable = store(false);
 /** Incremented on every login and logout, which refetches all resources. */
 export const logins = store(0);
 export const loginIsOpen = store(false);
@@ -51,12 +53,12 @@ export const link = (resource) => new URL(resource, base).href;
 
 /**
  * @param {string} resource
- * @param {{ method?: string, body?: unknown, signal?: AbortSignal }} [options]
+ * @param {{ method?: string, body?: unknown, signal?: AbortSignal, timeoutMs?: number }} [options]
  * @returns {Promise<any>}
  */
-export async function request(resource, { method = "GET", body, signal } = {}) {
+export async function request(resource, { method = "GET", body, signal, timeoutMs = REQUEST_TIMEOUT_MS } = {}) {
   const isChange = method !== "GET";
-  const timeout = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
+  const timeout = AbortSignal.timeout(timeoutMs);
   let response;
   try {
     response = await fetch(new URL(resource, base), {
@@ -67,7 +69,7 @@ export async function request(resource, { method = "GET", body, signal } = {}) {
     });
   } catch (error) {
     if (signal?.aborted) throw error;
-    unreachableSince.set(unreachableSince.value || Date.now());
+    isUnreachable.set(true);
     throw new ApiError(
       0,
       "no_contact",
@@ -75,7 +77,7 @@ export async function request(resource, { method = "GET", body, signal } = {}) {
       isChange ? "The change may or may not have been applied. Check before you retry." : undefined,
     );
   }
-  unreachableSince.set(0);
+  isUnreachable.set(false);
   const result = await response.json().catch(() => undefined);
   if (response.ok && result !== undefined) return result;
   const { code = "unclear", message = `Unexpected response from the server: HTTP ${response.status}.`, remedy } = result?.error ?? {};
@@ -92,10 +94,11 @@ export async function request(resource, { method = "GET", body, signal } = {}) {
  * Fetches a resource, and polls it while the page is visible.
  * @template T
  * @param {string | null} resource null: no request is sent
- * @param {{ everyMs?: number, keep?: boolean }} [options] `keep`: return the previous data until the new resource has loaded
+ * @param {{ everyMs?: number, keep?: boolean, isQuick?: boolean }} [options] `keep`: return the previous data until the new resource has
+ *   loaded. `isQuick`: a healthy server answers at once
  * @returns {Resource<T>}
  */
-export function useResource(resource, { everyMs = 0, keep = false } = {}) {
+export function useResource(resource, { everyMs = 0, keep = false, isQuick = false } = {}) {
   const identity = useStore(logins);
   const [result, setResult] = useState(/** @type {{ to: string | null, data?: T, error?: ApiError }} */ ({ to: null }));
   const fetchNow = useRef(() => {});
@@ -106,19 +109,21 @@ export function useResource(resource, { everyMs = 0, keep = false } = {}) {
     const unmounted = new AbortController();
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     let timer;
-    let [pause, failures, isFetching] = [everyMs, 0, false];
+    let [pause, failures, isFetching, timeoutMs] = [everyMs, 0, false, REQUEST_TIMEOUT_MS];
 
     const next = async () => {
       clearTimeout(timer);
       if (document.hidden || isFetching) return;
       isFetching = true;
       try {
-        const data = await request(resource, { signal: unmounted.signal });
+        const data = await request(resource, { signal: unmounted.signal, timeoutMs });
+        if (isQuick) timeoutMs = WATCH_TIMEOUT_MS;
         failures = 0;
         pause = everyMs;
         setResult({ to: resource, data });
       } catch (error) {
         if (unmounted.signal.aborted) return;
+        timeoutMs = REQUEST_TIMEOUT_MS;
         const failure = error instanceof ApiError ? error : new ApiError(0, "unclear", String(error));
         // Keep the last data while the server is unavailable. A banner shows its age.
         const isTransient = failure.status === 0 || failure.status >= 500;

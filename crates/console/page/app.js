@@ -1,15 +1,17 @@
 // Application shell: header, navigation and routing.
 import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { render } from "./vendor/preact.js";
-import { unreachableSince, useResource } from "./api.js";
-import { second, zone } from "./format.js";
+import { isUnreachable, useResource } from "./api.js";
+import { Events } from "./events.js";
+import { moment, parseTime, second, zone } from "./format.js";
 import { Hot } from "./hot.js";
 import { html } from "./html.js";
 import { Login } from "./login.js";
 import { Members } from "./members.js";
 import { Overview } from "./overview.js";
-import { UserText, StatusIcon, Loading, useTitle } from "./parts.js";
-import { go, to, toSession, toZnode, useRoute } from "./route.js";
+import { Prose, StatusIcon, Loading, useTitle } from "./parts.js";
+import { go, to, toEventsAround, toSession, toZnode, useRoute } from "./route.js";
+import { Server } from "./server.js";
 import { Session } from "./session.js";
 import { Sessions } from "./sessions.js";
 import { choice, useStore } from "./store.js";
@@ -21,6 +23,7 @@ import { Tree } from "./tree.js";
 /** @type {[string, string][]} */
 const VIEWS = [
   ["overview", "Overview"],
+  ["events", "Events"],
   ["sessions", "Sessions"],
   ["tree", "Tree"],
   ["hot", "Hot spots"],
@@ -33,10 +36,11 @@ function App() {
   const route = useRoute();
   const { view, rest } = route;
   /** @type {Resource<Facts>} */
-  const overview = useResource("overview", { everyMs: view === "overview" ? 2_000 : 10_000 });
+  const overview = useResource("overview", { everyMs: view === "overview" ? 2_000 : 5_000, isQuick: true });
   /** @type {Resource<WhoAmI>} */
   const { data: user } = useResource("whoami");
-  const isUnreachable = useStore(unreachableSince) > 0;
+  // A proxy in front of a dead server responds with errors.
+  const isOutdated = useStore(isUnreachable) || Boolean(overview.error && overview.data);
   // Re-render everything when the time zone changes.
   useStore(zone);
   const main = useRef(/** @type {HTMLElement | null} */ (null));
@@ -48,20 +52,22 @@ function App() {
     scrollTo(0, 0);
   }, [view, rest]);
   return html`
-    <${Header} view=${view} overview=${view === "overview" ? undefined : overview.data} user=${user} />
-    <${UnreachableBanner} last=${overview.data} />
-    <main ref=${main} tabindex="-1" class="${isUnreachable ? "old" : ""} view-${VIEWS.some(([name]) => name === view) ? view : "none"}">
-      <${View} view=${view} rest=${rest} overview=${overview} />
+    <${Header} view=${view} overview=${view === "overview" || isOutdated ? undefined : overview.data} user=${user} />
+    ${isOutdated && html`<${UnreachableBanner} last=${overview.data} />`}
+    <main ref=${main} tabindex="-1" class="${isOutdated ? "old" : ""} view-${VIEWS.some(([name]) => name === view) ? view : "none"}">
+      <${View} view=${view} rest=${rest} overview=${overview} isOutdated=${isOutdated} />
     </main>
   `;
 }
 
-/** @param {{ view: string, rest: string, overview: Resource<Facts> }} properties */
-function View({ view, rest, overview }) {
+/** @param {{ view: string, rest: string, overview: Resource<Facts>, isOutdated: boolean }} properties */
+function View({ view, rest, overview, isOutdated }) {
   if (view === "overview") {
-    if (overview.data) return html`<${Overview} overview=${overview.data} />`;
+    if (overview.data) return html`<${Overview} overview=${overview.data} isOutdated=${isOutdated} />`;
     return html`<${Loading} error=${overview.error} refresh=${overview.refresh} />`;
   }
+  if (view === "events") return html`<${Events} members=${overview.data?.members} />`;
+  if (view === "servers" && rest) return html`<${Server} key=${rest} id=${rest} members=${overview.data?.members} />`;
   if (view === "sessions") return rest ? html`<${Session} key=${rest} id=${rest} />` : html`<${Sessions} />`;
   if (view === "tree") return html`<${Tree} />`;
   if (view === "hot") return html`<${Hot} />`;
@@ -88,8 +94,8 @@ function Header({ view, overview, user }) {
     ${
       health &&
       health.level !== "ok" &&
-      html`<a class="health ${health.level}" href=${to("overview")}>
-        <${StatusIcon} level=${health.level} /><span><${UserText} text=${health.summary} /></span>
+      html`<a class="health ${health.level}" href=${to("overview")} title=${health.summary.replaceAll("`", "")}>
+        <${StatusIcon} level=${health.level} /><span><${Prose} text=${health.summary} /></span>
       </a>`
     }
     <${GlobalSearch} isMain=${view === "overview"} />
@@ -98,7 +104,7 @@ function Header({ view, overview, user }) {
 }
 
 /**
- * Returns the route for a znode path, session id or search text, as pasted from a log.
+ * Returns the route for a znode path, session id, time or search text, as pasted from a log.
  * @param {string} text
  */
 function pageOf(text) {
@@ -106,6 +112,8 @@ function pageOf(text) {
   if (/^0x[0-9a-f]+$/i.test(text)) return toSession(text.toLowerCase());
   // Some clients log the id of their session as a signed decimal number.
   if (/^-?\d{12,20}$/.test(text)) return toSession(`0x${BigInt.asUintN(64, BigInt(text)).toString(16)}`);
+  const time = parseTime(text);
+  if (time) return toEventsAround(time.from_ms);
   return to("sessions", { show: "all", text });
 }
 
@@ -131,8 +139,8 @@ function GlobalSearch({ isMain }) {
   };
   return html`<form class="jump ${isMain ? "main" : ""}" role="search" aria-label="Global search" onSubmit=${submit}>
     <input ref=${field} type="search" spellcheck=${false} autocomplete="off"
-      aria-label="Open a session by its id or client, or a znode by its path"
-      title="Press / to search" placeholder="Session id, client, /path" />
+      aria-label="Open a session by its id or client, a znode by its path, or the events around a time"
+      title="Press / to search" placeholder="Session, client, /path, time" />
   </form>`;
 }
 
@@ -168,15 +176,14 @@ function Theme() {
  * @param {{ last?: Facts }} properties
  */
 function UnreachableBanner({ last }) {
-  const since = useStore(unreachableSince);
-  if (!since) return null;
-  const others = (last?.members ?? []).filter(({ id, state }) => id !== last?.server && state === "serving");
+  const others = (last?.members ?? []).filter(({ id, state }) => id !== last?.server && state !== "unreachable");
   const hosts = new Set(others.map(({ address = "" }) => address.replace(/:\d+$/, "")));
   const elsewhere = [...hosts].filter((host) => host && !LOCAL.test(host));
   const at = (/** @type {string} */ host) => `${location.protocol}//${host}:${location.port}${location.pathname}${location.hash}`;
   return html`<div class="silence" role="alert">
     <${StatusIcon} level="critical" />
-    <p><strong>This server has been unreachable since ${second(since)}.</strong> The data shown is stale. Retrying automatically.
+    <p><strong>${last ? `Server ${last.server}, which serves this page,` : "The server of this page"} is not responding.</strong>
+      ${last && ` What you see is from ${moment(last.now_ms)}, and the current state is unknown.`} Retrying automatically.
       ${elsewhere.length > 0 && html` Try the console on another server: ${elsewhere.map((host) => html` <a href=${at(host)}>${host}</a>`)}`}
     </p>
   </div>`;

@@ -16,10 +16,10 @@ export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 
 /** @type {[string, string][]} */
 export const PERMISSIONS = [
-  ["r", "read"],
-  ["w", "write"],
   ["c", "create children"],
   ["d", "delete children"],
+  ["r", "read"],
+  ["w", "write"],
   ["a", "change the ACL"],
 ];
 
@@ -218,7 +218,7 @@ export function EditAcl({ znode, close, done }) {
           ${PERMISSIONS.map(
             ([letter, word]) => html`<label class="check" key=${letter}>
               <input type="checkbox" checked=${entry.perms.includes(letter)}
-                onChange=${() => set(at, { perms: without(entry.perms, letter) })} /> ${word}
+                onChange=${() => set(at, { perms: without(entry.perms, letter) })} /> <span><code>${letter}</code> ${word}</span>
             </label>`,
           )}
           <button type="button" class="quiet" disabled=${acl.length === 1}

@@ -1,16 +1,16 @@
 // Table of the ensemble's servers with their roles, links and lag.
 import { count, duration, measure } from "./format.js";
 import { html } from "./html.js";
-import { UserText } from "./parts.js";
-import { to } from "./route.js";
+import { Prose, Timestamp, UserText } from "./parts.js";
+import { to, toServer } from "./route.js";
 
-/** @import { Link, Member, Overview } from "./types.d.ts" */
+/** @import { EnsembleEvent, Link, Member, Overview } from "./types.d.ts" */
 
-/** @param {{ overview: Overview }} properties */
-export function Ensemble({ overview }) {
+/** @param {{ overview: Overview, events?: EnsembleEvent[] }} properties */
+export function Ensemble({ overview, events = [] }) {
   const { members, links, now_ms, server } = overview;
   return html`<div class="ensemble">
-    <${Links} members=${members} links=${links} />
+    <${Links} members=${members} links=${links} server=${server} />
     <table>
       <caption class="for-readers">Servers in the ensemble</caption>
       <thead>
@@ -21,7 +21,8 @@ export function Ensemble({ overview }) {
       <tbody>
         ${members.map((member) => {
           const isThis = member.id === server && members.length > 1;
-          return html`<${Row} key=${member.id} member=${member} now=${now_ms} isThis=${isThis} />`;
+          const down = events.find(({ kind, is_ongoing, servers }) => kind === "server_down" && is_ongoing && servers?.includes(member.id));
+          return html`<${Row} key=${member.id} member=${member} now=${now_ms} isThis=${isThis} downSince=${down?.at_ms} />`;
         })}
       </tbody>
     </table>
@@ -40,28 +41,41 @@ export function stateOf({ state, mode, role }) {
 /** @type {Record<Member["state"], string>} */
 export const LEVELS = { serving: "", connected: "", not_serving: "warning", unreachable: "critical" };
 
-/** @param {{ member: Member, now: number, isThis: boolean }} properties */
-function Row({ member, now, isThis }) {
+/** A server's id in a circle that shows its state. @param {{ member: Pick<Member, "id" | "role" | "mode"> & { state?: Member["state"] } }} properties */
+export function Node({ member }) {
+  return html`<span class="node ${member.state === "serving" ? stateOf(member) : (member.state ?? "unreachable")}">${member.id}</span>`;
+}
+
+/** @param {{ member: Member, now: number, isThis: boolean, downSince?: number }} properties */
+function Row({ member, now, isThis, downSince }) {
   const { id, state, address, trouble } = member;
   const serves = state === "serving";
   return html`<tr class=${trouble ? "warning" : LEVELS[state]}>
     <th scope="row">
-      <span class="node ${serves ? stateOf(member) : state}" aria-hidden="true">${id}</span>
-      <span class="name"><span class="for-readers">Server ${id},</span>
-        <strong>${stateOf(member)}</strong>${isThis && html`<small> · this server</small>`}
-        <small class="address"><${UserText} text=${address ?? ""} /></small>
-      </span>
+      <a href=${toServer(id)} title="Open the page of server ${id}">
+        <span class="for-readers">Server </span><${Node} member=${member} />
+        <span class="name">
+          <strong>${stateOf(member)}</strong>${isThis && html`<small> · this server</small>`}
+          <small class="address" title=${address}><${UserText} text=${address ?? ""} /></small>
+        </span>
+      </a>
     </th>
     ${
       serves
         ? html`<${ServerMetrics} member=${member} now=${now} />`
-        : html`<td colspan="6" class="why"><${UserText} text=${member.error ?? member.reason ?? ""} /></td>`
+        : html`<td colspan="6" class="why">
+            ${
+              state === "unreachable" && downSince
+                ? html`since <${Timestamp} at=${downSince} /> <span>(${duration(now - downSince)})</span>`
+                : html`<${Prose} text=${member.error ?? member.reason ?? ""} />`
+            }
+          </td>`
     }
   </tr>`;
 }
 
 /** Lag above which a server is highlighted. Some lag is normal, because writes are always in flight. */
-const LAG_WARNING = 10_000;
+export const LAG_WARNING = 10_000;
 
 /** @param {{ member: Member, now: number }} properties */
 function ServerMetrics({ member, now }) {
@@ -69,7 +83,7 @@ function ServerMetrics({ member, now }) {
   const shown = (/** @type {number | undefined} */ value, /** @type {(value: number) => unknown} */ format) =>
     value === undefined ? "–" : format(value);
   const clients = (/** @type {number} */ value) => html`<a href=${to("sessions", { server: id })}>${count(value)}</a>`;
-  const latency = (/** @type {number} */ value) => html`avg ${measure(value)} ms, <small>max ${measure(latency_max_ms ?? 0)} ms</small>`;
+  const latency = (/** @type {number} */ value) => html`${measure(value)} ms <small>max ${measure(latency_max_ms ?? 0)} ms</small>`;
   return html`
     <td data-name="lag" class=${lag > LAG_WARNING ? "attention" : ""}>${count(lag)}</td>
     <td data-name="clients">${shown(connections, clients)}</td>
@@ -82,17 +96,17 @@ function ServerMetrics({ member, now }) {
 
 /**
  * Draws the links between servers as arcs. The leader's links, which replicate the log, are emphasized.
- * @param {{ members: Member[], links: Link[] }} properties
+ * @param {{ members: Member[], links: Link[], server: number }} properties `server`: the one that reports
  */
-function Links({ members, links }) {
+function Links({ members, links, server }) {
   const place = new Map(members.map(({ id }, at) => [id, at]));
   const leader = members.find(({ mode }) => mode === "leader")?.id;
   const isUnreachable = (/** @type {number} */ id) => members.some((member) => member.id === id && member.state === "unreachable");
   const arcs = links.flatMap(({ from, to, connected }) => {
     const [a, b] = [place.get(from), place.get(to)];
     if (a === undefined || b === undefined || a === b) return [];
-    // All links of an unreachable server are down. Draw only its link to the leader.
-    if (!connected && leader !== undefined && from !== leader && to !== leader && (isUnreachable(from) || isUnreachable(to))) return [];
+    // All links of an unreachable server are down. Draw only one of them.
+    if (!connected && ![from, to].includes(leader ?? server) && (isUnreachable(from) || isUnreachable(to))) return [];
     const [y1, y2] = [a * 100 + 50, b * 100 + 50];
     const depth = 100 - 100 * (1 - 0.66 ** Math.abs(a - b)) * 1.25;
     const kind = !connected ? "broken" : from === leader || to === leader ? "log" : "";

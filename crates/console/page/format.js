@@ -52,13 +52,13 @@ export function duration(ms) {
 }
 
 /** Returns the UTC offset of the selected zone at the given time, in minutes. @param {number} ms */
-const utcOffset = (ms) => (zone.value === "utc" ? 0 : -new Date(ms).getTimezoneOffset());
+export const utcOffset = (ms) => (zone.value === "utc" ? 0 : -new Date(ms).getTimezoneOffset());
 
 /** Returns a date whose UTC fields show the time in the selected zone. @param {number} ms */
 const inZone = (ms) => new Date(ms + utcOffset(ms) * 60_000);
 
 /** @param {number} ms */
-const day = (ms) => {
+export const day = (ms) => {
   const date = inZone(ms);
   return `${date.getUTCDate()} ${MONTHS[date.getUTCMonth()]}`;
 };
@@ -66,6 +66,25 @@ const day = (ms) => {
 export const minute = (ms) => inZone(ms).toISOString().slice(11, 16);
 /** @param {number} ms */
 export const second = (ms) => inZone(ms).toISOString().slice(11, 19);
+
+/** Formats a time as `parseTime` reads it, or an invalid one as empty text. @param {number} ms */
+export const stamp = (ms) => (Number.isNaN(inZone(ms).getTime()) ? "" : inZone(ms).toISOString().slice(0, 19).replace("T", " "));
+
+/**
+ * Parses a time as logs have it. Without a date it is the latest such time, and without `Z` or an offset it is in the selected zone.
+ * @param {string} text `03:12`, `03:12:45,120`, `2026-12-27 03:12`, `2026-12-27T03:12:45.120Z`
+ * @returns {{ from_ms: number, until_ms: number } | undefined} the minute or second that the text names
+ */
+export function parseTime(text) {
+  const match = /^(?:(\d{4}-\d\d-\d\d)[T ])?(\d\d?):(\d\d)(?::(\d\d)(?:[.,]\d+)?)?(Z|[+-]\d\d:\d\d)?$/.exec(text);
+  if (!match) return undefined;
+  const [, date, hours = "", minutes, seconds, offset = zone.value === "utc" ? "Z" : ""] = match;
+  const on = (/** @type {string} */ day) => Date.parse(`${day}T${hours.padStart(2, "0")}:${minutes}:${seconds ?? "00"}${offset}`);
+  const daysAgo = (/** @type {number} */ days) => on(stamp(Date.now() - days * 86_400_000).slice(0, 10));
+  // The end of a range may be slightly in the future.
+  const from_ms = date ? on(date) : daysAgo(daysAgo(0) > Date.now() + 3_600_000 ? 1 : 0);
+  return Number.isNaN(from_ms) ? undefined : { from_ms, until_ms: from_ms + (seconds ? 999 : 59_999) };
+}
 
 /** @param {number} ms */
 function full(ms) {
@@ -91,6 +110,9 @@ export function moment(ms, clock = second) {
 /** @param {number} ms */
 export const fullTimestamp = (ms) => `${full(ms)} · ${duration(Date.now() - ms)} ago`;
 
+/** @param {string} text */
+export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
 /** @param {string} cause a cause as reported by `ostler session explain` */
 export const causeLabel = (cause) => CAUSES[cause]?.label ?? cause.replaceAll("_", " ");
 
@@ -108,6 +130,11 @@ const CAUSES = {
   client_gone: { label: "client disconnected", side: "client" },
   client_late: { label: "client reconnected too late", side: "client" },
   client_misbehaved: { label: "client error", side: "client" },
+  replaced_by_restart: { label: "replaced after its client restarted", side: "other" },
+  reply_too_large: { label: "reply too large for the client", side: "client" },
+  oversized_request: { label: "request too large", side: "client" },
+  contested: { label: "used by two clients", side: "client" },
+  server_unreachable: { label: "server unreachable", side: "server" },
   server_stalled: { label: "server stalled", side: "server" },
   server_stopped: { label: "server stopped", side: "server" },
   server_cut_off: { label: "server lost quorum", side: "server" },

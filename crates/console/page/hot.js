@@ -2,8 +2,8 @@
 import { useResource } from "./api.js";
 import { bytes, count, measure, plural } from "./format.js";
 import { html } from "./html.js";
-import { PartialResults, Timestamp, UserText, ErrorMessage, Loading, useTitle } from "./parts.js";
-import { toSession, toZnode } from "./route.js";
+import { PartialResults, Timestamp, ZnodeLink, ErrorMessage, Loading, useTitle } from "./parts.js";
+import { toSession } from "./route.js";
 
 /** @import { Resource } from "./api.js" */
 /** @import { Content } from "./html.js" */
@@ -19,7 +19,7 @@ export function Hot() {
   const subtrees = data.largest_subtrees;
   return html`
     <h1>Hot spots</h1>
-    <${ErrorMessage} error=${error} refresh=${refresh} />
+    <${ErrorMessage} error=${error} refresh=${refresh} hasData />
     <div class="rankings">
       <${Ranking} name="Busiest znodes" unit="requests/s" rows=${busiest(data.busiest_paths)} />
       <${Ranking} name="Slowest znodes" unit="average latency" rows=${slowest(data.slowest_paths)} />
@@ -34,7 +34,7 @@ export function Hot() {
 }
 
 /** @param {string} path */
-const znode = (path) => html`<a class="code path" href=${toZnode(path)}><${UserText} text=${path} /></a>`;
+const znode = (path) => html`<${ZnodeLink} path=${path} />`;
 
 /**
  * Builds ranking rows, each with its size as a fraction of the largest.

@@ -1,10 +1,23 @@
 // Members view: lists, adds and removes servers.
 import { useState } from "./vendor/hooks.js";
 import { request, useResource } from "./api.js";
-import { LEVELS, stateOf } from "./ensemble.js";
+import { LEVELS, Node, stateOf } from "./ensemble.js";
 import { count, duration, plural } from "./format.js";
 import { html } from "./html.js";
-import { FormButtons, RadioGroup, Dialog, Timestamp, UserText, ErrorMessage, Loading, onValue, useChange, useTitle } from "./parts.js";
+import {
+  FormButtons,
+  RadioGroup,
+  Dialog,
+  Prose,
+  Timestamp,
+  UserText,
+  ErrorMessage,
+  Loading,
+  onValue,
+  useChange,
+  useTitle,
+} from "./parts.js";
+import { toServer } from "./route.js";
 
 /** @import { Resource } from "./api.js" */
 /** @import { MemberLine, Members as Facts } from "./types.d.ts" */
@@ -26,12 +39,12 @@ export function Members() {
       <button type="button" disabled=${!isIdle} onClick=${() => setDialog("add")}>Add server</button>
     </header>
     <p class="lead">${quorumSummary(members)}</p>
-    ${!may_change && why_not && html`<p class="note"><${UserText} text=${why_not} /></p>`}
-    <${ErrorMessage} error=${error} refresh=${refresh} />
+    ${!may_change && why_not && html`<p class="note"><${Prose} text=${why_not} /></p>`}
+    <${ErrorMessage} error=${error} refresh=${refresh} hasData />
     ${
       change &&
       html`<p class="under-way" role="status">
-        <strong>${change.text}</strong>, since <${Timestamp} at=${change.since_ms} /> (${duration(Date.now() - change.since_ms)})
+        <strong><${Prose} text=${change.text} /></strong>, since <${Timestamp} at=${change.since_ms} /> (${duration(Date.now() - change.since_ms)})
       </p>`
     }
     ${
@@ -40,7 +53,8 @@ export function Members() {
       (last.error
         ? html`<p class="trouble">
             <span>
-              <strong>The last change failed at <${Timestamp} at=${last.ended_ms} />.</strong> ${last.error.message} ${last.error.remedy}
+              <strong>The last change failed at <${Timestamp} at=${last.ended_ms} />.</strong>${" "}
+              <${Prose} text=${`${last.error.message} ${last.error.remedy ?? ""}`} />
             </span>
           </p>`
         : html`<p class="note">The last change completed at <${Timestamp} at=${last.ended_ms} />.</p>`)
@@ -63,10 +77,9 @@ export function Members() {
 
 /** @param {{ member: MemberLine, remove: false | (() => void) }} properties */
 function Row({ member, remove }) {
-  const { id, line, role, state = "unreachable", mode, lag } = member;
-  const serves = state === "serving";
+  const { id, line, state = "unreachable", lag } = member;
   return html`<tr class=${LEVELS[state]}>
-    <th scope="row"><span class="node ${serves ? (mode ?? role) : state}">${id}</span></th>
+    <th scope="row"><a href=${toServer(id)} aria-label="Server ${id}"><${Node} member=${member} /></a></th>
     <td class="name"><strong>${stateOf(member)}</strong></td>
     <td class="code line"><${UserText} text=${line ? `server.${id}=${line}` : "–"} /></td>
     <td data-name="lag">${lag === undefined ? "–" : count(lag)}</td>

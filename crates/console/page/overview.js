@@ -1,62 +1,113 @@
-// Overview: health summary, lost sessions, servers and recent metrics.
-import { html } from "./html.js";
+// Overview: health, servers, the latest events, recent metrics and lost sessions.
+import { useState } from "./vendor/hooks.js";
+import { useResource } from "./api.js";
 import { Ensemble } from "./ensemble.js";
-import { bytes, count } from "./format.js";
+import { EventList } from "./event.js";
+import { bytes, count, moment, plural } from "./format.js";
+import { html } from "./html.js";
 import { Losses } from "./losses.js";
-import { UserText, StatusIcon, useTitle } from "./parts.js";
+import { Loading, Prose, StatusIcon, useTitle } from "./parts.js";
 import { Rates } from "./rates.js";
-import { to } from "./route.js";
+import { to, toServer } from "./route.js";
 
-/** @import { Overview as Facts } from "./types.d.ts" */
+/** @import { Resource } from "./api.js" */
+/** @import { EnsembleEvent, Events, Overview as Facts } from "./types.d.ts" */
 
-/** @param {{ overview: Facts }} properties */
-export function Overview({ overview }) {
-  const { health, members } = overview;
-  useTitle(health.level === "ok" ? "Healthy" : health.summary);
+/** Number of events listed. */
+const EVENTS = 6;
+/** Number of problems listed below the most severe one, until the user asks for all. */
+const PROBLEMS = 2;
+
+/** @param {{ overview: Facts, isOutdated: boolean }} properties `isOutdated`: the server no longer responds */
+export function Overview({ overview, isOutdated }) {
+  const { health, members, now_ms } = overview;
+  /** @type {Resource<Events>} */
+  const events = useResource("events", { everyMs: 3_000 });
+  useTitle(isOutdated ? "Not responding" : health.level === "ok" ? "Healthy" : health.summary.replaceAll("`", ""));
   return html`
-    <${HealthSummary} health=${health} />
-    <${Losses} />
-    <div class="beside">
-      <section>
-        <h2>${members.length > 1 ? "Ensemble" : "Server"}</h2>
-        <${Ensemble} overview=${overview} />
-      </section>
+    ${
+      isOutdated
+        ? html`<h1 class="last-known">Last known state, at ${moment(now_ms)}: <${Prose} text=${health.summary} /></h1>`
+        : html`<${HealthSummary} health=${health} />`
+    }
+    <div class="situation">
+      <section aria-label="Servers"><${Ensemble} overview=${overview} events=${events.data?.events} /></section>
+      <${LatestEvents} events=${events} />
       <section>
         <h2>Last 10 minutes</h2>
-        <${Rates} overview=${overview} />
+        <${Rates} now=${now_ms} events=${events.data?.events} />
       </section>
     </div>
-    <${Totals} totals=${overview.totals} />
+    <${Losses} />
+    <${Totals} totals=${overview.totals} isBehind=${members.find(({ id }) => id === overview.server)?.state !== "serving"} />
   `;
 }
 
 /** @param {{ health: Facts["health"] }} properties */
 function HealthSummary({ health }) {
+  const [isAll, showAll] = useState(false);
   const { level, summary, problems } = health;
   const worst = problems.find(({ text }) => text === summary);
   const others = problems.filter((problem) => problem !== worst);
+  const shown = isAll || others.length <= PROBLEMS + 1 ? others : others.slice(0, PROBLEMS);
   return html`<section class="verdict ${level}">
     <${StatusIcon} level=${level} />
     <div>
-      <div role="status"><h1><${UserText} text=${summary} /></h1></div>
-      ${worst?.remedy && html`<p><${UserText} text=${worst.remedy} /></p>`}
+      <div role="status"><h1><${Prose} text=${summary} /></h1></div>
+      ${worst?.remedy && html`<p class="remedy"><${Prose} text=${worst.remedy} /></p>`}
       ${
         others.length > 0 &&
         html`<ul>
-          ${others.map(
-            ({ level: its, text, remedy }) => html`<li key=${text}>
+          ${shown.map(
+            ({ level: its, server, text, remedy }) => html`<li key=${text.replace(/[\d,.]+/g, "") + server}>
               <${StatusIcon} level=${its} />
-              <span><b><${UserText} text=${text} /></b> ${remedy && html`<${UserText} text=${remedy} />`}</span>
+              <details>
+                <summary><${Prose} text=${text} /></summary>
+                <p><${Prose} text=${remedy ?? ""} /> ${server !== undefined && html`<a href=${toServer(server)}>Open server ${server}</a>`}</p>
+              </details>
             </li>`,
           )}
+          ${
+            shown.length < others.length &&
+            html`<li><button type="button" class="quiet" onClick=${() => showAll(true)}>${plural(others.length - shown.length, "more problem")}</button></li>`
+          }
         </ul>`
       }
     </div>
   </section>`;
 }
 
-/** @param {{ totals: Facts["totals"] }} properties */
-function Totals({ totals }) {
+/**
+ * Selects the events for the overview. The starts and elections that end an incident must not displace the incident.
+ * @param {EnsembleEvent[]} events newest first
+ */
+function mostImportant(events) {
+  const first = [
+    ...events.filter(({ kind, level }) => kind === "sessions_lost" && level !== "info").slice(0, 2),
+    ...events.filter(({ is_ongoing }) => is_ongoing),
+    ...events.filter(({ kind }) => kind === "sessions_lost").slice(0, 1),
+    ...events
+      .slice(0, 3 * EVENTS)
+      .filter(({ level }) => level !== "info")
+      .slice(0, EVENTS - 1),
+  ];
+  const chosen = [...new Set([...first, ...events])].slice(0, EVENTS);
+  return events.filter((event) => chosen.includes(event));
+}
+
+/** @param {{ events: Resource<Events> }} properties */
+function LatestEvents({ events: { data, error, refresh } }) {
+  const shown = mostImportant(data?.events ?? []);
+  const all = data && data.events.length > shown.length ? `All ${count(data.events.length)}${data.next ? "+" : ""} events` : "All events";
+  return html`<section class="latest">
+    <header class="title"><h2>Latest events</h2><a href=${to("events")}>${all}</a></header>
+    ${data ? html`<${EventList} events=${shown} now=${data.now_ms} isBrief />` : html`<${Loading} error=${error} refresh=${refresh} />`}
+    ${data?.events.length === 0 && html`<p class="nothing">None in the last 24 hours.</p>`}
+  </section>`;
+}
+
+/** @param {{ totals: Facts["totals"], isBehind: boolean }} properties `isBehind`: the server may have missed changes */
+function Totals({ totals, isBehind }) {
   /** @type {[string, string | undefined, string | undefined][]} */
   const facts = [
     ["sessions", shown(totals.sessions), to("sessions")],
@@ -68,6 +119,7 @@ function Totals({ totals }) {
     ["watches", shown(totals.watches), to("hot")],
   ];
   return html`<ul class="totals" aria-label="Totals">
+    ${isBehind && html`<li>Last known:</li>`}
     ${facts.map(([name, value, address]) => {
       const text = html`<strong>${value}</strong> ${name}`;
       return value !== undefined && html`<li key=${name}>${address ? html`<a href=${address}>${text}</a>` : text}</li>`;

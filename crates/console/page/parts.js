@@ -3,21 +3,65 @@ import { useEffect, useLayoutEffect, useId, useRef, useState } from "./vendor/ho
 import { loginIsOpen } from "./api.js";
 import { fullTimestamp, moment } from "./format.js";
 import { html } from "./html.js";
+import { currentRoute, toZnode } from "./route.js";
 
 /** @import { ApiError } from "./api.js" */
 /** @import { Content } from "./html.js" */
 /** @import { NoAnswer } from "./types.d.ts" */
 
 /** Invisible and bidirectional control characters, which are shown as escapes. */
-const HIDDEN = /([\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u{e000}-\u{f8ff}]|^ | $)/u;
+const HIDDEN = /([\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u{e000}-\u{f8ff}])/u;
+const HIDDEN_OR_PADDING = new RegExp(`(${HIDDEN.source.slice(1, -1)}|^ | $)`, "u");
+/** Text in backticks that stands alone. Backticks within a word, as in a path, are not markup. */
+const CODE = /(?<=^|[\s(])`([^`\s][^`]*)`(?=$|[\s.,;:)])/g;
+
+/**
+ * @param {string} text
+ * @param {RegExp} hidden
+ */
+const escaped = (text, hidden) =>
+  text.split(hidden).map((piece, at) => (at % 2 ? html`<span class="hidden-char">${named(piece)}</span>` : piece));
 
 /**
  * Renders user-supplied text verbatim, with invisible characters escaped.
  * @param {{ text: string }} properties
  */
 export function UserText({ text }) {
-  const pieces = text.split(HIDDEN);
-  return html`<bdi>${pieces.map((piece, at) => (at % 2 ? html`<span class="hidden-char">${named(piece)}</span>` : piece))}</bdi>`;
+  return html`<bdi>${escaped(text, HIDDEN_OR_PADDING)}</bdi>`;
+}
+
+/**
+ * Renders a message of the server, with text in backticks as code.
+ * @param {{ text: string, source?: unknown }} properties `source`: the clients' data that the message may quote. Its strings stay verbatim
+ */
+export function Prose({ text, source }) {
+  let masked = text;
+  if (text.includes("`")) {
+    const quoted = stringsOf(source).filter((string) => string.includes("`") && string.length > 1);
+    for (const string of quoted.sort((a, b) => b.length - a.length)) masked = masked.replaceAll(string, "_".repeat(string.length));
+  }
+  const pieces = [];
+  let done = 0;
+  for (const { index, 0: span } of masked.matchAll(CODE)) {
+    const code = text.slice(index + 1, index + span.length - 1);
+    pieces.push(escaped(text.slice(done, index), HIDDEN), html`<code>${escaped(code, HIDDEN)}</code>`);
+    done = index + span.length;
+  }
+  return html`<bdi>${pieces}${escaped(text.slice(done), HIDDEN)}</bdi>`;
+}
+
+/**
+ * @param {unknown} value
+ * @returns {string[]}
+ */
+function stringsOf(value) {
+  if (typeof value === "string") return [value];
+  return value && typeof value === "object" ? Object.values(value).flatMap(stringsOf) : [];
+}
+
+/** @param {{ path: string }} properties */
+export function ZnodeLink({ path }) {
+  return html`<a class="code path" href=${toZnode(path)}><${UserText} text=${path} /></a>`;
 }
 
 /** @param {string} character */
@@ -38,6 +82,7 @@ export function Timestamp({ at }) {
 export function StatusIcon({ level }) {
   const drawing = {
     ok: html`<circle cx="12" cy="12" r="10" /><path class="cut" d="m7.5 12.4 3 3 6-6.6" />`,
+    info: html`<circle cx="12" cy="12" r="5" />`,
     warning: html`<path d="M12 2.2 23 21.5H1z" /><path class="cut" d="M12 9v6m0 2.6v.6" />`,
     critical: html`<path d="M7.8 2h8.4L22 7.8v8.4L16.2 22H7.8L2 16.2V7.8z" /><path class="cut" d="m8.5 8.5 7 7m0-7-7 7" />`,
   }[level];
@@ -46,22 +91,39 @@ export function StatusIcon({ level }) {
 
 /**
  * Shows an error with its remedy, and a button to log in or retry.
- * @param {{ error?: ApiError, refresh?: () => void, children?: Content }} properties
+ * @param {{ error?: ApiError, refresh?: () => void, hasData?: boolean, children?: Content }} properties `hasData`: the view shows older data,
+ *   so the application's banner is enough for a server that does not respond
  */
-export function ErrorMessage({ error, refresh, children }) {
-  if (!error) return null;
+export function ErrorMessage({ error, refresh, hasData = false, children }) {
+  if (!error || (hasData && error.code === "no_contact")) return null;
+  // A message may quote the path or the search text of the view.
+  const source = [...currentRoute().parameters.values()];
   return html`<div class="trouble" role="alert">
-    <p><strong><${UserText} text=${error.message} /></strong> ${error.remedy && html`<${UserText} text=${error.remedy} />`} ${children}</p>
+    <p><strong><${Prose} text=${error.message} source=${source} /></strong> ${error.remedy && html`<${Prose} text=${error.remedy} source=${source} />`} ${children}</p>
     ${error.needsLogin && html`<button type="button" onClick=${() => loginIsOpen.set(true)}>Log in</button>`}
     ${refresh && !error.needsLogin && html`<button type="button" onClick=${refresh}>Retry</button>`}
+    ${error.needsLogin && error.message.includes("ostler.admins") && html`<${HowToGetRights} />`}
   </div>`;
+}
+
+function HowToGetRights() {
+  return html`<details open>
+    <summary>No such user?</summary>
+    <p>
+      On a server's machine, root or the owner of its data directory can run <code>ostler session list</code>,${" "}
+      <code>ostler session explain</code> and <code>ostler events</code> without a login. For this page, add a user or your network to${" "}
+      <code>ostler.admins</code> in each <code>zoo.cfg</code>, such as <code>ostler.admins=ip:10.0.0.0/24</code>, and restart the servers one at
+      a time.
+    </p>
+  </details>`;
 }
 
 /** @param {{ list?: NoAnswer[] }} properties */
 export function PartialResults({ list = [] }) {
   if (!list.length) return null;
-  const failures = list.map(({ server, error }) => `server ${server}: ${error}`).join("; ");
-  return html`<p class="missing">Results may be incomplete: some servers did not respond (${failures}).</p>`;
+  const servers = `${list.length > 1 ? "servers" : "server"} ${list.map(({ server }) => server).join(", ")}`;
+  const errors = list.map(({ server, error }) => `Server ${server}: ${error}`).join("\n");
+  return html`<p class="missing" title=${errors}>May be incomplete: ${servers} did not respond.</p>`;
 }
 
 /**

@@ -1,65 +1,95 @@
-// Charts of the last ten minutes, each with its current value.
-import { useEffect, useState } from "./vendor/hooks.js";
+// Charts of the last ten minutes, with one line per server and marks for events.
+import { useState } from "./vendor/hooks.js";
 import { useResource } from "./api.js";
+import { TimeAxis, ValueAxis, roundUp, xOf } from "./chart.js";
+import { endOf, kindLabel } from "./event.js";
 import { count, measure, second } from "./format.js";
 import { html } from "./html.js";
-import { Loading, useWidth } from "./parts.js";
+import { Loading, PartialResults, useWidth } from "./parts.js";
 
 /** @import { Resource } from "./api.js" */
-/** @import { History, Measured, Overview, ServerHistory } from "./types.d.ts" */
+/** @import { Plot } from "./chart.js" */
+/** @import { EnsembleEvent, History, Metric, ServerHistory } from "./types.d.ts" */
 
-/** @typedef {{ at: number, requests: number | null, writes: number | null, latency: number | null, clients: number | null }} Point */
+/** @typedef {(metric: Metric) => (number | null)[]} Samples The values of a metric at one time, one per server */
+/** @typedef {{ name: string, unit: string, metric: Metric, least: number, total: (samples: Samples) => number | null }} Measure */
 
 const WINDOW_MS = 600_000;
-const HEIGHT = 56;
+const HEIGHT = 96;
+/** Number of line colours in style.css. */
+const COLOURS = 7;
 
-/** @param {{ overview: Overview }} properties */
-export function Rates({ overview }) {
+/** `least` is the minimum of the value axis. @type {Measure[]} */
+const MEASURES = [
+  { name: "Requests", unit: "per second", metric: "received_per_s", least: 2, total: (of) => sum(of("received_per_s")) },
+  // Every server applies every write.
+  { name: "Writes", unit: "per second", metric: "transactions_per_s", least: 2, total: (of) => max(of("transactions_per_s")) },
+  { name: "Latency", unit: "ms", metric: "latency_avg_ms", least: 1, total: (of) => mean(of("latency_avg_ms"), of("received_per_s")) },
+  { name: "Clients", unit: "connections", metric: "connections", least: 2, total: (of) => sum(of("connections")) },
+];
+
+/** @param {{ now: number, events?: EnsembleEvent[], server?: number }} properties `server`: draw only this server */
+export function Rates({ now, events = [], server }) {
   /** @type {Resource<History>} */
-  const { data, error, refresh } = useResource("history");
-  const [points, setPoints] = useState(/** @type {Point[]} */ ([]));
+  const { data, error, refresh } = useResource("history", { everyMs: 4_000 });
   const [hovered, setHovered] = useState(/** @type {number | null} */ (null));
-
-  useEffect(() => {
-    if (data) setPoints(aggregate(data));
-  }, [data]);
-  useEffect(() => {
-    if (!data) return;
-    const point = now(overview);
-    setPoints((old) => {
-      const last = old.at(-1)?.at ?? 0;
-      return point.at > last + 500 ? [...old.filter(({ at }) => at > point.at - WINDOW_MS), point] : old;
-    });
-  }, [overview.now_ms]);
-
   if (!data) return html`<${Loading} error=${error} refresh=${refresh} />`;
-  const { rates } = overview;
-  const shared = { points, hovered, point: setHovered };
-  return html`<div class="rates" onPointerLeave=${() => setHovered(null)}>
-    <${Chart} ...${shared} name="Requests" unit="/s" of="requests" format=${measure} />
-    <${Chart} ...${shared} name="Writes" unit="/s" of="writes" format=${measure} />
-    <${Chart} ...${shared} name="Latency" unit=" ms" of="latency" format=${measure}
-      hint=${rates.fsync_p99_ms === undefined ? undefined : `fsync p99 ${measure(rates.fsync_p99_ms)} ms`} />
-    <${Chart} ...${shared} name="Clients" unit="" of="clients" format=${count} />
-  </div>`;
+  const { every_ms: every } = data;
+  const all = data.servers.toSorted((a, b) => a.server - b.server);
+  const lines = all
+    .map((history, at) => ({ history, colour: at % COLOURS }))
+    .filter((line) => (server ?? line.history.server) === line.history.server);
+  const from = now - WINDOW_MS;
+  const marks = events.filter(
+    (event) =>
+      endOf(event, now) >= from && (event.level !== "info" || event.kind === "leader_elected" || event.until_ms || event.is_ongoing),
+  );
+  const at = hovered ?? Math.max(...all.map(({ until_ms }) => until_ms));
+  const under = hovered === null ? [] : marks.filter((event) => event.at_ms - 3 * every <= at && at <= endOf(event, now) + 3 * every);
+  const shared = { lines, every, from, until: now, marks, at, isHovered: hovered !== null, hover: setHovered };
+  return html`
+    <div class="rates" onPointerLeave=${() => setHovered(null)}>
+      ${MEASURES.map((it) => html`<${Chart} key=${it.metric} measure=${it} ...${shared} />`)}
+    </div>
+    <p class="legend">
+      ${lines.length > 1 && lines.map(({ history, colour }) => html`<span><span class="key line-${colour}"></span> server ${history.server}</span>`)}
+      ${
+        hovered === null
+          ? [...new Map(marks.map((event) => [event.kind, event])).values()].map(
+              ({ kind, level }) => html`<span><span class="key mark ${level}"></span> ${kindLabel(kind).toLowerCase()}</span>`,
+            )
+          : html`<span><b>${second(at)}</b> ${[...new Set(under.map(({ kind }) => kindLabel(kind).toLowerCase()))].join(", ")}</span>`
+      }
+    </p>
+    <${PartialResults} list=${data.no_answer?.filter((silent) => !all.some(({ server }) => server === silent.server))} />
+  `;
 }
 
-/** @param {(number | null | undefined)[]} values */
-const known = (values) => values.filter((value) => typeof value === "number");
-/** @param {(number | null | undefined)[]} values */
+/**
+ * @param {ServerHistory} history
+ * @param {Metric} metric
+ * @param {number} every
+ * @returns {[number, number | null][]} times and values
+ */
+const points = (history, metric, every) =>
+  (history[metric] ?? []).map((value, at, all) => [history.until_ms - (all.length - 1 - at) * every, value]);
+
+/** @param {(number | null)[]} values */
+const known = (values) => values.filter((value) => value !== null);
+/** @param {(number | null)[]} values */
 const sum = (values) => (known(values).length ? known(values).reduce((all, value) => all + value, 0) : null);
-/** Maximum, used for the write rate because every server applies every write. @param {(number | null | undefined)[]} values */
+/** @param {(number | null)[]} values */
 const max = (values) => (known(values).length ? Math.max(...known(values)) : null);
 
 /**
  * Returns the mean latency, weighted by request rate.
- * @param {(number | null | undefined)[]} latencies
- * @param {(number | null | undefined)[]} requests
+ * @param {(number | null)[]} latencies
+ * @param {(number | null)[]} requests
  */
 function mean(latencies, requests) {
   let [all, weight] = [0, 0];
   latencies.forEach((latency, at) => {
-    if (typeof latency !== "number") return;
+    if (latency === null) return;
     const share = Math.max(requests[at] ?? 0, 1e-9);
     all += latency * share;
     weight += share;
@@ -68,102 +98,68 @@ function mean(latencies, requests) {
 }
 
 /**
- * Aggregates the servers' samples into one point per timestamp.
- * @param {History} history
- * @returns {Point[]}
+ * @param {{ measure: Measure, lines: { history: ServerHistory, colour: number }[], every: number, from: number, until: number,
+ *   marks: EnsembleEvent[], at: number, isHovered: boolean, hover: (at: number) => void }} properties `at`: the time of the caption's value
  */
-function aggregate({ every_ms, servers }) {
-  /** @type {Map<number, { server: ServerHistory, at: number }[]>} */
-  const times = new Map();
-  for (const server of servers) {
-    const length = server.received_per_s?.length ?? 0;
-    for (let at = 0; at < length; at += 1) {
-      const time = Math.round((server.until_ms - (length - 1 - at) * every_ms) / every_ms) * every_ms;
-      times.set(time, [...(times.get(time) ?? []), { server, at }]);
-    }
-  }
-  return [...times.keys()]
-    .sort((a, b) => a - b)
-    .map((at) => {
-      const rows = times.get(at) ?? [];
-      const all = (/** @type {"received_per_s" | "transactions_per_s" | "latency_avg_ms" | "connections"} */ name) =>
-        rows.map((row) => /** @type {Measured | undefined} */ (row.server[name])?.[row.at]);
-      const requests = all("received_per_s");
-      return {
-        at,
-        requests: sum(requests),
-        writes: max(all("transactions_per_s")),
-        latency: mean(all("latency_avg_ms"), requests),
-        clients: sum(all("connections")),
-      };
-    });
-}
-
-/**
- * @param {Overview} overview
- * @returns {Point}
- */
-function now({ now_ms, rates, members }) {
-  return {
-    at: now_ms,
-    requests: rates.received_per_s ?? null,
-    writes: rates.transactions_per_s ?? null,
-    latency: rates.latency_avg_ms ?? null,
-    clients: sum(members.map(({ connections }) => connections)),
-  };
-}
-
-/**
- * @param {{ name: string, unit: string, of: Exclude<keyof Point, "at">, format: (value: number) => string, hint?: string,
- *   points: Point[], hovered: number | null, point: (at: number | null) => void }} properties
- */
-function Chart({ name, unit, of, format, hint, points, hovered, point }) {
+function Chart({ measure: { name, unit, metric, least, total }, lines, every, from, until, marks, at, isHovered, hover }) {
   const [box, width] = useWidth();
-  const values = points.map((some) => some[of]);
-  const [from, until] = [points[0]?.at ?? 0, points.at(-1)?.at ?? 1];
-  const highest = Math.max(...known(values), 0);
-  const top = Math.max(highest, 1e-9) * 1.08;
-  const x = (/** @type {number} */ at) => ((at - from) / Math.max(until - from, 1)) * width;
-  const y = (/** @type {number} */ value) => HEIGHT - 1 - (value / top) * (HEIGHT - 6);
-  const at = hovered === null ? -1 : points.findLastIndex((some) => some.at <= hovered);
-  const shown = (at < 0 ? known(values).at(-1) : values[at]) ?? null;
+  /** @type {Plot} */
+  const plot = { from, until, left: 40, right: width, top: 9, floor: HEIGHT - 20 };
+  const series = lines.map(({ history }) => points(history, metric, every).filter(([time]) => time >= from));
+  const most = roundUp(Math.max(max(series.flat().map(([, value]) => value)) ?? 0, least));
+  const shown = total((wanted) =>
+    lines.map(({ history }) => {
+      const values = history[wanted] ?? [];
+      return values[values.length - 1 - Math.round((history.until_ms - at) / every)] ?? null;
+    }),
+  );
   /** @param {PointerEvent & { currentTarget: Element }} event */
   const follow = (event) => {
-    const place = (event.clientX - event.currentTarget.getBoundingClientRect().left) / width;
-    point(from + place * (until - from));
+    const place = (event.clientX - event.currentTarget.getBoundingClientRect().left - plot.left) / (plot.right - plot.left);
+    hover(Math.round((from + Math.max(place, 0) * (until - from)) / every) * every);
   };
-  const lines = segments(points, of).map((part) => part.map(([time, value]) => `${x(time).toFixed(1)} ${y(value).toFixed(1)}`));
   return html`<figure class="curve" ref=${box} onPointerMove=${follow}>
     <figcaption>
-      <span>${name}</span>
-      <strong>${shown === null ? "–" : format(shown)}<small>${unit}</small></strong>
-      <small class="hint">${at >= 0 ? second(points[at]?.at ?? 0) : (hint ?? `max ${format(highest)}`)}</small>
+      <span>${name} <small>${unit}</small></span>
+      <strong>${lines.length > 1 && html`<small>ensemble </small>`}${shown === null ? "–" : (metric === "connections" ? count : measure)(shown)}</strong>
     </figcaption>
-    ${
-      width > 0 &&
-      html`<svg width=${width} height=${HEIGHT} aria-hidden="true">
-        ${lines.map((part) => {
-          const line = `M${part.join("L")}`;
-          return html`<path class="area" d="${line}V${HEIGHT}H${part[0]?.split(" ")[0]}z" /><path class="line" d=${line} />`;
-        })}
-        ${at >= 0 && html`<path class="cross" d="M${x(points[at]?.at ?? 0)} 0V${HEIGHT}" />`}
-      </svg>`
-    }
+    <svg width="100%" height=${HEIGHT} aria-hidden="true">
+      ${
+        width > 0 &&
+        html`
+          <${Marks} events=${marks} plot=${plot} />
+          <${TimeAxis} plot=${plot} /><${ValueAxis} plot=${plot} most=${most} />
+          ${series.map((some, line) => html`<path class="line line-${lines[line]?.colour}" d=${pathOf(some, plot, most)} />`)}
+          ${isHovered && html`<path class="cross" d="M${xOf(plot, at)} 0V${plot.floor}" />`}
+        `
+      }
+    </svg>
   </figure>`;
 }
 
+/** Draws each event as a bar above the plot and a band behind it. @param {{ events: EnsembleEvent[], plot: Plot }} properties */
+function Marks({ events, plot }) {
+  const ordered = ["info", "warning", "critical"].flatMap((level) => events.filter((event) => event.level === level));
+  const rectangles = (/** @type {number} */ y, /** @type {number} */ height) =>
+    ordered.map((event) => {
+      const x = xOf(plot, event.at_ms);
+      return html`<rect class="mark ${event.level}" x=${x} y=${y} width=${Math.max(xOf(plot, endOf(event, plot.until)) - x, 2)} height=${height} />`;
+    });
+  return html`<g class="bands">${rectangles(plot.top, plot.floor - plot.top)}</g><g>${rectangles(plot.top - 5, 5)}</g>`;
+}
+
 /**
- * Splits a series into segments at missing values.
- * @param {Point[]} points
- * @param {Exclude<keyof Point, "at">} of
+ * Returns an SVG path that is interrupted at missing values.
+ * @param {[number, number | null][]} series
+ * @param {Plot} plot
+ * @param {number} most
  */
-function segments(points, of) {
-  /** @type {[number, number][][]} */
-  const parts = [[]];
-  for (const point of points) {
-    const value = point[of];
-    if (value === null) parts.push([]);
-    else parts.at(-1)?.push([point.at, value]);
-  }
-  return parts.filter((part) => part.length > 1);
+function pathOf(series, plot, most) {
+  const step = (/** @type {[number, number | null]} */ [time, value], /** @type {number} */ at) => {
+    if (value === null) return "";
+    const place = `${xOf(plot, time).toFixed(1)} ${(plot.floor - (value / most) * (plot.floor - plot.top)).toFixed(1)}`;
+    // `h0` draws a sample without neighbours as a dot.
+    return (series[at - 1]?.[1] ?? null) === null ? `M${place}h0` : `L${place}`;
+  };
+  return series.map(step).join("");
 }

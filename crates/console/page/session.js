@@ -1,10 +1,23 @@
 // Session detail view: diagnosis and timeline.
 import { useState } from "./vendor/hooks.js";
 import { request, useResource } from "./api.js";
-import { causeLabel, duration, plural, sideOf } from "./format.js";
+import { Explanation, Findings } from "./findings.js";
+import { causeLabel, duration, plural, sentence, sideOf } from "./format.js";
 import { html } from "./html.js";
-import { FormButtons, Copy, Dialog, PartialResults, Timestamp, UserText, ErrorMessage, Loading, useChange, useTitle } from "./parts.js";
-import { to, toZnode } from "./route.js";
+import {
+  FormButtons,
+  Copy,
+  Dialog,
+  PartialResults,
+  Timestamp,
+  UserText,
+  ZnodeLink,
+  ErrorMessage,
+  Loading,
+  useChange,
+  useTitle,
+} from "./parts.js";
+import { to, toEventsAround, toServer } from "./route.js";
 
 /** @import { Resource } from "./api.js" */
 /** @import { Life, LifeEvent, OneSession } from "./types.d.ts" */
@@ -35,19 +48,21 @@ export function Session({ id }) {
       <div class="beside">
         <section class="why">
           <h2>${end ? "Cause" : "Status"}</h2>
-          <p class="explanation"><${UserText} text=${diagnosis.explanation} /></p>
+          <p class="explanation"><${Explanation} session=${data} /></p>
+          <${Findings} findings=${data.findings?.filter(({ kind }) => kind !== diagnosis.cause)} source=${life} here=${life.session} />
           <${Details} session=${data} />
           ${
             life.state === "live" &&
             may_end &&
             html`<button type="button" class="grave" onClick=${() => setKilling(true)}>Kill session…</button>`
           }
-          <${ErrorMessage} error=${error} />
+          <${ErrorMessage} error=${error} hasData />
           <${PartialResults} list=${data.no_answer} />
         </section>
         <section>
           <h2>Timeline</h2>
           <${Timeline} life=${life} events=${events} />
+          ${end && html`<a href=${toEventsAround(end.at_ms)}>Events of the ensemble at that time</a>`}
         </section>
       </div>
     </article>
@@ -73,14 +88,14 @@ function Details({ session }) {
   const { ephemerals = 0, ephemeral_paths: paths = [] } = life.end ?? session;
   const others = ephemerals - paths.length;
   return html`<dl class="facts">
-    <dt>Client</dt><dd class="code">${last?.peer ?? "unknown"}${last?.identities && html` <${UserText} text=${last.identities} />`}</dd>
-    <dt>Server</dt><dd>${life.owner}</dd>
+    <dt>Client</dt><dd class="code">${life.end?.peer ?? last?.peer ?? "unknown"}${last?.identities && html` <${UserText} text=${last.identities} />`}</dd>
+    <dt>Server</dt><dd><a href=${toServer(life.owner)}>server ${life.owner}</a></dd>
     <dt>Timeout</dt><dd>${duration(life.timeout_ms)}</dd>
     <dt>Connections</dt><dd>${life.attached}</dd>
     ${
       ephemerals > 0 &&
       html`<dt>${life.end ? "Deleted ephemerals" : "Ephemerals"}</dt>
-        <dd>${paths.map((path) => html`<a class="code path" href=${toZnode(path)}><${UserText} text=${path} /></a>`)}
+        <dd>${paths.map((path) => html`<${ZnodeLink} path=${path} />`)}
           ${others > 0 && (paths.length ? `and ${plural(others, "other")}` : plural(others, "znode"))}</dd>`
     }
   </dl>`;
@@ -127,9 +142,6 @@ function Timeline({ life, events }) {
 
 /** States that last longer than this get more vertical space. */
 const LONG_MS = 600_000;
-
-/** @param {string} text */
-const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /**
  * Adds a "last heartbeat" event if the session expired while its connection was open.

@@ -1,14 +1,16 @@
 // List of live and ended sessions. Searching, filtering and sorting happen on the server.
 import { useEffect, useState } from "./vendor/hooks.js";
 import { address, useResource } from "./api.js";
-import { count, duration, moment, plural } from "./format.js";
+import { Findings } from "./findings.js";
+import { causeLabel, count, duration, plural } from "./format.js";
 import { html } from "./html.js";
 import { Losses } from "./losses.js";
 import { RadioGroup, PartialResults, Timestamp, UserText, ErrorMessage, Loading, onValue, useTitle } from "./parts.js";
+import { Period } from "./period.js";
 import { changed, go, currentRoute, toSession, useRoute } from "./route.js";
 
 /** @import { Resource } from "./api.js" */
-/** @import { Route } from "./route.js" */
+/** @import { Parameters, Route } from "./route.js" */
 /** @import { Session, Sessions as Page } from "./types.d.ts" */
 
 const ROWS = 100;
@@ -25,14 +27,19 @@ const TABS = {
 export function Sessions() {
   const route = useRoute();
   const { parameters } = route;
-  const show = parameters.get("show") ?? "live";
+  const text = parameters.get("text")?.trim() ?? "";
+  const hasPeriod = parameters.has("from_ms") || parameters.has("until_ms");
+  // The session that an operator searches for has often ended.
+  const show = parameters.get("show") ?? (text || hasPeriod ? "all" : "live");
   const of = TABS[show] ?? { label: "Live", state: "live" };
   const offset = Number(parameters.get("offset") ?? 0);
   const sort = parameters.get("sort") ?? "-since";
   const filters = Object.fromEntries(FILTERS.map((name) => [name, parameters.get(name)]));
+  // As text, 10.1.7.6 would also match 10.1.7.60.
+  const search = /^\d+(\.\d+){3}$|^[\da-f.:]+\/\d+$/i.test(text) ? { text: null, address: text } : { text };
   /** @type {Resource<Page>} */
   const { data, error, isStale, refresh } = useResource(
-    address("sessions", { state: of.state, cause: of.cause, ...filters, sort, limit: ROWS, offset: offset || undefined }),
+    address("sessions", { state: of.state, cause: of.cause, ...filters, ...search, sort, limit: ROWS, offset: offset || undefined }),
     // Poll rarely: listing 20,000 sessions loads every server.
     { everyMs: 30_000, keep: true },
   );
@@ -43,17 +50,22 @@ export function Sessions() {
     const times = next === "live" ? { from_ms: null, until_ms: null } : {};
     go(changed(route, { show: next, offset: null, ...times }));
   };
+  const setPeriod = (/** @type {Parameters} */ times) =>
+    go(changed(route, { ...times, show: show === "live" ? "all" : show, offset: null }));
+  const isFiltered = FILTERS.some((name) => parameters.has(name));
   return html`
     <h1 class="for-readers">Sessions</h1>
-    <${Losses} isMain />
     <section aria-label="Session list">
       <div class="tools">
         <${RadioGroup} label="Session state" options=${options} value=${show} choose=${choose} />
         <${Search} route=${route} />
+        <${Period} route=${route} first="Ended from" set=${setPeriod} />
         <p class="number" role="status">${data && plural(data.total, "session")}</p>
       </div>
       <${Filters} route=${route} />
-      <${ErrorMessage} error=${error} refresh=${refresh} />
+      <${ErrorMessage} error=${error} refresh=${refresh} hasData=${Boolean(data)} />
+      <${Findings} findings=${data?.findings} />
+      ${show === "lost" && !isFiltered && data && html`<${Losses} />`}
       ${!data && !error && html`<${Loading} />`}
       ${data && html`<${Table} page=${data} show=${show} sort=${sort} route=${route} isStale=${isStale} />`}
       ${data && data.total > ROWS && html`<${Pages} page=${data} route=${route} />`}
@@ -73,22 +85,16 @@ function Search({ route }) {
     const timer = setTimeout(() => go(changed(currentRoute(), { text, offset: null }), { replace: true }), 250);
     return () => clearTimeout(timer);
   }, [text]);
-  return html`<input type="search" aria-label="Search sessions by id, address or user" placeholder="Id, address or user"
+  return html`<input type="search" aria-label="Search sessions by id, address, user or ephemeral znode" placeholder="Id, address, user or /ephemeral/znode"
     value=${text} onInput=${onValue(setText)} />`;
 }
 
 /** Shows the active URL filters, each with a link that removes it. @param {{ route: Route }} properties */
 function Filters({ route }) {
   const { parameters } = route;
-  const [from, until] = [Number(parameters.get("from_ms")), Number(parameters.get("until_ms"))];
   const [network, server] = [parameters.get("network"), parameters.get("server")];
-  /** @type {[string, import("./route.js").Parameters][]} */
+  /** @type {[string, Parameters][]} */
   const filters = [];
-  if (from || until) {
-    const label =
-      from && until ? `ended ${moment(from)} to ${moment(until)}` : from ? `ended after ${moment(from)}` : `ended before ${moment(until)}`;
-    filters.push([label, { from_ms: null, until_ms: null }]);
-  }
   if (network) filters.push([`from ${network}`, { network: null }]);
   if (server) filters.push([`on server ${server}`, { server: null }]);
   if (!filters.length) return null;
@@ -110,7 +116,9 @@ function Table({ page, show, sort, route, isStale }) {
     const rest = changed(route, { ...Object.fromEntries(FILTERS.map((name) => [name, null])), offset: null });
     const none = `No ${show === "live" || show === "lost" ? `${show} ` : ""}sessions`;
     if (!isFiltered) return html`<p class="nothing">${none}.</p>`;
-    return html`<p class="nothing">${none} match these filters. <a href=${rest}>Show all</a></p>`;
+    return html`<p class="nothing">${none} match these filters.${" "}
+      ${show !== "all" && html`<a href=${changed(route, { show: "all", offset: null })}>Search live and ended sessions</a> · `}
+      <a href=${rest}>Remove the filters</a></p>`;
   }
   const head = { route, sort };
   const isLive = show === "live";
@@ -151,6 +159,8 @@ function Row({ session: it, isLive }) {
     <td class="client">
       <span class="code">${it.peer ?? "–"}</span>${" "}
       ${it.identities && html`<small><${UserText} text=${it.identities} /></small>`}
+      ${it.trouble && html` <span class="tag partial">${causeLabel(it.trouble)}</span>`}
+      ${it.matched_path && html`<small class="code path">${it.is_possible_match && "possibly "}<${UserText} text=${it.matched_path} /></small>`}
     </td>
     ${!isLive && html`<td class="end ${it.cause ?? ""}">${it.state === "live" ? "live" : (it.cause ?? "ended")}</td>`}
     <td class="figure" data-name="ephemerals">${it.ephemerals ?? "–"}</td>

@@ -54,6 +54,7 @@ export type Overview = {
 };
 
 export type Measured = (number | null)[];
+export type Metric = "received_per_s" | "transactions_per_s" | "latency_avg_ms" | "connections";
 export type ServerHistory = {
   server: number;
   until_ms: number;
@@ -62,7 +63,41 @@ export type ServerHistory = {
   latency_avg_ms?: Measured;
   connections?: Measured;
 };
-export type History = { every_ms: number; servers: ServerHistory[] };
+export type History = { every_ms: number; servers: ServerHistory[]; no_answer?: NoAnswer[] };
+
+export type EnsembleEvent = {
+  id: string;
+  kind: string;
+  level: "info" | "warning" | "critical";
+  at_ms: number;
+  until_ms?: number;
+  is_ongoing?: boolean;
+  servers?: number[];
+  summary: string;
+  remedy?: string;
+  loss?: LossEvent;
+};
+export type Events = { now_ms: number; known_since_ms?: number; events: EnsembleEvent[]; next?: string; no_answer?: NoAnswer[] };
+
+export type ServerDetail = {
+  now_ms: number;
+  member: Member;
+  problems: Problem[];
+  memory?: { used_bytes?: number; limit_bytes?: number; limit_source?: string; data_bytes: number; znodes: number };
+  disks?: { role: string; path?: string; free_bytes: number; total_bytes: number; used_bytes?: number }[];
+  replication?: {
+    zxid: string;
+    lag?: number;
+    term: number;
+    leader?: number;
+    applied_index: number;
+    last_index: number;
+    snapshot_index?: number;
+    fsync_p99_ms?: number;
+  };
+  settings?: { name: string; value: string }[];
+  no_answer?: NoAnswer[];
+};
 
 export type Session = {
   session: string;
@@ -75,8 +110,12 @@ export type Session = {
   cause?: string;
   ended_ms?: number;
   ephemerals?: number;
+  trouble?: string;
+  matched_path?: string;
+  is_possible_match?: boolean;
 };
-export type Sessions = { now_ms: number; total: number; offset: number; sessions: Session[]; no_answer?: NoAnswer[] };
+export type Finding = { kind: string; text: string; remedy: string; address?: string; session?: string };
+export type Sessions = { now_ms: number; total: number; offset: number; sessions: Session[]; findings?: Finding[]; no_answer?: NoAnswer[] };
 
 export type LifeEvent = { at_ms: number; kind: string; server?: number; text: string };
 export type Life = {
@@ -86,7 +125,15 @@ export type Life = {
   owner: number;
   timeout_ms: number;
   attached: number;
-  end?: { cause: string; at_ms: number; silent_ms?: number; last_heard_ms?: number; ephemerals?: number; ephemeral_paths?: string[] };
+  end?: {
+    cause: string;
+    at_ms: number;
+    peer?: string;
+    silent_ms?: number;
+    last_heard_ms?: number;
+    ephemerals?: number;
+    ephemeral_paths?: string[];
+  };
   connections: { server: number; peer: string; identities?: string; opened_ms: number; closed_ms?: number; heard_ms?: number }[];
 };
 export type OneSession = {
@@ -95,6 +142,7 @@ export type OneSession = {
   life: Life;
   diagnosis: { cause: string; explanation: string };
   events: LifeEvent[];
+  findings?: Finding[];
   may_end: boolean;
   no_answer?: NoAnswer[];
 };
@@ -111,6 +159,13 @@ export type LossEvent = {
   summary: string;
   is_over: boolean;
   examples?: string[];
+  recovery?: Recovery;
+};
+export type Recovery = {
+  state: string;
+  text: string;
+  recovered_ms?: number;
+  znodes?: { path: string; lost: number; of: number; back: number }[];
 };
 export type Losses = {
   from_ms: number;

@@ -5,8 +5,9 @@ import { Create, Delete, Edit, EditAcl, PERMISSIONS, parentOf } from "./changes.
 import { Data } from "./data.js";
 import { bytes, count, duration, plural } from "./format.js";
 import { html } from "./html.js";
-import { Copy, PartialResults, Timestamp, UserText, ErrorMessage, Loading } from "./parts.js";
-import { toSession, toZnode } from "./route.js";
+import { Copy, PartialResults, Prose, Timestamp, UserText, ErrorMessage, Loading } from "./parts.js";
+import { to, toSession, toZnode } from "./route.js";
+import { Vanished } from "./vanished.js";
 
 /** @import { Resource } from "./api.js" */
 /** @import { Acl, Watchers as Watching, Znode as Facts } from "./types.d.ts" */
@@ -43,8 +44,9 @@ export function Znode({ path, changed }) {
         </div>`
       }
     </header>
-    <${ErrorMessage} error=${error}
+    <${ErrorMessage} error=${error} hasData=${Boolean(znode)}
       refresh=${refresh}>${error?.code === "no_node" && path !== "/" && html` <a href=${toZnode(parentOf(path))}>Open parent</a>`}<//>
+    ${error?.code === "no_node" && html`<${Vanished} path=${path} />`}
     ${!znode && !error && html`<${Loading} />`}
     ${
       znode &&
@@ -107,13 +109,14 @@ function part(used = 0, limit, format) {
 }
 
 /** @param {{ znode: Facts }} properties */
-function Stat({ znode: { stat } }) {
+function Stat({ znode: { path, stat } }) {
   if (!stat) return null;
   return html`<dl class="stat">
     <div><dt>Modified</dt><dd><${Timestamp} at=${stat.mtime_ms} /> <small class="code">${stat.mzxid}</small></dd></div>
     <div><dt>Created</dt><dd><${Timestamp} at=${stat.ctime_ms} /> <small class="code">${stat.czxid}</small></dd></div>
-    <div><dt>Version</dt><dd>${stat.version} <small>ACL ${stat.aversion}, children ${stat.cversion}</small></dd></div>
-    <div><dt>Children</dt><dd>${count(stat.num_children)}</dd></div>
+    <div><dt>Version</dt><dd>${stat.version} <small>aversion ${stat.aversion}, cversion ${stat.cversion}</small></dd></div>
+    <div><dt>Children</dt><dd>${count(stat.num_children)}${" "}
+      <small><a href=${to("sessions", { show: "all", text: path })}>sessions with ephemerals here</a></small></dd></div>
   </dl>`;
 }
 
@@ -131,7 +134,7 @@ function AclList({ acl, edit }) {
     <ul class="rows">
       ${acl?.map(
         ({ scheme, id, perms }) => html`<li key=${`${scheme} ${id} ${perms}`}>
-          ${scheme === "world" ? "Anyone" : html`<span class="code"><${UserText} text=${`${scheme}:${id}`} /></span>`}
+          <span class="code"><${UserText} text=${`${scheme}:${id}:${perms}`} /></span>
           <small>${label(perms)}</small>
         </li>`,
       )}
@@ -146,7 +149,7 @@ function Watchers({ path }) {
   const left = (data?.total ?? 0) - (data?.watchers.length ?? 0);
   return html`<section>
     <header><h3>${data ? plural(data.total, "watcher") : "Watchers"}</h3></header>
-    ${error?.needsLogin ? html`<p class="nothing">${error.message}</p>` : html`<${ErrorMessage} error=${error} />`}
+    ${error?.needsLogin ? html`<p class="nothing"><${Prose} text=${error.message} /></p>` : html`<${ErrorMessage} error=${error} hasData />`}
     <ul class="rows">
       ${data?.watchers.map(
         (watcher) => html`<li key=${`${watcher.session} ${watcher.path} ${watcher.kinds}`}>

@@ -24,7 +24,7 @@ function program() {
 export const launch = () => chromium.launch({ executablePath: program() });
 
 /** Timeout for expected events, in ms. Only a failing test reaches it. */
-const TIMEOUT_MS = 120_000;
+const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 120_000);
 /** CPU throttling factor. `SLOWER=10 npm test` finds tests that depend on a fast machine. */
 const slower = Number(process.env.SLOWER ?? 1);
 

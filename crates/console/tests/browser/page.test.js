@@ -4,11 +4,21 @@ import { after, afterEach, before, test } from "node:test";
 import axe from "axe-core";
 import { launch, openPage } from "./browser.js";
 import { startMock } from "./mock/server.js";
+import { VANISHED } from "./mock/sessions.js";
 import { STRANGE } from "./mock/tree.js";
 
 /** @import { Browser, BrowserContextOptions, Page } from "playwright-core" */
 
-const VIEWS = ["#/", "#/sessions?show=lost", "#/sessions/0x10000003a0b0001", "#/tree?path=/app/config", "#/hot", "#/members"];
+const VIEWS = [
+  "#/",
+  "#/events",
+  "#/servers/1",
+  "#/sessions?show=lost",
+  "#/sessions/0x10000003a0b0001",
+  "#/tree?path=/app/config",
+  "#/hot",
+  "#/members",
+];
 
 /** @type {Browser} */
 let browser;
@@ -60,14 +70,125 @@ test("the overview shows the health summary and lost sessions", async () => {
   const { page, errors } = await open();
   await page.getByRole("heading", { level: 1, name: "Server 3 is down. One more failure loses the quorum." }).waitFor();
   await page.getByText("4000 sessions from 10.1.7.0/24 were lost").waitFor();
-  await page.getByText("3,988 of 4,000 clients reconnected").waitFor();
+  await page.getByText("/services/worker lost 3850 of 3850 members; 3838 are back.").waitFor();
   assert.equal(await page.locator(".ensemble tbody tr").count(), 3);
   assert.deepEqual(errors, []);
 });
 
+test("in an outage the servers are on the first screen, below one statement", async () => {
+  const { page, errors } = await open({ scenario: "outage" });
+  await page.locator(".events li", { hasText: "The ensemble has no quorum." }).getByText("Ongoing").waitFor();
+  assert.deepEqual(await page.locator(".verdict summary").allInnerTexts(), ["Server 1: the disk of dataDir is 93 % full."]);
+  assert.equal(await page.locator(".verdict .remedy code").innerText(), "ostler members");
+  // A phone has its navigation at the bottom.
+  for (const [width, height, visible, last] of /** @type {const} */ ([
+    [1280, 720, 720, ".events li:nth-child(4)"],
+    [390, 664, 610, ".ensemble tbody tr:last-child"],
+  ])) {
+    await page.setViewportSize({ width, height });
+    for (const part of [".ensemble", last]) {
+      const box = await page.locator(part).boundingBox();
+      assert.ok(box && box.y + box.height <= visible, `${part} at ${width}: ${JSON.stringify(box)}`);
+    }
+  }
+  assert.deepEqual(errors, []);
+});
+
+test("charts have axes, units and marks, and are interrupted while a server was down", async () => {
+  const {
+    page,
+    mock: { state },
+  } = await open({ scenario: "calm" });
+  const at_ms = Date.now() - 200_000;
+  state.world.events.push({
+    id: "down",
+    kind: "server_down",
+    level: "warning",
+    at_ms,
+    until_ms: at_ms + 60_000,
+    servers: [2],
+    summary: "",
+  });
+  await page.reload();
+  const chart = page.locator(".curve", { hasText: "Clients connections" });
+  await chart.locator(".bands .mark.warning").waitFor();
+  assert.deepEqual(await chart.locator(".axis.value text").allTextContents(), ["0", "4,000", "8,000"]);
+  assert.match((await chart.locator(".axis.time text").allTextContents()).join(" "), /^\d\d:\d\d( \d\d:\d\d)+$/);
+  const pieces = await chart.locator(".line").evaluateAll((lines) => lines.map((line) => line.getAttribute("d")?.match(/M/g)?.length));
+  assert.deepEqual(pieces, [1, 2, 1]);
+  assert.equal(await chart.locator("strong").innerText(), "ensemble 12,651");
+});
+
+test("events are filtered by kind, server and time, and only a full recovery is green", async () => {
+  const { page, errors } = await open({ at: "#/events" });
+  const listed = (/** @type {string[]} */ kinds) =>
+    page.waitForFunction(
+      (wanted) => [...document.querySelectorAll(".events > li")].map((row) => row.getAttribute("data-kind")).join() === wanted,
+      kinds.join(),
+    );
+  await page.getByText("Something else happened.").waitFor();
+  await page.getByText("after 16 min").waitFor();
+  assert.equal(await page.locator(".remedy code", { hasText: "dataLogDir" }).count(), 1);
+  await page.getByRole("link", { name: "/locks/a `b` <i>c" }).waitFor();
+  await page.getByLabel("Kind").selectOption("sessions_lost");
+  await listed(["sessions_lost", "sessions_lost", "sessions_lost"]);
+  const tags = await page
+    .locator(".events .tag")
+    .evaluateAll((all) => all.map(({ classList, textContent }) => `${classList[1]}: ${textContent}`));
+  assert.match(tags.join(), /^recovered: Recovered at .*,partial: Partly recovered,unknown: Recovery unknown$/);
+  await page.getByLabel("Kind").selectOption("");
+  await page.getByLabel("Server", { exact: true }).selectOption("2");
+  await listed(["slow_fsync", "sessions_lost"]);
+  const from = page.getByLabel("From");
+  await from.fill("yesterday");
+  await from.press("Enter");
+  await page.locator(".period input:invalid").waitFor();
+  await from.fill(new Date(Date.now() - 150 * 60_000).toISOString().slice(11, 16));
+  await from.press("Enter");
+  await listed(["slow_fsync"]);
+  assert.deepEqual(errors, []);
+});
+
+test("a server's page has its resources, replication, events and settings", async () => {
+  const { page, errors } = await open();
+  await page
+    .locator(".ensemble")
+    .getByRole("link", { name: /^Server 2/ })
+    .click();
+  await page.getByRole("heading", { level: 1, name: "Server 2: follower" }).waitFor();
+  for (const text of ["410 MiB of 1 GiB", "1.4 GiB free", "1 transaction", "14 slow fsyncs", "maxSessionTimeout"]) {
+    await page.getByText(text).waitFor();
+  }
+  await page.getByRole("navigation", { name: "Servers" }).getByRole("link", { name: "Server 3" }).click();
+  await page.getByText("Start server 3 if it is stopped").waitFor();
+  await page.getByText("unknown until it responds").waitFor();
+  assert.deepEqual(errors, []);
+});
+
+test("a vanished znode leads to the session that deleted it, and its path stays text", async () => {
+  const { page } = await open({ at: "#/sessions", expectErrors: true });
+  await page.getByRole("list", { name: "Findings" }).getByText("two clients appear to use it").waitFor();
+  await page.locator("td.client", { hasText: "used by two clients" }).waitFor();
+  await page.getByRole("searchbox", { name: "Search sessions" }).fill("/brokers/ids");
+  await page
+    .getByRole("status")
+    .filter({ hasText: /^2 sessions/ })
+    .waitFor();
+  const path = VANISHED[1] ?? "";
+  await page.locator("td.client", { hasText: path }).waitFor();
+  await visit(page, `#/tree?${new URLSearchParams({ path })}`);
+  await page.locator(".vanished").getByRole("link", { name: "0x10000003a0b0002" }).waitFor();
+  await page.getByText(`It owned ${path} until then.`).waitFor();
+  await page.getByText(`Znode ${path} not found.`).waitFor();
+  await visit(page, "#/tree?path=/never");
+  await page.getByText("No record of an ended session has this path.").waitFor();
+  await visit(page, "#/tree?path=/app/secret");
+  await page.getByText("ip:10.1.0.0/16:r", { exact: true }).waitFor();
+});
+
 test("a mass loss links to its sessions, and each to its explanation", async () => {
   const { page, errors } = await open();
-  await page.getByText("4000 sessions from 10.1.7.0/24 were lost").click();
+  await page.locator(".events li", { hasText: "4000 sessions from 10.1.7.0/24" }).getByRole("link", { name: "List the sessions" }).click();
   await page.getByRole("status").filter({ hasText: "4,000 sessions" }).waitFor();
   await page.getByRole("row").nth(1).getByRole("link").click();
   await page.getByText("stopped sending heartbeats: its connection to server").waitFor();
@@ -100,7 +221,7 @@ test("20,000 sessions are searched, sorted and paged by the server, and the URL 
   assert.ok(state.world.requested.filter((name) => name === "sessions").length < 12, "the search is not debounced");
 });
 
-test("global search opens session ids, paths and client addresses", async () => {
+test("global search opens session ids, paths, client addresses and times", async () => {
   const { page, errors } = await open();
   for (const [text, place] of [
     ["0x10000003A0B0001", "#/sessions/0x10000003a0b0001"],
@@ -108,6 +229,7 @@ test("global search opens session ids, paths and client addresses", async () => 
     [String(0x10000003a0b0002n), "#/sessions/0x10000003a0b0002"],
     ["/app/config/", "#/tree?path=/app/config"],
     ["10.1.7.60", "#/sessions?show=all&text=10.1.7.60"],
+    ["2026-12-27 03:12:00,120", "#/events?from_ms=1798340520000&until_ms=1798341720000"],
   ]) {
     await page.keyboard.press("/");
     await page.keyboard.type(text ?? "");
@@ -259,6 +381,10 @@ test("an unauthorized user is prompted to log in, and a wrong password is report
   await page.getByRole("heading", { level: 1 }).waitFor();
   state.world.isLocked = true;
   await page.reload();
+  const loss = page.locator(".events li", { hasText: "4000 sessions were lost." });
+  await loss.getByRole("link", { name: "Get access" }).waitFor();
+  assert.doesNotMatch(await loss.innerText(), /Ended|Recovered/);
+  await page.getByText("the owner of its data directory can run").waitFor();
   await page.getByRole("alert").filter({ hasText: "ostler.admins" }).getByRole("button", { name: "Log in" }).click();
   await page.getByLabel("User").fill("alice");
   await page.getByLabel("Password").fill("guess");
@@ -267,7 +393,7 @@ test("an unauthorized user is prompted to log in, and a wrong password is report
   await dialog.getByText("Invalid user name or password").waitFor();
   await page.getByLabel("Password").fill("secret");
   await dialog.getByRole("button", { name: "Log in" }).click();
-  await page.getByText("4000 sessions from 10.1.7.0/24 were lost").waitFor();
+  await page.getByText("4,637 sessions lost in the last 24 hours").waitFor();
   await page.getByRole("button", { name: "Log out" }).waitFor();
 });
 
@@ -278,12 +404,12 @@ test("an unreachable server is reported, and its last data stays until it recove
   } = await open({ expectErrors: true });
   await page.getByRole("heading", { level: 1 }).waitFor();
   await stop();
-  const alert = page.getByRole("alert").filter({ hasText: "This server has been unreachable since" });
+  const alert = page.getByRole("alert").filter({ hasText: "Server 1, which serves this page, is not responding." });
   await alert.waitFor();
-  await page.getByRole("heading", { level: 1, name: "Server 3 is down" }).waitFor();
+  await page.getByRole("heading", { level: 1, name: /^Last known state, at .*: Server 3 is down/ }).waitFor();
   assert.equal(await alert.getByRole("link", { name: "10.0.0.2" }).count(), 1, "the other servers are linked");
   mock = await startMock("calm", port);
-  await page.getByRole("heading", { level: 1, name: "Healthy: 3 of 3 servers are up" }).waitFor();
+  await page.getByRole("heading", { level: 1, name: /^Healthy: 3 of 3 servers are up/ }).waitFor();
   await alert.waitFor({ state: "detached" });
 });
 

@@ -11,11 +11,14 @@ const schemes = /** @type {("light" | "dark")[]} */ ((process.env.SCHEMES ?? "li
 /** @type {Record<string, string>} */
 const VIEWS = {
   overview: "#/",
+  events: "#/events",
+  server: "#/servers/1",
   sessions: "#/sessions",
   lost: "#/sessions?show=lost",
   session: "#/sessions/0x10000003a0b0001",
   tree: "#/tree?path=/app/config",
   strange: "#/tree?path=/strange/%3Cscript%3Ealert(1)",
+  vanished: "#/tree?path=/brokers/ids/1",
   hot: "#/hot",
   members: "#/members",
 };
@@ -26,7 +29,10 @@ for (const scenario of scenarios.length ? scenarios : ["storm"]) {
   const mock = await startMock(scenario);
   for (const colorScheme of schemes) {
     for (const width of sizes) {
-      const context = await browser.newContext({ colorScheme, viewport: { width, height: width < 500 ? 844 : 900 } });
+      const context = await browser.newContext({
+        colorScheme,
+        viewport: { width, height: Number(process.env.HEIGHT ?? (width < 500 ? 844 : 900)) },
+      });
       const page = await context.newPage();
       page.on("pageerror", (error) => console.error(`${scenario}: ${error.stack}`));
       page.on("console", (message) => message.type() === "error" && console.error(`${scenario}: ${message.text()}`));

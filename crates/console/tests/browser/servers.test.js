@@ -9,11 +9,13 @@ import { openSilentSession, startEnsemble } from "./ensemble.js";
 
 const program = process.env.OSTLER;
 const skip = program ? false : "OSTLER is not set";
-const SESSIONS = 30;
+const SESSIONS = 20;
 /** Timeout of the sessions that should expire, in ms. On a busy machine, a server has a third of it to accept a client. */
 const SHORT = 6_000;
+/** Timeout of the sessions that should outlive the tests, in ms. */
+const LONG = 600_000;
 /** Settings that keep occasional one-second stalls of the machine from causing an election or a warning. */
-const TOLERANT_SETTINGS = ["ostler.electionTicks=20", "fsync.warningthresholdms=600000"];
+const TOLERANT_SETTINGS = ["ostler.electionTicks=20", "fsync.warningthresholdms=600000", `maxSessionTimeout=${LONG}`];
 
 /** @type {Browser | undefined} */
 let browser;
@@ -23,6 +25,10 @@ let ensemble;
 let page;
 /** @type {string[]} */
 const errors = [];
+/** The roles of the servers when the page has loaded. The page is served by `survivor`. */
+const roles = { leader: 0, follower: 0, survivor: 0 };
+/** @type {{ close: () => void }[]} */
+const clients = [];
 
 before(async () => {
   if (!program) return;
@@ -35,6 +41,7 @@ before(async () => {
   await page.goto(server(1).admin_url);
 });
 after(async () => {
+  for (const { close } of clients) close();
   await browser?.close();
   await ensemble?.stop();
 });
@@ -46,32 +53,91 @@ function server(id) {
   return found;
 }
 
+/** Saves a screenshot if $PICTURES names a directory. @param {string} name */
+async function picture(name) {
+  if (process.env.PICTURES) await page.screenshot({ path: `${process.env.PICTURES}/${name}.png`, fullPage: true });
+}
+
+/** @param {string} name */
+const openView = (name) => page.getByRole("navigation", { name: "Views" }).getByRole("link", { name }).click();
+
+/**
+ * Opens sessions that each create an ephemeral znode.
+ * @param {number} id of the server
+ * @param {string} prefix of the paths
+ * @param {number} number
+ * @param {number} timeout
+ */
+function join(id, prefix, number, timeout) {
+  const one = async (/** @type {unknown} */ _, /** @type {number} */ at) => {
+    const client = await openSilentSession(server(id).client_address, timeout);
+    clients.push(client);
+    await client.create(prefix + at, 1);
+    return client;
+  };
+  return Promise.all(Array.from({ length: number }, one));
+}
+
+/** Returns the rows of the events of a kind. @param {string} kind @param {string | RegExp} [hasText] */
+const events = (kind, hasText) => page.locator(`.events > li[data-kind=${kind}]`, { hasText });
+
 test("three serving servers are reported as healthy", { skip }, async () => {
   await page.getByRole("heading", { level: 1, name: "Healthy: 3 of 3 servers are up" }).waitFor();
-  await page.locator(".ensemble .node.leader").waitFor();
+  roles.leader = Number(await page.locator(".ensemble .node.leader").innerText());
+  [roles.follower = 0, roles.survivor = 0] = [1, 2, 3].filter((id) => id !== roles.leader);
+  await page.goto(server(roles.survivor).admin_url);
   assert.deepEqual(errors, []);
 });
 
-test("expired sessions are shown with their count, cause and ids", { skip }, async () => {
-  const sessions = await Promise.all(Array.from({ length: SESSIONS }, () => openSilentSession(server(2).client_address, SHORT)));
-  // There may be extra sessions, whose clients never received the connect response.
-  await page.waitForFunction((least) => {
-    const headings = [...document.querySelectorAll("h2")].map(({ textContent }) => textContent ?? "");
-    return headings.some((text) => text.includes("sessions lost in the last 24 hours") && parseInt(text, 10) >= least);
-  }, SESSIONS);
-  const event = page.locator(".events li").first();
-  // On a very busy machine the diagnosis may be a server stall instead.
-  await event.locator(".example", { hasText: /stopped sending heartbeats: its connection to server 2 stayed open|stalled for/ }).waitFor();
-  await event.getByRole("link", { name: /\d+ sessions/ }).click();
-  await page
-    .getByRole("status")
-    .filter({ hasText: /\d+ sessions/ })
+test("lost sessions are shown with their cause, their znodes, and whether those are back", { skip }, async () => {
+  const owner = await openSilentSession(server(roles.survivor).client_address, LONG);
+  clients.push(owner);
+  for (const path of ["/worker", "/batch"]) await owner.create(path, 0);
+  const [silent, killed] = await Promise.all([
+    join(roles.leader, "/worker/old-", SESSIONS, SHORT),
+    join(roles.follower, "/batch/job-", SESSIONS, SHORT),
+  ]);
+  for (const { close } of killed) close();
+  // A stall of the machine can split a loss into several events, or be its cause, so the tests follow the sums.
+  const sums = (/** @type {string} */ path, /** @type {number} */ back) =>
+    page.waitForFunction(
+      ({ path, wanted }) => {
+        const pattern = new RegExp(`${path} lost (\\d+) of \\d+ members?; (\\d*)`, "g");
+        const found = [...(document.querySelector(".events")?.textContent ?? "").matchAll(pattern)];
+        return [1, 2].map((group) => found.reduce((sum, match) => sum + Number(match[group]), 0)).join() === wanted;
+      },
+      { path, wanted: `${SESSIONS},${back}` },
+    );
+  await openView("Events");
+  await sums("/worker", 0);
+  await sums("/batch", 0);
+  await events("sessions_lost", /heartbeats stopped|stalled/)
+    .first()
     .waitFor();
+  assert.equal(await page.locator(".tag.recovered").count(), 0);
+  await join(roles.survivor, "/worker/new-", SESSIONS - 2, LONG);
+  await sums("/worker", SESSIONS - 2);
+  await picture("partly-recovered");
+  await join(roles.survivor, "/worker/late-", 2, LONG);
+  await sums("/worker", SESSIONS);
+  await events("sessions_lost", "/worker lost")
+    .filter({ hasNotText: "/batch" })
+    .locator(".tag:not(.recovered)")
+    .first()
+    .waitFor({ state: "detached" });
+  assert.equal(await events("sessions_lost", "/batch lost").locator(".tag.recovered").count(), 0);
+  await events("sessions_lost", "/worker lost").first().getByRole("link", { name: "List the sessions" }).click();
+  await page.locator("td.end.expired").first().waitFor();
+  await picture("lost-sessions");
+
   const search = page.getByRole("searchbox", { name: "Open a session by its id" });
-  await search.fill(sessions[0]?.id ?? "");
+  await search.fill("/worker/old-0");
   await search.press("Enter");
+  await page.locator(".vanished .explanation").waitFor();
+  await picture("vanished");
+  await page.locator(".vanished").getByRole("link", { name: silent[0]?.id }).click();
   await page.getByRole("strong").filter({ hasText: "Expired: " }).waitFor();
-  for (const { close } of sessions) close();
+  await picture("session");
   assert.deepEqual(errors, []);
 });
 
@@ -109,14 +175,49 @@ test("hot spots and members are shown, and the super user may change the members
   assert.deepEqual(errors, []);
 });
 
-test("a server is killed, then the one that serves the console", { skip }, async () => {
-  await page.getByRole("link", { name: "Overview" }).click();
-  process.kill(server(3).pid, "SIGKILL");
-  await page.getByRole("heading", { level: 1, name: "Server 3 is down. One more failure loses the quorum." }).waitFor();
-  await page.getByText("Server 3 is unreachable.").waitFor();
-  process.kill(server(1).pid, "SIGKILL");
-  await page.getByText("This server has been unreachable since").waitFor();
-  // The last data stays on the page.
-  await page.getByText("Server 3 is unreachable.").waitFor();
+test("a crash of the leader and a lost quorum are events, and leave earlier verdicts unchanged", { skip }, async () => {
+  const { leader, follower, survivor } = roles;
+  const verdicts = async () => {
+    await events("sessions_lost").first().waitFor();
+    return events("sessions_lost").locator("> div > p:first-child, .outcome").allInnerTexts();
+  };
+  await openView("Events");
+  const before = await verdicts();
+  process.kill(server(leader).pid, "SIGKILL");
+  await events("server_down", `Server ${leader}`).getByText("Ongoing").waitFor();
+  await openView("Overview");
+  await page.getByRole("heading", { level: 1, name: `Server ${leader} is down. One more failure loses the quorum.` }).waitFor();
+  await picture("one-down");
+
+  process.kill(server(follower).pid, "SIGKILL");
+  await page.getByRole("heading", { level: 1, name: "Quorum lost" }).waitFor();
+  await events("quorum_lost").getByText("Ongoing").waitFor();
+  await page.locator(".ensemble tr", { hasText: "this server" }).getByText("not serving").waitFor();
+  await picture("no-quorum");
+  await openView("Events");
+  await page.locator(".lanes").waitFor();
+  assert.deepEqual(await verdicts(), before);
+
+  for (const id of [leader, follower]) ensemble?.restart(server(id));
+  await events("quorum_lost", "Ended at").first().waitFor();
+  for (const id of [leader, follower]) await events("server_down", `Server ${id}`).getByText("Ended at").first().waitFor();
+  await picture("restarted");
+
+  await openView("Overview");
+  await page.locator(".curve .mark.critical").first().waitFor();
+  await picture("restarted-overview");
+  process.kill(server(survivor).pid, "SIGKILL");
+  await page.getByText(`Server ${survivor}, which serves this page, is not responding.`).waitFor();
+  await page.getByRole("heading", { level: 1, name: "Last known state" }).waitFor();
+  await picture("unreachable");
+
+  // A server that was down has the same history.
+  await page.goto(new URL("/console/#/events", server(leader).admin_url).href);
+  await events("quorum_lost", "Ended at").first().waitFor();
+  assert.deepEqual(await verdicts(), before);
+  await page.goto(new URL(`/console/#/servers/${follower}`, server(leader).admin_url).href);
+  for (const text of ["Disk of dataDir", "entries applied", "maxSessionTimeout"]) await page.getByText(text).first().waitFor();
+  await page.locator(".curve .line").first().waitFor({ state: "attached" });
+  await picture("server");
   assert.deepEqual(errors, []);
 });

@@ -15,6 +15,7 @@ const TICKS_PER_SECOND = 100;
 const VIEWS = {
   "The icon alone": "icon.svg",
   Overview: "#/",
+  Events: "#/events",
   Sessions: "#/sessions",
   Tree: "#/tree?path=/",
   "Hot spots": "#/hot",

@@ -1,12 +1,14 @@
 // Server states of the mock for each scenario.
 
-/** @import { History, Level, Member, MemberLine, Overview, Problem } from "../../../page/types.d.ts" */
+/** @import { EnsembleEvent, History, Member, MemberLine, Overview, Problem, ServerDetail } from "../../../page/types.d.ts" */
 /** @import { Loss } from "./sessions.js" */
 
 const MINUTE = 60_000;
 
 /**
- * @typedef {{ servers: number, observers?: number, down?: number[], live: number, losses: (now: number) => Loss[], problems: Problem[] }} Scenario
+ * @typedef {{ servers: number, observers?: number, down?: number[], live: number, losses: (now: number) => Loss[], problems: Problem[],
+ *   events?: (now: number) => Omit<EnsembleEvent, "id">[] }} Scenario
+ * @typedef {{ scenario: Scenario, events: EnsembleEvent[] }} Past
  */
 
 /** @param {number} now @returns {Loss[]} */
@@ -19,7 +21,6 @@ const storm = (now) => {
     cause: at % 3 ? "client_gone" : "client_silent",
     servers: [2],
     summary: "",
-    isOver: true,
   }));
   return [
     {
@@ -30,7 +31,10 @@ const storm = (now) => {
       network: "10.1.7.0/24",
       servers: [1, 2],
       summary: "4000 sessions from 10.1.7.0/24 were lost: heartbeats stopped (client pause or network fault).",
-      isOver: true,
+      znodes: [
+        { path: "/services/worker", lost: 3_850, of: 3_850, back: 3_838 },
+        { path: "/locks/a `b` <i>c", lost: 150, of: 400, back: 150 },
+      ],
     },
     {
       at: now - 96 * MINUTE,
@@ -39,7 +43,7 @@ const storm = (now) => {
       cause: "server_stopped",
       servers: [3],
       summary: "610 sessions were lost: server 3 stopped, and their clients did not fail over in time.",
-      isOver: true,
+      znodes: [{ path: "/services/billing", lost: 610, of: 1_830, back: 610 }],
     },
     {
       at: now - 700 * MINUTE,
@@ -48,11 +52,27 @@ const storm = (now) => {
       cause: "killed_by_operator",
       servers: [1],
       summary: "12 sessions were lost: an operator killed them.",
-      isOver: true,
     },
     ...few,
   ];
 };
+
+/**
+ * @param {number} id
+ * @param {number} at_ms
+ * @param {number} [until_ms]
+ * @returns {Omit<EnsembleEvent, "id">}
+ */
+const down = (id, at_ms, until_ms) => ({
+  kind: "server_down",
+  level: "warning",
+  at_ms,
+  until_ms,
+  is_ongoing: !until_ms,
+  servers: [id],
+  summary: `Server ${id} crashed or lost contact with the other servers.`,
+  remedy: "Check its log and its host.",
+});
 
 /** @type {Record<string, Scenario>} */
 export const SCENARIOS = {
@@ -61,13 +81,56 @@ export const SCENARIOS = {
     down: [3],
     live: 20_000,
     losses: storm,
+    events: (now) => [
+      down(3, now - 4 * MINUTE),
+      { kind: "leader_elected", level: "info", at_ms: now - 4 * MINUTE + 300, servers: [1], summary: "Server 1 became the leader." },
+      { kind: "server_started", level: "info", at_ms: now - 81 * MINUTE, servers: [3], summary: "Server 3 started." },
+      down(3, now - 97 * MINUTE, now - 81 * MINUTE),
+      {
+        kind: "slow_fsync",
+        level: "warning",
+        at_ms: now - 140 * MINUTE,
+        until_ms: now - 138 * MINUTE,
+        servers: [2],
+        summary: "Server 2 had 14 slow fsyncs, the longest of 3.2 s.",
+        remedy: "Check its disk, or give `dataLogDir` a device of its own.",
+      },
+      { kind: "of_a_later_release", level: "info", at_ms: now - 300 * MINUTE, servers: [], summary: "Something else happened." },
+    ],
     problems: [
       {
         level: "warning",
+        server: 3,
         text: "Server 3 is down. One more failure loses the quorum.",
-        remedy: "Writes need 2 of 3 voting servers. Start any stopped server, and check the hosts and the network between them.",
+        remedy: "Writes need 2 of 3 voting servers. Start server 3 if it is stopped; otherwise check that server 1 can reach it.",
       },
-      { level: "warning", server: 3, text: "Server 3 is unreachable.", remedy: "Check that it is running and that server 1 can reach it." },
+    ],
+  },
+  outage: {
+    servers: 5,
+    down: [2, 4, 5],
+    live: 500,
+    losses: storm,
+    events: (now) => [
+      {
+        kind: "quorum_lost",
+        level: "critical",
+        at_ms: now - 67_000,
+        is_ongoing: true,
+        servers: [1, 2, 3, 4, 5],
+        summary: "The ensemble has no quorum.",
+      },
+      down(5, now - 67_100),
+      down(4, now - 3 * MINUTE),
+      down(2, now - 5 * MINUTE),
+    ],
+    problems: [
+      {
+        level: "critical",
+        text: "Quorum lost: servers 2, 4 and 5 are unreachable.",
+        remedy: "Writes need 3 of 5 voting servers. Start servers 2, 4 and 5, then run `ostler members` to check the quorum.",
+      },
+      { level: "warning", server: 1, text: "Server 1: the disk of `dataDir` is 93 % full.", remedy: "Free some space." },
     ],
   },
   now: {
@@ -83,7 +146,7 @@ export const SCENARIOS = {
         network: "10.1.7.0/24",
         servers: [1, 2, 4],
         summary: "2300 sessions from 10.1.7.0/24 were lost: heartbeats stopped (client pause or network fault).",
-        isOver: false,
+        znodes: [{ path: "/services/worker", lost: 2_300, of: 4_000, back: 0 }],
       },
       ...storm(now).slice(3),
     ],
@@ -111,6 +174,8 @@ function members({ servers, observers = 0, down = [], live }, now) {
     /** @type {Pick<Member, "id" | "role" | "address">} */
     const base = { id, role: at < servers ? "participant" : "observer", address: `10.0.0.${id}:2181` };
     if (down.includes(id)) return { ...base, state: "unreachable", error: "not connected" };
+    if (down.length > servers / 2)
+      return { ...base, state: "not_serving", reason: "no quorum", version: "0.3.0", up_since_ms: now - 977 * MINUTE };
     const mode = servers === 1 ? "standalone" : id === 1 ? "leader" : base.role === "observer" ? "observer" : "follower";
     const share = servers + observers - down.length;
     const received = live ? wave(now + id * 9_000, 24_000 / share) : 0.5;
@@ -135,7 +200,7 @@ function members({ servers, observers = 0, down = [], live }, now) {
 /** @param {Scenario} scenario @param {number} now @returns {Overview} */
 export function overview(scenario, now) {
   const all = members(scenario, now);
-  const up = all.filter(({ state }) => state === "serving");
+  const up = all.filter(({ state }) => state !== "unreachable");
   const links = all.flatMap((from, at) =>
     all.slice(at + 1).map((to) => ({ from: from.id, to: to.id, connected: up.includes(from) && up.includes(to) })),
   );
@@ -172,25 +237,71 @@ export function overview(scenario, now) {
   };
 }
 
-/** @param {Scenario} scenario @param {number} now @returns {History} */
-export function history(scenario, now) {
+/** @param {Past} past @param {number} now @returns {History} */
+export function history({ scenario, events }, now) {
   const every = 2_000;
-  const times = Array.from({ length: 300 }, (_, at) => now - (299 - at) * every);
-  const servers = overview(scenario, now).members.filter(({ state }) => state === "serving");
-  const points = times.map((time) => ({ time, all: overview(scenario, time) }));
+  const until = now - (now % every);
+  const points = Array.from({ length: 300 }, (_, at) => until - (299 - at) * every).map((time) => {
+    const outages = events.filter(({ kind, at_ms, until_ms = Infinity }) => kind === "server_down" && at_ms <= time && time < until_ms);
+    return { time, all: members({ ...scenario, down: outages.flatMap(({ servers = [] }) => servers) }, time) };
+  });
   return {
     every_ms: every,
-    servers: servers.map(({ id }) => {
-      const of = points.map(({ all }) => all.members.find((member) => member.id === id));
+    servers: members(scenario, now).map(({ id }) => {
+      const series = (/** @type {(member: Member, time: number) => number | undefined} */ value) =>
+        points.map(({ time, all: { [id - 1]: member } }) => (member && member.state !== "unreachable" ? (value(member, time) ?? 0) : null));
       return {
         server: id,
-        until_ms: now,
-        received_per_s: of.map((member) => member?.received_per_s ?? null),
-        transactions_per_s: points.map(({ all }) => all.rates.transactions_per_s ?? null),
-        latency_avg_ms: of.map((member) => member?.latency_avg_ms ?? null),
-        connections: of.map((member) => member?.connections ?? null),
+        until_ms: until,
+        received_per_s: series((member) => member.received_per_s),
+        transactions_per_s: series((member, time) => (member.connections ? wave(time, 812) : 0)),
+        latency_avg_ms: series((member) => member.latency_avg_ms),
+        connections: series((member) => member.connections),
       };
     }),
+  };
+}
+
+/** @param {Past} past @param {URLSearchParams} query @param {number} now */
+export function listEvents({ events }, query, now) {
+  const until = Number(query.get("until_ms") ?? now);
+  const from = Number(query.get("from_ms") ?? until - 1_440 * MINUTE);
+  const [kinds, server] = [query.get("kind")?.split(","), query.get("server")];
+  const found = events.filter(
+    ({ kind, servers, at_ms, until_ms = at_ms, is_ongoing }) =>
+      at_ms <= until &&
+      (is_ongoing || until_ms >= from) &&
+      (!kinds || kinds.includes(kind)) &&
+      (!server || servers?.includes(Number(server))),
+  );
+  return { now_ms: now, known_since_ms: now - 1_600 * MINUTE, events: found, no_answer: [] };
+}
+
+/** @param {Scenario} scenario @param {number} id @param {number} now @returns {ServerDetail | undefined} */
+export function serverDetail(scenario, id, now) {
+  const member = members(scenario, now).find((one) => one.id === id);
+  if (!member) return undefined;
+  const base = { now_ms: now, member, problems: scenario.problems.filter(({ server }) => server === id) };
+  if (member.state === "unreachable") return { ...base, no_answer: [{ server: id, error: "not connected" }] };
+  const GIB = 2 ** 30;
+  const settings = { clientPort: 2181, dataDir: "/var/lib/ostler", maxClientCnxns: 60, maxSessionTimeout: 40_000, tickTime: 2_000 };
+  return {
+    ...base,
+    memory: { used_bytes: 0.4 * GIB, limit_bytes: GIB, limit_source: "the container", data_bytes: 91_000_000, znodes: 1_000_213 },
+    disks: [
+      { role: "dataDir", path: "/var/lib/ostler", free_bytes: 1.4 * GIB, total_bytes: 20 * GIB, used_bytes: 93_000_000 },
+      { role: "dataLogDir", path: "/var/lib/ostler-log", free_bytes: 8 * GIB, total_bytes: 10 * GIB, used_bytes: 410_000_000 },
+    ],
+    replication: {
+      zxid: "0x1000004d2",
+      lag: member.lag,
+      term: 7,
+      leader: member.mode && 1,
+      applied_index: 1_234,
+      last_index: 1_236,
+      fsync_p99_ms: 4.1,
+    },
+    settings: Object.entries(settings).map(([name, value]) => ({ name, value: String(value) })),
   };
 }
 

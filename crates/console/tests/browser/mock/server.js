@@ -1,8 +1,8 @@
 // Mock server that implements docs/reference/http-api.md with generated data.
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { SCENARIOS, history, lines, overview } from "./ensemble.js";
-import { sessionDetail, listLosses, listSessions, makeSessions } from "./sessions.js";
+import { SCENARIOS, history, lines, listEvents, overview, serverDetail } from "./ensemble.js";
+import { eventsOfLosses, sessionDetail, listLosses, listSessions, makeSessions } from "./sessions.js";
 import { below, childOf, makeTree, znodeOf } from "./tree.js";
 
 /** @import { IncomingMessage, ServerResponse } from "node:http" */
@@ -36,6 +36,9 @@ class MockState {
     this.losses = found.losses(Date.now());
     this.scenario = { ...found, losses: () => this.losses };
     this.sessions = makeSessions(Date.now(), found.live, this.losses);
+    this.events = [...(found.events?.(Date.now()) ?? []), ...eventsOfLosses(this.losses, this.sessions)]
+      .sort((a, b) => b.at_ms - a.at_ms)
+      .map((event, at) => ({ id: String(at), ...event }));
     this.tree = makeTree(Date.now());
     /** @type {{ since_ms: number, text: string, joining?: number[] } | undefined} */
     this.change = undefined;
@@ -58,14 +61,20 @@ function nodeOf(query, world) {
 /** @param {MockState} world */
 function requireLogin(world) {
   if (world.isLocked && !world.isLoggedIn) {
-    throw new ApiError(401, "login_needed", "Permission denied.", "Log in as the super user or a user in ostler.admins.");
+    throw new ApiError(401, "login_needed", "Permission denied: log in as the super user, or add your user to ostler.admins.", "Log in.");
   }
 }
 
 /** @type {Record<string, (world: MockState, query: URLSearchParams, body: any) => unknown>} */
 const RESOURCES = {
   "GET overview": (world) => overview(world.scenario, Date.now()),
-  "GET history": (world) => history(world.scenario, Date.now()),
+  "GET history": (world) => history(world, Date.now()),
+  "GET events": (world, query) => {
+    const page = listEvents(world, query, Date.now());
+    if (!world.isLocked || world.isLoggedIn) return page;
+    const events = page.events.map(({ loss, ...event }) => (loss ? { ...event, summary: `${loss.sessions} sessions were lost.` } : event));
+    return { ...page, events };
+  },
   "GET whoami": (world) => ({
     server: 1,
     identities: [{ scheme: "ip", id: "127.0.0.1" }, ...(world.isLoggedIn ? [{ scheme: "digest", id: "alice" }] : [])],
@@ -262,6 +271,8 @@ async function answer(world, request) {
       Object.assign(session, { state: "ended", cause: "killed", ended_ms: Date.now(), why: "killed_by_operator" });
     return sessionDetail(session, Date.now());
   }
+  const server = name.startsWith("servers/") && serverDetail(world.scenario, Number(name.slice(8)), Date.now());
+  if (server) return server;
   const resource = RESOURCES[`${request.method} ${name}`];
   if (!resource) throw new ApiError(404, "not_found", `Resource ${name} not found.`);
   return resource(world, searchParams, await bodyOf(request));

@@ -1,7 +1,7 @@
 // Generates the mock's live, closed and lost sessions.
 import { random } from "./random.js";
 
-/** @import { Life, LossEvent, Losses, Session, Sessions } from "../../../page/types.d.ts" */
+/** @import { EnsembleEvent, Finding, Life, LossEvent, Losses, Recovery, Session, Sessions } from "../../../page/types.d.ts" */
 
 const MINUTE = 60_000;
 const USERS = [
@@ -18,7 +18,8 @@ const USERS = [
 const idOf = (number) => `0x10000003a0b${number.toString(16).padStart(4, "0")}`;
 
 /**
- * @typedef {{ at: number, took: number, sessions: number, cause: string, network?: string, servers: number[], summary: string, isOver: boolean }} Loss
+ * @typedef {{ at: number, took: number, sessions: number, cause: string, network?: string, servers: number[], summary: string,
+ *   znodes?: Recovery["znodes"] }} Loss
  */
 
 /**
@@ -68,8 +69,27 @@ export function makeSessions(now, live, losses) {
   for (let at = 0; at < live; at += 1) {
     add(`10.1.${draw(12)}.${1 + draw(250)}:${32_768 + draw(28_000)}`, { opened_ms: now - 3_000 - draw(20_000 * 3 ** (1 + draw(9))) });
   }
+  const [contested] = all.filter(({ state }) => state === "live").sort((a, b) => (b.opened_ms ?? 0) - (a.opened_ms ?? 0));
+  if (contested && losses.length) contested.trouble = "contested";
   return all;
 }
+
+/** The ephemeral znodes that the first lost sessions had. */
+export const VANISHED = ["/brokers/ids/1", "/brokers/ids/a `b` <i>c"];
+
+/** @param {Session} session */
+const ephemeralOf = ({ session }) => VANISHED.find((_, at) => idOf(at + 1) === session) ?? "/app/lock-0000000007";
+
+/** @param {Session[]} sessions @returns {Finding[]} */
+const findingsOf = (sessions) =>
+  sessions
+    .filter(({ trouble }) => trouble)
+    .map(({ session, peer }) => ({
+      kind: "contested",
+      session,
+      text: `Session ${session} of ${peer} keeps moving between connections: two clients appear to use it.`,
+      remedy: "Give each process its own session. On that host, `ss -tnp` shows the processes.",
+    }));
 
 /**
  * @param {Session[]} all
@@ -78,10 +98,12 @@ export function makeSessions(now, live, losses) {
  * @returns {Sessions}
  */
 export function listSessions(all, query, now) {
-  const text = (query.get("text") ?? "").toLowerCase();
+  const given = query.get("text") ?? "";
+  const path = given.startsWith("/") ? given : query.get("path");
+  const text = path ? "" : given.toLowerCase();
   const state = query.get("state") ?? "live";
   const causes = query.get("cause")?.split(",");
-  const network = query.get("network")?.replace(/\d+\/\d+$/, "");
+  const network = (query.get("network") ?? query.get("address"))?.replace(/^[\d.]+$/, "$&:").replace(/\d+\/\d+$/, "");
   const [from, until] = [Number(query.get("from_ms") ?? 0), Number(query.get("until_ms") ?? Infinity)];
   const server = query.get("server");
   const found = all.filter(
@@ -89,6 +111,7 @@ export function listSessions(all, query, now) {
       (state === "all" || it.state === state) &&
       (!causes || causes.includes(it.cause ?? "")) &&
       (!server || String(it.owner) === server) &&
+      (!path || `${ephemeralOf(it)}/`.startsWith(`${path}/`)) &&
       (!network || it.peer?.startsWith(network)) &&
       (state === "live" || !from || ((it.ended_ms ?? 0) >= from && (it.ended_ms ?? 0) <= until)) &&
       `${it.session} ${it.peer} ${it.identities ?? ""}`.toLowerCase().includes(text),
@@ -108,8 +131,48 @@ export function listSessions(all, query, now) {
   found.sort((a, b) => (key(a) < key(b) ? -sign : key(a) > key(b) ? sign : 0));
   const offset = Number(query.get("offset") ?? 0);
   const limit = Number(query.get("limit") ?? 100);
-  return { now_ms: now, total: found.length, offset, sessions: found.slice(offset, offset + limit), no_answer: [] };
+  const sessions = found.slice(offset, offset + limit).map((it) => (path ? { ...it, matched_path: ephemeralOf(it) } : it));
+  return { now_ms: now, total: found.length, offset, sessions, findings: findingsOf(all), no_answer: [] };
 }
+
+/**
+ * @param {Loss} loss
+ * @param {(Session & { why?: string })[]} all
+ * @returns {LossEvent}
+ */
+function lossEvent({ at, took, sessions, cause, network, servers, summary, znodes = [] }, all) {
+  const returned = znodes.reduce((sum, { back }) => sum + back, 0);
+  const state = !znodes.length ? "unknown" : returned === sessions ? "recovered" : returned ? "partial" : "not_recovered";
+  const text = znodes.map(({ path, lost, of, back }) => `${path} lost ${lost} of ${of} members; ${back} are back.`).join(" ");
+  const example = all.find(({ ended_ms = 0, why }) => why === cause && ended_ms >= at && ended_ms <= at + took);
+  return {
+    from_ms: at,
+    until_ms: at + took,
+    sessions,
+    cause,
+    network,
+    servers,
+    ephemerals: znodes.length ? sessions : 0,
+    returned,
+    summary,
+    is_over: state === "recovered",
+    examples: example ? [example.session] : [],
+    recovery: { state, text, recovered_ms: state === "recovered" ? at + took + 21_000 : undefined, znodes },
+  };
+}
+
+/**
+ * @param {Loss[]} losses
+ * @param {(Session & { why?: string })[]} all
+ * @returns {Omit<EnsembleEvent, "id">[]}
+ */
+export const eventsOfLosses = (losses, all) =>
+  losses
+    .filter(({ summary }) => summary)
+    .map((loss) => {
+      const { at, took, servers, summary } = loss;
+      return { kind: "sessions_lost", level: "warning", at_ms: at, until_ms: at + took, servers, summary, loss: lossEvent(loss, all) };
+    });
 
 /**
  * @param {Loss[]} losses
@@ -130,25 +193,7 @@ export function listLosses(losses, all, query, now) {
     causes[cause] = (causes[cause] ?? 0) + sessions;
     points.set(time, causes);
   }
-  /** @type {LossEvent[]} */
-  const events = some
-    .filter(({ summary }) => summary)
-    .map(({ at, took, sessions, cause, network, servers, summary, isOver }) => ({
-      from_ms: at,
-      until_ms: at + took,
-      sessions,
-      cause,
-      network,
-      servers,
-      ephemerals: sessions,
-      returned: isOver && cause !== "killed_by_operator" ? Math.floor(sessions * 0.997) : undefined,
-      summary,
-      is_over: isOver,
-      examples: all
-        .filter(({ ended_ms = 0, why }) => why === cause && ended_ms >= at && ended_ms <= at + took)
-        .slice(0, 1)
-        .map(({ session }) => session),
-    }));
+  const events = some.filter(({ summary }) => summary).map((loss) => lossEvent(loss, all));
   return {
     from_ms: from,
     until_ms: now,
@@ -214,6 +259,7 @@ export function sessionDetail(session, now) {
         explanation: `The session is live. Client ${peer} is connected to server ${owner}; the timeout is ${timeout_ms / 1_000} s.`,
       },
       events,
+      findings: findingsOf([session]),
       may_end: true,
       no_answer: [],
     };
@@ -228,7 +274,7 @@ export function sessionDetail(session, now) {
       no_answer: [],
     };
   }
-  const expired = "expired: no heartbeat for 30 s (zxid 0x1000004d2); ephemerals deleted: /app/lock-0000000007";
+  const expired = "expired: no heartbeat for 30 s (zxid 0x1000004d2); ephemerals deleted: " + ephemeralOf(session);
   events.push({
     at_ms: ended,
     kind: "ended",
@@ -247,9 +293,9 @@ export function sessionDetail(session, now) {
   return {
     life: {
       ...life,
-      end: { cause: cause ?? "expired", at_ms: ended, silent_ms: 30_004, ephemerals: 1, ephemeral_paths: ["/app/lock-0000000007"] },
+      end: { cause: cause ?? "expired", at_ms: ended, silent_ms: 30_004, ephemerals: 1, ephemeral_paths: [ephemeralOf(session)] },
     },
-    diagnosis: { cause: why, explanation: explain(peer, owner) },
+    diagnosis: { cause: why, explanation: `${explain(peer, owner)} It owned ${ephemeralOf(session)} until then.` },
     events,
     may_end: false,
     no_answer: [],

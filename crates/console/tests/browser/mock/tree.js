@@ -13,6 +13,7 @@ export const STRANGE = [
   "<img src=x onerror=alert(1)>",
   "a name with spaces ",
   "100% sure & #1?",
+  "a `b` c",
   "\u202egnp.exe",
   "línea\nnueva",
   "日本語のノード",

@@ -1,0 +1,129 @@
+// A list of the ensemble's events. An event of lost sessions has its cause, victims and recovery.
+import { useState } from "./vendor/hooks.js";
+import { useResource } from "./api.js";
+import { count, duration, moment, plural, sentence } from "./format.js";
+import { html } from "./html.js";
+import { Explanation } from "./findings.js";
+import { Loading, Prose, StatusIcon, Timestamp, UserText, ZnodeLink } from "./parts.js";
+import { to, toEventsAround, toLostSessions, toServer, toSession } from "./route.js";
+
+/** @import { Resource } from "./api.js" */
+/** @import { EnsembleEvent, LossEvent, OneSession } from "./types.d.ts" */
+
+/** @type {Record<string, string>} */
+export const KINDS = {
+  sessions_lost: "Sessions lost",
+  quorum_lost: "Quorum lost",
+  server_down: "Server down",
+  server_started: "Server started",
+  leader_elected: "Leader elected",
+  stall: "Stall",
+  slow_fsync: "Slow fsync",
+  memory_alarm: "Memory alarm",
+  disk_alarm: "Disk alarm",
+  connections_refused: "Connections refused",
+  backup_failed: "Backup failed",
+  membership_changed: "Membership changed",
+  upgraded: "Upgraded",
+  repaired: "Repaired",
+};
+
+/** @type {Record<string, string>} */
+const RECOVERY = { recovered: "Recovered", partial: "Partly recovered", not_recovered: "Not recovered", unknown: "Recovery unknown" };
+
+/** More parent znodes than this are listed in a table. */
+const MAX_INLINE = 3;
+
+/** @param {string} kind */
+export const kindLabel = (kind) => KINDS[kind] ?? sentence(kind.replaceAll("_", " "));
+
+/**
+ * @param {EnsembleEvent} event
+ * @param {number} now
+ */
+export const endOf = ({ at_ms, until_ms, is_ongoing }, now) => (is_ongoing ? now : (until_ms ?? at_ms));
+
+/**
+ * @param {{ events: EnsembleEvent[], now: number, isBrief?: boolean }} properties `now`: when the server reported the events.
+ *   `isBrief`: omit remedies and details
+ */
+export function EventList({ events, now, isBrief = false }) {
+  const newestLoss = events.find(({ loss }) => loss);
+  return html`<ol class="events">
+    ${events.map((event) => {
+      const { id, kind, level, at_ms, summary, remedy, servers = [], loss } = event;
+      return html`<li key=${id} id=${`event-${id}`} data-kind=${kind} tabindex="-1">
+        <a href=${toEventsAround(at_ms)}><${Timestamp} at=${at_ms} /></a>
+        <${StatusIcon} level=${level} />
+        <div>
+          <p class=${level === "info" ? "" : "summary"}><${Prose} text=${summary} source=${loss} /></p>
+          ${loss && html`<${Loss} loss=${loss} isBrief=${isBrief} isExplained=${!isBrief && event === newestLoss} />`}
+          ${kind !== "sessions_lost" && html`<${Duration} event=${event} now=${now} />`}
+          ${
+            kind === "sessions_lost" && !loss
+              ? html`<p class="remedy">The cause, the clients and their recovery need a login. <a href=${to("sessions", { show: "lost" })}>Get access</a></p>`
+              : !isBrief && remedy && html`<p class="remedy"><${Prose} text=${remedy} source=${loss} /></p>`
+          }
+        </div>
+        ${!isBrief && html`<small class="where">${servers.map((server) => html`<a href=${toServer(server)}>server ${server}</a>`)}</small>`}
+      </li>`;
+    })}
+  </ol>`;
+}
+
+/** @param {{ event: EnsembleEvent, now: number }} properties */
+function Duration({ event: { at_ms, until_ms, is_ongoing, level }, now }) {
+  if (is_ongoing) return html`<p class="outcome"><span class="tag ongoing ${level}">Ongoing</span> for ${duration(now - at_ms)}</p>`;
+  if (until_ms === undefined || until_ms <= at_ms) return null;
+  return html`<p class="outcome ended">Ended at <${Timestamp} at=${until_ms} />, after ${duration(until_ms - at_ms)}</p>`;
+}
+
+/** @param {{ loss: LossEvent, isBrief: boolean, isExplained: boolean }} properties `isExplained`: the explanation is open at first */
+function Loss({ loss, isBrief, isExplained }) {
+  const [isOpen, setOpen] = useState(isExplained);
+  const { from_ms, until_ms, ephemerals = 0, examples: [example] = [], recovery } = loss;
+  const { state = "unknown", text = "", recovered_ms, znodes = [] } = recovery ?? {};
+  const label =
+    (RECOVERY[state] ?? sentence(state.replaceAll("_", " "))) +
+    (state === "recovered" && recovered_ms ? ` at ${moment(recovered_ms)}` : "");
+  return html`
+    <p class="outcome"><span class="tag ${state}">${label}</span> <${UserText} text=${text} /></p>
+    ${
+      !isBrief &&
+      znodes.length > MAX_INLINE &&
+      html`<table class="victims">
+        <thead><tr><th scope="col">Parent znode</th><th scope="col">Lost</th><th scope="col">Back</th></tr></thead>
+        <tbody>
+          ${znodes.map(
+            ({ path, lost, of, back }) => html`<tr key=${path}>
+              <th scope="row"><${ZnodeLink} path=${path} /></th><td>${count(lost)} of ${count(of)}</td><td>${count(back)}</td>
+            </tr>`,
+          )}
+        </tbody>
+      </table>`
+    }
+    <p class="details">
+      ${!isBrief && until_ms - from_ms >= 1_000 && html`<span>Lost within ${duration(until_ms - from_ms)}</span>`}
+      ${
+        !isBrief &&
+        ephemerals > 0 &&
+        html`<span>${plural(ephemerals, "ephemeral znode")} deleted${
+          znodes.length <= MAX_INLINE && znodes.map(({ path }, at) => html`${at ? ", " : " below "}<${ZnodeLink} path=${path} />`)
+        }</span>`
+      }
+      <a href=${toLostSessions(loss)}>List the sessions</a>
+      ${example && html`<button type="button" class="quiet fold" aria-expanded=${String(isOpen)} onClick=${() => setOpen(!isOpen)}>Cause and remedy</button>`}
+    </p>
+    ${example && isOpen && html`<${Example} id=${example} />`}
+  `;
+}
+
+/** Shows the diagnosis of one session as an example, because the server explains only single sessions. @param {{ id: string }} properties */
+function Example({ id }) {
+  /** @type {Resource<OneSession>} */
+  const { data, error } = useResource(`sessions/${encodeURIComponent(id)}`);
+  if (!data) return html`<${Loading} error=${error} />`;
+  return html`<p class="remedy example">
+    Example session <a class="code" href=${toSession(id)}>${id}</a>: <${Explanation} session=${data} />
+  </p>`;
+}

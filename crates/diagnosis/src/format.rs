@@ -12,6 +12,15 @@ pub fn seconds(ms: i64) -> String {
     }
 }
 
+/// Formats a size in decimal units: `900 bytes`, `70.0 kB`, `1.27 MB`.
+pub(crate) fn size(bytes: u32) -> String {
+    match bytes {
+        ..1_000 => format!("{bytes} bytes"),
+        1_000..1_000_000 => format!("{:.1} kB", f64::from(bytes) / 1e3),
+        _ => format!("{:.2} MB", f64::from(bytes) / 1e6),
+    }
+}
+
 /// Formats a number of occurrences: `once`, `3 times`.
 pub(crate) fn times(count: u32) -> String {
     if count == 1 { "once".to_owned() } else { format!("{count} times") }

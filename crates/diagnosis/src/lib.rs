@@ -30,7 +30,7 @@ pub use cause::{Cause, Diagnosis, diagnose};
 pub use format::{Several, counted, seconds};
 pub use losses::{Loss, MassLoss, mass_losses};
 pub use record::{
-    CameBack, Connection, End, LateHeartbeats, Life, List, Listed, Record, Stall, State, VERSION, Witness,
-    merge,
+    CameBack, Connection, End, Evidence, LateHeartbeats, Life, List, Listed, Notes, Packet, Parent, Record,
+    Series, Stall, State, VERSION, Witness, merge,
 };
 pub use timeline::{Event, EventKind, timeline};

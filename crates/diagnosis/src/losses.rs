@@ -94,7 +94,7 @@ impl MassLoss {
         let network = network(losses);
         let origin = network.as_ref().map(|network| format!(" from {network}")).unwrap_or_default();
         let summary =
-            format!("{} sessions{origin} were lost: {}.", losses.len(), reason(first.cause, &servers));
+            format!("{} sessions{origin} were lost: {}.", losses.len(), first.cause.clause(&servers));
         MassLoss {
             from_ms: first.at_ms,
             until_ms: last.at_ms,
@@ -108,35 +108,6 @@ impl MassLoss {
             examples: losses.iter().take(EXAMPLES).map(|loss| loss.session.clone()).collect(),
             servers,
         }
-    }
-}
-
-/// Returns the clause of a summary that describes the cause.
-fn reason(cause: Cause, servers: &[i64]) -> String {
-    let which: Vec<String> = servers.iter().map(i64::to_string).collect();
-    let server = match &which[..] {
-        [one] => format!("server {one}"),
-        all => format!("servers {}", all.join(", ")),
-    };
-    let late = "and their clients did not fail over in time";
-    match cause {
-        Cause::ClientSilent | Cause::Silent => {
-            "heartbeats stopped (client pause or network fault)".to_owned()
-        }
-        Cause::ClientGone | Cause::Disconnected => {
-            "their connections were closed, and their clients did not reconnect".to_owned()
-        }
-        Cause::ClientLate => "their clients were disconnected and reconnected too late".to_owned(),
-        Cause::ClientMisbehaved => {
-            format!("{server} closed their connections because of client errors")
-        }
-        Cause::ServerStalled => format!("{server} stalled, {late}"),
-        Cause::ServerStopped => format!("{server} stopped, {late}"),
-        Cause::ServerCutOff => format!("{server} lost contact with the quorum, {late}"),
-        Cause::KilledByOperator => "an operator killed them".to_owned(),
-        Cause::ClosedByClient => "their clients closed them".to_owned(),
-        Cause::ReplacedByRestart => "their client processes restarted".to_owned(),
-        Cause::Alive | Cause::Unknown => "no reachable server recorded the cause".to_owned(),
     }
 }
 

@@ -23,6 +23,81 @@ pub struct Record {
     pub end: Option<End>,
     pub connections: Vec<Connection>,
     pub stalls: Vec<Stall>,
+    #[serde(default)]
+    pub notes: Notes,
+}
+
+/// Unusual events of a session.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct Notes {
+    /// The timeout that the client requested, if `maxSessionTimeout` reduced it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requested_timeout_ms: Option<u32>,
+    /// Whether a connection closed when the client had nearly run out of xids.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub xids_exhausted: bool,
+    /// Working connections that were closed because another connection attached the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub displaced: Option<Series>,
+    /// The last request that was refused for its size.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oversized_request: Option<Packet>,
+    /// The last large reply right after which the client disconnected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejected_reply: Option<Packet>,
+    /// The disconnects that followed a large reply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejections: Option<Series>,
+}
+
+/// The latest events of one kind that were at most a minute apart.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub struct Series {
+    pub times: u32,
+    pub first_ms: i64,
+    pub until_ms: i64,
+}
+
+/// A request or reply that exceeded a size limit.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct Packet {
+    pub operation: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    pub bytes: u32,
+    pub at_ms: i64,
+}
+
+impl Notes {
+    /// Adds the events on another server.
+    fn merge(&mut self, other: Notes) {
+        let newer =
+            |one: Option<Packet>, other| one.into_iter().chain(other).max_by_key(|packet| packet.at_ms);
+        self.xids_exhausted |= other.xids_exhausted;
+        self.displaced = self.displaced.into_iter().chain(other.displaced).reduce(Series::merge);
+        self.rejections = self.rejections.into_iter().chain(other.rejections).reduce(Series::merge);
+        self.oversized_request = newer(self.oversized_request.take(), other.oversized_request);
+        self.rejected_reply = newer(self.rejected_reply.take(), other.rejected_reply);
+    }
+}
+
+impl Series {
+    /// A series ends after this time without an event.
+    pub(crate) const GAP_MS: i64 = 60_000;
+
+    /// Joins two series, or returns the later one if they are too far apart.
+    fn merge(self, other: Series) -> Series {
+        let (earlier, later) = if self.until_ms <= other.until_ms { (self, other) } else { (other, self) };
+        if later.first_ms.saturating_sub(earlier.until_ms) > Series::GAP_MS {
+            return later;
+        }
+        Series {
+            times: earlier.times.saturating_add(later.times),
+            first_ms: earlier.first_ms.min(later.first_ms),
+            ..later
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -50,6 +125,40 @@ pub struct End {
     pub ephemeral_paths: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub came_back: Option<CameBack>,
+    /// The znodes that lost the most ephemerals.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parents: Vec<Parent>,
+    /// The client's address, if the log carries it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer: Option<String>,
+    /// Set for an expiry, unless a server of an earlier release was a member at the time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub evidence: Option<Evidence>,
+}
+
+/// A znode that lost children when a session ended.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Parent {
+    pub path: String,
+    /// Number of the session's ephemerals among its children.
+    pub deleted: u32,
+    /// Number of its children just before the end.
+    pub children: u32,
+}
+
+/// The cause of an expiry, as the leader logged it. It is the same on every server, and never changes.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Evidence {
+    /// The name of a [`Cause`](crate::Cause), or `client_not_reading`.
+    pub finding: String,
+    /// The close reason of the last connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub end: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requested_timeout_ms: Option<u32>,
+    /// Duration of the stall of the session's server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stalled_ms: Option<u32>,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -131,6 +240,7 @@ pub struct Life {
     pub connections: Vec<Connection>,
     pub stalls: Vec<Stall>,
     pub witnesses: Vec<Witness>,
+    pub notes: Notes,
 }
 
 impl Life {
@@ -153,6 +263,7 @@ impl Life {
             connections: Vec::new(),
             stalls: Vec::new(),
             witnesses: Vec::new(),
+            notes: Notes::default(),
         };
         let mut connections = BTreeMap::new();
         for record in records {
@@ -164,6 +275,10 @@ impl Life {
                 };
             }
             let server = record.server;
+            if server == life.owner {
+                life.notes.requested_timeout_ms = record.notes.requested_timeout_ms;
+            }
+            life.notes.merge(record.notes);
             life.witnesses.push(Witness { server, up_since_ms: record.up_since_ms });
             for connection in record.connections {
                 // A rejected connection does not increment `attach`, so the open time breaks the tie.
@@ -171,6 +286,10 @@ impl Life {
                 connections.insert(key, Connection { server, ..connection });
             }
             life.stalls.extend(record.stalls.into_iter().map(|stall| Stall { server, ..stall }));
+        }
+        if let Some(evidence) = life.end.as_ref().and_then(|end| end.evidence.as_ref()) {
+            life.notes.requested_timeout_ms =
+                evidence.requested_timeout_ms.or(life.notes.requested_timeout_ms);
         }
         life.connections = connections.into_values().collect();
         life.stalls.sort_by_key(|stall| stall.until_ms);
@@ -217,21 +336,29 @@ pub struct Listed {
     /// Number of ephemeral znodes that the session owns, or that were deleted when it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ephemerals: Option<u32>,
+    /// Recent trouble of a live session: `reply_too_large`, `contested` or `oversized_request`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trouble: Option<String>,
 }
 
 /// Merges session lists, keeping the most complete entry for each session. Live sessions come first.
 pub fn merge(all: impl Iterator<Item = Listed>) -> Vec<Listed> {
     let mut merged: BTreeMap<String, Listed> = BTreeMap::new();
     // An ended entry takes precedence, because some servers may not have applied the end yet.
-    let rank = |listed: &Listed| (listed.state == State::Ended, listed.peer.is_some());
+    let rank = |listed: &Listed| {
+        let has_cause = listed.cause.as_ref().is_some_and(|cause| cause != "unknown");
+        (listed.state == State::Ended, has_cause, listed.peer.is_some(), listed.identities.is_some())
+    };
     for listed in all {
         let known = merged.entry(listed.session.clone()).or_insert_with(|| listed.clone());
         // Only the server that opened the session records this time, and the session may have moved since.
         let opened_ms = known.opened_ms.or(listed.opened_ms);
+        let trouble = known.trouble.take().max(listed.trouble.clone());
         if rank(&listed) > rank(known) {
             *known = listed;
         }
         known.opened_ms = opened_ms;
+        known.trouble = trouble.filter(|_| known.state == State::Live);
     }
     let mut sessions: Vec<Listed> = merged.into_values().collect();
     sessions.sort_by_key(|listed| (listed.state == State::Ended, listed.ended_ms.map(std::cmp::Reverse)));

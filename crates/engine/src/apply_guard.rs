@@ -59,7 +59,9 @@ impl<'l> ApplyGuard<'l> {
     /// The cost of a command, in operations.
     pub(crate) fn work_of(&self, command: &DecodedCommand<'_>) -> usize {
         match command {
-            DecodedCommand::Plain(command) => self.state.work_of(command),
+            DecodedCommand::Plain(command) | DecodedCommand::Explained(command, _) => {
+                self.state.work_of(command)
+            }
             DecodedCommand::Write { request, .. } => match request {
                 LoggedRequest::ZooKeeper(Request::Multi(operations)) => operations.len().max(1),
                 LoggedRequest::ZooKeeper(_) => 1,

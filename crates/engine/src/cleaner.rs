@@ -304,7 +304,7 @@ mod tests {
         let mut leader = Leader::new(Slot(1), state.settings(), cleaner, &expiry, &state, MonoTime::ZERO);
         let (state, mut batch) = (parking_lot::RwLock::new(state), BatchBuilder::default());
         for (now, is_due) in [(59_999, false), (60_000, true)] {
-            leader.tick(&state, true, MonoTime(now), after(2 * HOUR_MS));
+            leader.tick(&state, None, true, MonoTime(now), after(2 * HOUR_MS));
             leader.collect_own(&mut batch);
             assert_eq!(!batch.is_empty(), is_due, "at {now}");
         }

@@ -16,6 +16,7 @@ use ostler_types::{
 use ostler_wire::keeper::{KeeperOp, Writes};
 use ostler_wire::{Create, DecodeError, Limits, OpCode, Request};
 
+use crate::evidence::Evidence;
 use crate::operation::{to_keeper_operation, to_operation};
 use crate::pending::Key;
 
@@ -48,6 +49,8 @@ mod kind {
     pub(super) const RUNNING_PROGRAM_PREFIX: u8 = 21;
     /// Prefix for a write that restores a subtree.
     pub(super) const RESTORE_SUBTREE: u8 = 22;
+    /// The end of a session, followed by the evidence for its cause.
+    pub(super) const END_WITH_EVIDENCE: u8 = 23;
 }
 
 /// A log entry has a valid checksum but cannot be decoded. The cause is a newer release or a bug.
@@ -194,15 +197,7 @@ impl CommandBuffer {
                     put_secret(b, *secret);
                 });
             }
-            Command::EndSession { session, condition, cause, last_heard_ms, owner } => {
-                self.push(kind::END_SESSION, |b| {
-                    b.put_i64(session.0);
-                    put_condition(b, *condition);
-                    b.put_u8(*cause as u8);
-                    b.put_i64(*last_heard_ms);
-                    b.put_u8(owner.0);
-                });
-            }
+            Command::EndSession { .. } => self.push_end(command, None),
             Command::Refused { id, error } => self.push(kind::REFUSED, |b| {
                 put_write_id(b, *id);
                 b.put_i32(error.code());
@@ -231,6 +226,23 @@ impl CommandBuffer {
             }),
             Command::Write { .. } => unreachable!("writes are kept as received: push_write"),
         }
+    }
+
+    /// Appends the end of a session. Evidence needs the feature level [`Settings::EXPIRY_EVIDENCE`].
+    pub(crate) fn push_end(&mut self, end: &Command<'_>, evidence: Option<Evidence>) {
+        let &Command::EndSession { session, condition, cause, last_heard_ms, owner } = end else {
+            unreachable!("the command ends a session");
+        };
+        self.push(if evidence.is_some() { kind::END_WITH_EVIDENCE } else { kind::END_SESSION }, |b| {
+            b.put_i64(session.0);
+            put_condition(b, condition);
+            b.put_u8(cause as u8);
+            b.put_i64(last_heard_ms);
+            b.put_u8(owner.0);
+            if let Some(evidence) = evidence {
+                evidence.put(b);
+            }
+        });
     }
 
     fn push(&mut self, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
@@ -271,6 +283,8 @@ pub enum ProgramAnnouncement {
 pub enum DecodedCommand<'a> {
     /// Any command other than a write.
     Plain(Command<'a>),
+    /// The end of a session, with the evidence for its cause. The state does not depend on the evidence.
+    Explained(Command<'a>, Box<Evidence>),
     /// A client's write.
     Write {
         id: WriteId,
@@ -456,7 +470,7 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], auth: &mut AuthCache) -> Result<Decode
             server: f.slot("server")?,
             secret: if kind == kind::ATTACH { SecretChange::None } else { f.secret()? },
         },
-        kind::END_SESSION => Command::EndSession {
+        kind::END_SESSION | kind::END_WITH_EVIDENCE => Command::EndSession {
             session: SessionId(f.i64("session")?),
             condition: f.condition()?,
             cause: {
@@ -489,10 +503,14 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], auth: &mut AuthCache) -> Result<Decode
         }
         other => return Err(CommandError::Unknown { what: "command kind", value: other.into() }),
     };
+    let decoded = match kind {
+        kind::END_WITH_EVIDENCE => DecodedCommand::Explained(command, Box::new(Evidence::read(&mut f)?)),
+        _ => DecodedCommand::Plain(command),
+    };
     if !f.0.is_empty() {
         return Err(CommandError::Malformed("bytes after a command's last field"));
     }
-    Ok(DecodedCommand::Plain(command))
+    Ok(decoded)
 }
 
 fn decode_write<'a>(

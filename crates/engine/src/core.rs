@@ -13,6 +13,7 @@ mod clock;
 mod disk_space;
 mod durability;
 mod failover;
+mod findings;
 mod install;
 mod leadership;
 #[cfg(any(test, feature = "simulation"))]
@@ -43,6 +44,7 @@ use agreement::Agreement;
 use clock::LogClock;
 use disk_space::DiskSpace;
 use durability::PendingRounds;
+use findings::SharedFindings;
 use install::Install;
 use memory::Shortage;
 use session_reports::SessionReports;
@@ -289,6 +291,7 @@ pub struct Core {
     /// For each server id, the time when an unauthenticated peer last claimed to be that server, uninitialized.
     unauthenticated: BTreeMap<ServerId, MonoTime>,
     contact: SessionReports,
+    findings: SharedFindings,
     clock: LogClock,
     shortage: Shortage,
     disk_space: DiskSpace,
@@ -346,6 +349,7 @@ impl Core {
             shortage: Shortage::default(),
             disk_space: DiskSpace::default(),
             contact,
+            findings: SharedFindings::default(),
             agreement: Agreement::default(),
             rounds: PendingRounds::default(),
             install: None,
@@ -413,6 +417,10 @@ impl Core {
         if let (Some(leader), Some(slot)) = (&mut self.leader, slot) {
             leader.expiry.interrupted(slot, now);
         }
+        if let Some(slot) = slot {
+            self.findings.all.set_stopped(slot, false);
+        }
+        self.repeat_findings();
         self.contact.forget(node);
         self.clock.linked();
         // A linked server is initialized.
@@ -432,6 +440,9 @@ impl Core {
             link.was_up = now;
         }
         self.link_changed(node);
+        if is_gone && let Some(slot) = self.slot_of(node) {
+            self.findings.all.set_stopped(slot, true);
+        }
         if is_gone && self.replicator.leader() == Some(node) {
             self.leader_is_gone(node, now);
         }
@@ -514,6 +525,7 @@ impl Core {
             PeerFrame::NotMember { index } => self.handle_not_member(index),
             PeerFrame::Time { wall_ms } => self.handle_clock_report(node, wall_ms, now),
             PeerFrame::Memory { is_short } => self.shortage.record_report(node, is_short, now),
+            PeerFrame::Findings(all) => all.into_iter().for_each(|found| self.findings.all.add(found)),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }
         Ok(())
@@ -582,6 +594,7 @@ impl Core {
         }
         self.replica.publish_now(&mut self.woken);
         self.replica.free_old_versions(now);
+        self.share_findings(now);
         // Wake frontends first: clients are waiting for replies, whereas most frames at this point only announce
         // commits.
         let wakes = std::mem::take(&mut self.woken).into_iter().map(CoreEffect::Wake);

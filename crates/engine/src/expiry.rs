@@ -26,6 +26,7 @@ use ostler_types::{Generation, SessionId, Slot};
 
 use crate::command::CommandBuffer;
 use crate::deadlines::Deadlines;
+use crate::evidence::{Evidence, Findings};
 use crate::sender_clock::SenderClock;
 use alarm::Alarm;
 pub use alarm::ExpiryAlarm;
@@ -296,8 +297,14 @@ impl Expiry {
         self.unconfirmed.is_some_and(|deadline| deadline <= now)
     }
 
-    /// Proposes the expiry of overdue sessions.
-    pub(crate) fn propose_due(&mut self, now: MonoTime, wall_ms: i64, out: &mut CommandBuffer) {
+    /// Proposes the expiry of overdue sessions, with their causes if `findings` is given.
+    pub(crate) fn propose_due(
+        &mut self,
+        now: MonoTime,
+        wall_ms: i64,
+        findings: Option<&Findings>,
+        out: &mut CommandBuffer,
+    ) {
         self.check_due(now);
         debug_assert!(self.late <= self.sessions.len(), "invariant 8: only tracked sessions count as late");
         let mut available = self.rate_limit.available(now).min(ROUND_EXPIRIES);
@@ -317,7 +324,9 @@ impl Expiry {
             liveness.ending = true;
             let (generation, server) = (liveness.generation, liveness.server);
             let condition = EndCondition::StillGeneration(generation);
-            self.push_end(session, condition, EndCause::Expired, server, now, wall_ms, out);
+            let evidence =
+                findings.map(|findings| self.evidence(findings, (session, generation), server, now));
+            out.push_end(&self.end(session, condition, EndCause::Expired, server, now, wall_ms), evidence);
             self.rate_limit.take();
             available -= 1;
         }
@@ -393,9 +402,25 @@ impl Expiry {
         }
     }
 
-    /// Writes the end of `session` into `out`.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one command")]
-    fn push_end(
+    /// Returns the evidence for the expiry of a session of `server`.
+    fn evidence(
+        &self,
+        findings: &Findings,
+        session: (SessionId, Generation),
+        server: Slot,
+        now: MonoTime,
+    ) -> Evidence {
+        // A server that has just resumed its reports may not have sent its findings yet.
+        let is_out_of_contact = server != self.server
+            && self.reports.get(&server).is_none_or(|reports| {
+                now.since(reports.last) > INTERRUPTED_MS
+                    || reports.interrupted_until.is_some_and(|until| now.since(until) < INTERRUPTED_MS)
+            });
+        findings.of_expiry(session, server, is_out_of_contact)
+    }
+
+    /// Returns the command that ends `session`.
+    fn end(
         &self,
         session: SessionId,
         condition: EndCondition,
@@ -403,16 +428,15 @@ impl Expiry {
         owner: Slot,
         now: MonoTime,
         wall_ms: i64,
-        out: &mut CommandBuffer,
-    ) {
+    ) -> Command<'static> {
         let last_heard_ms = wall_ms - self.silent_ms(session, now).unwrap_or_default().get() as i64;
-        out.push_command(&Command::EndSession { session, condition, cause, last_heard_ms, owner });
+        Command::EndSession { session, condition, cause, last_heard_ms, owner }
     }
 
     /// Writes the unconditional end of `session` into `out`.
     pub(crate) fn kill(&self, session: SessionId, now: MonoTime, wall_ms: i64, out: &mut CommandBuffer) {
         let owner = self.sessions.get(&session).map_or(self.server, |liveness| liveness.server);
-        self.push_end(session, EndCondition::Always, EndCause::Killed, owner, now, wall_ms, out);
+        out.push_command(&self.end(session, EndCondition::Always, EndCause::Killed, owner, now, wall_ms));
     }
 
     /// Requeues a session whose proposed expiry had no effect because it was attached again.

@@ -11,6 +11,7 @@
 //! replies and watch events. [`pipelined_reads`] serves reads after later writes have been applied.
 
 mod acl_entries;
+mod assessment;
 mod audit;
 mod barriers;
 mod blocked_reads;
@@ -183,6 +184,8 @@ pub enum Effect {
     Login(LoginStep),
     /// The SASL login of the client at this address failed. The reason is not sent to the client.
     LoginFailed(SocketAddr, ostler_sasl::Failure),
+    /// A request of the client at this address, in this session, was refused for its size.
+    Oversized(SocketAddr, SessionId, crate::LargePacket),
 }
 
 /// The client-facing state machine of one I/O thread. See the module documentation.
@@ -196,6 +199,7 @@ pub struct Frontend {
     flow: FlowControl,
     barriers: Barriers,
     heartbeats: Heartbeats,
+    assessment: assessment::Assessment,
     read_only: read_only::ReadOnly,
     /// Time at which this frontend was created.
     started_at: MonoTime,
@@ -240,6 +244,7 @@ impl Frontend {
             flow: FlowControl::default(),
             barriers: Barriers::default(),
             heartbeats: Heartbeats::new(now),
+            assessment: assessment::Assessment::new(),
             read_only: read_only::ReadOnly::default(),
             started_at: now,
             watches: WatchTable::default(),
@@ -348,6 +353,7 @@ impl Frontend {
             return None;
         }
         let touches = if report {
+            self.assess_connections(now);
             self.heartbeats.take_report(&mut self.connections, self.flow.paused(), heard_through, now)
         } else {
             Vec::new()
@@ -462,6 +468,7 @@ impl Frontend {
     /// set one.
     pub fn remove(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) -> Option<ClosedConnection> {
         self.connections.get(id)?;
+        self.assess_removed(id, end, now);
         self.path_sampler.connection_closed(id);
         let mut connection = self.flow.remove(&mut self.connections, id);
         let end = connection.end.take().unwrap_or(end);

@@ -8,6 +8,7 @@ use ostler_types::{SessionId, Slot};
 use crate::batch::BatchBuilder;
 use crate::cleaner::{Cleaner, CleanerSettings};
 use crate::command::CommandBuffer;
+use crate::evidence::Findings;
 use crate::expiry::{Expiry, ExpirySettings};
 
 /// State of the leader's tasks in one term. Created when the first entry of the term is applied, so that all earlier
@@ -63,6 +64,7 @@ impl Leader {
     pub(crate) fn tick(
         &mut self,
         state: &parking_lot::RwLock<State>,
+        findings: Option<&Findings>,
         may_propose: bool,
         now: MonoTime,
         time: Moment,
@@ -73,7 +75,7 @@ impl Leader {
         if !may_propose {
             return;
         }
-        self.expiry.propose_due(now, time.time_ms, &mut self.own);
+        self.expiry.propose_due(now, time.time_ms, findings, &mut self.own);
         if self.cleaner.next_deadline().is_some_and(|at| at <= now) {
             self.cleaner.propose_due(now, time, &state.read(), &mut self.own);
         }
@@ -125,7 +127,7 @@ mod tests {
         let turn = |leader: &mut Leader, now, may_propose| {
             leader.expiry.reported(Slot(1), now, now);
             leader.expiry.confirmed(now);
-            leader.tick(&state, may_propose, now, Moment { time_ms: 0, witnessed_ms: 0 });
+            leader.tick(&state, None, may_propose, now, Moment { time_ms: 0, witnessed_ms: 0 });
             !leader.own.is_empty()
         };
         for now in (0..3_000).step_by(50) {
@@ -159,7 +161,7 @@ mod tests {
         assert_eq!(leader.expiry.silent_ms(last, MonoTime::ZERO), None);
         assert_eq!(leader.next_deadline(), Some(MonoTime::ZERO));
         for now in [10, 20] {
-            leader.tick(&state, true, MonoTime(now), time);
+            leader.tick(&state, None, true, MonoTime(now), time);
         }
         assert_eq!(
             (leader.expiry.silent_ms(first, MonoTime(20)), leader.expiry.silent_ms(last, MonoTime(20))),

@@ -21,6 +21,7 @@ mod cleaner;
 mod command;
 mod core;
 mod deadlines;
+mod evidence;
 mod expiry;
 mod frontend;
 mod group_commit;
@@ -45,6 +46,7 @@ pub use batch::{ProposalSizes, Proposals};
 pub use cleaner::CleanerSettings;
 pub use command::{CommandError, membership_context, parse_membership_context};
 pub use core::{Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Persist};
+pub use evidence::{Evidence, Finding, SessionEvidence};
 pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use frontend::{
     Admission, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo, Effect, Frontend,
@@ -56,7 +58,7 @@ pub use lease::Lease;
 pub use peer::{
     FrameError, LARGE_REMOVALS_VERSION, PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION,
 };
-pub use recorder::{ListedSession, Recorder, RecorderSettings, parse_session};
+pub use recorder::{LargePacket, ListedSession, Recorder, RecorderSettings, parse_session};
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
 pub use watches::Modes;

@@ -5,7 +5,8 @@ use ostler_replication::{MessageError, PeerMessage};
 use ostler_types::time::MonoTime;
 use ostler_types::{LogIndex, SessionId, Term};
 
-use crate::command::{CommandBuffer, CommandError};
+use crate::command::{CommandBuffer, CommandError, Fields};
+use crate::evidence::SessionEvidence;
 
 /// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 5;
@@ -22,6 +23,8 @@ pub const TIME_REPORT_VERSION: u16 = 4;
 pub(crate) const MEMORY_REPORT_VERSION: u16 = 4;
 /// First version in which servers report that their log is out of space.
 pub(crate) const DISK_REPORT_VERSION: u16 = 5;
+/// First version in which servers send their findings about sessions.
+pub(crate) const EVIDENCE_VERSION: u16 = 5;
 
 /// First version that supports the feature level [`Settings::CERTIFICATES`](ostler_tree::Settings::CERTIFICATES).
 pub(crate) const CERTIFICATES_VERSION: u16 = 4;
@@ -47,6 +50,7 @@ mod kind {
     pub(super) const TIME: u8 = 9;
     pub(super) const MEMORY: u8 = 10;
     pub(super) const DISK: u8 = 11;
+    pub(super) const FINDINGS: u8 = 12;
 }
 
 /// One frame between two cores.
@@ -102,6 +106,8 @@ pub enum PeerFrame {
     },
     /// Whether the sender's log cannot grow. Since version 5.
     Disk { is_full: bool },
+    /// The sender's findings about sessions without a working connection. Since version 5.
+    Findings(Vec<SessionEvidence>),
 }
 
 /// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
@@ -207,6 +213,11 @@ impl PeerFrame {
                 out.put_u8(kind::DISK);
                 out.put_u8((*is_full).into());
             }
+            PeerFrame::Findings(all) => {
+                out.reserve(1 + all.len() * SessionEvidence::BYTES);
+                out.put_u8(kind::FINDINGS);
+                all.iter().for_each(|found| found.put(&mut out));
+            }
         }
         out.freeze()
     }
@@ -273,6 +284,13 @@ impl PeerFrame {
             kind::TIME => PeerFrame::Time { wall_ms: bytes.try_get_i64().map_err(cut)? },
             kind::MEMORY => PeerFrame::Memory { is_short: bytes.try_get_u8().map_err(cut)? != 0 },
             kind::DISK => PeerFrame::Disk { is_full: bytes.try_get_u8().map_err(cut)? != 0 },
+            kind::FINDINGS => {
+                let all =
+                    bytes.chunks(SessionEvidence::BYTES).map(|one| SessionEvidence::read(&mut Fields(one)));
+                let all =
+                    all.collect::<Result<_, _>>().map_err(|_| FrameError::Malformed("truncated finding"))?;
+                return Ok(PeerFrame::Findings(all));
+            }
             _ => return Err(FrameError::Malformed("unknown kind")),
         };
         if bytes.has_remaining() {

@@ -39,7 +39,9 @@ impl Key {
     pub(crate) fn of(command: &DecodedCommand<'_>) -> Option<Key> {
         match command {
             DecodedCommand::Write { id, .. } => Some(Key::Write(*id)),
-            DecodedCommand::Plain(command) => Key::of_command(command),
+            DecodedCommand::Plain(command) | DecodedCommand::Explained(command, _) => {
+                Key::of_command(command)
+            }
         }
     }
 

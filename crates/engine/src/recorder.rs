@@ -1,7 +1,7 @@
 //! The flight recorder: the history of this server's sessions and their connections, for diagnosing why a session
 //! ended.
 //!
-//! Neither apply nor a frontend bases a decision on the recorder. It is therefore not replicated, and its contents may
+//! The state and the clients' replies do not depend on the recorder. It is therefore not replicated, and its contents may
 //! differ between servers ([decision 8](../../../docs/internals/decisions/0008-flight-recorder.md)). It records changes
 //! and never requests, so one lock for all threads is enough. Lock order: the state's lock first, then the recorder's.
 //!
@@ -10,6 +10,7 @@
 mod connection;
 mod ended;
 mod identities;
+mod notes;
 mod report;
 mod saved;
 
@@ -25,17 +26,22 @@ use ostler_types::{AuthId, Generation, ServerId, SessionId};
 use parking_lot::Mutex;
 
 use crate::ConnectionEnd;
+use crate::evidence::{Evidence, Finding};
 use connection::{Connection, ConnectionHistory};
 pub(crate) use connection::{ENDS, SERVER_ENDED, end_index};
 pub(crate) use ended::Ended;
 use identities::IdentityTable;
+pub use notes::LargePacket;
+use notes::Notes;
 pub(crate) use report::Part;
 pub use report::{ListedSession, parse_session};
 
 /// A gap in the core's loop longer than this is recorded as a stall of the server. Heartbeats are seconds apart.
-const STALL_MS: Millis = Millis(500);
+pub(crate) const STALL_MS: Millis = Millis(500);
 /// Minimum interval between observations of the core's loop, which may run thousands of times a second.
 const OBSERVE_INTERVAL_MS: Millis = Millis(20);
+/// Maximum recorded length of a path, in bytes.
+const MAX_PATH_BYTES: usize = 256;
 /// Number of stalls kept.
 const STALLS: usize = 64;
 /// A change of the wall clock's offset from the monotonic clock above this value is a clock jump.
@@ -81,6 +87,10 @@ struct Records {
     histories: HashMap<SessionId, ConnectionHistory, FixedState>,
     ended: HashMap<SessionId, Box<Ended>, FixedState>,
     past: EndedQueues,
+    /// Notes about sessions in `histories` or `ended`.
+    notes: HashMap<SessionId, Notes, FixedState>,
+    /// Connections whose finding has changed since the core last asked.
+    assessed: Vec<(SessionId, Generation)>,
     names: IdentityTable,
     stalls: VecDeque<Stall>,
     changes: u64,
@@ -178,6 +188,9 @@ impl Recorder {
             None => records.histories.entry(session).or_default(),
         };
         history.add(connection);
+        if let Some(notes) = records.notes.get_mut(&session) {
+            (notes.requested_ms, notes.stalled_ms) = (0, 0);
+        }
         records.changes += 1;
     }
 
@@ -195,6 +208,7 @@ impl Recorder {
             self.connected(session, generation, peer, timeout_ms, &[], now);
         }
         self.disconnected(session, generation, ConnectionEnd::ClientAhead, Millis::ZERO, now);
+        self.assessed(session, generation, Finding::ClientError, Millis::ZERO);
     }
 
     /// Records the client's identities after authentication.
@@ -232,12 +246,49 @@ impl Recorder {
         now: MonoTime,
     ) {
         let at_ms = self.wall_ms(now);
-        self.records.lock().change(session, generation, |connection| connection.close(end, silent, at_ms));
+        let records = &mut *self.records.lock();
+        let Some(connection) = records.connection(session, generation) else { return };
+        connection.close(end, silent, at_ms);
+        let closed = *connection;
+        records.changes += 1;
+        records.note_close(session, &closed, end);
     }
 
-    /// Records the end of a session.
-    pub(crate) fn ended(&self, session: SessionId, end: Ended) {
+    /// Records why a connection does not work, or that it works again. `stalled` is set for [`Finding::Stalled`].
+    pub(crate) fn assessed(
+        &self,
+        session: SessionId,
+        generation: Generation,
+        finding: Finding,
+        stalled: Millis,
+    ) {
         let records = &mut *self.records.lock();
+        records.change(session, generation, |connection| connection.finding = finding);
+        if stalled > Millis::ZERO {
+            records.note(session, |notes| notes.stalled_ms = clamp(stalled.get()));
+        }
+        records.assessed.push((session, generation));
+    }
+
+    /// Takes the connections whose finding has changed.
+    pub(crate) fn take_assessed(&self) -> Vec<(SessionId, Generation)> {
+        std::mem::take(&mut self.records.lock().assessed)
+    }
+
+    /// Returns the evidence about a connection, if it is recorded.
+    pub(crate) fn evidence(&self, session: SessionId, generation: Generation) -> Option<Evidence> {
+        let records = &mut *self.records.lock();
+        let &mut Connection { finding, end, address, port, .. } = records.connection(session, generation)?;
+        let notes = records.notes.get(&session);
+        let (requested_ms, stalled_ms) = notes.map_or((0, 0), |notes| (notes.requested_ms, notes.stalled_ms));
+        Some(Evidence { finding, end, address, port, requested_ms, stalled_ms })
+    }
+
+    /// Records the end of a session. Returns the client's address, if it is known.
+    pub(crate) fn ended(&self, session: SessionId, end: Ended) -> Option<SocketAddr> {
+        let records = &mut *self.records.lock();
+        let last = records.histories.get(&session).and_then(|history| history.0.last());
+        let peer = end.peer().or(last.map(Connection::peer));
         match records.ended.get_mut(&session) {
             // The session was noted as ended before the log gave the cause.
             Some(known) if known.cause.is_none() => {
@@ -251,6 +302,7 @@ impl Recorder {
                 records.evict(&self.settings, None);
             }
         }
+        peer
     }
 
     /// Returns the name of the reason why the session's last local connection ended. Returns `Some(None)` while the
@@ -308,12 +360,14 @@ impl Records {
         for past in [&mut *closed, &mut *others] {
             while let Some(session) = past.pop_front_if(|session| self.ended[session].at_ms < oldest_ms) {
                 self.ended.remove(&session);
+                self.notes.remove(&session);
             }
         }
         while self.ended.len() > settings.ended {
             let fewer = if closed.len() > settings.ended / 2 { &mut *closed } else { &mut *others };
             let Some(session) = fewer.pop_front() else { break };
             self.ended.remove(&session);
+            self.notes.remove(&session);
         }
     }
 

@@ -27,6 +27,7 @@ use crate::apply_guard::{ApplyGuard, BetweenSteps};
 use crate::audit::Audit;
 use crate::batch::Batch;
 use crate::command::{AuthCache, CommandBuffer, DecodedCommand, LoggedRequest, ProgramAnnouncement};
+use crate::evidence::{Evidence, Finding};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
 use crate::packed::PackedChanges;
@@ -134,6 +135,10 @@ pub struct SessionEnd {
     pub stalled_ms: Option<Millis>,
     /// Number of ephemeral znodes deleted with the session.
     pub ephemerals: usize,
+    /// The client's address, if the log carries it or the client was connected to this server.
+    pub peer: Option<std::net::SocketAddr>,
+    /// The cause of an expiry, if the log carries it.
+    pub finding: Option<Finding>,
 }
 
 /// State of the counter from which this server numbers new sessions (invariant 5b).
@@ -165,13 +170,15 @@ impl ApplyBudget {
 }
 
 /// Origin of a command that is being applied.
-struct Origin {
+struct Origin<'a> {
     /// The command's key in the pending queue, if its kind has one.
     key: Option<Key>,
     /// Whether a client of this server sent the command.
     is_ours: bool,
     /// The connection of this server that waits for its session.
     waiter: Option<Waiter>,
+    /// The leader's evidence, if the command is an expiry.
+    evidence: Option<&'a Evidence>,
 }
 
 /// Applies the log to the shared state and publishes the results. See the module documentation.
@@ -600,7 +607,9 @@ impl Replica {
         if let (Some(Key::Write(id)), Some(_)) = (key, completed) {
             self.pin_before.remove(&id);
         }
-        let origin = Origin { key, is_ours: completed.is_some(), waiter: completed.flatten() };
+        let evidence =
+            if let DecodedCommand::Explained(_, evidence) = command { Some(&**evidence) } else { None };
+        let origin = Origin { key, is_ours: completed.is_some(), waiter: completed.flatten(), evidence };
         self.dispatch_outcome(outcome, origin, state, leader, now);
         Ok(())
     }
@@ -612,7 +621,7 @@ impl Replica {
         command: &DecodedCommand<'_>,
     ) -> Result<Outcome, CommandError> {
         let (id, auth, xid, any_id, introduction, request) = match command {
-            DecodedCommand::Plain(command) => {
+            DecodedCommand::Plain(command) | DecodedCommand::Explained(command, _) => {
                 return Ok(incremental_apply::apply(guard, command, &mut self.changes));
             }
             DecodedCommand::Write { id, auth, xid, any_id, introduction, request } => {
@@ -672,7 +681,7 @@ impl Replica {
     fn dispatch_outcome(
         &mut self,
         outcome: Outcome,
-        Origin { key, is_ours, waiter }: Origin,
+        Origin { key, is_ours, waiter, evidence }: Origin<'_>,
         state: &State,
         leader: Option<&mut Leader>,
         now: MonoTime,
@@ -691,7 +700,9 @@ impl Replica {
                 _,
             ) => self.session_owned(state, session, generation, timeout_ms, waiter, leader, now),
             (Outcome::AttachRefused { current, .. }, _) => self.refuse_session(waiter, current.is_some()),
-            (Outcome::SessionEnded(end), key) => self.session_ended(end, key, state, leader),
+            (Outcome::SessionEnded(end), key) => {
+                self.session_ended(end, key, evidence.copied(), state, leader)
+            }
             // Only expiries have no key. The session was attached meanwhile, so it is checked again when due.
             (Outcome::EndVoid { session, .. }, None) => {
                 if let Some(leader) = leader {
@@ -759,6 +770,7 @@ impl Replica {
         &mut self,
         end: SessionEnded,
         key: Option<Key>,
+        evidence: Option<Evidence>,
         state: &State,
         leader: Option<&mut Leader>,
     ) {
@@ -772,6 +784,7 @@ impl Replica {
             owner,
             ephemerals,
             paths,
+            parents,
         } = end;
         if let Some((_, frontend)) = self.attached.remove(&session) {
             let closed_by = if let Some(Key::Write(id)) = key { Some(id) } else { None };
@@ -794,7 +807,8 @@ impl Replica {
             ephemerals: u32::try_from(ephemerals).unwrap_or(u32::MAX),
             ..Ended::unknown(state.time_ms())
         };
-        self.settings.recorder.ended(session, record.with_paths(paths));
+        let peer =
+            self.settings.recorder.ended(session, record.with_paths(paths).with_details(evidence, parents));
         self.ended.push(SessionEnd {
             session,
             cause,
@@ -804,6 +818,8 @@ impl Replica {
             silent_ms: Millis(u64::try_from(state.time_ms() - last_heard_ms).unwrap_or(0)),
             stalled_ms,
             ephemerals,
+            peer,
+            finding: evidence.map(|evidence| evidence.finding),
         });
     }
 

@@ -4,16 +4,29 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 
 use ostler_datadir::recovery::PROGRESS_MS;
-use ostler_engine::{ClosedConnection, ConnectionEnd, CoreNotice, ExpiryAlarm, SessionEnd};
+use ostler_engine::{
+    ClosedConnection, ConnectionEnd, CoreNotice, ExpiryAlarm, Finding, LargePacket, SessionEnd,
+};
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_sasl::Failure;
 use ostler_tree::{EndCause, QuotaExceeded};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{LogIndex, ServerId};
+use ostler_types::{LogIndex, ServerId, SessionId};
 
 /// Logs the end of a session with its cause and details. Rate-limited; the session records have every session.
 pub(crate) fn session_ended(end: &SessionEnd) {
-    let SessionEnd { session, cause, zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals } = end;
+    let SessionEnd {
+        session,
+        cause,
+        zxid,
+        owner,
+        timeout_ms,
+        silent_ms,
+        stalled_ms,
+        ephemerals,
+        peer,
+        finding,
+    } = end;
     let cause = match cause {
         EndCause::Closed => "closed by its client",
         EndCause::Expired => "expired: no heartbeat within the session timeout",
@@ -25,7 +38,20 @@ pub(crate) fn session_ended(end: &SessionEnd) {
     }
     let owner = owner.get();
     let (silent_ms, stalled_ms) = (silent_ms.get(), stalled_ms.map(Millis::get));
-    tracing::info!(%session, cause, %zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals, "session ended");
+    let (peer, finding) = (peer.map(tracing::field::display), finding.map(Finding::name));
+    tracing::info!(%session, cause, %zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals, peer, finding, "session ended");
+}
+
+/// Logs a request that was refused for its size.
+pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePacket) {
+    const LINE: Line = Line::warning(
+        "refused a request that is larger than jute.maxbuffer (BADARGUMENTS): split the data, or raise jute.maxbuffer \
+         on all servers and clients",
+    );
+    if let Some(text) = log_rate_limit::due(LINE) {
+        let LargePacket { path, bytes, .. } = request;
+        tracing::warn!(%peer, %session, operation = request.operation(), ?path, bytes, "{text}");
+    }
 }
 
 /// Logs a notification from the core.

@@ -9,10 +9,11 @@ use ostler_types::{AuthId, ErrorCode, SessionId, WriteId};
 
 use crate::acl;
 use crate::command::{Command, Operation};
+use crate::deleted_ephemerals::DeletedEphemerals;
 use crate::keeper::{KeeperOperation, KeeperResult, is_removal, removal_limit};
 use crate::outcome::{Change, MultiResult, OpResult, Outcome, Verdict};
 use crate::quota::QUOTA_ROOT;
-use crate::state::{EndDetails, MAX_REPORTED_EPHEMERALS, State};
+use crate::state::{EndDetails, State};
 use crate::transaction::{Requester, failed_multi};
 use crate::znodes::ZnodeId;
 
@@ -267,7 +268,7 @@ fn end_session(
 ) -> Outcome {
     let owned = sorted_ephemerals(hold, session);
     hold.state().apply_progress = ApplyProgress::Changing;
-    let mut told = Vec::new();
+    let mut deleted = DeletedEphemerals::default();
     for (done, &id) in owned.iter().enumerate() {
         if done > 0 && done.is_multiple_of(scaled(STEP)) {
             hold.pause();
@@ -276,13 +277,11 @@ fn end_session(
         let path = hold.state().tree.znodes.path(id);
         hold.state().transaction(is_watched.then_some(&mut *changes)).delete_node(&path, id);
         hold.pack(changes);
-        if done < MAX_REPORTED_EPHEMERALS {
-            told.push(path);
-        }
+        deleted.add(path, details.cause);
     }
     let state = hold.state();
     state.apply_progress = ApplyProgress::Nothing;
-    state.session_ended(session, details, owned.len(), told)
+    state.session_ended(session, details, deleted)
 }
 
 /// Returns a session's ephemerals sorted by path. The paths might exhaust memory, so only ids are sorted. Comparing ids

@@ -38,6 +38,7 @@
 
 pub mod acl;
 mod command;
+mod deleted_ephemerals;
 mod digest;
 pub mod footprint;
 mod history;
@@ -64,6 +65,7 @@ mod witnessed_clock;
 mod znodes;
 
 pub use command::{AclEntry, Command, EndCause, EndCondition, MAX_BOOT, Operation};
+pub use deleted_ephemerals::EphemeralParent;
 pub use digest::TREE_DIGEST_VERSION;
 pub use import::{ImportError, Imported, Importer, NewZnode, Stamp, StoredZnode};
 pub use in_doubt::{InDoubt, WriteOutcome};

@@ -127,6 +127,8 @@ pub struct SessionEnded {
     pub ephemerals: usize,
     /// The first few of their paths in sorted order, to help identify the client.
     pub paths: Vec<String>,
+    /// The parents that lost the most ephemerals. Empty if the client closed the session.
+    pub parents: Vec<crate::EphemeralParent>,
 }
 
 /// The result of applying a sequenced request (invariant 6).

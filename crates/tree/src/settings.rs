@@ -33,6 +33,8 @@ impl Settings {
     pub const RESTORE_SUBTREE: u32 = 2;
     /// The feature level from which a recursive delete may exceed [`MAX_UNDOABLE_REMOVALS`](crate::MAX_UNDOABLE_REMOVALS).
     pub const LARGE_REMOVALS: u32 = 3;
+    /// The feature level from which the log carries the cause of each expiry.
+    pub const EXPIRY_EVIDENCE: u32 = 3;
 }
 
 impl Default for Settings {

@@ -8,6 +8,7 @@ use ostler_types::{
 
 use crate::acl;
 use crate::command::{Command, EndCause, EndCondition, Operation};
+use crate::deleted_ephemerals::DeletedEphemerals;
 use crate::digest::{self, TREE_DIGEST_VERSION};
 use crate::in_doubt::{InDoubt, WriteOutcome};
 use crate::incremental_apply::ApplyProgress;
@@ -72,9 +73,6 @@ pub(crate) const TREE_DIGEST_LIMIT: usize = 1024;
 
 /// Start zxids beyond this are refused: 65,536 epochs are left above it, so counting on cannot overflow.
 pub(crate) const MAX_BOOTSTRAP_ZXID: Zxid = Zxid(0x7fff_0000_0000_0000);
-
-/// Maximum number of ephemeral paths in [`SessionEnded`].
-pub(crate) const MAX_REPORTED_EPHEMERALS: usize = 4;
 
 /// Seed of the hash index if none is given.
 const DEFAULT_INDEX_SEED: u64 = 0x6f73_746c_6572;
@@ -335,13 +333,13 @@ impl State {
         let mut owned: Vec<(String, ZnodeId)> =
             self.tree.ephemerals(session).map(|id| (self.tree.znodes.path(id), id)).collect();
         owned.sort_unstable();
+        let mut deleted = DeletedEphemerals::default();
         let mut transaction = self.transaction(changes);
-        for (path, id) in &owned {
-            transaction.delete_node(path, *id);
+        for (path, id) in owned {
+            transaction.delete_node(&path, id);
+            deleted.add(path, details.cause);
         }
-        let ephemerals = owned.len();
-        let paths = owned.into_iter().take(MAX_REPORTED_EPHEMERALS).map(|(path, _)| path).collect();
-        self.session_ended(session, details, ephemerals, paths)
+        self.session_ended(session, details, deleted)
     }
 
     /// Checks the condition of an `EndSession`.
@@ -357,13 +355,12 @@ impl State {
         }
     }
 
-    /// Ends a session whose ephemerals are deleted. `paths` are the first of them.
+    /// Ends a session whose ephemerals are deleted.
     pub(crate) fn session_ended(
         &mut self,
         session: SessionId,
         details: EndDetails,
-        ephemerals: usize,
-        paths: Vec<String>,
+        deleted: DeletedEphemerals,
     ) -> Outcome {
         let row = self.sessions.get(session).expect("the session was validated");
         let (generation, timeout_ms) = (row.generation, row.timeout_ms);
@@ -371,6 +368,7 @@ impl State {
         self.sessions.remove(session);
         self.commit(zxid);
         let EndDetails { cause, last_heard_ms, owner } = details;
+        let (ephemerals, paths, parents) = deleted.summarize(&self.tree.znodes);
         Outcome::SessionEnded(SessionEnded {
             session,
             generation,
@@ -381,6 +379,7 @@ impl State {
             owner,
             ephemerals,
             paths,
+            parents,
         })
     }
 

@@ -136,7 +136,7 @@ impl Core {
         }
         let time = self.log_time(now, wall_ms);
         let Some(leader) = &mut self.leader else { return };
-        leader.tick(&state, may_propose, now, time);
+        leader.tick(&state, self.findings.is_logged.then_some(&self.findings.all), may_propose, now, time);
         if let Some(gap_ms) = leader.expiry.take_long_stall() {
             self.effects.push(super::CoreEffect::Notice(super::CoreNotice::Stalled(gap_ms)));
         }

@@ -25,6 +25,7 @@ impl Core {
             unborn: _,
             unauthenticated: _,
             contact,
+            findings,
             clock: _,
             shortage: _,
             disk_space: _,
@@ -54,6 +55,7 @@ impl Core {
         let own = [
             ("commands to be proposed", usize::from(!batch.is_empty())),
             ("deadlines too many or too few", expiring.abs_diff(sessions)),
+            ("findings about ended sessions", findings.obsolete(&replica.state().read())),
             ("barriers", contact.barriers()),
             (
                 "rounds that are not durable",

@@ -32,7 +32,7 @@ fn turn(expiry: &mut Expiry, now: MonoTime) -> Vec<SessionId> {
     };
     let before = is_ending(expiry);
     let mut out = CommandBuffer::default();
-    expiry.propose_due(now, 0, &mut out);
+    expiry.propose_due(now, 0, None, &mut out);
     let new: Vec<_> = is_ending(expiry).into_iter().filter(|session| !before.contains(session)).collect();
     assert_eq!(out.is_empty(), new.is_empty());
     new
@@ -47,7 +47,7 @@ fn run(expiry: &mut Expiry, from: MonoTime, until: MonoTime, reports: Option<Slo
         expiry.observe(now);
         expiry.confirmed(now);
         let mut out = CommandBuffer::default();
-        expiry.propose_due(now, 0, &mut out);
+        expiry.propose_due(now, 0, None, &mut out);
         if !out.is_empty() {
             return Some(now);
         }
@@ -249,7 +249,7 @@ fn nothing_ends_without_a_later_round_of_confirmation() {
         expiry.observe(MonoTime(now));
         expiry.confirmed(MonoTime(10_500));
         let mut out = CommandBuffer::default();
-        expiry.propose_due(MonoTime(now), 0, &mut out);
+        expiry.propose_due(MonoTime(now), 0, None, &mut out);
         assert!(out.is_empty());
         assert!(expiry.next_deadline() > Some(MonoTime(now)), "it waits, and does not spin");
     }
@@ -427,7 +427,7 @@ fn a_rate_limited_session_needs_a_later_confirmation_round_too() {
     for now in (11_250..=16_000).step_by(50) {
         expiry.reported(ME, MonoTime(now), MonoTime(now));
         expiry.observe(MonoTime(now));
-        expiry.propose_due(MonoTime(now), 0, &mut CommandBuffer::default());
+        expiry.propose_due(MonoTime(now), 0, None, &mut CommandBuffer::default());
     }
     assert!(!expiry.sessions[&SessionId(0)].ending);
     assert!(expiry.needs_confirmation(MonoTime(16_000)));

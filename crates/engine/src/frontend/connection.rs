@@ -82,6 +82,8 @@ pub(super) struct Connecting {
     pub(super) offered: Option<[u8; 16]>,
     /// The negotiated session timeout.
     pub(super) timeout_ms: u32,
+    /// The session timeout in the request.
+    pub(super) requested_ms: u32,
     pub(super) last_zxid_seen: Zxid,
     /// Whether the request includes the read-only flag. If so, the response includes it too.
     pub(super) has_read_only: bool,

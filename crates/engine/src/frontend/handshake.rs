@@ -107,7 +107,8 @@ impl Frontend {
             return self.refuse_session(id, request.has_read_only());
         }
         let bounds = &self.settings.session_timeout_ms;
-        let timeout_ms = u32::try_from(request.timeout_ms).unwrap_or(0).clamp(*bounds.start(), *bounds.end());
+        let requested_ms = u32::try_from(request.timeout_ms).unwrap_or(0);
+        let timeout_ms = requested_ms.clamp(*bounds.start(), *bounds.end());
         // Without a quorum this server cannot open a session. The client can try another server.
         if !self.settings.lease.holds(timeout_ms, now) {
             if self.open_read_only(id, &request, timeout_ms, state, now) {
@@ -120,6 +121,7 @@ impl Frontend {
             secret,
             offered: None,
             timeout_ms,
+            requested_ms,
             last_zxid_seen: request.last_zxid_seen,
             has_read_only: request.has_read_only(),
             attach,
@@ -252,6 +254,10 @@ impl Frontend {
         };
         let recorder = &self.settings.recorder;
         recorder.connected(session, generation, connection.peer, timeout_ms, &connection.auth, now);
+        if connecting.requested_ms > timeout_ms {
+            recorder.timeout_reduced(session, connecting.requested_ms);
+        }
+        self.assessment.watch(timeout_ms, now);
         connection.session = session;
         connection.generation = generation;
         connection.sequence = Sequence(0);

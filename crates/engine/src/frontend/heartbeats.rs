@@ -7,6 +7,7 @@ use ostler_types::time::{Millis, MonoTime};
 use super::connection::Connection;
 use super::connections::Connections;
 use crate::ConnId;
+use crate::evidence::Finding;
 use crate::recorder::Recorder;
 
 /// Interval between two reports.
@@ -20,11 +21,21 @@ pub(super) struct Activity {
     last_recorded: MonoTime,
     /// Set from a heartbeat until the next report.
     is_unreported: bool,
+    /// The last finding that was passed to the flight recorder.
+    pub(super) finding: Finding,
+    /// Set if that finding includes the close of the connection.
+    pub(super) is_final: bool,
 }
 
 impl Activity {
     pub(super) fn new(now: MonoTime) -> Self {
-        Activity { last_heard: now, last_recorded: now, is_unreported: false }
+        Activity {
+            last_heard: now,
+            last_recorded: now,
+            is_unreported: false,
+            finding: Finding::None,
+            is_final: false,
+        }
     }
 
     /// Time of the client's last heartbeat.
@@ -83,6 +94,11 @@ impl Heartbeats {
             if connection.has_replicated_session() {
                 let gap = if was_paused { Millis::ZERO } else { now.since(connection.activity.last_heard) };
                 recorder.heard(connection.session, connection.generation, gap, now);
+                if !connection.activity.is_final
+                    && std::mem::take(&mut connection.activity.finding) != Finding::None
+                {
+                    recorder.assessed(connection.session, connection.generation, Finding::None, Millis::ZERO);
+                }
             }
         }
         connection.activity.last_heard = now;

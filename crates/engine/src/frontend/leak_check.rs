@@ -20,6 +20,8 @@ impl Frontend {
             flow,
             barriers,
             heartbeats,
+            // Bounded.
+            assessment: _,
             // Read-only sessions end with their connections.
             read_only: _,
             started_at: _,

@@ -25,6 +25,7 @@ use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, Reads, ReplyForm, r
 use ostler_wire::{OpCode, ReplyWriter, Request};
 
 use super::Frontend;
+use super::assessment::first_path;
 use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind};
 use super::read::read_acl;
 use super::request::RequestContext;
@@ -416,7 +417,16 @@ impl Frontend {
             return None;
         }
         let &Deferred { xid, received, .. } = self.connections[id].flow.deferred().front()?;
+        let was_sending = matches!(active.stage, Stage::Sending { .. });
         let progress = self.build_part(&mut active, xid, state);
+        // A client may reject the reply as soon as it has read the length.
+        if !was_sending
+            && let (Ok(Progress::Done { bytes }), _) | (_, Stage::Sending { bytes }) =
+                (&progress, &active.stage)
+        {
+            let ReadRequest { op, body, .. } = &active.request;
+            self.note_large_reply(id, *op, first_path(op.code(), body), *bytes, now);
+        }
         let is_sending = matches!(active.stage, Stage::Sending { .. });
         let connection = &mut self.connections[id];
         let bytes = match progress {

@@ -34,7 +34,16 @@ impl Frontend {
             Ok(()) => self.recognise_keeper(id, request, state),
             Err(error) => self.connections[id].reply_error(xid, view.zxid(), error),
         }
-        self.answered_locally(cx, request.op());
+        let connection = &self.connections[id];
+        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
+        if bytes > super::assessment::JAVA_REPLY_BYTES {
+            let path = match request {
+                Request::GetData { path, .. } | Request::GetAcl { path } => path,
+                _ => "",
+            };
+            self.note_large_reply(id, request.op(), path.as_bytes(), bytes, cx.now);
+        }
+        self.answered_with(id, (request.op(), bytes), xid, view.zxid(), cx.received, cx.now);
     }
 
     /// Appends the complete reply to the output, or nothing on error.

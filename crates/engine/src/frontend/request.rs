@@ -219,6 +219,10 @@ impl Frontend {
         connection.oversized += 1;
         connection.start_discarding(len - RequestHeader::BYTES);
         let count = connection.oversized;
+        let body = &rest[frame::LENGTH_BYTES + RequestHeader::BYTES..];
+        let request = crate::LargePacket::new(header.op, super::assessment::first_path(header.op, body), len);
+        self.effects.push(super::Effect::Oversized(connection.peer, connection.session, request.clone()));
+        self.settings.recorder.oversized(connection.session, request, now);
         self.record_refused(id, count);
         let op = OpCode::from_code(header.op).unwrap_or(OpCode::Ping);
         if is_write(op) {

@@ -8,6 +8,7 @@ use ostler_types::time::Millis;
 
 use super::{clamp, identities::IdentityId};
 use crate::ConnectionEnd;
+use crate::evidence::Finding;
 
 /// Number of connections kept per session: the first and the most recent ones.
 const KEPT: usize = 3;
@@ -37,6 +38,7 @@ pub(crate) struct Connection {
     pub(super) identity: IdentityId,
     /// Index in [`ENDS`] plus one, or 0 while the connection is open.
     pub(super) end: u8,
+    pub(super) finding: Finding,
 }
 
 // Three records and a map entry stay below 256 bytes.
@@ -69,6 +71,7 @@ impl Connection {
             port: peer.port(),
             identity,
             end: 0,
+            finding: Finding::None,
         }
     }
 
@@ -102,8 +105,13 @@ impl Connection {
 
     /// Returns the name of the close reason, as used in reports.
     pub(super) fn end_name(&self) -> Option<&'static str> {
-        ENDS.get(usize::from(self.end).checked_sub(1)?).copied()
+        end_name(self.end)
     }
+}
+
+/// Returns the name for a value of [`Connection::end`].
+pub(super) fn end_name(end: u8) -> Option<&'static str> {
+    ENDS.get(usize::from(end).checked_sub(1)?).copied()
 }
 
 /// Names of the [`ConnectionEnd`] variants in reports. The indexes are stored on disk, so only append.

@@ -8,9 +8,10 @@ use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot};
 use serde::Serialize;
 
-use super::connection::Connection;
+use super::connection::{Connection, end_name};
 use super::ended::Ended;
 use super::identities::IdentityTable;
+use super::notes::{LargePacket, Notes, Series};
 use super::{Recorder, Records, Stall, clamp};
 
 /// Version of the documents.
@@ -41,6 +42,58 @@ struct SessionReport<'a> {
     end: Option<EndReport<'a>>,
     connections: Vec<ConnectionReport<'a>>,
     stalls: Vec<StallReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    notes: Option<NotesReport<'a>>,
+}
+
+#[derive(Serialize)]
+struct NotesReport<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    requested_timeout_ms: Option<u32>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    xids_exhausted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    displaced: Option<SeriesReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oversized_request: Option<PacketReport<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rejected_reply: Option<PacketReport<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rejections: Option<SeriesReport>,
+}
+
+#[derive(Serialize)]
+struct SeriesReport {
+    times: u32,
+    first_ms: i64,
+    until_ms: i64,
+}
+
+#[derive(Serialize)]
+struct PacketReport<'a> {
+    operation: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    path: &'a str,
+    bytes: u32,
+    at_ms: i64,
+}
+
+#[derive(Serialize)]
+struct EvidenceReport {
+    finding: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    end: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    requested_timeout_ms: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stalled_ms: Option<u32>,
+}
+
+#[derive(Serialize)]
+struct ParentReport<'a> {
+    path: &'a str,
+    deleted: u32,
+    children: u32,
 }
 
 #[derive(Serialize)]
@@ -60,6 +113,12 @@ struct EndReport<'a> {
     ephemeral_paths: &'a [Box<str>],
     #[serde(skip_serializing_if = "Option::is_none")]
     came_back: Option<LateReconnects>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    parents: Vec<ParentReport<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peer: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    evidence: Option<EvidenceReport>,
 }
 
 #[derive(Serialize)]
@@ -165,7 +224,7 @@ pub struct ListedSession<'a> {
     pub owner: i64,
     /// Negotiated timeout.
     pub timeout_ms: u32,
-    /// The client's address, if it is or was connected to this server.
+    /// The client's address, if it is or was connected to this server, or if the log carries it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
     /// The client's identities without credentials, if it is or was connected to this server.
@@ -182,6 +241,9 @@ pub struct ListedSession<'a> {
     pub ended_ms: Option<i64>,
     /// Number of ephemeral znodes that the session owns or owned.
     pub ephemerals: u32,
+    /// Recent trouble of a live session on this server: `reply_too_large`, `contested` or `oversized_request`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trouble: Option<&'static str>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires this signature")]
@@ -232,6 +294,7 @@ impl Recorder {
                 .filter(is_concerned)
                 .map(|&Stall { until_ms, for_ms }| StallReport { until_ms, for_ms })
                 .collect(),
+            notes: records.notes.get(&session).map(Notes::report),
         };
         Some(serde_json::to_vec_pretty(&report).expect("reports always serialize"))
     }
@@ -246,8 +309,9 @@ impl Recorder {
         mut visit: impl FnMut(ListedSession<'_>),
     ) -> Option<SessionId> {
         let records = self.records.lock();
+        let now_ms = self.wall_ms(MonoTime(self.observed.load(Ordering::Relaxed)));
         let mut live = state.sessions_from(first);
-        live.by_ref().take(limit).for_each(|(id, row)| visit(records.listed_live(id, row, state)));
+        live.by_ref().take(limit).for_each(|(id, row)| visit(records.listed_live(id, row, state, now_ms)));
         live.next().map(|(id, _)| id)
     }
 
@@ -267,6 +331,19 @@ impl Recorder {
         let records = self.records.lock();
         let known = sessions.iter().filter_map(|id| Some((*id, records.ended.get(id)?)));
         known.for_each(|(id, ended)| visit(records.listed_ended(id, ended, state)));
+    }
+
+    /// Returns the ended sessions, newest first, that deleted the ephemeral at `path` or one below it (`true`), or that may have
+    /// deleted it among more ephemerals than were recorded by name (`false`).
+    pub fn ended_with_path(&self, path: &str) -> Vec<(SessionId, bool)> {
+        let records = self.records.lock();
+        let mut found: Vec<_> = records
+            .ended
+            .iter()
+            .filter_map(|(&id, ended)| Some((ended.at_ms, id, ended.deleted(path)?)))
+            .collect();
+        found.sort_unstable();
+        found.into_iter().rev().map(|(_, id, is_certain)| (id, is_certain)).collect()
     }
 
     /// Returns this server's id and time as JSON.
@@ -306,7 +383,8 @@ impl Recorder {
         loop {
             let mut live = live_from.into_iter().flat_map(|first| state.sessions_from(first));
             let listed = live.by_ref().take((MAX_LIVE / share).max(1));
-            let mut sessions: Vec<_> = listed.map(|(id, row)| records.listed_live(id, row, state)).collect();
+            let mut sessions: Vec<_> =
+                listed.map(|(id, row)| records.listed_live(id, row, state, self.wall_ms(now))).collect();
             let (more, newest) = past.split_at(past.len().saturating_sub((MAX_ENDED / share).max(1)));
             sessions
                 .extend(newest.iter().rev().map(|&id| records.listed_ended(id, &records.ended[&id], state)));
@@ -331,7 +409,13 @@ impl Recorder {
 }
 
 impl Records {
-    fn listed_live(&self, session: SessionId, row: &Session, state: &State) -> ListedSession<'_> {
+    fn listed_live(
+        &self,
+        session: SessionId,
+        row: &Session,
+        state: &State,
+        now_ms: i64,
+    ) -> ListedSession<'_> {
         let history = self.histories.get(&session).map_or(&[][..], |history| &history.0);
         // A connection from before the session moved to another server does not count.
         let newest = history.last().filter(|connection| connection.generation == row.generation.0 as u32);
@@ -346,6 +430,7 @@ impl Records {
             cause: None,
             ended_ms: None,
             ephemerals: clamp(state.ephemeral_count_of(session) as u64),
+            trouble: self.notes.get(&session).and_then(|notes| notes.incidents.as_ref()?.trouble(now_ms)),
         }
     }
 
@@ -356,7 +441,7 @@ impl Records {
             state: "ended",
             owner: id_of(state, ended.owner),
             timeout_ms: ended.timeout_ms,
-            peer: newest.map(|connection| connection.peer().to_string()),
+            peer: ended.peer().or(newest.map(Connection::peer)).map(|peer| peer.to_string()),
             identities: newest.and_then(|connection| self.names.text(connection.identity)),
             opened_ms: ended
                 .history
@@ -367,6 +452,7 @@ impl Records {
             cause: Some(cause_name(ended.cause)),
             ended_ms: Some(ended.at_ms),
             ephemerals: ended.ephemerals,
+            trouble: None,
         }
     }
 }
@@ -385,8 +471,60 @@ impl Ended {
             ephemerals: self.ephemerals,
             ephemeral_paths: &self.paths,
             came_back: self.asked_again.map(|(first_ms, times)| LateReconnects { first_ms, times }),
+            parents: self
+                .parents
+                .iter()
+                .map(|parent| ParentReport {
+                    path: &parent.path,
+                    deleted: parent.deleted,
+                    children: parent.children,
+                })
+                .collect(),
+            peer: self.peer().map(|peer| peer.to_string()),
+            evidence: self.evidence.as_ref().map(|evidence| EvidenceReport {
+                finding: evidence.finding.name(),
+                end: end_name(evidence.end),
+                requested_timeout_ms: nonzero(evidence.requested_ms),
+                stalled_ms: nonzero(evidence.stalled_ms),
+            }),
         }
     }
+}
+
+impl Notes {
+    fn report(&self) -> NotesReport<'_> {
+        let incidents = self.incidents.as_deref();
+        let rejected = incidents.and_then(|incidents| incidents.rejected.as_ref());
+        let oversized = incidents.and_then(|incidents| incidents.oversized.as_ref());
+        NotesReport {
+            requested_timeout_ms: nonzero(self.requested_ms),
+            xids_exhausted: self.are_xids_exhausted,
+            displaced: incidents.and_then(|incidents| incidents.displaced.report()),
+            oversized_request: oversized.map(|(request, at_ms)| request.report(*at_ms)),
+            rejected_reply: rejected.map(|(reply, series)| reply.report(series.last_ms)),
+            rejections: rejected.and_then(|(_, series)| series.report()),
+        }
+    }
+}
+
+impl Series {
+    fn report(self) -> Option<SeriesReport> {
+        (self.times > 0).then_some(SeriesReport {
+            times: self.times,
+            first_ms: self.first_ms,
+            until_ms: self.last_ms,
+        })
+    }
+}
+
+impl LargePacket {
+    fn report(&self, at_ms: i64) -> PacketReport<'_> {
+        PacketReport { operation: self.operation(), path: &self.path, bytes: self.bytes, at_ms }
+    }
+}
+
+fn nonzero(value: u32) -> Option<u32> {
+    (value > 0).then_some(value)
 }
 
 fn cause_name(cause: Option<EndCause>) -> &'static str {

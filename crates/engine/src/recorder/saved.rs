@@ -1,16 +1,19 @@
 //! Persists the recorder's contents across restarts (`docs/reference/log-and-snapshot.md`, "The sessions file").
 
-use ostler_tree::EndCause;
+use ostler_tree::{EndCause, EphemeralParent};
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot, Zxid};
 
 use super::connection::{Connection, ConnectionHistory, SERVER_ENDED};
 use super::ended::Ended;
 use super::identities::{IdentityId, IdentityTable};
+use super::notes::{Incidents, LargePacket, Notes, Series};
 use super::{Recorder, Records};
 use crate::command::{CommandError, Fields};
+use crate::evidence::{Evidence, Finding};
 
-const VERSION: u8 = 1;
+/// Version 1 has no findings, parents, evidence or notes.
+const VERSION: u8 = 2;
 
 impl Recorder {
     /// Serializes all records except the stalls.
@@ -37,6 +40,11 @@ impl Recorder {
             out.extend_from_slice(&session.0.to_be_bytes());
             put_ended(&mut out, &records.ended[&session]);
         }
+        put_count(&mut out, records.notes.len());
+        for (session, notes) in &records.notes {
+            out.extend_from_slice(&session.0.to_be_bytes());
+            put_notes(&mut out, notes);
+        }
         out
     }
 
@@ -47,7 +55,7 @@ impl Recorder {
     pub fn load(&self, bytes: &[u8]) -> Result<(), CommandError> {
         let fields = &mut Fields(bytes);
         let version = fields.u8("version")?;
-        if version != VERSION {
+        if !(1..=VERSION).contains(&version) {
             return Err(CommandError::Unknown {
                 what: "version of the record of sessions",
                 value: version.into(),
@@ -63,11 +71,15 @@ impl Recorder {
         records.names = names;
         for _ in 0..fields.u32("number of sessions")? {
             let session = SessionId(fields.i64("session")?);
-            records.histories.insert(session, history(fields, &known)?);
+            records.histories.insert(session, history(fields, version, &known)?);
         }
         for _ in 0..fields.u32("number of ended sessions")? {
             let session = SessionId(fields.i64("session")?);
-            records.add_ended(session, ended(fields, &known)?);
+            records.add_ended(session, ended(fields, version, &known)?);
+        }
+        for _ in 0..if version > 1 { fields.u32("number of notes")? } else { 0 } {
+            let (session, loaded) = (SessionId(fields.i64("session")?), notes(fields)?);
+            records.note(session, |notes| *notes = loaded);
         }
         if !fields.0.is_empty() {
             return Err(CommandError::Malformed("end of the record of sessions"));
@@ -105,6 +117,7 @@ fn put_history(out: &mut Vec<u8>, history: &ConnectionHistory) {
             port,
             identity,
             end,
+            finding,
         } = connection;
         out.extend_from_slice(&opened_ms.to_be_bytes());
         out.extend_from_slice(&closed_ms.to_be_bytes());
@@ -115,11 +128,15 @@ fn put_history(out: &mut Vec<u8>, history: &ConnectionHistory) {
         for number in [gaps, oversized, throttled, port, identity.0] {
             out.extend_from_slice(&number.to_be_bytes());
         }
-        out.push(end);
+        out.extend_from_slice(&[end, finding as u8]);
     }
 }
 
-fn history(fields: &mut Fields<'_>, known: &[IdentityId]) -> Result<ConnectionHistory, CommandError> {
+fn history(
+    fields: &mut Fields<'_>,
+    version: u8,
+    known: &[IdentityId],
+) -> Result<ConnectionHistory, CommandError> {
     let mut history = ConnectionHistory::default();
     for _ in 0..fields.u8("number of connections")? {
         let short = |fields: &mut Fields<'_>| fields.array("short number").map(u16::from_be_bytes);
@@ -138,9 +155,11 @@ fn history(fields: &mut Fields<'_>, known: &[IdentityId]) -> Result<ConnectionHi
             port: short(fields)?,
             identity: known.get(usize::from(short(fields)?)).copied().unwrap_or(IdentityId::MANY),
             end: fields.u8("end of a connection")?,
+            finding: if version > 1 { Finding::from_code(fields.u8("finding")?) } else { Finding::None },
         };
         if connection.end == 0 {
-            connection.end = SERVER_ENDED;
+            // The client may have resumed its heartbeats after the save.
+            (connection.end, connection.finding) = (SERVER_ENDED, Finding::None);
         }
         history.add(connection);
     }
@@ -159,6 +178,8 @@ fn put_ended(out: &mut Vec<u8>, ended: &Ended) {
         stalled_ms,
         ephemerals,
         paths,
+        parents,
+        evidence,
         asked_again,
         history,
     } = ended;
@@ -178,9 +199,16 @@ fn put_ended(out: &mut Vec<u8>, ended: &Ended) {
         put_text(out, path);
     }
     put_history(out, history);
+    out.push(parents.len() as u8);
+    for EphemeralParent { path, deleted, children } in parents {
+        put_text(out, path);
+        put_count(out, *deleted as usize);
+        put_count(out, *children as usize);
+    }
+    put_option(out, evidence.as_ref(), |out, evidence| evidence.put(out));
 }
 
-fn ended(fields: &mut Fields<'_>, known: &[IdentityId]) -> Result<Ended, CommandError> {
+fn ended(fields: &mut Fields<'_>, version: u8, known: &[IdentityId]) -> Result<Ended, CommandError> {
     let cause = match fields.u8("cause")? {
         0 => None,
         code => Some(EndCause::from_code(code).ok_or(CommandError::Malformed("cause"))?),
@@ -201,6 +229,88 @@ fn ended(fields: &mut Fields<'_>, known: &[IdentityId]) -> Result<Ended, Command
             let count = fields.u8("number of paths")?;
             (0..count).map(|_| fields.text("path").map(Box::from)).collect::<Result<_, _>>()?
         },
-        history: history(fields, known)?,
+        history: history(fields, version, known)?,
+        parents: {
+            let count = if version > 1 { fields.u8("number of parents")? } else { 0 };
+            (0..count).map(|_| parent(fields)).collect::<Result<_, _>>()?
+        },
+        evidence: if version > 1 { option(fields, Evidence::read)?.map(Box::new) } else { None },
     })
+}
+
+fn parent(fields: &mut Fields<'_>) -> Result<EphemeralParent, CommandError> {
+    let path = fields.text("parent")?.to_owned();
+    Ok(EphemeralParent { path, deleted: fields.u32("parent")?, children: fields.u32("parent")? })
+}
+
+fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: impl FnOnce(&mut Vec<u8>, T)) {
+    out.push(value.is_some().into());
+    if let Some(value) = value {
+        put(out, value);
+    }
+}
+
+fn option<'a, T>(
+    fields: &mut Fields<'a>,
+    read: impl FnOnce(&mut Fields<'a>) -> Result<T, CommandError>,
+) -> Result<Option<T>, CommandError> {
+    (fields.u8("presence")? != 0).then(|| read(fields)).transpose()
+}
+
+fn put_notes(out: &mut Vec<u8>, Notes { requested_ms, stalled_ms, are_xids_exhausted, incidents }: &Notes) {
+    put_count(out, *requested_ms as usize);
+    put_count(out, *stalled_ms as usize);
+    out.push((*are_xids_exhausted).into());
+    put_option(out, incidents.as_deref(), |out, Incidents { displaced, oversized, rejected, reply: _ }| {
+        put_series(out, displaced);
+        put_option(out, oversized.as_ref(), |out, (request, at_ms)| {
+            put_packet(out, request);
+            out.extend_from_slice(&at_ms.to_be_bytes());
+        });
+        put_option(out, rejected.as_ref(), |out, (reply, series)| {
+            put_packet(out, reply);
+            put_series(out, series);
+        });
+    });
+}
+
+fn notes(fields: &mut Fields<'_>) -> Result<Notes, CommandError> {
+    Ok(Notes {
+        requested_ms: fields.u32("requested timeout")?,
+        stalled_ms: fields.u32("stall")?,
+        are_xids_exhausted: fields.u8("xids")? != 0,
+        incidents: option(fields, |fields| {
+            Ok(Box::new(Incidents {
+                displaced: series(fields)?,
+                oversized: option(fields, |fields| Ok((packet(fields)?, fields.i64("time")?)))?,
+                rejected: option(fields, |fields| Ok((packet(fields)?, series(fields)?)))?,
+                reply: None,
+            }))
+        })?,
+    })
+}
+
+fn put_series(out: &mut Vec<u8>, Series { times, first_ms, last_ms }: &Series) {
+    put_count(out, *times as usize);
+    out.extend_from_slice(&first_ms.to_be_bytes());
+    out.extend_from_slice(&last_ms.to_be_bytes());
+}
+
+fn series(fields: &mut Fields<'_>) -> Result<Series, CommandError> {
+    Ok(Series {
+        times: fields.u32("series")?,
+        first_ms: fields.i64("series")?,
+        last_ms: fields.i64("series")?,
+    })
+}
+
+fn put_packet(out: &mut Vec<u8>, LargePacket { op, path, bytes }: &LargePacket) {
+    out.extend_from_slice(&op.to_be_bytes());
+    put_text(out, path);
+    put_count(out, *bytes as usize);
+}
+
+fn packet(fields: &mut Fields<'_>) -> Result<LargePacket, CommandError> {
+    let op = fields.array("operation").map(i32::from_be_bytes)?;
+    Ok(LargePacket { op, path: fields.text("path")?.into(), bytes: fields.u32("size")? })
 }

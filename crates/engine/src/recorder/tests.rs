@@ -1,4 +1,5 @@
 mod lists;
+mod notes;
 
 use std::collections::BTreeSet;
 
@@ -412,6 +413,6 @@ fn saved_records_are_loaded_by_the_next_run() {
         assert!(new.load(&saved[..length]).is_err(), "{length} of {} bytes", saved.len());
     }
     assert!(new.load(&[&saved[..], &[0]].concat()).is_err());
-    let newer = [&[2], &saved[1..]].concat();
-    assert!(matches!(new.load(&newer), Err(CommandError::Unknown { value: 2, .. })));
+    let newer = [&[3], &saved[1..]].concat();
+    assert!(matches!(new.load(&newer), Err(CommandError::Unknown { value: 3, .. })));
 }

@@ -61,6 +61,7 @@ impl Replica {
             }
             // Until its boot is registered, a server is replaying entries from before its restart.
             DecodedCommand::Plain(Command::EndSession { session, .. })
+            | DecodedCommand::Explained(Command::EndSession { session, .. }, _)
                 if !matches!(self.lane, Lane::Closed) =>
             {
                 Audited::SessionEnd(*session)

@@ -94,13 +94,27 @@ fn every_cause_is_distinguished() {
         let options = ConnectOptions { resume: Some(late.session().clone()), ..ConnectOptions::default() };
         let back = Client::connect(ensemble.address(1), &options).await;
         assert!(matches!(back, Err(ConnectError::SessionExpired)));
-        wait_for_cause(&ensemble, 1, late.session().id, "client_late");
+        let told = wait_for_cause(&ensemble, 1, late.session().id, "client_gone");
+        assert_eq!(told["life"]["end"]["came_back"]["times"], 1);
 
         let told = explain(&ensemble, 1, moved.session().id);
         assert_eq!((&told["life"]["state"], &told["diagnosis"]["cause"]), (&"live".into(), &"alive".into()));
         let connections = &told["life"]["connections"];
         assert_eq!((&connections[0]["end"], &connections[0]["oversized"]), (&"moved".into(), &1.into()));
-        assert!(told["diagnosis"]["explanation"].as_str().unwrap().contains("jute.maxbuffer"));
+        let explanation = told["diagnosis"]["explanation"].as_str().unwrap();
+        assert!(explanation.contains("create of /large (2.10 MB)"), "{explanation}");
+        assert!(
+            explanation.contains("timeout of 30 s, but maxSessionTimeout limits it to 10 s"),
+            "{explanation}"
+        );
+        ensemble.wait_for_log(1, "path=\"/large\"");
+        ensemble.wait_for_log(
+            1,
+            &format!(
+                "peer={}",
+                explain(&ensemble, 1, gone.session().id)["life"]["end"]["peer"].as_str().unwrap()
+            ),
+        );
 
         // A server keeps its records when it is killed or stopped.
         for stop in [Ensemble::kill, Ensemble::stop] {
@@ -112,6 +126,44 @@ fn every_cause_is_distinguished() {
                 assert_eq!(told["life"]["end"]["cause"], cause, "{told:#}");
             }
         }
+    });
+}
+
+#[test]
+fn a_rejected_reply_and_a_contested_session_are_named() {
+    let mut ensemble = Ensemble::new(1);
+    ensemble.configure(1, &[(1, "participant")], "ostler.admins=ip:127.0.0.1");
+    ensemble.start(1);
+    let diagnosis = |session: &Session, expected: &str| {
+        let mut told = Value::Null;
+        wait_for(expected, || {
+            told = explain(&ensemble, 1, session.id);
+            told["diagnosis"]["cause"] == expected
+        });
+        told["diagnosis"]["explanation"].as_str().unwrap().to_owned()
+    };
+    block_on(async {
+        let mut client = connect(&ensemble, 1, LONG, None).await;
+        client.create("/queue", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
+        for number in 0..12 {
+            let path = format!("/queue/{number:x}{}", "x".repeat(100_000));
+            client.create(&path, b"", &open_acl(), CreateMode::Persistent).await.unwrap();
+        }
+        let session = client.session().clone();
+        for _ in 0..4 {
+            let _accepted_or_not = client.get_children("/queue", false).await;
+            client.disconnect().await;
+            client = connect(&ensemble, 1, LONG, Some(session.clone())).await;
+        }
+        let explanation = diagnosis(&session, "reply_too_large");
+        assert!(explanation.contains("of /queue (1.20 MB)"), "{explanation}");
+
+        let mut rivals = vec![connect(&ensemble, 1, LONG, None).await];
+        let session = rivals[0].session().clone();
+        for _ in 0..4 {
+            rivals.push(connect(&ensemble, 1, LONG, Some(session.clone())).await);
+        }
+        assert!(diagnosis(&session, "contested").contains("SESSION_MOVED"));
     });
 }
 
@@ -175,11 +227,14 @@ fn the_records_of_all_servers_merge_into_one_session_history() {
             run(&["session", "kill", &session, "--server", &address, "--auth-file", auth.to_str().unwrap()]);
         assert!(done.status.success(), "{}", text(&done.stderr));
         // This client has no other server address.
-        let left = connect(&ensemble, 2, SHORT, None).await;
+        let left = connect(&ensemble, 2, SHORT * 3, None).await;
         ensemble.kill(2);
         wait_for_cause(&ensemble, 3, left.session().id, "server_stopped");
         let told = wait_for_cause(&ensemble, 3, lost.session().id, "killed_by_operator");
         assert_eq!(told["no_answer"].as_array().unwrap().len(), 1);
+        // The server that held this session was killed after the expiry.
+        let told = wait_for_cause(&ensemble, 3, last.session().id, "client_silent");
+        assert!(told["life"]["end"]["peer"].is_string(), "{told:#}");
     });
 }
 
@@ -188,10 +243,10 @@ fn stalls_and_partitions_are_reported_as_causes() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], SETTINGS);
     block_on(async {
-        let stalled = connect(&ensemble, 1, SHORT, None).await;
+        let stalled = connect(&ensemble, 1, SHORT * 3, None).await;
         ensemble.signal(1, Signal::STOP);
         // Let time pass while the server is paused, so that its client times out.
-        tokio::time::sleep(SHORT).await;
+        tokio::time::sleep(SHORT * 3 / 2).await;
         stalled.disconnect().await;
         ensemble.signal(1, Signal::CONT);
         wait_for_cause(&ensemble, 3, stalled.session().id, "server_stalled");

@@ -492,6 +492,7 @@ impl Worker {
                     // The login threads outlive the workers.
                     let _ = self.logins.send((self.frontend_id, step));
                 }
+                Effect::Oversized(peer, session, request) => session_log::oversized(peer, session, &request),
                 Effect::LoginFailed(peer, failure) => session_log::login_failed(peer, &failure),
                 Effect::Snapshot(connection, read) => {
                     let requester = SnapshotRequester::Client { frontend: self.frontend_id, connection };

@@ -617,8 +617,10 @@ impl CoreThread {
             self.stats.session_ended(end.cause);
         }
         if end.cause == EndCause::Expired && end.owner == self.recorder.server() {
-            let last_end = self.recorder.last_end(end.session);
-            self.stats.session_expired(last_end.map_or(Cause::Unknown, Cause::of_last_end));
+            let inferred = || self.recorder.last_end(end.session).map_or(Cause::Unknown, Cause::of_last_end);
+            self.stats.session_expired(
+                end.finding.map_or_else(inferred, |finding| Cause::of_finding(finding.name())),
+            );
         }
     }
 }

@@ -17,12 +17,15 @@ const ENDS: [(EndCause, &str); 4] = [
     (EndCause::Replaced, "replaced"),
 ];
 /// Labels for the causes of expiry, as in `ostler session explain`.
-const CAUSES: [(Cause, &str); 6] = [
+const CAUSES: [(Cause, &str); 9] = [
     (Cause::ClientSilent, "client_silent"),
     (Cause::ClientGone, "client_gone"),
     (Cause::ClientMisbehaved, "client_misbehaved"),
     (Cause::ServerStopped, "server_stopped"),
     (Cause::ServerCutOff, "server_cut_off"),
+    (Cause::ServerStalled, "server_stalled"),
+    (Cause::ServerUnreachable, "server_unreachable"),
+    (Cause::ServerOverloaded, "server_overloaded"),
     (Cause::Unknown, "unknown"),
 ];
 

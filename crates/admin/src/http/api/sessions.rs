@@ -73,6 +73,7 @@ fn owned(listed: &ListedSession<'_>) -> Listed {
         cause: listed.cause.map(str::to_owned),
         ended_ms: listed.ended_ms,
         ephemerals: Some(listed.ephemerals),
+        trouble: listed.trouble.map(str::to_owned),
     }
 }
 

@@ -77,6 +77,8 @@ fn the_end_of_a_session_is_logged_and_recorded_with_its_evidence() {
         silent_ms: Millis(4_300),
         stalled_ms,
         ephemerals: 0,
+        peer: None,
+        finding: None,
     };
     assert_eq!(world.replica.take_ended(), [end]);
     let record = world.replica.recorder().describe(session, &state.read(), NOW).unwrap();

@@ -1,0 +1,147 @@
+//! The cause of an expiry. It depends only on evidence from before the expiry, so later events cannot change it.
+
+use super::{Cause, client_error};
+use crate::format::seconds;
+use crate::record::{Connection, End, Life, Stall};
+
+/// A restarted server resets the last contact time of its sessions within this many milliseconds of starting.
+const RESTART_MS: i64 = 1_000;
+
+/// A cause, with the facts for its explanation.
+struct Verdict<'a> {
+    cause: Cause,
+    /// The close reason of the last connection.
+    end: Option<&'a str>,
+    stalled_ms: i64,
+}
+
+pub(super) fn expired(life: &Life, end: &End) -> (Cause, String) {
+    let verdict = match &end.evidence {
+        Some(evidence) => Verdict {
+            cause: Cause::of_finding(&evidence.finding),
+            end: evidence.end.as_deref(),
+            stalled_ms: evidence.stalled_ms.unwrap_or(0).into(),
+        },
+        None => infer(life, end),
+    };
+    (verdict.cause, explain(life, end, &verdict))
+}
+
+/// Infers the cause of an expiry that the log does not explain. Only the records of the session's server count.
+fn infer<'a>(life: &'a Life, end: &End) -> Verdict<'a> {
+    let last = life.last_connection();
+    let last_end = last.and_then(|last| last.end.as_deref());
+    let lost_ms = last.and_then(|last| last.closed_ms).unwrap_or(end.at_ms).min(end.at_ms);
+    let heard_ms = end.last_heard_ms.unwrap_or(lost_ms);
+    // Clients check their connections about every third of the session timeout.
+    let third_ms = i64::from(life.timeout_ms) / 3;
+    let stayed_open = last.is_some() && last_end.is_none_or(|end| end == "session_expired");
+    // A stall is not the cause if the client opened the connection after it, or sent a later heartbeat on it.
+    let counts = |stall: &&Stall| {
+        stall.server == life.owner
+            && stall.began_ms() <= lost_ms
+            && last.is_none_or(|last| stall.until_ms > last.opened_ms)
+            && stall.until_ms + if stayed_open { 0 } else { third_ms } >= heard_ms
+    };
+    let stalled_ms = life.stalls.iter().filter(counts).map(|stall| i64::from(stall.for_ms)).sum();
+    let has_restarted = life
+        .witness(life.owner)
+        .is_some_and(|owner| (heard_ms - RESTART_MS..=end.at_ms).contains(&owner.up_since_ms));
+    let cause = match last_end {
+        _ if stalled_ms > 0 && stalled_ms >= third_ms => Cause::ServerStalled,
+        // The records of a crashed server may be a minute old, so they do not show when the connection ended.
+        _ if last.is_some() && last_end != Some("server_ended") => Cause::of_last_end(last_end),
+        _ if has_restarted => Cause::ServerStopped,
+        _ => Cause::Unknown,
+    };
+    Verdict { cause, end: last_end, stalled_ms }
+}
+
+fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
+    let (server, timeout) = (life.owner, seconds(life.timeout_ms.into()));
+    let silent = seconds(end.silent_ms.unwrap_or(i64::from(life.timeout_ms)));
+    let peer = end.peer.as_ref().or(life.last_connection().map(|Connection { peer, .. }| peer));
+    let client = peer.map_or_else(|| "client".to_owned(), |peer| format!("client at {peer}"));
+    let back = end.came_back.as_ref().map_or_else(String::new, |back| {
+        format!(" The client reconnected {} after the session expired.", seconds(back.first_ms - end.at_ms))
+    });
+    let too_late = format!("The {client} did not fail over within its timeout of {timeout}.{back}");
+    let connection_string = "the client's connection string lists all servers";
+    match verdict.cause {
+        Cause::ClientSilent => {
+            let symptom = match &end.evidence {
+                Some(evidence) if evidence.finding == "client_not_reading" => format!(
+                    "stopped reading responses: its connection to server {server} stayed open, but was blocked until the \
+                     timeout of {timeout} had passed"
+                ),
+                _ => format!(
+                    "stopped sending heartbeats while its connection to server {server} was open: nothing arrived for \
+                     {silent} (timeout {timeout})"
+                ),
+            };
+            // A remark gives the remedy for a reduced timeout.
+            let longer = match life.notes.requested_timeout_ms {
+                None => " If such pauses are normal, increase the session timeout.",
+                Some(_) => "",
+            };
+            format!(
+                "The {client} {symptom}. Either the process was paused (garbage collection, a suspended host, CPU \
+                 starvation, a callback blocking the client's thread) or the network silently dropped its packets (a \
+                 firewall that drops idle connections, a failed host or link).{back} Check the client's log and host at \
+                 that time.{longer}"
+            )
+        }
+        Cause::ClientGone if end.came_back.is_some() => format!(
+            "The {client} disconnected from server {server} and did not reach any server within its timeout of \
+             {timeout}.{back} Check for a connection string that does not list all servers, slow DNS resolution, a network \
+             outage, or a long delay between retries."
+        ),
+        Cause::ClientGone => format!(
+            "The {client} disconnected without closing its session: its connection to server {server} was closed from the \
+             client side, and it did not reconnect within the timeout of {timeout}. Usually the process crashed, was killed, \
+             or exited without closing its client. If it was still running, it could not reach the servers: check its log \
+             and the network."
+        ),
+        Cause::ClientMisbehaved => format!(
+            "Server {server} disconnected the {client} because {}. The client did not establish a working connection within \
+             the timeout of {timeout}.{back}",
+            verdict.end.and_then(client_error).unwrap_or("of a client error (see the server's log)")
+        ),
+        Cause::ServerStalled => format!(
+            "Server {server} stalled for {} while it owned the session, and the connection was lost. Stalls do not count \
+             against session timeouts. {too_late} Check that server's host for CPU starvation, swapping, or a suspended or \
+             migrated virtual machine. Check that {connection_string}.",
+            seconds(verdict.stalled_ms)
+        ),
+        Cause::ServerStopped => format!(
+            "Server {server} stopped while it owned the session. {too_late} Check that {connection_string}, that the client \
+             can reach them, and that servers are not restarted faster than clients can fail over."
+        ),
+        Cause::ServerCutOff => format!(
+            "Server {server} lost contact with the quorum or fell behind, and disconnected its clients. {too_late} Check the \
+             network between the servers, and that {connection_string}."
+        ),
+        Cause::ServerOverloaded => format!(
+            "Server {server} ran out of disk space or memory, and closed the connection. {too_late} Run `ostler events` for \
+             the alarm, and check that {connection_string}."
+        ),
+        Cause::ServerUnreachable => {
+            let overlaps = |stall: &&Stall| {
+                stall.server == server && (stall.began_ms()..=stall.until_ms).contains(&end.at_ms)
+            };
+            let why = match life.stalls.iter().find(overlaps) {
+                Some(stall) => format!("it stalled for {}", seconds(stall.for_ms.into())),
+                None => "its host failed or was paused, or the network between the servers failed".to_owned(),
+            };
+            format!(
+                "The leader had no contact with server {server}, which owned the session: {why}. {too_late} Check that \
+                 server's host and network, and that {connection_string}."
+            )
+        }
+        _ => format!(
+            "No heartbeat of the {client} arrived for {silent} (timeout {timeout}). The cause is unknown: no responding server \
+             recorded what happened to its last connection, which was to server {server}.{back} Check the logs of that server \
+             and of the client."
+        ),
+    }
+}

@@ -1,0 +1,82 @@
+//! The state of a live session.
+
+use super::remarks::{MOVES, contest, rejected_reply};
+use super::{Cause, client_error};
+use crate::format::seconds;
+use crate::record::{Connection, Life, Series};
+
+/// Repeated trouble determines the state of a session for this long after its last occurrence.
+const CURRENT_MS: i64 = 30_000;
+/// Number of disconnects after a large reply that cannot be a coincidence.
+const REJECTIONS: u32 = 2;
+
+pub(super) fn live_session(life: &Life) -> (Cause, String) {
+    let is_current =
+        |series: &Series, least| series.times >= least && life.now_ms - series.until_ms <= CURRENT_MS;
+    if let (Some(series), Some(reply)) = (life.notes.rejections, &life.notes.rejected_reply)
+        && is_current(&series, REJECTIONS)
+    {
+        let explanation = format!(
+            "The session is live, but its client keeps disconnecting.{}",
+            rejected_reply(reply, series)
+        );
+        return (Cause::ReplyTooLarge, explanation);
+    }
+    if let Some(series) = life.notes.displaced.filter(|series| is_current(series, MOVES)) {
+        return (
+            Cause::Contested,
+            format!("The session is live, but more than one client uses it.{}", contest(life, series)),
+        );
+    }
+    let timeout = seconds(life.timeout_ms.into());
+    let away = |since: String| {
+        (
+            Cause::Disconnected,
+            format!(
+                "The session is live, but its client has no connection{since} Unless the client reconnects \
+                 to any server, the session expires {timeout} after the last contact. Check that the client is \
+                 running and that its connection string lists all servers."
+            ),
+        )
+    };
+    match life.last_connection() {
+        Some(Connection { closed_ms: Some(closed_ms), end, server, .. }) => away(match end.as_deref() {
+            // The time of the exit is only approximate.
+            Some("server_ended") => format!(" since server {server} stopped."),
+            Some(why) if let Some(client_error) = client_error(why) => format!(
+                ": server {server} closed the last one {} ago because {client_error}.",
+                seconds(life.now_ms - closed_ms)
+            ),
+            _ => format!(": it disconnected {} ago.", seconds(life.now_ms - closed_ms)),
+        }),
+        Some(last) if life.now_ms - last.heard_ms.unwrap_or(life.now_ms) > i64::from(life.timeout_ms) / 2 => {
+            (
+                Cause::Silent,
+                format!(
+                    "The session is live, but its client at {} has sent no heartbeat for {} (timeout \
+                     {timeout}). The client process is paused, or the network is dropping its packets. The \
+                     session will expire unless heartbeats resume.",
+                    last.peer,
+                    seconds(life.now_ms - last.heard_ms.unwrap_or(life.now_ms))
+                ),
+            )
+        }
+        Some(last) => (
+            Cause::Alive,
+            format!(
+                "The session is live. Client {} is connected to server {}; the timeout is {timeout}.",
+                last.peer, last.server
+            ),
+        ),
+        None if life.witness(life.owner).is_some() => {
+            away(format!(" to server {}, the session's last owner.", life.owner))
+        }
+        None => (
+            Cause::Alive,
+            format!(
+                "The session is live on server {}, which did not respond; the timeout is {timeout}.",
+                life.owner
+            ),
+        ),
+    }
+}

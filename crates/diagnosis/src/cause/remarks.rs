@@ -1,0 +1,130 @@
+//! Findings that accompany a diagnosis.
+
+use std::collections::BTreeSet;
+
+use super::Cause;
+use crate::format::{Several, counted, seconds, size, times};
+use crate::record::{Connection, End, Life, Notes, Packet, Series};
+
+/// Number of displaced connections that shows a second client. One client displaces its own when it changes servers.
+pub(super) const MOVES: u32 = 4;
+
+/// Describes a packet: `getChildren of /a (1.27 MB)`.
+fn describe(Packet { operation, path, bytes, .. }: &Packet) -> String {
+    let path = path.as_ref().map(|path| format!(" of {path}")).unwrap_or_default();
+    format!("{operation}{path} ({})", size(*bytes))
+}
+
+pub(super) fn rejected_reply(reply: &Packet, series: Series) -> String {
+    format!(
+        " The client disconnected {} right after a large reply, the last to a {}. The Java client rejects replies above its \
+         jute.maxbuffer, 1 MB by default: it logs \"Packet len {} is out of range\" and fails with ConnectionLoss. Raise \
+         -Djute.maxbuffer in the client, or reduce the znode's children or data.",
+        times(series.times),
+        describe(reply),
+        reply.bytes
+    )
+}
+
+pub(super) fn contest(life: &Life, Series { times, first_ms, until_ms }: Series) -> String {
+    let peers = life
+        .connections
+        .iter()
+        .filter(|connection| connection.closed_ms.is_none_or(|closed_ms| closed_ms >= first_ms));
+    let hosts: BTreeSet<&str> =
+        peers.filter_map(|connection| Some(connection.peer.rsplit_once(':')?.0)).collect();
+    let from = if hosts.is_empty() {
+        String::new()
+    } else {
+        format!(" from {}", Vec::from_iter(hosts).join(" and "))
+    };
+    format!(
+        " New connections{from} took the session from a working one {times} times in {}, which clients see as SESSION_MOVED \
+         or ConnectionLoss. Usually two clients use the same session id and password, after a fork or from a saved session. \
+         Give each client its own session.",
+        seconds(until_ms - first_ms)
+    )
+}
+
+/// Returns sentences about additional findings, each with its remedy.
+pub(super) fn remarks(life: &Life, cause: Cause) -> String {
+    let sum = |count: fn(&Connection) -> u32| life.connections.iter().map(count).sum::<u32>();
+    let mut remarks = String::new();
+    let Notes {
+        requested_timeout_ms,
+        xids_exhausted,
+        displaced,
+        oversized_request,
+        rejected_reply: reply,
+        rejections,
+    } = &life.notes;
+    if let Some(requested_ms) = requested_timeout_ms {
+        remarks.push_str(&format!(
+            " The client requested a timeout of {}, but maxSessionTimeout limits it to {}. For a longer timeout, raise \
+             maxSessionTimeout (by default 20 times tickTime) on all servers.",
+            seconds((*requested_ms).into()),
+            seconds(life.timeout_ms.into())
+        ));
+    }
+    if *xids_exhausted {
+        remarks.push_str(
+            " The client had nearly exhausted its 32-bit request counter (\"XID overflow\"), at which some clients abandon \
+             their session. In ClickHouse, enable use_xid_64.",
+        );
+    }
+    if let (Some(reply), Some(series), false) = (reply, rejections, cause == Cause::ReplyTooLarge) {
+        remarks.push_str(&rejected_reply(reply, *series));
+    }
+    if let Some(series) = displaced.filter(|series| series.times >= MOVES && cause != Cause::Contested) {
+        remarks.push_str(&contest(life, series));
+    }
+    let oversized = sum(|connection| connection.oversized).max(oversized_request.is_some().into());
+    if oversized > 0 {
+        let last = oversized_request
+            .as_ref()
+            .map(|last| format!(", the last a {}", describe(last)))
+            .unwrap_or_default();
+        remarks.push_str(&format!(
+            " The server refused {} larger than jute.maxbuffer (BADARGUMENTS){last}. Split large data, or raise \
+             jute.maxbuffer on all servers and clients.",
+            counted(oversized as usize, "request")
+        ));
+    }
+    let throttled = sum(|connection| connection.throttled);
+    if throttled > 0 {
+        remarks.push_str(&format!(
+            " The server refused {} for lack of disk space or memory (THROTTLEDOP): run `ostler status` for \
+             the cause.",
+            counted(throttled as usize, "write")
+        ));
+    }
+    let late = life.connections.iter().filter_map(|connection| {
+        // Heartbeats delayed by a server stall are not the client's fault.
+        connection.late_heartbeats.as_ref().filter(|late| {
+            !life.stalls.iter().any(|stall| {
+                stall.server == connection.server
+                    && stall.until_ms <= late.longest_until_ms + i64::from(life.timeout_ms)
+                    && stall.until_ms > late.longest_until_ms - i64::from(late.longest_ms)
+            })
+        })
+    });
+    let (late_times, longest) =
+        late.fold((0, 0), |(times, longest), late| (times + late.times, longest.max(late.longest_ms)));
+    if late_times > 0 && cause != Cause::ServerStalled {
+        remarks.push_str(&format!(
+            " Heartbeats had been late {} before, with gaps of up to {}: this indicates client pauses or \
+             network delays.",
+            times(late_times),
+            seconds(longest.into())
+        ));
+    }
+    if let Some(End { ephemerals, ephemeral_paths, .. }) = life.end.as_ref().filter(|end| end.ephemerals > 0)
+    {
+        let paths = Several(ephemeral_paths, *ephemerals as usize);
+        remarks.push_str(&format!(
+            " Ending the session deleted {}: {paths}.",
+            counted(*ephemerals as usize, "ephemeral znode")
+        ));
+    }
+    remarks
+}

@@ -1,0 +1,229 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::record::Record;
+
+/// Returns one server's record of a session with a timeout of 9 s, last contact at 20 s and expiry at 30 s.
+fn record(server: i64, changes: Value) -> Record {
+    let mut record = json!({
+        "version": 1, "session": "0x1", "state": "ended", "server": server, "up_since_ms": 0, "now_ms": 60_000,
+        "owner": 1, "timeout_ms": 9_000, "attached": 1,
+        "end": {
+            "cause": "expired", "at_ms": 30_000, "zxid": "0x5", "last_heard_ms": 20_000, "silent_ms": 10_000,
+            "ephemerals": 0,
+        },
+        "connections": [], "stalls": [],
+    });
+    merge(&mut record, changes);
+    serde_json::from_value(record).unwrap()
+}
+
+fn merge(into: &mut Value, changes: Value) {
+    match (into, changes) {
+        (Value::Object(into), Value::Object(changes)) => {
+            for (key, change) in changes {
+                merge(into.entry(key).or_insert(Value::Null), change);
+            }
+        }
+        (into, changes) => *into = changes,
+    }
+}
+
+fn connection(end: Option<(&str, i64)>) -> Value {
+    let mut connection =
+        json!({ "attach": 1, "peer": "10.0.0.7:4711", "timeout_ms": 9_000, "opened_ms": 1_000 });
+    if let Some((end, closed_ms)) = end {
+        merge(&mut connection, json!({ "end": end, "closed_ms": closed_ms, "silent_ms": 10 }));
+    }
+    json!({ "connections": [connection] })
+}
+
+fn cause(records: Vec<Record>) -> Cause {
+    diagnose(&Life::of("0x1".to_owned(), records).unwrap()).cause
+}
+
+#[test]
+fn the_end_of_the_last_connection_determines_the_cause() {
+    for (end, expected) in [
+        (None, Cause::ClientSilent),
+        (Some(("session_expired", 30_001)), Cause::ClientSilent),
+        (Some(("peer_closed", 20_010)), Cause::ClientGone),
+        (Some(("socket_error", 20_010)), Cause::ClientGone),
+        (Some(("shutdown", 20_010)), Cause::ServerStopped),
+        (Some(("server_ended", 20_010)), Cause::Unknown),
+        (Some(("lease_over", 20_010)), Cause::ServerCutOff),
+        (Some(("not_reading", 20_010)), Cause::ClientMisbehaved),
+        (Some(("something_new", 20_010)), Cause::Unknown),
+    ] {
+        assert_eq!(cause(vec![record(1, connection(end))]), expected, "{end:?}");
+    }
+    for (end, expected) in [
+        ("closed", Cause::ClosedByClient),
+        ("killed", Cause::KilledByOperator),
+        ("replaced", Cause::ReplacedByRestart),
+    ] {
+        assert_eq!(cause(vec![record(1, json!({ "end": { "cause": end } }))]), expected);
+    }
+}
+
+#[test]
+fn a_late_reconnect_changes_the_explanation_but_not_the_cause() {
+    let connected = record(1, connection(Some(("peer_closed", 20_010))));
+    let asked = record(2, json!({ "end": { "came_back": { "first_ms": 31_000, "times": 1 } } }));
+    let diagnosis = diagnose(&Life::of("0x1".to_owned(), vec![connected, asked]).unwrap());
+    assert_eq!(diagnosis.cause, Cause::ClientGone);
+    assert!(
+        diagnosis.explanation.contains("reconnected 1 s after") && !diagnosis.explanation.contains("crashed")
+    );
+}
+
+#[test]
+fn the_logged_evidence_decides_whatever_has_happened_since() {
+    let logged = json!({ "end": { "peer": "10.0.0.7:4711", "evidence": { "finding": "client_silent" } } });
+    let mut restarted = connection(Some(("server_ended", 20_010)));
+    merge(&mut restarted, json!({ "up_since_ms": 25_000, "end": { "cause": "unknown" } }));
+    for records in [vec![record(2, logged.clone())], vec![record(1, restarted), record(2, logged)]] {
+        let diagnosis = diagnose(&Life::of("0x1".to_owned(), records).unwrap());
+        assert_eq!(diagnosis.cause, Cause::ClientSilent);
+        assert!(
+            diagnosis.explanation.starts_with("The client at 10.0.0.7:4711 stopped sending"),
+            "{diagnosis:?}"
+        );
+    }
+}
+
+#[test]
+fn a_reduced_timeout_names_the_setting_instead_of_advising_a_longer_one() {
+    let logged =
+        json!({ "end": { "evidence": { "finding": "client_silent", "requested_timeout_ms": 120_000 } } });
+    let Diagnosis { explanation, .. } =
+        diagnose(&Life::of("0x1".to_owned(), vec![record(2, logged)]).unwrap());
+    assert!(
+        explanation.contains("timeout of 120 s, but maxSessionTimeout limits it to 9 s"),
+        "{explanation}"
+    );
+    assert!(!explanation.contains("increase the session timeout"));
+}
+
+#[test]
+fn repeated_trouble_is_summed_over_the_servers_while_it_lasts() {
+    let live = |server, name: &str, times: u32, until_ms: i64| {
+        let mut live = connection(None);
+        let reply =
+            json!({ "operation": "getChildren", "path": "/q", "bytes": 1_270_000, "at_ms": until_ms });
+        let series = json!({ "times": times, "first_ms": until_ms - 1_000, "until_ms": until_ms });
+        merge(
+            &mut live,
+            json!({ "state": "live", "end": null, "notes": { name: series, "rejected_reply": reply } }),
+        );
+        record(server, live)
+    };
+    for (name, times, expected, words) in [
+        (
+            "rejections",
+            1,
+            Cause::ReplyTooLarge,
+            "2 times right after a large reply, the last to a getChildren of /q (1.27 MB)",
+        ),
+        ("displaced", 2, Cause::Contested, "from 10.0.0.7 took the session from a working one 4 times"),
+    ] {
+        let diagnosed = |records| diagnose(&Life::of("0x1".to_owned(), records).unwrap());
+        assert_eq!(cause(vec![live(1, name, times, 59_000)]), Cause::Alive);
+        for (until_ms, cause) in [(59_000, expected), (20_000, Cause::Alive)] {
+            let diagnosis =
+                diagnosed(vec![live(1, name, times, until_ms), live(2, name, times, until_ms - 500)]);
+            assert_eq!(
+                (diagnosis.cause, diagnosis.explanation.matches(words).count()),
+                (cause, 1),
+                "{diagnosis:?}"
+            );
+        }
+        assert_eq!(cause(vec![live(1, name, times, 59_000), live(2, name, times, -9_000)]), Cause::Alive);
+    }
+}
+
+#[test]
+fn a_server_stall_is_the_cause_if_the_client_disconnected_during_it() {
+    let with_stall = |until_ms: i64, for_ms: u32| {
+        let mut reconnected = connection(Some(("peer_closed", 24_000)));
+        merge(&mut reconnected, json!({ "stalls": [{ "until_ms": until_ms, "for_ms": for_ms }] }));
+        reconnected
+    };
+    assert_eq!(cause(vec![record(1, with_stall(26_000, 6_000))]), Cause::ServerStalled);
+    for (until_ms, for_ms) in [(26_000, 600), (10_000, 6_000), (31_000, 6_000)] {
+        let cause = cause(vec![record(1, with_stall(until_ms, for_ms))]);
+        assert_eq!(cause, Cause::ClientGone, "{for_ms} ms until {until_ms}");
+    }
+    // A stall of another server is not the cause.
+    let other = Record { connections: Vec::new(), ..record(2, with_stall(26_000, 6_000)) };
+    assert_eq!(cause(vec![record(1, connection(Some(("peer_closed", 24_000)))), other]), Cause::ClientGone);
+}
+
+#[test]
+fn a_stall_does_not_count_if_the_client_was_active_after_it() {
+    let stalls = json!({ "stalls": [{ "until_ms": 19_000, "for_ms": 6_000 }] });
+    // The client reconnected after the stall, and that connection was closed later.
+    let mut came_later = connection(Some(("peer_closed", 20_010)));
+    came_later["connections"][0]["opened_ms"] = json!(19_500);
+    merge(&mut came_later, stalls.clone());
+    assert_eq!(cause(vec![record(1, came_later)]), Cause::ClientGone);
+    // The connection stayed open, and heartbeats resumed.
+    let mut silent = connection(None);
+    merge(&mut silent, stalls);
+    assert_eq!(cause(vec![record(1, silent.clone())]), Cause::ClientSilent);
+    silent["stalls"][0]["until_ms"] = json!(21_000);
+    assert_eq!(cause(vec![record(1, silent)]), Cause::ServerStalled);
+}
+
+#[test]
+fn heartbeats_delayed_by_a_server_stall_are_not_late() {
+    let remarks = |stalled_until_ms: i64| {
+        let mut reconnected = connection(Some(("peer_closed", 20_010)));
+        reconnected["connections"][0]["late_heartbeats"] =
+            json!({ "times": 1, "longest_ms": 7_000, "longest_until_ms": 10_000 });
+        merge(&mut reconnected, json!({ "stalls": [{ "until_ms": stalled_until_ms, "for_ms": 6_000 }] }));
+        diagnose(&Life::of("0x1".to_owned(), vec![record(1, reconnected)]).unwrap()).explanation
+    };
+    assert!(!remarks(9_900).contains("late"));
+    assert!(remarks(2_000).contains("late"));
+}
+
+#[test]
+fn without_evidence_only_a_restart_before_the_expiry_counts_as_a_stop() {
+    assert_eq!(cause(vec![record(2, json!({}))]), Cause::Unknown);
+    assert_eq!(cause(vec![record(1, json!({ "up_since_ms": 56_000 }))]), Cause::Unknown);
+    // A server resets the last contact time of all its sessions when it starts.
+    for up_since_ms in [25_000, 19_990] {
+        assert_eq!(cause(vec![record(1, json!({ "up_since_ms": up_since_ms }))]), Cause::ServerStopped);
+    }
+    assert_eq!(cause(vec![record(1, json!({}))]), Cause::Unknown);
+    let stalled = json!({ "stalls": [{ "until_ms": 26_000, "for_ms": 6_000 }] });
+    assert_eq!(cause(vec![record(1, stalled)]), Cause::ServerStalled);
+}
+
+#[test]
+fn live_sessions_are_classified_by_their_connection() {
+    let live_session = |end| {
+        let mut reconnected = connection(end);
+        merge(&mut reconnected, json!({ "state": "live", "end": null }));
+        reconnected
+    };
+    assert_eq!(cause(vec![record(1, live_session(None))]), Cause::Alive);
+    assert_eq!(cause(vec![record(1, live_session(Some(("peer_closed", 50_000))))]), Cause::Disconnected);
+    let ahead = diagnose(
+        &Life::of("0x1".into(), vec![record(1, live_session(Some(("client_ahead", 50_000))))]).unwrap(),
+    );
+    assert!(ahead.cause == Cause::Disconnected && ahead.explanation.contains("newer data"), "{ahead:?}");
+    // The owner responded but has no connection for the session.
+    let unknown = json!({ "state": "live", "end": null });
+    assert_eq!(cause(vec![record(1, unknown.clone())]), Cause::Disconnected);
+    assert_eq!(cause(vec![record(2, unknown)]), Cause::Alive);
+    let mut silent = live_session(None);
+    merge(&mut silent, json!({ "now_ms": 40_000 }));
+    silent["connections"][0]["heard_ms"] = json!(35_000);
+    assert_eq!(cause(vec![record(1, silent.clone())]), Cause::Silent);
+    silent["connections"][0]["heard_ms"] = json!(36_000);
+    assert_eq!(cause(vec![record(1, silent)]), Cause::Alive);
+    // A server that has not applied the end yet is ignored.
+    assert_eq!(cause(vec![record(1, live_session(None)), record(2, json!({}))]), Cause::ClientSilent);
+}

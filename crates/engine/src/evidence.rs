@@ -1,0 +1,253 @@
+//! Evidence for the cause of a session's expiry ([decision 8](../../../docs/internals/decisions/0008-flight-recorder.md)).
+//!
+//! A session's server assesses a connection when it closes or misses a heartbeat, and sends its finding to all other servers.
+//! The leader logs the finding with the expiry. So the cause survives both servers, and never changes.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv6Addr, SocketAddr};
+
+use bytes::BufMut;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use ostler_tree::State;
+use ostler_types::{Generation, SessionId, Slot};
+
+use crate::command::{CommandError, Fields};
+
+/// The reason why a session has no working connection. The codes are stored in the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Finding {
+    /// The connection works. In the log: the cause is unknown.
+    #[default]
+    None = 0,
+    /// The connection was open, and nothing arrived for half of the timeout.
+    Silent = 1,
+    /// The connection was open, and the client read nothing for half of the timeout.
+    NotReading = 2,
+    /// The connection was closed from the client's side.
+    Gone = 3,
+    /// The server closed the connection because of a client error.
+    ClientError = 4,
+    /// The connection was lost while the server did not run.
+    Stalled = 5,
+    /// The server's process has exited.
+    Stopped = 6,
+    /// The server closed the connection because it had no quorum, or installed a snapshot.
+    CutOff = 7,
+    /// The server closed the connection for lack of disk space or memory.
+    Overloaded = 8,
+    /// The leader had no contact with the server.
+    Unreachable = 9,
+    /// The connection belonged to an earlier process of the server, whose findings take precedence.
+    Restarted = 10,
+}
+
+impl Finding {
+    /// Decodes a finding. One from a later release counts as none.
+    pub(crate) fn from_code(code: u8) -> Finding {
+        use Finding::*;
+        let all = [
+            Silent,
+            NotReading,
+            Gone,
+            ClientError,
+            Stalled,
+            Stopped,
+            CutOff,
+            Overloaded,
+            Unreachable,
+            Restarted,
+        ];
+        all.into_iter().find(|&finding| finding as u8 == code).unwrap_or_default()
+    }
+
+    /// The name in session records and in the server's log.
+    pub fn name(self) -> &'static str {
+        match self {
+            Finding::None => "unknown",
+            Finding::Silent => "client_silent",
+            Finding::NotReading => "client_not_reading",
+            Finding::Gone => "client_gone",
+            Finding::ClientError => "client_misbehaved",
+            Finding::Stalled => "server_stalled",
+            Finding::Stopped | Finding::Restarted => "server_stopped",
+            Finding::CutOff => "server_cut_off",
+            Finding::Overloaded => "server_overloaded",
+            Finding::Unreachable => "server_unreachable",
+        }
+    }
+}
+
+/// A finding about one connection, with the facts that an operator needs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Evidence {
+    pub finding: Finding,
+    /// The recorder's code of the connection's close reason, or 0.
+    pub(crate) end: u8,
+    /// The client's address, IPv4 mapped to IPv6. All zeros if it is unknown.
+    pub(crate) address: [u8; 16],
+    pub(crate) port: u16,
+    /// The timeout that the client requested if `maxSessionTimeout` reduced it, otherwise 0.
+    pub(crate) requested_ms: u32,
+    /// Duration of the stall for [`Finding::Stalled`], otherwise 0.
+    pub(crate) stalled_ms: u32,
+}
+
+impl Evidence {
+    /// Encoded size.
+    pub(crate) const BYTES: usize = 28;
+
+    pub(crate) fn peer(&self) -> Option<SocketAddr> {
+        let address = Ipv6Addr::from(self.address);
+        (!address.is_unspecified()).then(|| SocketAddr::new(address.to_canonical(), self.port))
+    }
+
+    pub(crate) fn put(&self, out: &mut impl BufMut) {
+        out.put_u8(self.finding as u8);
+        out.put_u8(self.end);
+        out.put_slice(&self.address);
+        out.put_u16(self.port);
+        out.put_u32(self.requested_ms);
+        out.put_u32(self.stalled_ms);
+    }
+
+    pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Evidence, CommandError> {
+        Ok(Evidence {
+            finding: Finding::from_code(fields.u8("finding")?),
+            end: fields.u8("close reason")?,
+            address: fields.array("address")?,
+            port: fields.array("port").map(u16::from_be_bytes)?,
+            requested_ms: fields.u32("requested timeout")?,
+            stalled_ms: fields.u32("stall")?,
+        })
+    }
+}
+
+/// Evidence about the connection that holds this generation of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionEvidence {
+    pub session: SessionId,
+    pub generation: Generation,
+    pub evidence: Evidence,
+}
+
+impl SessionEvidence {
+    /// Encoded size.
+    pub(crate) const BYTES: usize = 16 + Evidence::BYTES;
+
+    pub(crate) fn put(&self, out: &mut impl BufMut) {
+        out.put_i64(self.session.0);
+        out.put_u64(self.generation.0);
+        self.evidence.put(out);
+    }
+
+    pub(crate) fn read(fields: &mut Fields<'_>) -> Result<SessionEvidence, CommandError> {
+        let (session, generation) =
+            (SessionId(fields.i64("session")?), Generation(fields.u64("generation")?));
+        Ok(SessionEvidence { session, generation, evidence: Evidence::read(fields)? })
+    }
+}
+
+/// The findings of all servers about live sessions. Every server keeps them, because any may become the leader.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    sessions: HashMap<SessionId, (Generation, Evidence), FixedState>,
+    /// Servers whose port has refused a connection since their last link.
+    stopped: BTreeSet<Slot>,
+}
+
+impl Findings {
+    /// Records a finding, or its withdrawal.
+    pub(crate) fn add(&mut self, SessionEvidence { session, generation, evidence }: SessionEvidence) {
+        let is_superseded = self.sessions.get(&session).is_some_and(|&(known, _)| {
+            known > generation || known == generation && evidence.finding == Finding::Restarted
+        });
+        match evidence.finding {
+            _ if is_superseded => {}
+            Finding::None => drop(self.sessions.remove(&session)),
+            _ => drop(self.sessions.insert(session, (generation, evidence))),
+        }
+    }
+
+    pub(crate) fn set_stopped(&mut self, server: Slot, is_stopped: bool) {
+        if is_stopped {
+            self.stopped.insert(server);
+        } else {
+            self.stopped.remove(&server);
+        }
+    }
+
+    /// Drops the findings about sessions that have ended or reconnected.
+    pub(crate) fn drop_obsolete(&mut self, state: &State) {
+        self.sessions.retain(|&session, (generation, _)| {
+            state.session(session).is_some_and(|row| row.generation <= *generation)
+        });
+        if self.sessions.is_empty() {
+            self.sessions = HashMap::default();
+        }
+    }
+
+    #[cfg(any(test, feature = "simulation"))]
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = SessionId> {
+        self.sessions.keys().copied()
+    }
+
+    /// Returns the evidence for an expiry. `is_out_of_contact` is set if the session's server has recently failed to report.
+    /// That is the cause only if the server had found nothing wrong with the connection before.
+    pub(crate) fn of_expiry(
+        &self,
+        (session, generation): (SessionId, Generation),
+        server: Slot,
+        is_out_of_contact: bool,
+    ) -> Evidence {
+        let finding = match self.sessions.get(&session) {
+            Some(&(known, evidence)) if known == generation => return evidence,
+            _ if !is_out_of_contact => Finding::None,
+            _ if self.stopped.contains(&server) => Finding::Stopped,
+            _ => Finding::Unreachable,
+        };
+        Evidence { finding, ..Evidence::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SESSION: SessionId = SessionId(7);
+
+    fn found(generation: u64, finding: Finding) -> SessionEvidence {
+        let evidence =
+            Evidence { finding, end: 3, address: [9; 16], port: 4, requested_ms: 5, stalled_ms: 6 };
+        SessionEvidence { session: SESSION, generation: Generation(generation), evidence }
+    }
+
+    #[test]
+    fn every_finding_survives_its_encoding() {
+        for code in 0..=10 {
+            let (sent, mut bytes) = (found(2, Finding::from_code(code)), Vec::new());
+            sent.put(&mut bytes);
+            assert_eq!((sent.evidence.finding as u8, bytes.len()), (code, SessionEvidence::BYTES));
+            assert_eq!(SessionEvidence::read(&mut Fields(&bytes)), Ok(sent));
+        }
+        assert_eq!(Finding::from_code(11), Finding::None);
+    }
+
+    #[test]
+    fn a_later_failure_of_the_server_does_not_replace_its_finding() {
+        let mut findings = Findings::default();
+        let cause = |findings: &Findings, generation, is_out_of_contact| {
+            findings.of_expiry((SESSION, Generation(generation)), Slot(1), is_out_of_contact).finding
+        };
+        assert_eq!([false, true].map(|out| cause(&findings, 2, out)), [Finding::None, Finding::Unreachable]);
+        findings.add(found(2, Finding::Silent));
+        findings.set_stopped(Slot(1), true);
+        findings.add(found(2, Finding::Restarted));
+        findings.add(found(1, Finding::Gone));
+        findings.add(found(1, Finding::None));
+        assert_eq!(cause(&findings, 2, true), Finding::Silent);
+        assert_eq!(cause(&findings, 3, true), Finding::Stopped, "the finding is about an earlier connection");
+        findings.add(found(2, Finding::None));
+        assert_eq!(cause(&findings, 2, true), Finding::Stopped, "the client had resumed");
+    }
+}

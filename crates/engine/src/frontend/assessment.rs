@@ -1,0 +1,199 @@
+//! Determines why a connection has stopped working, for the [evidence](crate::evidence) of its session's expiry.
+
+use std::collections::VecDeque;
+
+use ostler_types::time::{Millis, MonoTime};
+use ostler_wire::{OpCode, frame};
+
+use super::Frontend;
+use super::connection::{Connection, ConnectionEnd};
+use crate::ConnId;
+use crate::evidence::Finding;
+use crate::recorder::{LargePacket, STALL_MS};
+
+/// The longest reply that the Java client accepts by default (`jute.maxbuffer`), with its length prefix.
+pub(super) const JAVA_REPLY_BYTES: usize = 0xf_ffff + frame::LENGTH_BYTES;
+/// Number of recent stalls kept.
+const STALLS: usize = 8;
+/// A client whose last xid is above this has nearly exhausted the 32-bit counter.
+const LAST_XIDS: i32 = i32::MAX - (1 << 20);
+/// Size of the header that precedes each operation of a multi.
+const MULTI_HEADER_BYTES: usize = 9;
+
+/// The state of a frontend's search for overdue heartbeats.
+#[derive(Debug)]
+pub(super) struct Assessment {
+    next_scan: MonoTime,
+    /// Start and end times of the recent periods in which this frontend did not run.
+    stalls: VecDeque<(MonoTime, MonoTime)>,
+}
+
+impl Assessment {
+    pub(super) fn new() -> Assessment {
+        Assessment { next_scan: MonoTime::MAX, stalls: VecDeque::new() }
+    }
+
+    /// Schedules a scan for a session that was just established.
+    pub(super) fn watch(&mut self, timeout_ms: u32, now: MonoTime) {
+        self.next_scan = self.next_scan.min(now + Millis::from(timeout_ms) / 2);
+    }
+}
+
+impl Frontend {
+    /// Records a stall, and assesses the connections if a heartbeat may be overdue. Call this before each report.
+    pub(super) fn assess_connections(&mut self, now: MonoTime) {
+        if let Some(stall) = self.current_stall(now) {
+            if self.assessment.stalls.len() == STALLS {
+                self.assessment.stalls.pop_front();
+            }
+            self.assessment.stalls.push_back(stall);
+            // Input that arrived meanwhile may still be unread.
+            return;
+        }
+        if now < self.assessment.next_scan {
+            return;
+        }
+        let (mut next_scan, mut changed) = (MonoTime::MAX, Vec::new());
+        for connection in self.connections.iter().filter(|c| c.has_replicated_session()) {
+            let timeout = Millis::from(connection.timeout_ms);
+            let overdue_at = connection.activity.last_heard() + timeout / 2;
+            next_scan = next_scan.min(overdue_at.max(now + timeout / 8));
+            let is_healthy = overdue_at > now && connection.end.is_none();
+            if is_healthy || connection.activity.is_final {
+                continue;
+            }
+            // A closing connection stays until its client has read the remaining output.
+            let found = match connection.end {
+                Some(end) => self.assess_end(connection, end, now),
+                None => (self.assess_open(connection, now), Millis::ZERO),
+            };
+            if found.0 != connection.activity.finding || connection.end.is_some() {
+                changed.push((connection.token.id, found));
+            }
+        }
+        self.assessment.next_scan = next_scan;
+        for (id, (finding, stalled)) in changed {
+            let connection = &mut self.connections[id];
+            (connection.activity.finding, connection.activity.is_final) = (finding, connection.end.is_some());
+            self.settings.recorder.assessed(connection.session, connection.generation, finding, stalled);
+        }
+    }
+
+    /// Records the findings about a connection that is being removed.
+    pub(super) fn assess_removed(&self, id: ConnId, end: ConnectionEnd, now: MonoTime) {
+        let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
+        if !connection.has_replicated_session() {
+            return;
+        }
+        if connection.stats.last_xid.is_some_and(|xid| xid.0 > LAST_XIDS) {
+            recorder.xids_exhausted(connection.session);
+        }
+        let (finding, stalled) = self.assess_end(connection, connection.end.unwrap_or(end), now);
+        if finding != Finding::None && !connection.activity.is_final {
+            recorder.assessed(connection.session, connection.generation, finding, stalled);
+        }
+    }
+
+    fn assess_open(&self, connection: &Connection, now: MonoTime) -> Finding {
+        let patience = Millis::from(connection.timeout_ms) / 2;
+        let is_overdue = |since: MonoTime| now.since(since) >= patience + self.stalled_since(since, now);
+        match connection.flow.paused() {
+            None if is_overdue(connection.activity.last_heard()) => Finding::Silent,
+            Some(_) if connection.output.blocked_since.is_some_and(is_overdue) => Finding::NotReading,
+            // The socket of a paused connection is not read, so nothing new is known.
+            Some(_) => connection.activity.finding,
+            None => Finding::None,
+        }
+    }
+
+    /// Returns the finding for a closed connection, and the duration of the stall if that is the finding. An earlier finding
+    /// takes precedence, because the close was not the first failure.
+    fn assess_end(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> (Finding, Millis) {
+        use ConnectionEnd::*;
+        let by_end = match end {
+            PeerClosed | SocketError => Finding::Gone,
+            BadFrame | ClientAhead | AuthFailed | NotReading | ReadTooLarge => Finding::ClientError,
+            Throttled => Finding::Overloaded,
+            LeaseOver if self.settings.lease.is_draining() => Finding::Overloaded,
+            LeaseOver | SnapshotInstalled => Finding::CutOff,
+            Shutdown => Finding::Stopped,
+            // The connection has no session, or is no longer the session's last.
+            NoSession | BadHandshake | SessionRefused | AttachLost | Moved | SessionEnded(_)
+            | TextAnswered | ReadOnlyOver => return (Finding::None, Millis::ZERO),
+        };
+        // Nothing is read from a closing connection, so its silence since then means nothing.
+        let earlier = if connection.end.is_some() {
+            connection.activity.finding
+        } else {
+            self.assess_open(connection, now)
+        };
+        // Clients abandon a connection after two thirds of their timeout, of which one third may precede the stall.
+        let third = Millis::from(connection.timeout_ms) / 3;
+        let since = now.saturating_sub(third).max(connection.stats.established);
+        let stalled: Millis =
+            self.stalls(now).filter(|&(_, over)| over > since).map(|(began, over)| over - began).sum();
+        match (earlier, by_end) {
+            (Finding::None, Finding::Gone | Finding::CutOff) if stalled >= third => {
+                (Finding::Stalled, stalled)
+            }
+            (Finding::None, _) => (by_end, Millis::ZERO),
+            _ => (earlier, Millis::ZERO),
+        }
+    }
+
+    /// The stall that has just ended, until the next report records it.
+    fn current_stall(&self, now: MonoTime) -> Option<(MonoTime, MonoTime)> {
+        let due = self.heartbeats.next_report();
+        (now.since(due) > STALL_MS).then_some((due, now))
+    }
+
+    fn stalls(&self, now: MonoTime) -> impl Iterator<Item = (MonoTime, MonoTime)> {
+        self.assessment.stalls.iter().copied().chain(self.current_stall(now))
+    }
+
+    fn stalled_since(&self, since: MonoTime, now: MonoTime) -> Millis {
+        self.stalls(now).map(|(began, over)| over.since(began.max(since))).sum()
+    }
+
+    /// Records a reply if it is too long for some clients. `bytes` includes the length prefix.
+    #[cold]
+    pub(super) fn note_large_reply(&self, id: ConnId, op: OpCode, path: &[u8], bytes: usize, now: MonoTime) {
+        let connection = &self.connections[id];
+        if bytes > JAVA_REPLY_BYTES && connection.has_replicated_session() && !connection.is_keeper {
+            let reply = LargePacket::new(op.code(), path, bytes - frame::LENGTH_BYTES);
+            self.settings.recorder.large_reply(connection.session, connection.generation, reply, now);
+        }
+    }
+}
+
+/// Returns the first path in a request's body, or as much of it as `body` contains. Empty if the operation has none.
+pub(super) fn first_path(op: i32, body: &[u8]) -> &[u8] {
+    let skipped = match OpCode::from_code(op) {
+        Some(OpCode::Multi | OpCode::MultiRead) => MULTI_HEADER_BYTES,
+        // These start with credentials.
+        Some(OpCode::Auth | OpCode::Sasl) => return &[],
+        _ => 0,
+    };
+    let Some((length, rest)) = body.get(skipped..).and_then(<[u8]>::split_first_chunk) else { return &[] };
+    let path = &rest[..rest.len().min(u32::from_be_bytes(*length) as usize)];
+    if path.starts_with(b"/") { path } else { &[] }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_path_is_found_in_the_start_of_a_request() {
+        let path = |op: OpCode, body: &[u8]| first_path(op.code(), body).to_vec();
+        let body = b"\0\0\0\x04/abc\0\0\0\x09data";
+        assert_eq!(path(OpCode::SetData, body), b"/abc");
+        assert_eq!(path(OpCode::Multi, &[&[0; 9][..], body].concat()), b"/abc");
+        assert_eq!(path(OpCode::SetData, &body[..6]), b"/a");
+        for (op, body) in
+            [(OpCode::Sasl, &body[..]), (OpCode::Multi, &body[..8]), (OpCode::Create, b"\xff\xff\xff\xffabc")]
+        {
+            assert_eq!(path(op, body), b"");
+        }
+    }
+}

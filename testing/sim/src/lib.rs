@@ -22,6 +22,7 @@ mod client;
 mod clock;
 mod coverage;
 mod cpu_time;
+mod diagnosis;
 mod faults;
 mod interleaving;
 mod lifecycle;
@@ -254,6 +255,8 @@ pub struct Outcome {
     pub rare: BTreeMap<&'static str, u64>,
     /// Connections that servers closed, by reason.
     pub closed: BTreeMap<String, u64>,
+    /// Expired sessions, by the cause that was reported at once.
+    pub verdicts: BTreeMap<String, u64>,
     /// Reads that saw an outdated counter.
     pub late_counters: u64,
     /// Under pressure: the situations reached since the last reseed, and when.
@@ -289,6 +292,9 @@ impl Outcome {
             (&mut self.reconfigs, other.reconfigs),
         ] {
             *sum += value;
+        }
+        for (cause, count) in &other.verdicts {
+            *self.verdicts.entry(cause.clone()).or_default() += count;
         }
         for (&promise, count) in &other.checks {
             *self.checks.entry(promise).or_default() += count;

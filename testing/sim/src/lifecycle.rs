@@ -38,7 +38,7 @@ impl World {
             enforce_quota: !seed.is_multiple_of(3),
             digest_enabled: !seed.is_multiple_of(5),
             container_max_never_used_ms: if seed.is_multiple_of(4) { 3_000 } else { 0 },
-            feature_level: Settings::KEEPER,
+            feature_level: Settings::EXPIRY_EVIDENCE,
             ..Settings::default()
         };
         let bytes = (self.max_frame, self.links.queue_bytes);
@@ -172,6 +172,7 @@ impl World {
         if let Some(mut process) = process {
             machine.incarnation += 1;
             self.outcome.crashes += 1;
+            self.promises.diagnosis.died(server, self.now);
             let power = if loses_power { ", and its machine loses power" } else { "" };
             self.note(format_args!("s{} dies{power}", server + 1));
             self.record_step(Some(server), "dies");

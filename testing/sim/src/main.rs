@@ -503,7 +503,11 @@ fn main() -> ExitCode {
             summary.failed.len()
         );
     }
-    if summary.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if summary.failed.is_empty() && !summary.has_too_many_unknown_causes() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 // Accumulates the statistics of runs.

@@ -26,6 +26,7 @@ impl World {
         self.track_divergence(server);
         let result = self.check_iteration(server);
         self.check(result);
+        self.judge_new_expiries();
     }
 
     fn check_iteration(&mut self, server: usize) -> CheckResult {
@@ -134,6 +135,7 @@ impl World {
         let delay = commit_us + self.servers[0].bounds.expiry_delay(sessions.len());
         let result = self.promises.expiry.look(sessions, steady_since, delay, self.now);
         self.check(result);
+        self.poll_diagnoses();
         self.at(1_000_000, Event::PollSessions);
     }
 
@@ -202,6 +204,9 @@ impl Checkers {
                 self.session_ends.ended(*session, *end, row, owners)?;
                 let timeout_ms = row.timeout_ms;
                 self.expiry.ended(*session, end.cause == EXPIRED, timeout_ms, now)?;
+                if end.cause == EXPIRED {
+                    self.diagnosis.expired.push((*session, usize::from(end.owner) - 1));
+                }
                 self.ephemerals.ended(*end, owned, &self.model, exists)?;
             }
         }

@@ -188,6 +188,7 @@ impl World {
                 self.promises.history.digest(server, process.core.applied().0, state.agreement_digest())?;
             }
         }
+        self.query_diagnoses()?;
         let Some(&one) = running.first() else { return violation!(Recovery, "no member runs at the end") };
         self.compare_states(one)?;
         for &server in &running {

@@ -141,6 +141,8 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::EphemeralLeft), Promise::Ephemerals, Scenario::Chaos),
     bug(Plant::Inside(Planted::SequenceFromChildren), Promise::Sequential, Scenario::Chaos),
     bug(Plant::Inside(Planted::WrongCause), Promise::SessionEnds, Scenario::Chaos),
+    bug(Plant::Inside(Planted::FindingIgnored), Promise::Diagnosis, Scenario::Chaos),
+    bug(Plant::Inside(Planted::SilenceOverlooked), Promise::Diagnosis, Scenario::Chaos),
     bug(Plant::Inside(Planted::ConnectedReplaced), Promise::SessionEnds, Scenario::Churn),
     bug_alone(Plant::Inside(Planted::NoStallCredit), Promise::Expiry, Scenario::PausesAndSkew),
     bug(Plant::Inside(Planted::NoInterruptedGrace), Promise::Expiry, Scenario::FlakyNetwork),

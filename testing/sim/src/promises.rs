@@ -20,6 +20,7 @@ pub(crate) mod committed;
 pub(crate) mod connections;
 pub(crate) mod continuity;
 pub(crate) mod dates;
+pub(crate) mod diagnosis;
 pub(crate) mod durable;
 pub(crate) mod ephemerals;
 pub(crate) mod exactly_once;
@@ -118,6 +119,8 @@ promises! {
     Ended = "ended", "invariants 6, 8b";
     /// Sessions end through a command that records the cause.
     SessionEnds = "session-ends", "invariants 5, 11";
+    /// The reported cause of an expiry is true or unknown, and never changes to another cause.
+    Diagnosis = "diagnosis", "decision 8";
     /// The old connection of a moved session has no further effect.
     Moved = "moved", "invariants 5a, 6";
     /// Only a client with a session's secret can attach to it.
@@ -211,6 +214,7 @@ pub(crate) struct Checkers {
     pub(crate) committed: committed::Committed,
     pub(crate) connections: connections::Connections,
     pub(crate) continuity: continuity::Continuity,
+    pub(crate) diagnosis: diagnosis::Diagnosis,
     pub(crate) durable: durable::Durable,
     pub(crate) ephemerals: ephemerals::Ephemerals,
     pub(crate) exactly_once: exactly_once::ExactlyOnce,
@@ -248,6 +252,7 @@ impl Checkers {
         Some(match promise {
             Promise::Running | Promise::AtRest | Promise::Recovery => return None,
             Promise::History => self.history.checks,
+            Promise::Diagnosis => self.diagnosis.checks,
             Promise::Votes => self.votes.checks,
             Promise::Durable => self.durable.checks,
             Promise::Agreement => self.history.comparisons,
@@ -413,6 +418,8 @@ fn may_be_idle(promise: Promise, options: &Options) -> bool {
         }
         // Checked only in some runs, to save time, and only in healthy ensembles.
         Promise::Available => true,
+        // The record of the only expired session may be lost before it is queried.
+        Promise::Diagnosis => true,
         // Most clocks may be wrong from the first entry on.
         Promise::Dates => options.mix().has(Kind::WallJump),
         // Only this scenario always loses the quorum for long.
@@ -441,7 +448,7 @@ mod tests {
             let has_read_only = scenario == Scenario::NoQuorum;
             let must_work = |promise| match promise {
                 Promise::ReadOnly => has_read_only,
-                Promise::Available => false,
+                Promise::Available | Promise::Diagnosis => false,
                 Promise::Dates => !options.mix().has(Kind::WallJump),
                 Promise::Expiry | Promise::Ephemerals | Promise::ClientExpiry | Promise::Continuity => {
                     scenario != Scenario::SlowDisks

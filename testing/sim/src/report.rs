@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use ostler_sim::{Options, Outcome};
 
+/// Limit for the share of expiries with an unknown cause, and the number of expiries from which it applies.
+const MAX_UNKNOWN_PERCENT: u64 = 5;
+const ENOUGH_EXPIRIES: u64 = 1_000;
+
 #[derive(Debug, Default)]
 pub(crate) struct Summary {
     pub(crate) seeds: u64,
@@ -20,6 +24,11 @@ pub(crate) struct Summary {
 impl Summary {
     pub(crate) fn virtual_hours(&self) -> f64 {
         self.total.virtual_ms as f64 / 3_600_000.0
+    }
+
+    pub(crate) fn has_too_many_unknown_causes(&self) -> bool {
+        let (all, unknown) = (self.total.verdicts.values().sum::<u64>(), self.total.verdicts.get("Unknown"));
+        all >= ENOUGH_EXPIRIES && unknown.is_some_and(|unknown| unknown * 100 > all * MAX_UNKNOWN_PERCENT)
     }
 
     /// Returns the ratio of virtual time to processor time.
@@ -70,6 +79,7 @@ impl Summary {
             "faults": faults,
             "rare": self.total.rare,
             "closed": self.total.closed,
+            "verdicts": self.total.verdicts,
             "judged": checks,
         })
     }
@@ -104,9 +114,16 @@ impl fmt::Display for Summary {
             "connections closed by servers",
             self.total.closed.iter().map(|(why, &count)| (why.as_str(), count)).collect(),
         )?;
+        table(
+            "causes of expiries",
+            self.total.verdicts.iter().map(|(cause, &count)| (cause.as_str(), count)).collect(),
+        )?;
         table("judged", self.total.checks.iter().map(|(promise, &count)| (promise.name(), count)).collect())?;
         for (options, why) in &self.failed {
             writeln!(f, "FAILED {options}: {why}")?;
+        }
+        if self.has_too_many_unknown_causes() {
+            writeln!(f, "FAILED: more than {MAX_UNKNOWN_PERCENT} % of the expiries have an unknown cause")?;
         }
         write!(f, "trace {:016x}", self.total.trace_hash)
     }

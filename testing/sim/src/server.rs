@@ -113,6 +113,8 @@ pub(crate) struct Server {
     pub(crate) remembers_log: bool,
     /// Number of further effects after which the process crashes.
     pub(crate) dies_after: Option<u64>,
+    /// The session records that were last saved, and the disk that holds them.
+    pub(crate) saved_records: Option<(NodeId, Vec<u8>)>,
 }
 
 /// A message to the core.
@@ -202,6 +204,7 @@ pub(crate) type Mirror = BTreeMap<u64, (u64, u64)>;
 pub(crate) struct Process {
     pub(crate) core: CoreSlot,
     pub(crate) state: SharedState,
+    pub(crate) recorder: Arc<Recorder>,
     pub(crate) workers: Vec<Worker>,
     pub(crate) messages: VecDeque<CoreMessage>,
     pub(crate) next_turn: NextTurn,
@@ -292,6 +295,7 @@ impl Server {
             forgets_votes: false,
             remembers_log: false,
             dies_after: None,
+            saved_records: None,
         }
     }
 
@@ -378,6 +382,9 @@ impl Server {
         let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
         let lease = Arc::new(Lease::new(self.lease_ms));
         let recorder = Arc::new(Recorder::new(self.bounds.recorder));
+        if let Some((_, saved)) = self.saved_records.as_ref().filter(|(node, _)| *node == self.node) {
+            recorder.load(saved).map_err(|error| error.to_string())?;
+        }
         let gate = Arc::new(AdmissionGate::default());
         let (mut workers, mut inboxes) = (Vec::new(), Vec::new());
         for number in 0..frontends {
@@ -400,7 +407,7 @@ impl Server {
             nonce: random.number(),
             snap_count: self.bounds.snap_count.unwrap_or_else(|| random.pick(&[60, 200, 100_000])),
             snap_bytes: self.bounds.snap_bytes,
-            recorder,
+            recorder: recorder.clone(),
             audit: None,
         };
         let replica = Replica::new(settings, state.clone(), inboxes);
@@ -416,6 +423,7 @@ impl Server {
         let core = Core::new(settings, replicator, replica, lease.clone(), frontends, now);
         self.process = Some(Process {
             core: core.into(),
+            recorder,
             state,
             workers,
             messages: VecDeque::new(),

@@ -584,6 +584,7 @@ impl World {
             match effect {
                 Effect::Flush(id) => outgoing.push(id),
                 Effect::Resume(_) => is_busy = true,
+                Effect::Oversized(..) => {}
                 Effect::Text(..) => unreachable!("no simulated client sends four-letter words"),
                 Effect::Snapshot(..) => unreachable!("no simulated client requests a snapshot"),
                 Effect::Login(_) | Effect::LoginFailed(..) => unreachable!("no simulated client uses SASL"),
@@ -645,12 +646,14 @@ impl World {
         output.advance(bytes.len());
         let is_choked = !output.unsent().is_empty();
         worker.frontend.output_progress(id, now);
+        let end = worker.frontend.end_of(id);
         let closed = if worker.frontend.is_finished(id) {
             worker.sockets.remove(&id.0);
             worker.frontend.remove(id, ConnectionEnd::PeerClosed, now)
         } else {
             None
         };
+        self.observe_output(socket, &bytes, end);
         if is_choked {
             self.choke(socket);
         }
@@ -669,12 +672,14 @@ impl World {
             self.note(format_args!("s{} closes c{client}: {:?}", server + 1, closed.end));
             self.server_closes(socket);
             self.record_step(Some(server), "closes");
-            let steady_since = (!self.changes_members()).then(|| self.steady_since());
+            // The connection has stayed until its client read the remaining output.
+            let (decided, steady_since) =
+                self.sockets[socket].closing.expect("the server has decided to close it");
             let is_rude = closed.end == ConnectionEnd::NotReading && self.sockets[socket].is_choked;
             // A server with a full disk refuses new sessions.
             let is_full = closed.end == ConnectionEnd::Throttled && self.servers[server].may_fail;
             if !is_rude && !is_full {
-                let result = self.promises.connections.closed(closed.end, self.now, steady_since);
+                let result = self.promises.connections.closed(closed.end, decided, steady_since);
                 self.check(result);
             }
             let session = closed.session.and_then(|session| self.promises.model.sessions.get(&session));

@@ -243,6 +243,7 @@ impl World {
 
     pub(crate) fn trouble(&mut self, until: Micros) {
         self.trouble_until = self.trouble_until.max(until);
+        self.promises.diagnosis.trouble(self.now, until);
     }
 
     pub(crate) fn fault(&mut self, fault: Fault) {

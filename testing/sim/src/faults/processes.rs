@@ -68,6 +68,7 @@ impl World {
         }
         self.servers[server].paused_until = until;
         self.promises.expiry.pauses(server, from, until);
+        self.promises.diagnosis.paused(server, from, until);
         self.trouble(self.now + length);
         true
     }

@@ -63,6 +63,10 @@ pub(crate) struct Socket {
     resets_soon: bool,
     /// Set if a reset is to replace the server's next data, so that requests are executed and their responses lost.
     pub(crate) loses_next_answer: bool,
+    /// The time at which the server decided to close the connection, and the time since which the ensemble was steady then.
+    pub(crate) closing: Option<(Micros, Option<Micros>)>,
+    /// Set once the server has sent anything.
+    pub(crate) is_answered: bool,
     to_server: Pipe,
     to_client: Pipe,
 }
@@ -143,6 +147,8 @@ impl World {
             blocked_until: self.cut_from(client, server),
             resets_soon: false,
             loses_next_answer: false,
+            closing: None,
+            is_answered: false,
             to_server: Pipe::default(),
             to_client: Pipe::default(),
         });
@@ -199,6 +205,7 @@ impl World {
     pub(crate) fn choke(&mut self, socket: usize) {
         let state = &mut self.sockets[socket];
         state.was_choked = true;
+        self.promises.diagnosis.choked(socket);
         if !std::mem::replace(&mut state.is_choked, true) {
             self.rare("connections that took no more");
         }
@@ -292,8 +299,18 @@ impl World {
                         self.push_to_client(socket, Packet::Open);
                     }
                 }
-                Packet::Bytes(bytes) => self.sockets[socket].received.extend(bytes),
-                Packet::End { is_reset } => self.sockets[socket].ended = Some(is_reset),
+                Packet::Bytes(bytes) => {
+                    self.sockets[socket].received.extend(bytes);
+                    self.promises.diagnosis.arrived(socket, now);
+                }
+                Packet::End { is_reset } => {
+                    self.sockets[socket].ended = Some(is_reset);
+                    self.promises.diagnosis.client_closed(
+                        socket,
+                        !self.sockets[socket].received.is_empty(),
+                        now,
+                    );
+                }
             }
             self.make_ready(socket);
             self.wake_frontend(server, self.sockets[socket].frontend);
@@ -308,6 +325,7 @@ impl World {
             && let Some(Packet::Bytes(bytes)) = state.to_server.pop()
         {
             state.received.extend(bytes);
+            self.promises.diagnosis.arrived(socket, self.now);
         }
         if !state.received.is_empty() {
             self.make_ready(socket);

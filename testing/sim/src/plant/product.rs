@@ -27,6 +27,10 @@ pub enum Planted {
     SequenceFromChildren,
     /// An expired or killed session is recorded as closed by its client.
     WrongCause,
+    /// The leader blames a server that is down, whatever it had reported about the session before.
+    FindingIgnored,
+    /// A client that falls silent and disconnects much later is reported as gone.
+    SilenceOverlooked,
     /// A starting program ends the session of a connected program with the same name.
     ConnectedReplaced,
     /// A stall of the leader counts as silence of the clients.

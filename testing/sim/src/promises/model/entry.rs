@@ -231,7 +231,7 @@ impl<'a> Reader<'a> {
                     _ => Some(NewSecret::Shown(self.number()?)),
                 },
             },
-            4 => Command::End {
+            kind @ (4 | 23) => Command::End {
                 session: self.session()?,
                 condition: match (self.u8()?, self.u64()?, self.u64()?) {
                     (0, _, _) => Condition::Always,
@@ -240,7 +240,8 @@ impl<'a> Reader<'a> {
                 },
                 cause: self.u8()?,
                 last_heard_ms: self.i64()?,
-                owner: self.u8()?,
+                // The evidence for an expiry follows. It has no effect on the state.
+                owner: self.take(if kind == 23 { 29 } else { 1 })?[0],
             },
             kind @ (5 | 15) => self.write(kind, Form::Plain)?,
             18 => self.prefixed_write(Form::AnyId)?,
@@ -358,7 +359,7 @@ mod tests {
             tree::Command::RegisterBoot { .. } => &[1, 10],
             tree::Command::CreateSession { .. } => &[2],
             tree::Command::Attach { .. } => &[3, 16],
-            tree::Command::EndSession { .. } => &[4],
+            tree::Command::EndSession { .. } => &[4, 23],
             tree::Command::Write { .. } => &[5, 15, 18, 20, 21, 22],
             tree::Command::Refused { .. } => &[6],
             tree::Command::Clean { .. } => &[7],

@@ -1,0 +1,101 @@
+//! Asks the servers why sessions have expired, as `ostler session explain` does, and passes the causes to their checker.
+
+use ostler_diagnosis::{Cause, Life, Record, diagnose};
+use ostler_engine::ConnectionEnd;
+use ostler_types::SessionId;
+use ostler_wire::{ConnectResponse, frame};
+
+use crate::Micros;
+use crate::promises::CheckResult;
+use crate::promises::diagnosis::Circumstances;
+use crate::world::World;
+
+/// Interval, in seconds, at which the servers save their session records and all expired sessions are queried again.
+const INTERVAL_S: Micros = 10;
+
+impl World {
+    /// Notes the response to a handshake, and a server's decision to close a connection.
+    pub(crate) fn observe_output(&mut self, socket: usize, bytes: &[u8], end: Option<ConnectionEnd>) {
+        if !bytes.is_empty()
+            && !std::mem::replace(&mut self.sockets[socket].is_answered, true)
+            && let frame::Scan::Frame(range) = frame::scan(bytes, usize::MAX)
+            && let Ok(response) = ConnectResponse::decode(&bytes[range])
+            && response.read_only != Some(true)
+            && let Some(row) = self.promises.model.sessions.get(&response.session)
+        {
+            let (place, timeout) =
+                ((socket, self.sockets[socket].server), response.timeout_ms as Micros * 1_000);
+            self.promises.diagnosis.established(
+                place,
+                (response.session, row.attached.len()),
+                timeout,
+                self.now,
+            );
+        }
+        if let Some(end) = end.filter(|_| self.sockets[socket].closing.is_none()) {
+            let steady_since = (!self.changes_members()).then(|| self.steady_since());
+            self.sockets[socket].closing = Some((self.now, steady_since));
+            self.promises.diagnosis.server_closes(socket, end, self.now);
+        }
+    }
+
+    /// Queries the sessions that have just expired.
+    pub(crate) fn judge_new_expiries(&mut self) {
+        for (session, owner) in std::mem::take(&mut self.promises.diagnosis.expired) {
+            let changes_members = self.changes_members();
+            let facts = Circumstances {
+                owner,
+                generation: self.promises.model.sessions[&session].attached.len(),
+                has_witnesses: self.options.servers > 1 && !changes_members,
+                changes_members,
+                slack: self.options.scenario.slack_us(),
+            };
+            self.promises.diagnosis.judge(session, &facts, self.now);
+            match self.query_diagnosis(session) {
+                Ok(Some(cause)) => *self.outcome.verdicts.entry(format!("{cause:?}")).or_default() += 1,
+                // With tight limits, the record is evicted by those of later sessions in the same entry.
+                Ok(None) => {}
+                Err(violation) => self.fail(violation),
+            }
+        }
+    }
+
+    /// Runs the periodic work. Call this every second.
+    pub(crate) fn poll_diagnoses(&mut self) {
+        if !(self.now / 1_000_000).is_multiple_of(INTERVAL_S) {
+            return;
+        }
+        for server in &mut self.servers {
+            if let Some(process) = &server.process {
+                server.saved_records = Some((server.node, process.recorder.save(server.clock.now(self.now))));
+            }
+        }
+        let result = self.query_diagnoses();
+        self.check(result);
+    }
+
+    pub(crate) fn query_diagnoses(&mut self) -> CheckResult {
+        self.promises
+            .diagnosis
+            .sessions()
+            .into_iter()
+            .try_for_each(|session| self.query_diagnosis(session).map(drop))
+    }
+
+    /// Checks the cause from each running server's record, and from all of them together. Returns the latter.
+    fn query_diagnosis(&mut self, session: SessionId) -> Result<Option<Cause>, crate::promises::Violation> {
+        let records = self.servers.iter().filter_map(|server| {
+            let process = server.process.as_ref()?;
+            let json =
+                process.recorder.describe(session, &process.state.read(), server.clock.now(self.now))?;
+            Some(serde_json::from_slice::<Record>(&json).expect("the record has the documented format"))
+        });
+        let ended: Vec<Record> = records.filter(|record| record.end.is_some()).collect();
+        let cause = |records| Life::of(String::new(), records).map(|life| diagnose(&life).cause);
+        let merged = cause(ended.clone());
+        for cause in ended.into_iter().filter_map(|record| cause(vec![record])).chain(merged) {
+            self.promises.diagnosis.reported(session, cause)?;
+        }
+        Ok(merged)
+    }
+}

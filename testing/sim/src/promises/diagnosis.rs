@@ -1,0 +1,295 @@
+//! The reported cause of an expiry is true or unknown, and never changes to another cause.
+//!
+//! The truth comes from the packets that reached a server's machine and from the injected faults, not from the servers' records.
+
+use std::collections::BTreeMap;
+
+use ostler_diagnosis::Cause;
+use ostler_engine::ConnectionEnd;
+use ostler_types::SessionId;
+
+use super::{CheckResult, violation};
+use crate::Micros;
+
+/// Time that a healthy server needs to assess a connection and to tell the others.
+const SHARING_US: Micros = 300_000;
+/// Time after a fault until all links are up again.
+const HEALING_US: Micros = 3_000_000;
+
+/// The history of a connection on which a session was established.
+#[derive(Clone, Copy, Debug)]
+struct Connection {
+    server: usize,
+    generation: usize,
+    timeout: Micros,
+    established: Micros,
+    last_arrival: Micros,
+    /// The last silence of about a timeout that has ended.
+    gap: Option<(Micros, Micros)>,
+    /// Set if the server could not send, or had not read everything when the client closed.
+    was_congested: bool,
+    client_closed: Option<Micros>,
+    server_closed: Option<(Micros, ConnectionEnd)>,
+}
+
+/// An expired session.
+#[derive(Debug)]
+struct Expiry {
+    true_causes: Vec<Cause>,
+    /// The first cause that was reported, other than unknown.
+    reported: Option<Cause>,
+    /// The facts, for the message of a violation.
+    connection: Option<Connection>,
+    at: Micros,
+}
+
+/// The facts about an expiry that the rest of the simulator provides.
+pub(crate) struct Circumstances {
+    pub(crate) owner: usize,
+    pub(crate) generation: usize,
+    /// Whether the servers are more than one, and stay members.
+    pub(crate) has_witnesses: bool,
+    /// Whether members are removed or lose their disks.
+    pub(crate) changes_members: bool,
+    /// The permanent delay of the scenario's disks and network.
+    pub(crate) slack: Micros,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Diagnosis {
+    /// By socket.
+    connections: BTreeMap<usize, Connection>,
+    /// The socket on which each session was last established.
+    sockets: BTreeMap<SessionId, usize>,
+    deaths: Vec<(usize, Micros)>,
+    pauses: Vec<(usize, Micros, Micros)>,
+    /// The periods with faults of servers or their network.
+    troubles: Vec<(Micros, Micros)>,
+    /// Sessions that have just expired, with their servers.
+    pub(crate) expired: Vec<(SessionId, usize)>,
+    expiries: BTreeMap<SessionId, Expiry>,
+    pub(crate) checks: u64,
+}
+
+impl Diagnosis {
+    /// Records a server's response to a handshake.
+    pub(crate) fn established(
+        &mut self,
+        (socket, server): (usize, usize),
+        (session, generation): (SessionId, usize),
+        timeout: Micros,
+        now: Micros,
+    ) {
+        let connection = Connection {
+            server,
+            generation,
+            timeout,
+            established: now,
+            last_arrival: now,
+            gap: None,
+            was_congested: false,
+            client_closed: None,
+            server_closed: None,
+        };
+        self.connections.insert(socket, connection);
+        if let Some(earlier) = self.sockets.insert(session, socket) {
+            self.connections.remove(&earlier);
+        }
+    }
+
+    pub(crate) fn arrived(&mut self, socket: usize, now: Micros) {
+        if let Some(connection) = self.connections.get_mut(&socket) {
+            let before = std::mem::replace(&mut connection.last_arrival, now);
+            if now - before >= connection.timeout * 19 / 20 {
+                connection.gap = Some((before, now));
+            }
+        }
+    }
+
+    pub(crate) fn choked(&mut self, socket: usize) {
+        self.connections.entry(socket).and_modify(|connection| connection.was_congested = true);
+    }
+
+    pub(crate) fn client_closed(&mut self, socket: usize, has_unread_input: bool, now: Micros) {
+        if let Some(connection) = self.connections.get_mut(&socket) {
+            connection.client_closed.get_or_insert(now);
+            connection.was_congested |= has_unread_input && now - connection.last_arrival > SHARING_US;
+        }
+    }
+
+    pub(crate) fn server_closes(&mut self, socket: usize, end: ConnectionEnd, now: Micros) {
+        self.connections.entry(socket).and_modify(|connection| connection.server_closed = Some((now, end)));
+    }
+
+    pub(crate) fn died(&mut self, server: usize, now: Micros) {
+        self.deaths.push((server, now));
+        self.trouble(now, now);
+    }
+
+    pub(crate) fn paused(&mut self, server: usize, from: Micros, until: Micros) {
+        self.pauses.push((server, from, until));
+    }
+
+    pub(crate) fn trouble(&mut self, from: Micros, until: Micros) {
+        match self.troubles.last_mut() {
+            Some((_, last)) if *last >= from => *last = until.max(*last),
+            _ => self.troubles.push((from, until.max(from))),
+        }
+    }
+
+    fn had_trouble(&self, from: Micros, until: Micros) -> bool {
+        self.troubles.iter().any(|&(began, over)| began <= until && over + HEALING_US >= from)
+    }
+
+    fn paused_for(&self, server: usize, from: Micros, until: Micros) -> Micros {
+        let own = self.pauses.iter().filter(|pause| pause.0 == server);
+        own.map(|&(_, began, over)| over.min(until).saturating_sub(began.max(from))).sum()
+    }
+
+    /// Determines the true causes of an expiry. There are several if both the client and its server failed.
+    pub(crate) fn judge(&mut self, session: SessionId, facts: &Circumstances, now: Micros) {
+        let connection = self.sockets.remove(&session).and_then(|socket| self.connections.remove(&socket));
+        // The client may never have received a response to its last handshake.
+        let last =
+            connection.filter(|last| (last.server, last.generation) == (facts.owner, facts.generation));
+        let since = connection.map_or(0, |connection| connection.established);
+        let died = self
+            .deaths
+            .iter()
+            .find(|&&(server, at)| server == facts.owner && at >= since)
+            .map(|death| death.1);
+        let mut of_server = vec![
+            (Cause::ServerStopped, died.is_some()),
+            (
+                Cause::ServerUnreachable,
+                facts.changes_members
+                    || self.had_trouble(last.map_or(since, |last| last.silence(now).0), now),
+            ),
+        ];
+        let mut of_client = Vec::new();
+        if let Some(last) = last {
+            let (heard, resumed) = last.silence(now);
+            let end = last.server_closed.map(|(_, end)| end);
+            let closes = [last.client_closed, last.server_closed.map(|(at, _)| at), died];
+            let open_until = closes.into_iter().flatten().fold(resumed, Micros::min);
+            let (silence, timeout) = (open_until.saturating_sub(heard), last.timeout);
+            let paused = self.paused_for(facts.owner, heard, open_until);
+            // By this time the server must have noticed the silence.
+            let overdue = heard + paused + timeout * 3 / 4 + SHARING_US;
+            let was_overdue = overdue < open_until && !last.was_congested;
+            let has_given_up = paused >= (timeout / 2).max(1_000_000);
+            let is_error = |end| {
+                use ConnectionEnd::{AuthFailed, BadFrame, NotReading, ReadTooLarge};
+                matches!(end, BadFrame | AuthFailed | NotReading | ReadTooLarge)
+            };
+            of_client = vec![
+                (Cause::ClientSilent, silence >= timeout * 9 / 20 || last.was_congested),
+                (Cause::ClientGone, last.client_closed.is_some() && !was_overdue && !has_given_up),
+                (Cause::ClientMisbehaved, end.is_some_and(is_error)),
+            ];
+            of_server.extend([
+                (
+                    Cause::ServerStalled,
+                    self.paused_for(facts.owner, heard.saturating_sub(timeout), now) >= timeout / 4,
+                ),
+                (
+                    Cause::ServerCutOff,
+                    matches!(end, Some(ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled)),
+                ),
+                (Cause::ServerOverloaded, end == Some(ConnectionEnd::Throttled)),
+            ]);
+            // If the client failed while all servers were healthy, a later failure of its server is not the cause.
+            let failed = [was_overdue.then_some(overdue), last.client_closed.map(|at| at + SHARING_US)];
+            if let Some(known) = failed.into_iter().flatten().min()
+                && !self.had_trouble(heard.saturating_sub(facts.slack), known + facts.slack)
+                && end.is_none_or(|_| was_overdue)
+                && !self
+                    .deaths
+                    .iter()
+                    .any(|&(server, at)| at > heard && (server != facts.owner || !facts.has_witnesses))
+            {
+                of_server.clear();
+            }
+        }
+        let true_causes = of_server
+            .into_iter()
+            .chain(of_client)
+            .filter_map(|(cause, holds)| holds.then_some(cause))
+            .collect();
+        self.expiries.insert(session, Expiry { true_causes, reported: None, connection: last, at: now });
+    }
+
+    /// The expired sessions.
+    pub(crate) fn sessions(&self) -> Vec<SessionId> {
+        self.expiries.keys().copied().collect()
+    }
+
+    /// Checks a cause that is reported for an expired session.
+    pub(crate) fn reported(&mut self, session: SessionId, cause: Cause) -> CheckResult {
+        let expiry = self.expiries.get_mut(&session).expect("the session was judged");
+        self.checks += 1;
+        if cause == Cause::Unknown {
+            return Ok(());
+        }
+        if !expiry.true_causes.contains(&cause) {
+            let Expiry { true_causes, connection, at, .. } = expiry;
+            return violation!(
+                Diagnosis,
+                "the expiry of {session} is reported as {cause:?}, but its true causes are {true_causes:?}: at {at}, {connection:?}"
+            );
+        }
+        match expiry.reported.replace(cause) {
+            Some(before) if before != cause => {
+                violation!(
+                    Diagnosis,
+                    "the cause of the expiry of {session} has changed from {before:?} to {cause:?}"
+                )
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Connection {
+    /// Returns the start and the end of the silence that led to the expiry. The client may have resumed just too late.
+    fn silence(&self, now: Micros) -> (Micros, Micros) {
+        self.gap
+            .filter(|_| now - self.last_arrival < self.timeout * 19 / 20)
+            .unwrap_or((self.last_arrival, now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SESSION: SessionId = SessionId(1);
+    const SECOND: Micros = 1_000_000;
+
+    /// A client with a timeout of 8 s falls silent at 10 s, and its server dies.
+    fn expired(death: Micros) -> Diagnosis {
+        let mut judge = Diagnosis::default();
+        judge.established((0, 0), (SESSION, 1), 8 * SECOND, 10 * SECOND);
+        judge.died(0, death);
+        let facts =
+            Circumstances { owner: 0, generation: 1, has_witnesses: true, changes_members: false, slack: 0 };
+        judge.judge(SESSION, &facts, 25 * SECOND);
+        judge
+    }
+
+    #[test]
+    fn the_first_failure_is_the_cause() {
+        let accepts = |death, cause| expired(death).reported(SESSION, cause).is_ok();
+        let causes = [Cause::ClientSilent, Cause::ServerStopped, Cause::ClientGone, Cause::Unknown];
+        assert_eq!(causes.map(|cause| accepts(11 * SECOND, cause)), [false, true, false, true]);
+        assert_eq!(causes.map(|cause| accepts(17 * SECOND, cause)), [true, false, false, true]);
+    }
+
+    #[test]
+    fn a_cause_may_not_change_to_another_true_one() {
+        let mut judge = expired(15 * SECOND);
+        let causes = [Cause::Unknown, Cause::ClientSilent, Cause::Unknown, Cause::ServerStopped];
+        assert_eq!(causes.map(|cause| judge.reported(SESSION, cause).is_ok()), [true, true, true, false]);
+        assert!(expired(15 * SECOND).reported(SESSION, Cause::ServerStopped).is_ok());
+    }
+}

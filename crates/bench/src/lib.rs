@@ -1,6 +1,13 @@
 //! `ostler bench`: measures throughput, latency, resource usage and the client impact of failures on any
 //! ZooKeeper-compatible server. See `benches/README.md`.
 
+/// Replaces the macro of the standard library in this crate, to wrap long lines on a terminal.
+macro_rules! eprintln {
+    ($($argument:tt)*) => {
+        ostler_cli::terminal::print_error(format_args!("{}\n", format_args!($($argument)*)))
+    };
+}
+
 mod args;
 mod bulk;
 mod compare;

@@ -65,14 +65,15 @@ pub(super) trait Report: Serialize {
 
 /// Prints to stdout.
 pub(super) fn print(report: &impl Report, json: bool) -> Result<()> {
-    let mut out = io::stdout().lock();
     let written = if json {
         let text = serde_json::to_string_pretty(report).map_err(io::Error::from);
-        text.and_then(|text| writeln!(out, "{text}"))
+        text.and_then(|text| ostler_cli::terminal::print(&(text + "\n")))
     } else {
-        report.write_text(&mut out)
+        let mut text = Vec::new();
+        let formatted = report.write_text(&mut text);
+        formatted.and_then(|()| ostler_cli::terminal::print_prose(&String::from_utf8_lossy(&text)))
     };
-    written.and_then(|()| out.flush()).map_err(BenchError::Output)
+    written.map_err(BenchError::Output)
 }
 
 pub(super) fn write_latency(out: &mut dyn Write, name: &str, latency: &Latency) -> io::Result<()> {

@@ -29,7 +29,7 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 /// Error from `config` or `reconfig`.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MembershipError {
-    #[error("all servers are unreachable:{}", ServerErrors(.0))]
+    #[error("no server accepted a session:{}", ServerErrors(.0))]
     Unreachable(Vec<(String, ConnectError)>),
     #[error("cannot read {}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },

@@ -5,6 +5,11 @@ use std::io::{self, IsTerminal as _};
 use anstream::{AutoStream, ColorChoice};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
+/// Maximum width of help and other running text on a terminal.
+pub const PROSE_COLUMNS: usize = 80;
+/// Minimum width of running text beside columns.
+pub(crate) const MIN_TEXT: usize = 30;
+
 /// Colour support and width of the output.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Page {
@@ -16,11 +21,43 @@ pub(crate) struct Page {
 impl Page {
     pub(crate) fn of_stdout() -> Page {
         let colours = AutoStream::choice(&io::stdout()) != ColorChoice::Never;
-        let size = io::stdout().is_terminal().then(crossterm::terminal::size);
-        // A terminal of unknown size reports 0.
-        let width = size.and_then(Result::ok).map(|(width, _)| width.into()).filter(|&width| width > 0);
-        Page { colours, width }
+        Page { colours, width: io::stdout().is_terminal().then(terminal_width) }
     }
+
+    pub(crate) fn of_stderr() -> Page {
+        Page { colours: false, width: io::stderr().is_terminal().then(terminal_width) }
+    }
+
+    /// Wraps the long lines of `text` at words. Lines of JSON stay whole.
+    pub(crate) fn prose(self, text: &str) -> String {
+        let Some(width) = self.width.map(|width| width.min(PROSE_COLUMNS)) else { return text.to_owned() };
+        let line = |line: &str| {
+            if columns(line) <= width || line.starts_with('{') {
+                return line.to_owned();
+            }
+            let (head, rest) = line.split_at(start_of_text(line, width));
+            // Continuation lines of a list item are indented further, so that the items stand out.
+            let is_item = !head.is_empty() && head.trim().is_empty();
+            let indent = columns(head) + if is_item { 2 } else { 0 };
+            let break_at = format!("\n{}", " ".repeat(indent));
+            head.to_owned() + &wrap(rest, width.saturating_sub(indent)).join(&break_at)
+        };
+        text.split('\n').map(line).collect::<Vec<_>>().join("\n")
+    }
+}
+
+fn terminal_width() -> usize {
+    // A terminal of unknown size reports 0.
+    let width = crossterm::terminal::size().map_or(0, |(width, _)| width.into());
+    if width > 0 { width } else { PROSE_COLUMNS }
+}
+
+/// Returns the offset at which the running text of a line starts: after its indentation and its leading columns, such
+/// as a time. Columns are separated by two or more spaces.
+fn start_of_text(line: &str, width: usize) -> usize {
+    let gaps = line.match_indices("  ").map(|(at, _)| line.len() - line[at..].trim_start_matches(' ').len());
+    let fitting = gaps.take_while(|&end| columns(&line[..end]) + MIN_TEXT <= width);
+    fitting.last().unwrap_or(line.len() - line.trim_start_matches(' ').len())
 }
 
 /// Returns the display width of `text`. Wide (CJK) characters count as two columns.
@@ -47,10 +84,19 @@ pub(crate) fn shorten(text: &str, width: usize) -> String {
     format!("{begin}…{}", end.chars().rev().collect::<String>())
 }
 
-/// Wraps `text` at spaces into lines of at most `width` columns.
+/// Wraps `text` at spaces into lines of at most `width` columns. A command in backticks stays on one line if it fits.
 pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut is_quoted = false;
+    let phrases = text.split(|c| {
+        is_quoted ^= c == '`';
+        c == ' ' && !is_quoted
+    });
+    let words = phrases.flat_map(|phrase| {
+        let is_too_wide = columns(phrase) > width;
+        phrase.split(move |c| c == ' ' && is_too_wide)
+    });
     let mut lines = vec![String::new()];
-    for word in text.split(' ') {
+    for word in words {
         let line = lines.last_mut().expect("there is a first one");
         if line.is_empty() {
             line.push_str(word);
@@ -79,5 +125,30 @@ mod tests {
         }
         assert_eq!(wrap("not ready yet", 9), ["not ready", "yet"]);
         assert_eq!(wrap("verylongword x", 4), ["verylongword", "x"]);
+    }
+
+    #[test]
+    fn a_quoted_command_is_not_broken_if_it_fits() {
+        assert_eq!(wrap("now run `ostler top`.", 16), ["now run", "`ostler top`."]);
+        assert_eq!(wrap("run `ostler top`.", 8), ["run", "`ostler", "top`."]);
+    }
+
+    #[test]
+    fn prose_is_wrapped_only_on_a_terminal() {
+        let words = |count| vec!["word"; count].join(" ");
+        let prose = |width, text: &str| Page { colours: false, width }.prose(text);
+        let long = words(20) + "\n";
+        assert_eq!(prose(None, &long), long);
+        assert_eq!(prose(Some(200), &long), format!("{}\n{}\n", words(16), words(4)));
+        assert_eq!(prose(Some(50), &long), format!("{}\n{}\n", words(10), words(10)));
+        assert_eq!(prose(Some(80), &format!("  {long}")), format!("  {}\n    {}\n", words(15), words(5)));
+        assert_eq!(
+            prose(Some(80), &format!("  12:00:00  {long}")),
+            format!("  12:00:00  {}\n            {}\n", words(13), words(7))
+        );
+        for whole in [format!("{{\"error\":\"{}\"}}\n", words(20)), "\n\nType it: ".to_owned()] {
+            assert_eq!(prose(Some(80), &whole), whole);
+        }
+        assert_eq!(prose(Some(1), "   a b"), "   a\n     b");
     }
 }

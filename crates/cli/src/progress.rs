@@ -3,6 +3,8 @@
 use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
+use crate::page::{Page, shorten};
+
 /// Minimum interval between updates, on a terminal and otherwise.
 const ON_TERMINAL: Duration = Duration::from_millis(200);
 const IN_LOG: Duration = Duration::from_secs(10);
@@ -47,7 +49,9 @@ impl Progress {
     fn show(&mut self, text: &str) {
         if self.is_terminal {
             crate::terminal::rewind_error_line();
-            eprint!("{text:width$}", width = self.width);
+            // A line that reaches the edge of the terminal cannot be overwritten.
+            let text = shorten(text, Page::of_stderr().width.map_or(usize::MAX, |width| width - 1));
+            crate::terminal::print_error_unwrapped(&format!("{text:width$}", width = self.width));
             self.width = text.chars().count();
         } else {
             eprint!("{text}");

@@ -31,6 +31,9 @@ const WINDOW: usize = 256;
 
 /// Options for applying a subtree restore to the running ensemble.
 #[derive(Args, Clone, Debug)]
+#[command(
+    override_usage = "ostler snapshot restore-subtree [OPTIONS] --from <STORE|FILE>\n       <PATH> [CONNECT]"
+)]
 pub struct RestoreSubtreeArgs {
     /// Show the diff without changing anything
     #[arg(long)]
@@ -75,7 +78,7 @@ pub struct BackupSubtree {
 /// Error from restoring a subtree.
 #[derive(Debug, thiserror::Error)]
 enum RestoreError {
-    #[error("all servers are unreachable:{}", ServerErrors(.0))]
+    #[error("no server accepted a session:{}", ServerErrors(.0))]
     Unreachable(Vec<(String, ConnectError)>),
     #[error(transparent)]
     AuthFile(#[from] AuthFileError),

@@ -38,6 +38,8 @@ use events::Events;
 use failure::{Failure, Result, Status};
 use session::Session;
 
+use crate::terminal;
+
 /// Runs the given command, or the commands on standard input, or a prompt.
 ///
 /// The exit status is that of the last command; `ostler shell --help` lists them.
@@ -96,7 +98,7 @@ impl Shell {
             status = match line {
                 Ok(line) => {
                     if args.echo && !line.trim().is_empty() {
-                        eprintln!("> {line}");
+                        terminal::print_error_unwrapped(&format!("> {line}\n"));
                     }
                     self.run_line(&line).unwrap_or(status)
                 }
@@ -208,8 +210,10 @@ fn report(failure: &Failure, json: bool, with_advice: bool) -> Status {
         // The terminal has shown ^C.
         Failure::Interrupted => eprintln!(),
         Failure::Parse(error) if !json || error.exit_code() == 0 => {
-            // Help goes to standard output. A failure to print it cannot be reported anywhere.
-            let _ = error.print();
+            if !terminal::print_if_too_wide(error) {
+                // Help goes to standard output. A failure to print it cannot be reported anywhere.
+                let _ = error.print();
+            }
         }
         _ if json => eprintln!("{}", failure.to_json()),
         _ => {
@@ -234,5 +238,5 @@ async fn end_if_idle(events: Events) {
 
 fn to_stdout(text: String) {
     // The next command detects a closed standard output.
-    let _ = crate::terminal::print_styled(&text);
+    let _ = terminal::print_styled(&text);
 }

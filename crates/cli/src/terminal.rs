@@ -6,6 +6,9 @@ use std::io::{self, Write as _};
 
 use ostler_types::text::escape_lines;
 
+pub use crate::page::PROSE_COLUMNS;
+use crate::page::Page;
+
 /// Replaces the macro of the standard library in this crate.
 macro_rules! eprint {
     ($($argument:tt)*) => { $crate::terminal::print_error(format_args!($($argument)*)) };
@@ -25,9 +28,33 @@ pub fn print(text: &str) -> io::Result<()> {
     write(&escape_lines(text))
 }
 
-/// Prints on standard error. A failure is ignored, because it cannot be reported anywhere.
+/// Like [`print`], but wraps long lines at words on a terminal. Lines of JSON stay whole.
+///
+/// # Errors
+/// Standard output cannot be written.
+pub fn print_prose(text: &str) -> io::Result<()> {
+    write(&Page::of_stdout().prose(&escape_lines(text)))
+}
+
+/// Prints on standard error, wrapped as by [`print_prose`]. A failure is ignored, because it cannot be reported
+/// anywhere.
 pub fn print_error(text: Arguments<'_>) {
-    let _ = io::stderr().write_all(escape_lines(&text.to_string()).as_bytes());
+    let _ = io::stderr().write_all(Page::of_stderr().prose(&escape_lines(&text.to_string())).as_bytes());
+}
+
+/// Like [`print_error`], for lines that must stay whole, such as those of a log.
+pub(crate) fn print_error_unwrapped(text: &str) {
+    let _ = io::stderr().write_all(escape_lines(text).as_bytes());
+}
+
+/// Prints a usage error if it needs wrapping, which clap does only for help. Returns whether it was printed.
+pub fn print_if_too_wide(error: &clap::Error) -> bool {
+    let text = error.render().to_string();
+    let is_too_wide = error.use_stderr() && Page::of_stderr().prose(&text) != text;
+    if is_too_wide {
+        eprint!("{text}");
+    }
+    is_too_wide
 }
 
 /// Moves the cursor of standard error to the start of its line.

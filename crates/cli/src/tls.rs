@@ -106,7 +106,7 @@ fn create(args: &CreateArgs) -> Result<()> {
     }
     print(&match args.json {
         true => format!("{}\n", report(&folder, &made, ends)),
-        false => instructions::after_create(&folder, &made, ends)?,
+        false => wrapped(&instructions::after_create(&folder, &made, ends)?),
     })
 }
 
@@ -138,7 +138,7 @@ fn renew(args: &RenewArgs) -> Result<()> {
     }
     print(&match args.json {
         true => format!("{}\n", report(&folder, &renewed, ends)),
-        false => instructions::after_renew(&renewed, &others, args.within),
+        false => wrapped(&instructions::after_renew(&renewed, &others, args.within)),
     })
 }
 
@@ -178,6 +178,13 @@ fn report(folder: &CaDirectory, sets: &[CertificateSet], authority_ends: SystemT
 /// The day in UTC, as in 2026-12-31.
 fn date(time: SystemTime) -> String {
     OffsetDateTime::from(time).date().to_string()
+}
+
+/// Wraps instructions, except for the indented lines, which are commands and settings to copy.
+fn wrapped(instructions: &str) -> String {
+    let page = crate::page::Page::of_stdout();
+    let line = |line: &str| if line.starts_with(' ') { line.to_owned() } else { page.prose(line) };
+    instructions.split_inclusive('\n').map(line).collect()
 }
 
 fn print(text: &str) -> Result<()> {

@@ -1,10 +1,13 @@
 //! Command-line definition. Parsing has no side effects; `commands` runs the result.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use ostler_server::config::{ListenAddress, ServerId};
 use ostler_server::logging::{LogFormat, LogLevels};
+
+use crate::server_forms;
 
 const VERSION: &str =
     concat!(env!("CARGO_PKG_VERSION"), " (speaks the client protocol of Apache ZooKeeper 3.9)");
@@ -26,7 +29,7 @@ Examples:
   ostler snapshot restore-subtree /app --from /backups --at 2026-12-20T02:10Z
                                        restore one subtree on running servers;
                                        --dry-run shows the diff
-  ostler config --server zk1:2181      show the ensemble membership;
+  ostler config zk1:2181               show the ensemble membership;
                                        `ostler reconfig` changes it
   ostler shell zk1:2181                read and modify znodes
   ostler status zk1:2181,zk2:2181      show server status;
@@ -35,6 +38,8 @@ Examples:
   ostler watches zk1:2181              show the most watched paths
   ostler session explain 0x1000001a2   explain why a session ended
   ostler tls create zk1 zk2 zk3        create certificates for an ensemble
+
+Commands take servers as their last argument or with --server.
 
 Signals:
   SIGTERM, SIGINT  graceful shutdown: finish in-flight requests, sync the log;
@@ -55,8 +60,8 @@ Configuration reference: docs/reference/settings.md";
 ///
 /// Without a command, `ostler` runs `ostler serve`.
 #[derive(Debug, Parser)]
-#[command(name = "ostler", version = VERSION, after_long_help = EXAMPLES, after_help = "Use --help for details and examples.")]
-#[command(args_conflicts_with_subcommands = true)]
+#[command(name = "ostler", version = VERSION, after_long_help = EXAMPLES, after_help = "Use --help for options, details and examples.")]
+#[command(args_conflicts_with_subcommands = true, max_term_width = ostler_cli::terminal::PROSE_COLUMNS)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
@@ -248,6 +253,20 @@ enum Format {
     Json,
 }
 
+impl Arguments {
+    /// Returns the complete definition of the command line.
+    pub(crate) fn definition() -> clap::Command {
+        // The summary of -h lists the commands. The options are those of `serve`.
+        server_forms::with_both(Arguments::command().mut_args(|option| option.hide_short_help(true)))
+    }
+
+    /// Parses a command line, which starts with the name of the program.
+    pub(crate) fn read(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
+        let matches = server_forms::parse(Arguments::definition(), &words)?;
+        Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut Arguments::definition()))
+    }
+}
+
 impl ServeOptions {
     pub(crate) fn log_format(&self) -> LogFormat {
         match self.log_format {
@@ -264,23 +283,34 @@ fn listen_address(text: &str) -> Result<ListenAddress, &'static str> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
-    use clap::CommandFactory;
+
+    /// Returns the program and its subcommands at all levels, each with the words that select it.
+    pub(crate) fn all_commands() -> Vec<(String, clap::Command)> {
+        let mut program = Arguments::definition().term_width(80);
+        program.build();
+        let (mut all, mut waiting) = (Vec::new(), vec![("ostler".to_owned(), program)]);
+        while let Some((line, command)) = waiting.pop() {
+            let below = command.get_subcommands().filter(|below| below.get_name() != "help");
+            waiting.extend(below.map(|below| (format!("{line} {}", below.get_name()), below.clone())));
+            all.push((line, command));
+        }
+        all
+    }
 
     #[test]
     fn the_definition_is_sound() {
-        Arguments::command().debug_assert();
+        Arguments::definition().debug_assert();
     }
 
-    /// Preformatted text must fit into 80 columns.
     #[test]
-    fn examples_fit_into_a_terminal() {
-        let program = Arguments::command();
-        for command in program.get_subcommands().chain([&program]) {
-            let examples = command.get_after_long_help().map(ToString::to_string).unwrap_or_default();
-            let longest = examples.lines().map(|line| line.chars().count()).max().unwrap_or_default();
-            assert!(longest <= 80, "{}: {longest}", command.get_name());
+    fn help_fits_into_80_columns() {
+        for (name, mut command) in all_commands() {
+            // Examples are preformatted, so they must fit without wrapping.
+            let examples = command.get_after_long_help().cloned().unwrap_or_default();
+            let text = format!("{examples}\n{}{}", command.render_help(), command.render_long_help());
+            assert_eq!(text.lines().find(|line| line.chars().count() > 80), None, "{name}");
         }
     }
 

@@ -13,11 +13,10 @@ macro_rules! eprintln {
 mod arguments;
 mod commands;
 mod manual;
+mod server_forms;
 mod snapshots;
 
 use std::process::ExitCode;
-
-use clap::Parser;
 
 /// jemalloc returns memory to the system after a load peak, and has less overhead for many small allocations than the C
 /// library's allocator.
@@ -32,5 +31,9 @@ fn main() -> ExitCode {
     // Both the server and `ostler bench` need one descriptor per connection.
     ostler_server::raise_descriptor_limit();
     let words = ostler_cli::shell::with_zkcli_options(std::env::args_os());
-    commands::run(arguments::Arguments::parse_from(words))
+    match arguments::Arguments::read(words) {
+        Ok(arguments) => commands::run(arguments),
+        Err(error) if ostler_cli::terminal::print_if_too_wide(&error) => commands::Exit::Usage.into(),
+        Err(error) => error.exit(),
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Command, CommandFactory};
+use clap::{Args, Command};
 
 use crate::arguments::Arguments;
 use crate::commands::{Exit, print_bytes};
@@ -30,13 +30,13 @@ pub(crate) struct Man {
 pub(crate) fn completions(completions: &Completions) -> Exit {
     // Generate into a buffer: `clap_complete` panics on a write error.
     let mut script = Vec::new();
-    clap_complete::generate(completions.shell, &mut Arguments::command(), "ostler", &mut script);
+    clap_complete::generate(completions.shell, &mut Arguments::definition(), "ostler", &mut script);
     print_bytes(&script)
 }
 
 pub(crate) fn man(man: &Man) -> Exit {
     if let Some(dir) = &man.dir {
-        return match clap_mangen::generate_to(Arguments::command(), dir) {
+        return match clap_mangen::generate_to(Arguments::definition(), dir) {
             Ok(()) => Exit::Success,
             Err(error) => {
                 eprintln!("ostler: cannot write to {}: {error}", dir.display());
@@ -60,7 +60,7 @@ pub(crate) fn man(man: &Man) -> Exit {
 
 /// Returns the definition of the named subcommand, or of the whole program.
 fn page(name: Option<&str>) -> Option<Command> {
-    let mut program = Arguments::command();
+    let mut program = Arguments::definition();
     program.build();
     match name {
         None => Some(program),

@@ -187,7 +187,7 @@ fn reachable(mut address: SocketAddr) -> SocketAddr {
     address
 }
 
-/// Describes the server's id, role and quorum port.
+/// Describes the server's id, role and quorum port, in two lines.
 fn member(ensemble: &EnsembleConfig, security: &QuorumSecurity) -> String {
     let this = ensemble.this();
     let port = this.addresses.first().map_or(0, |address| address.quorum_port);
@@ -198,7 +198,7 @@ fn member(ensemble: &EnsembleConfig, security: &QuorumSecurity) -> String {
         (false, false) => "unencrypted: restrict access to it",
     };
     format!(
-        "server {} of {} ({}); quorum port {port}, {how}",
+        "server {} of {} ({})\n  quorum:  port {port}, {how}",
         ensemble.server_id,
         ensemble.servers.len(),
         this.role
@@ -220,7 +220,7 @@ mod tests {
             let overrides = Overrides { server_id: Some(1.into()), ..Overrides::default() };
             StartMessage::new(&parse("zoo.cfg", text.as_bytes(), &overrides).unwrap().config).member.unwrap()
         };
-        let beginning = "server 1 of 2 (participant); quorum port 1, ";
+        let beginning = "server 1 of 2 (participant)\n  quorum:  port 1, ";
         let plain = "unencrypted: restrict access to it";
         assert_eq!(message(""), format!("{beginning}{plain}"));
         assert_eq!(message("sslQuorum=true"), format!("{beginning}TLS"));

@@ -116,7 +116,7 @@ pub(super) fn print_log_tail(id: u8, log: &Path) {
 
 /// Prints one server log line to standard error.
 pub(super) fn server_line(id: u8, line: &[u8]) {
-    eprint!("[{id}] {}", String::from_utf8_lossy(line));
+    crate::terminal::print_error_unwrapped(&format!("[{id}] {}", String::from_utf8_lossy(line)));
 }
 
 fn describe(plan: &Plan, member: &Member, pid: u32) -> Value {

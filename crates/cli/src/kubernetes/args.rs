@@ -42,6 +42,8 @@ pub struct PodArgs {
 /// Reads the replica count from the Kubernetes API. A server with an empty disk needs the list of all peers that may
 /// hold the ensemble's data, so the command waits until the count is available.
 #[derive(Args, Clone, Debug)]
+#[command(override_usage = "ostler kubernetes servers [OPTIONS] --pod <NAME> --service <DOMAIN>\n       \
+    --api-host <HOST>")]
 pub struct ServersArgs {
     #[command(flatten)]
     pub(super) pod: PodArgs,
@@ -60,6 +62,8 @@ pub struct ServersArgs {
 ///
 /// Runs as a sidecar in every pod until stopped. Only the leader's sidecar makes changes.
 #[derive(Args, Clone, Debug)]
+#[command(override_usage = "ostler kubernetes follow [OPTIONS] --pod <NAME> --service <DOMAIN>\n       \
+    --api-host <HOST> --auth-file <FILE>")]
 pub struct FollowArgs {
     #[command(flatten)]
     pub(super) pod: PodArgs,
@@ -72,6 +76,8 @@ pub struct FollowArgs {
 ///
 /// Returns immediately if the pod is only being restarted.
 #[derive(Args, Clone, Debug)]
+#[command(override_usage = "ostler kubernetes leave [OPTIONS] --pod <NAME> --service <DOMAIN>\n       \
+    --api-host <HOST>")]
 pub struct LeaveArgs {
     #[command(flatten)]
     pub(super) pod: PodArgs,

@@ -37,13 +37,14 @@ pub struct ConfigArgs {
 /// reconfigEnabled=true on the servers, and credentials of the super user or of a user with write access to
 /// /zookeeper/config. Use either --add and --remove, or --members, or --file.
 #[derive(Args, Clone, Debug)]
+#[command(override_usage = "ostler reconfig [OPTIONS] <--add|--remove|--members|--file> [CONNECT]")]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args(["add", "remove", "members", "file"]))]
 pub struct ReconfigArgs {
     #[command(flatten)]
     pub server: ServerArgs,
-    /// Server to add, or to update if the id exists:
-    /// N=HOST:QUORUMPORT:ELECTIONPORT[:participant|:observer];[CLIENTHOST:]CLIENTPORT. Repeatable. The part from the
-    /// semicolon on is the plaintext client port and is optional with TLS (--client-configuration)
+    /// Server to add, or to update if the id exists: N=HOST:QUORUMPORT:ELECTIONPORT[:ROLE];[CLIENTHOST:]CLIENTPORT, where ROLE
+    /// is participant or observer. Repeatable. The part from the semicolon on is the plaintext client port and is
+    /// optional with TLS (--client-configuration)
     #[arg(long, value_name = "SERVER", conflicts_with_all = ["members", "file"])]
     pub add: Vec<Member>,
     /// Comma-separated ids of the servers to remove

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::difference::{Difference, Kind};
 use super::{BackupSubtree, RestoreError, Result};
+use crate::page::Page;
 
 pub(super) struct DiffReport<'a> {
     then: &'a BackupSubtree,
@@ -88,6 +89,7 @@ impl<'a> DiffReport<'a> {
             None if difference.steps.is_empty() => "Nothing to restore\n".to_owned(),
             None => format!("Dry run: nothing changed. Use --expect {id} to apply exactly this diff\n"),
         };
+        let mut text = Page::of_stdout().prose(&text);
         for different in &difference.found {
             text += &format!("{} {}\n", labels(different.difference).0, different.path);
         }

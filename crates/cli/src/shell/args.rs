@@ -71,8 +71,8 @@ pub struct ShellArgs {
     /// In a script, stop at the first command that fails
     #[arg(long)]
     pub stop_on_error: bool,
-    /// zkCli's `-server` option; an alternative to CONNECT.
-    #[arg(long, value_name = "CONNECT", hide = true)]
+    /// The same as CONNECT
+    #[arg(long, value_name = "CONNECT")]
     server: Option<String>,
     #[command(flatten)]
     pub(super) access: AccessArgs,

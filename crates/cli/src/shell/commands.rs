@@ -106,7 +106,7 @@ commands! {
 /// A parsed command line.
 #[derive(Debug, Parser)]
 #[command(name = "", no_binary_name = true, about = "Commands; `help COMMAND` explains one")]
-#[command(override_usage = "COMMAND [ARGUMENT]...")]
+#[command(override_usage = "COMMAND [ARGUMENT]...", max_term_width = crate::terminal::PROSE_COLUMNS)]
 pub(super) struct Line {
     /// Print a line of JSON for each result
     #[arg(long, global = true)]

@@ -4,7 +4,7 @@ use ostler_diagnosis::health::{Health, Name, Notes, Scope, Server, Service};
 
 use super::stats::{Mode, ServerStats};
 use super::{ServerStatus, State};
-use crate::page::{Page, wrap};
+use crate::page::Page;
 
 /// Returns the diagnosis scope, given whether the servers are known to be the whole ensemble.
 pub(super) fn scope(are_all: bool) -> Scope {
@@ -18,12 +18,7 @@ pub(super) fn text(answers: &[ServerStatus], scope: Scope, page: Page) -> String
     // A standalone server is the whole ensemble.
     let scope = if answers.len() == 1 && answers.iter().all(is_standalone) { Scope::Ensemble } else { scope };
     let servers: Vec<Server> = answers.iter().map(to_diagnosis).collect();
-    let lines = Health::of(&servers, scope, "this machine").lines();
-    lines
-        .iter()
-        .flat_map(|line| wrap(line, page.width.unwrap_or(usize::MAX)))
-        .map(|line| line + "\n")
-        .collect()
+    page.prose(&(Health::of(&servers, scope, "this machine").lines().join("\n") + "\n"))
 }
 
 /// Returns one line per failure or warning, for scripts. Empty if there are none.

@@ -6,15 +6,13 @@ use serde::Serialize;
 
 use super::stats::{Mode, Zxid};
 use super::{ServerStatus, State};
-use crate::page::{Page, columns, shorten, wrap};
+use crate::page::{MIN_TEXT, Page, columns, shorten, wrap};
 
 const HEADING: Style = Style::new().bold();
 const PROBLEM: Style = AnsiColor::Red.on_default();
 
 /// Spaces between columns.
 const GAP: usize = 2;
-/// Minimum width for a message beside the cells. With less, it goes on separate lines.
-const MIN_TEXT: usize = 30;
 /// Indentation of continuation lines.
 const INDENT: usize = 4;
 
@@ -240,7 +238,7 @@ pub(super) fn servers(answers: &[ServerStatus], rates: &[Option<Rate>]) -> Table
                 format!("{:.1}", stats.latency_avg_ms),
                 format!("{:.0}", stats.latency_max_ms),
                 stats.znodes.to_string(),
-                stats.version.clone(),
+                stats.release.as_ref().unwrap_or(&stats.version).clone(),
             ]);
         }
         match state.problem() {
@@ -349,5 +347,15 @@ zookeeper-0.zookeeper.prod.svc:2181  leader    -    13      1        3        0 
         let mut table = Table::new(&["PATH", "N"], 1);
         table.row(vec!["/\u{1b}[31m\n".to_owned(), "1".to_owned()]);
         assert_eq!(table.lines(Page::default()), ["PATH           N", r"/\u{1b}[31m\n  1"]);
+    }
+
+    #[test]
+    fn ostler_is_shown_with_its_own_version() {
+        let ours =
+            "Zookeeper version: 3.9.5-ostler-0.3.0, built on 2026-11-20 00:00 UTC\nZxid: 0x1\nMode: leader\n";
+        let answers = [answer("zk1:2181", State::read(ours)), answer("zk2:2181", serving("follower", "0x1"))];
+        let text = print(&servers(&answers, &[]), None);
+        let versions: Vec<_> = text.lines().filter_map(|line| line.rsplit(' ').next()).collect();
+        assert_eq!(versions, ["VERSION", "0.3.0", "3.9.5"]);
     }
 }

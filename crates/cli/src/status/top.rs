@@ -94,7 +94,7 @@ pub(super) async fn run(args: &TopArgs) -> Result<()> {
                     },
                     clients(&busiest, page),
                     paths::tables(now.details.iter().flat_map(|details| &details.paths), page),
-                    refused(&now.details),
+                    page.prose(&refused(&now.details)),
                 ];
                 parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
             }

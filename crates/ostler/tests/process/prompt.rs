@@ -24,6 +24,10 @@ struct Terminal {
 
 impl Terminal {
     fn start(address: &str, history: &Path) -> Terminal {
+        Terminal::run(&["shell", "--wait", "60", address], history)
+    }
+
+    fn run(arguments: &[&str], history: &Path) -> Terminal {
         let outer = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
         grantpt(&outer).unwrap();
         unlockpt(&outer).unwrap();
@@ -31,7 +35,7 @@ impl Terminal {
         let inner: OwnedFd = rustix::fs::open(name, OFlags::RDWR | OFlags::NOCTTY, Mode::empty()).unwrap();
         let end = || inner.as_fd().try_clone_to_owned().unwrap();
         let shell = command()
-            .args(["shell", "--wait", "60", address])
+            .args(arguments)
             .env("OSTLER_HISTORY", history)
             .env("TERM", "xterm")
             .env_remove("NO_COLOR")
@@ -126,4 +130,18 @@ fn the_prompt_has_completion_events_and_history() {
     let history = std::fs::read_to_string(history).unwrap();
     assert!(history.contains("create /application first") && !history.contains("secret"), "{history}");
     server.stop();
+}
+
+#[test]
+fn errors_wrap_at_words_on_a_terminal_but_not_in_a_pipe() {
+    let name = ["missing"; 20].join(" ");
+    // The first error comes from the command, the second from the parser of the arguments.
+    for arguments in [["serve", &name], ["completions", &name]] {
+        assert!(text(&run(&arguments).stderr).contains(&name));
+        let terminal = Terminal::run(&arguments, Path::new(""));
+        let screen: Vec<u8> = terminal.screen.iter().flatten().collect();
+        let screen = text(&screen);
+        assert!(screen.lines().all(|line| line.chars().count() <= 80), "{screen}");
+        assert!(screen.split_whitespace().collect::<Vec<_>>().join(" ").contains(&name), "{screen}");
+    }
 }

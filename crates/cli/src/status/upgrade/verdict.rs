@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::super::health::to_diagnosis;
 use super::super::stats::{Mode, Zxid};
 use super::super::{ServerStatus, State};
-use crate::page::{Page, wrap};
+use crate::page::Page;
 
 /// Indentation of reasons and notes.
 const INDENT: &str = "  ";
@@ -111,15 +111,12 @@ impl Verdict {
             (true, _) => "can be stopped now: clients of the other servers are not affected.",
             (false, _) => "should not be stopped now.",
         };
-        let width = page.width.unwrap_or(usize::MAX);
         let reasons = self.reasons.iter().map(|Problem { text, remedy, .. }| format!("{text} {remedy}"));
-        let mut text = wrap(&format!("{server} {answer}"), width).join("\n") + "\n";
+        let mut text = format!("{server} {answer}\n");
         for line in reasons.chain(self.notes.iter().cloned()) {
-            for part in wrap(line.trim_end(), width.saturating_sub(INDENT.len())) {
-                text += &format!("{INDENT}{part}\n");
-            }
+            text += &format!("{INDENT}{}\n", line.trim_end());
         }
-        text
+        page.prose(&text)
     }
 }
 

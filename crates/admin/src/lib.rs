@@ -5,4 +5,5 @@ pub mod handle;
 pub mod http;
 pub mod metrics;
 pub mod not_serving;
+mod quorum_contact;
 pub mod reports;

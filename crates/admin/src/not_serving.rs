@@ -183,8 +183,7 @@ fn answer(word: Word, whitelist: Whitelist, waits_for: &str) -> String {
         Word::Ruok => four_letter::IMOK.to_owned(),
         Word::Isro => four_letter::isro(None).to_owned(),
         Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
-        // Tools match on the first line.
-        Word::Srvr if !waits_for.is_empty() => format!("{}Reason: {waits_for}\n", four_letter::NOT_SERVING),
+        Word::Srvr if !waits_for.is_empty() => four_letter::not_serving_because(waits_for),
         _ => four_letter::NOT_SERVING.to_owned(),
     }
 }

@@ -12,6 +12,7 @@ use ostler_types::SessionId;
 
 use crate::four_letter::{self, Environment, Memory};
 use crate::handle::ServerHandle;
+use crate::quorum_contact::MissingVoters;
 
 pub struct Reporter {
     pub server: Arc<ServerHandle>,
@@ -51,7 +52,11 @@ impl Reporter {
     fn text(&self, word: Word) -> String {
         let server = &*self.server;
         if word.needs_serving() && server.metrics.mode().is_none() {
-            return four_letter::not_serving(server.metrics.trouble());
+            let trouble = server.metrics.trouble();
+            return match MissingVoters::of(server).filter(|_| word == Word::Srvr && trouble.is_none()) {
+                Some(missing) => four_letter::not_serving_because(missing.reason()),
+                None => four_letter::not_serving(trouble),
+            };
         }
         match word {
             Word::Conf => {

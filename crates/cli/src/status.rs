@@ -105,7 +105,7 @@ impl State {
             State::NotServing { reason: Some(reason) } => Some(format!("not serving: {reason}")),
             State::NotServing { reason: None } => Some("not serving: no quorum, or not ready yet".to_owned()),
             State::Unclear { answer } if answer.contains("whitelist") => Some(
-                "command not allowed: add srvr to 4lw.commands.whitelist in its configuration".to_owned(),
+                "command not allowed; add srvr to 4lw.commands.whitelist in its configuration".to_owned(),
             ),
             State::Unclear { answer } if answer.is_empty() => Some(
                 "connection closed without a response; for a TLS port, use --client-configuration".to_owned(),
@@ -194,14 +194,25 @@ fn print(answers: &[ServerStatus], scope: Scope, json: bool) -> Result<()> {
         }
     } else {
         let page = Page::of_stdout();
-        text = table::servers(answers, &[]).lines(page).join("\n") + "\n";
-        text += &match io::stdout().is_terminal() {
-            true => format!("\n{}", health::text(answers, scope, page)),
+        let table = |answers: &[ServerStatus]| table::servers(answers, &[]).lines(page).join("\n") + "\n";
+        text = match io::stdout().is_terminal() {
+            true => table(&without_remedies(answers)) + "\n" + &health::text(answers, scope, page),
             // Keep the non-terminal output stable: scripts parse it.
-            false => health::notes(answers),
+            false => table(answers) + &health::notes(answers),
         };
     }
     Ok(crate::terminal::print_styled(&text)?)
+}
+
+/// Removes the remedies from the servers' reasons, for a table that the health summary follows.
+fn without_remedies(answers: &[ServerStatus]) -> Vec<ServerStatus> {
+    let mut answers = answers.to_vec();
+    for answer in &mut answers {
+        if let State::NotServing { reason: Some(reason) } = &mut answer.state {
+            reason.truncate(reason.find("; ").unwrap_or(reason.len()));
+        }
+    }
+    answers
 }
 
 fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {

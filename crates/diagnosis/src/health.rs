@@ -1,5 +1,7 @@
 //! Health assessment of an ensemble: its problems, most severe first. The console and the CLI both show these messages.
 
+mod availability;
+
 use std::fmt;
 
 use serde::Serialize;
@@ -8,6 +10,8 @@ use serde::Serialize;
 const FAR_BEHIND: u64 = 10_000;
 /// Default reason for [`Service::No`] when the server reports none.
 pub const NOT_READY: &str = "no quorum, or not ready yet";
+/// Prefix of the reason from [`no_quorum`].
+const NO_QUORUM: &str = "it has no quorum";
 /// Prefix of [`Notes::trouble`] when the server refuses all writes.
 pub const WRITES_REFUSED: &str = "writes are refused";
 /// Prefix of [`Notes::trouble`] when the server refuses only writes that add data.
@@ -28,7 +32,7 @@ pub enum Level {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Problem {
     pub level: Level,
-    /// Id of the affected server, if it has one.
+    /// Id of the affected server, if the problem is about a single server that has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<i64>,
     pub text: String,
@@ -105,6 +109,16 @@ pub enum Scope {
 /// The note that every server reports during a membership change.
 pub const MEMBERS_CHANGE: &str = "a change is in progress";
 
+/// Returns the reason of a server that has no quorum because it cannot reach these voters.
+pub fn no_quorum(unreachable: &[i64]) -> String {
+    let names = listed(unreachable.iter().map(i64::to_string).collect());
+    let (servers, them) = match unreachable.len() {
+        1 => ("server", "it if it is"),
+        _ => ("servers", "them if they are"),
+    };
+    format!("{NO_QUORUM} and cannot reach {servers} {names}; start {them} stopped, or check the network")
+}
+
 /// Returns the leader's note for when many clients have stopped sending heartbeats.
 pub fn about_to_expire(sessions: usize) -> String {
     format!(
@@ -172,11 +186,6 @@ impl Name {
 }
 
 impl Server {
-    /// Returns whether the server counts as serving. A server of unknown status does.
-    fn serves(&self) -> bool {
-        matches!(self.service, Service::Full { .. } | Service::Untold { .. })
-    }
-
     fn problem(&self, level: Level, text: String, remedy: impl Into<String>) -> Problem {
         let server = match self.name {
             Name::Number(number) => Some(number),
@@ -195,15 +204,23 @@ impl Server {
                 let text = format!("{name} is read-only: it has lost contact with the quorum.");
                 Some(self.problem(level, text, "Check the other servers and the network between them."))
             }
-            Service::No { reason } => {
-                let text = format!("{name} is not serving: {}.", reason.as_deref().unwrap_or(NOT_READY));
-                let remedy = "Wait until it has replayed its transaction log, and check that it can reach the \
-                              other servers. Its server log shows the progress.";
-                Some(self.problem(level, text, remedy))
+            Service::No { reason: Some(reason) } => {
+                let (condition, remedy) = split_remedy(reason);
+                Some(self.problem(level, format!("{name} is not serving: {condition}."), remedy))
+            }
+            Service::No { reason: None } => {
+                let remedy = "Check that a majority of the voting servers is running and that it can reach them. \
+                              If it is still loading its data, its log shows the progress.";
+                Some(self.problem(level, format!("{name} is not serving: {NOT_READY}."), remedy))
             }
             Service::Untold { why } => {
-                let text = format!("{name} did not report its status: {why}.");
-                Some(self.problem(Level::Warning, text, "Query it directly from its own host."))
+                let (condition, remedy) = split_remedy(why);
+                let remedy = if remedy.is_empty() { "Query it directly from its own host." } else { &remedy };
+                Some(self.problem(
+                    Level::Warning,
+                    format!("{name} did not report its status: {condition}."),
+                    remedy,
+                ))
             }
             Service::Silent => {
                 let text = format!("{name} is unreachable.");
@@ -219,42 +236,85 @@ impl Server {
     /// Converts the server's own notes to problems.
     pub fn notes(&self) -> impl Iterator<Item = Problem> {
         let Notes { trouble, warnings, sessions, members: _ } = &self.notes;
-        let level = |note: &str| {
-            let is_refusal = [WRITES_REFUSED, GROWTH_REFUSED].iter().any(|words| note.starts_with(words));
-            if is_refusal || note.contains(ABOUT_TO_EXPIRE) { Level::Critical } else { Level::Warning }
-        };
         let own = trouble.iter().chain(warnings);
         let own = own.map(move |note| {
             let (condition, remedy) = split_remedy(note);
             self.problem(level(note), format!("{}: {condition}.", self.name), remedy)
         });
-        let of_sessions = sessions.iter().map(move |note| {
-            let (condition, remedy) = split_remedy(note);
-            Problem { level: level(note), server: None, text: format!("{condition}."), remedy }
-        });
-        own.chain(of_sessions)
+        own.chain(sessions.iter().map(|note| of_sessions(note)))
     }
+}
+
+fn level(note: &str) -> Level {
+    if refusal(note).is_some() || note.contains(ABOUT_TO_EXPIRE) { Level::Critical } else { Level::Warning }
+}
+
+/// Returns the prefix of a note about refused writes.
+fn refusal(note: &str) -> Option<&'static str> {
+    [WRITES_REFUSED, GROWTH_REFUSED].into_iter().find(|words| note.starts_with(words))
 }
 
 /// Splits a note of the form `condition; remedy`, and turns the remedy into a sentence.
 fn split_remedy(note: &str) -> (&str, String) {
-    let Some((condition, remedy)) = note.split_once("; ") else { return (note, String::new()) };
-    let mut letters = remedy.chars();
-    let first = letters.next().map(|first| first.to_uppercase().to_string()).unwrap_or_default();
-    (condition, format!("{first}{}.", letters.as_str()))
+    note.split_once("; ").map_or((note, String::new()), |(condition, remedy)| (condition, sentence(remedy)))
+}
+
+/// Capitalizes a clause, unless it starts with an address, and ends it with a full stop.
+fn sentence(clause: &str) -> String {
+    let first_word = clause.split(' ').next().unwrap_or_default().trim_end_matches([':', ',']);
+    let mut letters = clause.chars();
+    match letters.next().filter(|_| !first_word.contains(':')) {
+        Some(first) => format!("{}{}.", first.to_uppercase(), letters.as_str()),
+        None => format!("{clause}."),
+    }
+}
+
+/// Converts the notes of all servers to problems, and reports each condition once.
+fn notes(servers: &[Server]) -> Vec<Problem> {
+    let mut own: Vec<(&String, Vec<&Server>)> = Vec::new();
+    for server in servers {
+        let trouble = server.notes.trouble.iter().filter(|trouble| !is_echo(trouble, server, servers));
+        for note in trouble.chain(&server.notes.warnings) {
+            match own.iter_mut().find(|(known, _)| *known == note) {
+                Some((_, alike)) => alike.push(server),
+                None => own.push((note, vec![server])),
+            }
+        }
+    }
+    let own = own.into_iter().map(|(note, alike)| {
+        let (condition, remedy) = split_remedy(note);
+        let problem =
+            alike[0].problem(level(note), sentence(&format!("{}: {condition}", named(&alike))), remedy);
+        Problem { server: problem.server.filter(|_| alike.len() == 1), ..problem }
+    });
+    // A leader that has lost its quorum receives no heartbeats, which says nothing about the clients.
+    let serving = servers.iter().filter(|server| matches!(server.service, Service::Full { .. }));
+    own.chain(serving.flat_map(|server| &server.notes.sessions).map(|note| of_sessions(note))).collect()
+}
+
+/// Whether `server` refuses writes only because of another server, which reports the cause itself.
+fn is_echo(trouble: &str, server: &Server, servers: &[Server]) -> bool {
+    servers.iter().filter(|other| other.name != server.name).any(|other| {
+        let is_alike =
+            other.notes.trouble.as_deref().and_then(refusal).is_some_and(|kind| trouble.starts_with(kind));
+        is_alike && trouble.contains(&format!(" server {} ", other.name.short()))
+    })
+}
+
+fn of_sessions(note: &str) -> Problem {
+    let (condition, remedy) = split_remedy(note);
+    Problem { level: level(note), server: None, text: format!("{condition}."), remedy }
 }
 
 impl Health {
     /// Assesses `servers`. `me` names the host or server that queried them.
     pub fn of(servers: &[Server], scope: Scope, me: &str) -> Health {
         let is_alone = servers.len() == 1;
-        let mut problems: Vec<Problem> = match scope {
-            _ if is_alone => Vec::new(),
-            Scope::Ensemble => quorum(servers).into_iter().chain(leaderless(servers)).collect(),
-            Scope::Some => outages(servers).into_iter().collect(),
+        let mut problems = match servers {
+            [alone] => alone.outage(true, me).into_iter().collect(),
+            _ => availability::problems(servers, scope, me),
         };
-        problems.extend(servers.iter().filter_map(|server| server.outage(is_alone, me)));
-        problems.extend(servers.iter().flat_map(Server::notes));
+        problems.extend(notes(servers));
         problems.extend(lagging(servers));
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
         let number = servers.len();
@@ -283,37 +343,26 @@ impl Health {
     }
 }
 
-/// Reports a quorum that is lost, or that one more failure would lose.
-fn quorum(servers: &[Server]) -> Option<Problem> {
-    let voters = || servers.iter().filter(|server| server.votes);
-    let (all, up) = (voters().count(), voters().filter(|server| server.serves()).count());
-    let majority = all / 2 + 1;
-    if up == all || up > majority {
-        return None;
+/// Joins names for a sentence: `3`, `1, 2 and 3`.
+fn listed(mut names: Vec<String>) -> String {
+    let last = names.pop().unwrap_or_default();
+    if names.is_empty() { last } else { format!("{} and {last}", names.join(", ")) }
+}
+
+/// Names servers within a sentence: `server 3`, `servers 1 and 3`, `zk1:2181`.
+fn named(servers: &[&Server]) -> String {
+    let names = listed(servers.iter().map(|server| server.name.short()).collect());
+    match servers {
+        _ if servers.iter().any(|server| matches!(server.name, Name::Address(_))) => names,
+        [_] => format!("server {names}"),
+        _ => format!("servers {names}"),
     }
-    let missing: Vec<&Server> = voters().filter(|server| !server.serves()).collect();
-    let unreachable: Vec<&Server> = voters().filter(|server| server.service == Service::Silent).collect();
-    let (level, text) = if up == majority {
-        let state = if unreachable.len() == missing.len() { "down" } else { "not serving" };
-        (Level::Warning, format!("Server{} {state}. One more failure loses the quorum.", subject(&missing)))
-    } else if all - unreachable.len() < majority {
-        // The remaining voters stop serving as a consequence, so they are not listed.
-        (Level::Critical, format!("Quorum lost: server{} unreachable.", subject(&unreachable)))
-    } else {
-        (Level::Critical, format!("Quorum lost: server{} not serving.", subject(&missing)))
-    };
-    let remedy = format!(
-        "Writes need {majority} of {all} voting servers. Start any stopped server, and check the hosts and the \
-         network between them."
-    );
-    Some(Problem { level, server: None, text, remedy })
 }
 
 /// Returns the text that follows the word "server" in a sentence about `servers`: ` 3 is`, `s 1 and 3 are`.
 fn subject(servers: &[&Server]) -> String {
-    let mut names: Vec<String> = servers.iter().map(|server| server.name.short()).collect();
-    let last = names.pop().unwrap_or_default();
-    if names.is_empty() { format!(" {last} is") } else { format!("s {} and {last} are", names.join(", ")) }
+    let names = listed(servers.iter().map(|server| server.name.short()).collect());
+    if servers.len() == 1 { format!(" {names} is") } else { format!("s {names} are") }
 }
 
 /// Reports an election in progress: the servers are up, but none is the leader, so writes are unavailable.
@@ -326,18 +375,6 @@ pub fn leaderless(servers: &[Server]) -> Option<Problem> {
         remedy: "Elections normally take seconds. If this persists, check the network between the servers."
             .to_owned(),
     })
-}
-
-/// Reports the number of listed servers that are serving, unless all of them are.
-fn outages(servers: &[Server]) -> Option<Problem> {
-    let (up, all) = (servers.iter().filter(|server| server.serves()).count(), servers.len());
-    let (level, text) = match up {
-        _ if up == all => return None,
-        0 => (Level::Critical, format!("None of these {all} servers is serving.")),
-        _ => (Level::Warning, format!("{up} of these {all} servers are serving.")),
-    };
-    let remedy = "Run `ostler members` to check the quorum.".to_owned();
-    Some(Problem { level, server: None, text, remedy })
 }
 
 /// Reports servers that lag behind and so serve stale data.
@@ -386,14 +423,99 @@ mod tests {
             down.lines(),
             [
                 "Server 3 is down. One more failure loses the quorum. Writes need 2 of 3 voting servers. Start \
-                 any stopped server, and check the hosts and the network between them.",
-                "Server 3 is unreachable. Check that it is running and that server 1 can reach it."
+                 server 3 if it is stopped; otherwise check that server 1 can reach it."
             ]
         );
-        let lost = health([Service::No { reason: None }, Service::Silent, Service::Silent, FOLLOWS]);
+        assert_eq!(down.problems[0].server, Some(3));
+    }
+
+    #[test]
+    fn the_survivor_of_a_lost_quorum_is_not_blamed() {
+        for survivor in [
+            Service::No { reason: None },
+            Service::No { reason: Some(no_quorum(&[2, 3])) },
+            Service::ReadOnly,
+        ] {
+            let lost = health([survivor, Service::Silent, Service::Silent]);
+            assert_eq!(lost.level, Level::Critical);
+            assert_eq!(
+                lost.lines(),
+                [
+                    "Quorum lost: servers 2 and 3 are unreachable. Writes need 2 of 3 voting servers. Start servers \
+                     2 and 3 if they are stopped; otherwise check that server 1 can reach them. Server 1 is running \
+                     and will resume when the quorum is back."
+                ]
+            );
+        }
         assert_eq!(
-            (lost.level, &*lost.summary),
-            (Level::Critical, "Quorum lost: servers 2 and 3 are unreachable.")
+            health([Service::No { reason: Some(no_quorum(&[1, 3])) }]).lines(),
+            [
+                "The server is not serving: it has no quorum and cannot reach servers 1 and 3. Start them if they \
+                 are stopped, or check the network."
+            ]
+        );
+    }
+
+    #[test]
+    fn the_verdict_on_the_quorum_agrees_with_the_servers_that_answer() {
+        let cut_off = health([FOLLOWS, Service::Silent, Service::Silent]);
+        assert_eq!(cut_off.summary, "Servers 2 and 3 are unreachable, but server 1 is still serving.");
+        let untold = || Service::Untold { why: "it did not answer in time".into() };
+        let frozen = health([Service::No { reason: None }, untold(), untold()]);
+        assert_eq!(
+            (frozen.level, &*frozen.summary),
+            (Level::Critical, "The quorum may be lost: servers 2 and 3 are not responding.")
+        );
+        assert_eq!(health([LEADS, untold(), untold()]).level, Level::Warning);
+    }
+
+    #[test]
+    fn an_outage_is_one_problem_and_only_unreachable_servers_are_to_be_started() {
+        let states = [
+            LEADS,
+            Service::ReadOnly,
+            Service::No { reason: None },
+            Service::No { reason: Some("it is empty".into()) },
+            Service::Silent,
+        ];
+        for (combination, scope) in (1..125).flat_map(|it| [(it, Scope::Ensemble), (it, Scope::Some)]) {
+            let state = |id: i64| states[combination / 5usize.pow(id as u32 - 1) % 5].clone();
+            let servers = [1, 2, 3].map(|id| server(id, state(id)));
+            let [problem] = &Health::of(&servers, scope, "this machine").problems[..] else {
+                panic!("{servers:?}")
+            };
+            let start = problem.remedy.split_once("Start ").and_then(|(_, rest)| rest.split_once(" if "));
+            for id in 1..=3 {
+                let is_advised = start.is_some_and(|(names, _)| names.contains(&id.to_string()));
+                assert_eq!(is_advised, state(id) == Service::Silent, "{problem:?}");
+            }
+            let can_list_members =
+                scope == Scope::Some && servers.iter().any(|server| server.service == LEADS);
+            assert_eq!(problem.remedy.contains("ostler members"), can_list_members, "{problem:?}");
+        }
+    }
+
+    #[test]
+    fn a_condition_that_several_servers_report_is_one_problem() {
+        let troubled = |id, trouble: &str| {
+            let warnings = vec!["backups are failing; check the store".to_owned()];
+            let notes =
+                Notes { trouble: Some(format!("{GROWTH_REFUSED}: {trouble}")), warnings, ..Notes::default() };
+            Server { notes, ..server(id, if id == 1 { LEADS } else { FOLLOWS }) }
+        };
+        let echo = "server 3 is short of memory; add memory";
+        let servers =
+            [troubled(1, echo), troubled(2, echo), troubled(3, "57 of 64 MiB are in use; delete znodes")];
+        assert_eq!(
+            Health::of(&servers, Scope::Ensemble, "").lines(),
+            [
+                "Server 3: creates are refused: 57 of 64 MiB are in use. Delete znodes.",
+                "Servers 1, 2 and 3: backups are failing. Check the store."
+            ]
+        );
+        assert_eq!(
+            Health::of(&servers[..2], Scope::Some, "").summary,
+            "Servers 1 and 2: creates are refused: server 3 is short of memory."
         );
     }
 
@@ -430,7 +552,7 @@ mod tests {
         };
         assert_eq!(named(&[FOLLOWS]), "The server is up.");
         assert_eq!(named(&[FOLLOWS, FOLLOWS]), "2 of 2 servers are up.");
-        assert_eq!(named(&[FOLLOWS, Service::Silent]), "1 of these 2 servers are serving.");
+        assert_eq!(named(&[FOLLOWS, Service::Silent]), "1 of these 2 servers is serving.");
         assert_eq!(named(&[Service::Silent]), "The server is unreachable.");
     }
 

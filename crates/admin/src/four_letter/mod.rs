@@ -41,8 +41,12 @@ pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving 
 
 /// Returns [`NOT_SERVING`], followed by the likely reason if one is known.
 pub fn not_serving(trouble: Option<Trouble>) -> String {
-    let reason = trouble.map(|trouble| format!("Reason: {trouble}\n"));
-    format!("{NOT_SERVING}{}", reason.unwrap_or_default())
+    trouble.map_or_else(|| NOT_SERVING.to_owned(), not_serving_because)
+}
+
+/// Returns [`NOT_SERVING`] and a line with the reason. Tools match on the first line.
+pub(crate) fn not_serving_because(reason: impl std::fmt::Display) -> String {
+    format!("{NOT_SERVING}Reason: {reason}\n")
 }
 
 /// Response to `crst`.

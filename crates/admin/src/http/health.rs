@@ -17,6 +17,7 @@ use serde::{Serialize, Serializer};
 
 use super::{Context, ContextSlot, Request, Response, Routes, reply};
 use crate::four_letter::Trouble;
+use crate::quorum_contact::MissingVoters;
 
 /// A thread that has not answered a probe for this long is stuck. Under the heaviest load a reply takes one or two
 /// seconds.
@@ -103,7 +104,10 @@ impl Check {
                 Some(Mode::ReadOnly) => {
                     Some("the server cannot reach a quorum, and serves only read-only clients".to_owned())
                 }
-                None => Some("the server cannot reach a quorum, or is still catching up".to_owned()),
+                None => Some(MissingVoters::of(&context.server).map_or_else(
+                    || "the server cannot reach a quorum, or is still catching up".to_owned(),
+                    |missing| missing.anonymous_reason(),
+                )),
             },
             Check::Disk => context.server.metrics.is_draining().then(|| {
                 "the log cannot grow on this server, so its clients must use the other servers".to_owned()

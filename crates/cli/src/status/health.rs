@@ -87,7 +87,7 @@ mod tests {
         assert_eq!(summary(&[&follower], Scope::Some), "The server is up.\n");
         let cut_off = summary(&[&leader, &read_only], Scope::Some);
         assert!(
-            cut_off.starts_with("1 of these 2 servers are serving.") && cut_off.contains("zk:2 is read-only"),
+            cut_off.starts_with("1 of these 2 servers is serving.") && cut_off.contains("zk:2 is running"),
             "{cut_off}"
         );
         let full = format!("{leader}Trouble: writes are refused: the disk is full; free some space\n");

@@ -15,6 +15,10 @@ use super::{
     PeerAnnouncement, PeerStatus, UNRESPONSIVE_AFTER_MS, announcement, parse_voters,
 };
 
+/// Time for which a cluster may not know this server without being at fault. At a first start, a peer can have the
+/// cluster id before it has the membership.
+pub(super) const ADMISSION_MS: Millis = Millis(3_000);
+
 /// Tracks the announcements that an uninitialized server receives, and decides whether it bootstraps a cluster or joins
 /// one.
 pub struct Discovery {
@@ -35,6 +39,8 @@ pub struct Discovery {
     initialized: BTreeMap<ServerId, (u64, Option<PeerStatus>)>,
     /// Time at which the last new server was discovered.
     pub(super) last_discovery: MonoTime,
+    /// Time at which an initialized server first reported this server's status.
+    first_status: Option<MonoTime>,
 }
 
 impl Discovery {
@@ -56,6 +62,7 @@ impl Discovery {
             last_seen: BTreeMap::new(),
             initialized: BTreeMap::new(),
             last_discovery: now,
+            first_status: None,
         }
     }
 
@@ -81,6 +88,7 @@ impl Discovery {
             known.0 = cluster_id;
             if status.is_some() {
                 known.1 = status;
+                self.first_status.get_or_insert(now);
             }
             return is_member
                 .then_some(BootstrapOutcome::Joined(Identity { cluster_id, node_id: self.node.0 }));
@@ -385,12 +393,20 @@ impl Discovery {
     fn reason_to_join(&self) -> String {
         let (this, me) = (&self.prior_data, self.server);
         let servers = self.initialized.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let is_settled = self.first_status.is_some_and(|at| self.now >= at + ADMISSION_MS);
         match self.initialized.values().find_map(|(_, status)| status.clone()) {
             Some(PeerStatus::Replaceable { node_id }) => format!(
                 "{this}, and the cluster (seen at {servers}) has server {me} registered with another disk \
                  ({node_id:016x}): the leader replaces the old node as soon as it is disconnected. If a \
                  majority of the servers has lost its disks, there is no leader; see `ostler recover --help`"
             ),
+            None => format!(
+                "{this}, and is asking the cluster (seen at {servers}) whether server {me} is a member. If this \
+                 persists, check that this server can connect to the quorum ports of the others"
+            ),
+            _ if !is_settled => {
+                format!("{this}, and is waiting for the cluster (seen at {servers}) to admit it")
+            }
             _ if matches!(this, PriorData::ZooKeeper(_) | PriorData::Unreadable(_)) => format!(
                 "{this}, and the cluster (seen at {servers}) was bootstrapped without server {me}, so \
                  joining it would discard that data. To keep the data, stop that cluster and remove \

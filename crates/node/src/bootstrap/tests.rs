@@ -478,12 +478,14 @@ fn server_with_zookeeper_data_does_not_join_a_cluster_bootstrapped_without_it() 
         assert_eq!(joins(&prior_data), [true, false, true]);
         let mut discovery = uninitialized(3, &LINES, &prior_data);
         discovery.handle_announcement(peer(1, &LINES, Some(7), ""), Some(PeerStatus::Unknown), START_MS);
+        discovery.update(START_MS + super::discovery::ADMISSION_MS, false);
         assert!(discovery.reason().contains("joining it would discard that data"), "{}", discovery.reason());
     }
     for prior_data in [PriorData::New, PriorData::Lost("damaged".to_owned())] {
         assert_eq!(joins(&prior_data), [true; 3]);
         let mut discovery = uninitialized(3, &LINES, &prior_data);
         discovery.handle_announcement(peer(1, &LINES, Some(7), ""), Some(PeerStatus::Unknown), START_MS);
+        discovery.update(START_MS + super::discovery::ADMISSION_MS, false);
         assert!(discovery.reason().contains("add it with reconfig"), "{}", discovery.reason());
     }
 }
@@ -507,4 +509,17 @@ fn bootstrapping_servers_line_overrides_a_wildcard_and_an_observer() {
         };
         assert!(members.values().map(|member| &member.spec).eq(servers(&lines).values()), "{members:?}");
     }
+}
+
+#[test]
+fn a_first_start_does_not_advise_a_reconfig() {
+    let mut discovery = uninitialized(3, &LINES, &PriorData::New);
+    // Server 1 has bootstrapped the cluster and dials this server, which learns its status only by dialing back.
+    discovery.handle_announcement(peer(1, &LINES, Some(7), ""), None, START_MS);
+    let later = START_MS + Millis(60_000);
+    discovery.update(later, false);
+    assert!(discovery.reason().contains("whether server 3 is a member"), "{}", discovery.reason());
+    // Server 2 has joined, but does not have the membership yet.
+    discovery.handle_announcement(peer(2, &LINES, Some(7), ""), Some(PeerStatus::Unknown), later);
+    assert!(discovery.reason().ends_with("to admit it"), "{}", discovery.reason());
 }

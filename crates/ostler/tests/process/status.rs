@@ -45,6 +45,10 @@ fn an_ensemble_is_healthy_until_it_loses_its_quorum() {
     wait_for("a leader of two", || run(&["members", &first]).status.code() == Some(0));
     ensemble.kill(2);
     assert_eq!(run(&["members", "--timeout", "500", &first]).status.code(), Some(1));
+    wait_for("the survivor to name the missing servers", || {
+        text(&run(&["status", "--server", &first]).stdout)
+            .contains("no quorum and cannot reach servers 2 and 3;")
+    });
 }
 
 #[test]

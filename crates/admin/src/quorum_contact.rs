@@ -1,0 +1,40 @@
+//! Explains from its links to the other voters why a running server has no quorum.
+
+use ostler_diagnosis::health::no_quorum;
+
+use crate::handle::ServerHandle;
+
+/// The voters to which this server has no link, if there is no quorum without them.
+pub(crate) struct MissingVoters {
+    ids: Vec<i64>,
+    voters: usize,
+}
+
+impl MissingVoters {
+    pub(crate) fn of(server: &ServerHandle) -> Option<MissingVoters> {
+        let connected = server.peers()?.connected();
+        let state = server.state.read();
+        let members = state.membership().by_id(&state.membership().members);
+        let voters: Vec<_> =
+            members.into_iter().filter(|(_, member)| member.spec.votes()).map(|(id, _)| id).collect();
+        let missing = voters.iter().filter(|id| id.get() != server.server_id() && !connected.contains(id));
+        let ids: Vec<i64> = missing.map(|id| id.get()).collect();
+        let is_cut_off = !ids.is_empty() && (voters.len() - ids.len()) * 2 <= voters.len();
+        is_cut_off.then_some(MissingVoters { ids, voters: voters.len() })
+    }
+
+    /// Returns the cause and the remedy, for `srvr`.
+    pub(crate) fn reason(&self) -> String {
+        no_quorum(&self.ids)
+    }
+
+    /// Like [`reason`](Self::reason), but names no servers, for the health probes.
+    pub(crate) fn anonymous_reason(&self) -> String {
+        format!(
+            "the server cannot reach a quorum: it has no connection to {} of the {} voting servers; start those that \
+             are stopped, or check the network",
+            self.ids.len(),
+            self.voters
+        )
+    }
+}

@@ -503,6 +503,9 @@ impl Core {
             PeerFrame::Consensus(message) => {
                 // Ignore messages whose sender or recipient does not match the link.
                 if message.from() == node && message.to() == self.replicator.node_id() {
+                    if let Some(round) = message.answered_round() {
+                        self.handle_round_answer(node, round, now);
+                    }
                     self.consensus(node, message)?;
                 }
             }

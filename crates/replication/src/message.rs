@@ -61,6 +61,16 @@ impl PeerMessage {
         (self.0.get_msg_type() == MessageType::MsgSnapshot).then(|| offer(self.0.get_snapshot()))
     }
 
+    /// Returns the number of the recipient's [request for confirmation](crate::Replicator::confirm_leadership) that
+    /// this message answers, if any.
+    pub fn answered_round(&self) -> Option<u64> {
+        if self.0.get_msg_type() != MessageType::MsgHeartbeatResponse {
+            return None;
+        }
+        let number = self.0.context.strip_prefix(&self.0.to.to_be_bytes())?;
+        number.try_into().ok().map(u64::from_be_bytes)
+    }
+
     /// Appends the encoded message to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
         let m = &self.0;

@@ -8,6 +8,8 @@
 //! An independent counter would run ahead of the log's and overstate the ages of znodes. The witnessed time does not
 //! advance while no server runs.
 
+mod alarm;
+
 use std::collections::BTreeMap;
 
 use ostler_tree::{Moment, State};
@@ -16,6 +18,7 @@ use ostler_types::{NodeId, Term};
 
 use super::{Core, CoreEffect, CoreNotice};
 use crate::peer::{PeerFrame, TIME_REPORT_VERSION};
+use alarm::ClockAlarm;
 
 /// Maximum normal skew between synchronised clocks, including message delay. The leader uses its own clock while it is
 /// within this distance of the majority's. If the clock steps back by less than this, log time holds still instead.
@@ -50,7 +53,7 @@ pub(super) struct LogClock {
     last_report: Option<((Option<NodeId>, Term), MonoTime, i64)>,
     /// The last term in which this server became leader.
     noted_in: Option<Term>,
-    is_alarmed: bool,
+    alarm: ClockAlarm,
 }
 
 impl LogClock {
@@ -67,7 +70,7 @@ impl LogClock {
             ignore_until: now,
             last_report: None,
             noted_in: None,
-            is_alarmed: false,
+            alarm: ClockAlarm::default(),
         }
     }
 
@@ -99,6 +102,7 @@ impl LogClock {
     fn run(&mut self, now: MonoTime) {
         if now.since(self.ran) > STALL_MS {
             self.others.clear();
+            self.alarm.stalled();
             self.ignore_until = now + BACKLOG_MS;
         }
         self.ran = now;
@@ -151,6 +155,22 @@ impl LogClock {
         (Moment { time_ms, witnessed_ms }, off_ms)
     }
 
+    /// Whether a majority of the voters' clocks is known, and no majority can agree with `wall_ms`.
+    fn is_proven_wrong(&self, now: MonoTime, wall_ms: i64, voters: &[NodeId]) -> bool {
+        let (mut known, mut may_agree) = (1, 1);
+        for node in voters {
+            if let Some(&(ahead_ms, _)) =
+                self.others.get(node).filter(|(_, at)| now.since(*at) <= REPORT_TTL_MS)
+            {
+                let behind_ms = wall_ms.saturating_sub(ahead_ms.saturating_add_unsigned(now.get()));
+                known += 1;
+                may_agree += usize::from(!self.alarm.differs(*node, behind_ms, MAX_SKEW_MS));
+            }
+        }
+        let majority = voters.len() / 2 + 1;
+        known >= majority && may_agree < majority
+    }
+
     /// Records the timestamp of a new entry. `begins` is set for the first entry that carries the witnessed time.
     fn stamped(&mut self, stamp: Moment, begins: bool, now: MonoTime) {
         if begins {
@@ -168,11 +188,18 @@ impl Core {
             node == own || links.get(&node).is_some_and(|link| link.up && link.version >= TIME_REPORT_VERSION)
         };
         let (time, off_ms) = self.clock.choose_time(now, wall_ms, &self.membership.voters, can_report);
-        if off_ms.saturating_abs() > MAX_SKEW_MS && !std::mem::replace(&mut self.clock.is_alarmed, true) {
+        // The alarm ends only at half the difference, so that it is not repeated for a clock at the limit.
+        if off_ms.saturating_abs() <= MAX_SKEW_MS / 2 {
+            self.clock.alarm.clear();
+            return time;
+        }
+        // A stall since the last iteration may not have been detected yet.
+        let is_proven = off_ms.saturating_abs() > MAX_SKEW_MS
+            && now.since(self.clock.ran) <= STALL_MS
+            && self.clock.is_proven_wrong(now, wall_ms, &self.membership.voters);
+        if self.clock.alarm.suspect(is_proven, now) {
             self.effects.push(CoreEffect::Notice(CoreNotice::ClockAlarm(off_ms)));
         }
-        // The alarm ends only at half the difference, so that it is not repeated for a clock at the limit.
-        self.clock.is_alarmed &= off_ms.saturating_abs() > MAX_SKEW_MS / 2;
         time
     }
 
@@ -200,6 +227,14 @@ impl Core {
         self.clock.others.retain(|other, _| voters.contains(other));
         if voters.contains(&node) && now >= self.clock.ignore_until {
             self.clock.others.insert(node, (wall_ms.saturating_sub(now_ms), now));
+            self.clock.alarm.reported(node, now);
+        }
+    }
+
+    /// Records an answer to a confirmation round, which bounds the delay of later clock reports from `node`.
+    pub(super) fn handle_round_answer(&mut self, node: NodeId, round: u64, now: MonoTime) {
+        if self.membership.voters.contains(&node) {
+            self.clock.alarm.answered(node, round, self.contact.last_round(), now);
         }
     }
 

@@ -203,6 +203,11 @@ impl SessionReports {
         merge(&mut self.barriers, sent.barriers);
     }
 
+    /// Returns the number of the newest confirmation round.
+    pub(super) fn last_round(&self) -> u64 {
+        self.last_round
+    }
+
     /// Returns the earliest start time of the next round.
     fn next_round(&self) -> MonoTime {
         self.rounds.back().map_or(MonoTime::ZERO, |last| last.started + ROUND_PAUSE_MS)

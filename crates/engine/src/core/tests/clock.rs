@@ -1,5 +1,7 @@
 //! A wrong clock does not change the times in entries, as long as most clocks are right (invariant 14).
 
+use std::collections::VecDeque;
+
 use ostler_tree::{Command, Moment, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Slot};
@@ -201,23 +203,84 @@ fn times_told(world: &World) -> Vec<i64> {
 #[test]
 fn a_leaders_clock_may_be_off_by_five_seconds_and_an_alarm_ends_at_half_of_that() {
     let mut world = World::led_by_first(3);
+    // A report may have been under way for up to two confirmation rounds, which counts in favour of the leader.
     for (ahead_ms, dated_ms, should_report) in [
         (5_000, 5_000, false),
-        (5_001, 0, true),
-        (2_501, 2_501, false),
         (5_001, 0, false),
+        (5_300, 0, true),
+        (2_501, 2_501, false),
+        (5_300, 0, false),
         (2_500, 2_500, false),
-        (5_001, 0, true),
+        (5_300, 0, true),
+        (0, 0, false),
+        (-5_001, 0, true),
     ] {
         world.news.clear();
         world.ahead.insert(1, ahead_ms);
-        world.settle();
+        world.pass(Millis(1_500));
         assert_eq!(
             world.news,
             Vec::from_iter(should_report.then_some((1, CoreNotice::ClockAlarm(ahead_ms))))
         );
         assert_eq!(dated_ahead(&mut world, ahead_ms), dated_ms);
     }
+}
+
+fn alarms(world: &World) -> usize {
+    world.news.iter().filter(|(_, news)| matches!(news, CoreNotice::ClockAlarm(_))).count()
+}
+
+/// Runs for 30 s without Raft ticks, so that node 1 stays the leader. Frames to it arrive in order, `delay` late.
+fn pass_with_delay(world: &mut World, delay: Millis) {
+    world.muted.extend([2, 3]);
+    let mut queue = VecDeque::new();
+    for _ in 0..300 {
+        world.sent.clear();
+        world.skip(Millis(100));
+        let (now, sent) = (world.now, world.sent.drain(..).filter(|(_, to, _)| *to == 1));
+        queue.extend(sent.map(|(from, _, frame)| (now + delay, from, frame)));
+        while let Some((_, from, frame)) = queue.pop_front_if(|(due, ..)| *due <= now) {
+            world.core(1).frame(NodeId(from), frame.encode(), now).unwrap();
+        }
+    }
+}
+
+#[test]
+fn delayed_reports_raise_no_alarm_but_do_not_hide_a_wrong_clock() {
+    for (ahead_ms, expected) in [(0, 0), (DAYS_MS, 1), (-DAYS_MS, 1)] {
+        let mut world = World::led_by_first(3);
+        world.pass(Millis(2_000));
+        world.ahead.insert(1, ahead_ms);
+        pass_with_delay(&mut world, Millis(8_000));
+        assert!(world.core(1).is_leader());
+        assert_eq!(alarms(&world).min(1), expected, "{ahead_ms} ms ahead");
+    }
+}
+
+#[test]
+fn a_log_time_that_is_behind_raises_no_alarm() {
+    let mut world = World::led_by_first(3);
+    // The leader has applied its newest entry 20 s late, and has no reports.
+    world.pass(Millis(20_000));
+    world.dead.extend([2, 3]);
+    let now = world.now;
+    let core = world.core(1);
+    core.clock = LogClock::new(&core.replica.state().read(), now);
+    (0..20).for_each(|_| world.skip(Millis(100)));
+    assert_eq!(alarms(&world), 0);
+}
+
+#[test]
+fn a_stall_between_the_readings_of_both_clocks_raises_no_alarm() {
+    let mut world = World::led_by_first(3);
+    world.pass(Millis(2_000));
+    let now = world.now;
+    world.core(1).advance(now, now.get() as i64 + 10_000).unwrap();
+    world.skip(Millis(10_000));
+    world.pass(Millis(2_000));
+    write(&mut world, 1);
+    assert_eq!(alarms(&world), 0);
+    assert!(last_report(&mut world, 2).0.abs() < 1_000);
 }
 
 #[test]

@@ -75,6 +75,7 @@ def run(kit: Kit) -> list[outcomes.Case]:
         with Prometheus(directory, own_port, targets) as prometheus:
             work(members)
             prometheus.wait("it sees the writes of all servers", prometheus.has_seen_writes)
+            prometheus.wait("it sees the traffic by namespace", prometheus.has_seen_namespaces)
             prometheus.wait("it sees a backup", prometheus.has_seen_a_backup)
             cases += prometheus.cases()
     finally:
@@ -215,6 +216,10 @@ class Prometheus:
         """Whether the figures of all servers have grown while it looked."""
         seen = "increase(fsynctime_count[1m]) > 0 and on (instance) increase(updatelatency_count[1m]) > 0"
         return self.query(f"count({seen})") == [len(self.targets)]
+
+    def has_seen_namespaces(self) -> bool:
+        """Whether reads and writes by namespace were scraped twice, which a rate needs."""
+        return bool(self.query("count(rate(read_per_namespace_count[1m])) and count(rate(write_per_namespace_count[1m]))"))
 
     def has_seen_a_backup(self) -> bool:
         """Whether there is a good snapshot in the store, and some of the log."""

@@ -28,6 +28,7 @@ mod keeper;
 mod leak_check;
 mod login;
 mod long_reply;
+mod namespaces;
 mod ordering;
 mod path_stats;
 mod pipelined_reads;
@@ -68,6 +69,7 @@ use heartbeats::Heartbeats;
 pub use histogram::{Histogram, HistogramSnapshot};
 pub use login::{LoginAnswer, LoginStep};
 pub use long_reply::{CHILDREN_AT_ONCE, ReadMemory};
+pub use namespaces::{Namespaces, Traffic};
 use path_stats::PathSampler;
 pub use path_stats::PathStats;
 pub use snapshots::{SnapshotName, SnapshotRead};
@@ -354,6 +356,7 @@ impl Frontend {
         }
         let touches = if report {
             self.assess_connections(now);
+            self.path_sampler.publish(&self.stats, now);
             self.heartbeats.take_report(&mut self.connections, self.flow.paused(), heard_through, now)
         } else {
             Vec::new()

@@ -50,8 +50,8 @@ pub use evidence::{Evidence, Finding, SessionEvidence};
 pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use frontend::{
     Admission, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo, Effect, Frontend,
-    FrontendSettings, FrontendStats, Gauge, Histogram, HistogramSnapshot, LoginAnswer, LoginStep, Output,
-    PathStats, ReadMemory, SnapshotName, SnapshotRead, WatchInfo, hash_secret,
+    FrontendSettings, FrontendStats, Gauge, Histogram, HistogramSnapshot, LoginAnswer, LoginStep, Namespaces,
+    Output, PathStats, ReadMemory, SnapshotName, SnapshotRead, Traffic, WatchInfo, hash_secret,
 };
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;

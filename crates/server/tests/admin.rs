@@ -96,6 +96,10 @@ async fn commands_match_the_four_letter_words() {
     assert_eq!(connections["secure_connections"], json!([]));
     let stats = command(&server, "stat");
     assert_eq!(stats["server_stats"]["server_state"], "standalone");
+    // The replies to create and getData: a header with the path, and a header with empty data and a stat.
+    let sizes = json!({"last_buffer_size": 88, "min_buffer_size": 22, "max_buffer_size": 88});
+    let srvr = command(&server, "srvr");
+    assert_eq!([&srvr["client_response"], &srvr["server_stats"]["client_response_stats"]], [&sizes; 2]);
     assert_eq!(stats["connections"][0].as_object().unwrap().len(), 5, "in short: {stats}");
     let monitor = command(&server, "mntr");
     assert_eq!((&monitor["ephemerals_count"], &monitor["server_state"]), (&1.into(), &"standalone".into()));

@@ -175,6 +175,31 @@ async fn activity_is_counted() {
 }
 
 #[tokio::test]
+async fn reads_and_writes_are_counted_by_namespace() {
+    let (server, metrics, _dir) = serve("");
+    let (client, _events) = Client::connect(server.address(), &ConnectOptions::default()).await.unwrap();
+    for path in ["/a\"pp", "/a\"pp/x"] {
+        client.create(path, &[0; 1_000], &open_acl(), CreateMode::Persistent).await.unwrap();
+    }
+    client.get_data("/a\"pp/x", false).await.unwrap();
+    let sample = |name: &str| format!(r#"{name}{{key="a\"pp"}}"#);
+    let since = Instant::now();
+    while !scrape(metrics).samples.get(&sample("read_per_namespace_sum")).is_some_and(|bytes| *bytes > 0.0) {
+        assert!(since.elapsed() < PATIENCE, "{:?}", scrape(metrics).samples);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let all = scrape(metrics);
+    for (name, requests) in [("read_per_namespace", 1.0), ("write_per_namespace", 2.0)] {
+        assert_eq!((&*all.types[name], all.value(&sample(&format!("{name}_count")))), ("summary", requests));
+        let average = all.value(&sample(&format!("{name}_sum"))) / requests;
+        assert!((1_000.0..1_100.0).contains(&average), "{name}: {average}");
+    }
+    assert!(word(&server, "mntr").contains("\nzk_cnt_a_pp_write_per_namespace\t2\n"));
+    client.close().await.unwrap();
+    server.stop();
+}
+
+#[tokio::test]
 async fn ends_of_sessions_are_counted_by_cause() {
     let (server, metrics, _dir) = serve("tickTime=100\n");
     let options = ConnectOptions { keep_alive: false, ..ConnectOptions::default() };

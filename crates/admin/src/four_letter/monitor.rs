@@ -1,8 +1,9 @@
 //! `mntr`: the [metrics](crate::metrics) table as text.
 
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
-use ostler_runtime::stats::{Distribution, Metric, Number, Value};
+use ostler_runtime::stats::{Distribution, Metric, Number, Total, Value};
 
 use super::number::java_double;
 
@@ -20,18 +21,39 @@ pub fn mntr(rows: &[Metric]) -> String {
                 }
             }
             Value::Basic(all) => summary(&mut out, name, all),
-            Value::Advanced(all) => {
-                summary(&mut out, name, all);
-                let recent = &all.recent;
-                let percentiles =
-                    [("p50", recent.p50), ("p95", recent.p95), ("p99", recent.p99), ("p999", recent.p999)];
-                for (key, value) in percentiles {
-                    line(&mut out, &format!("{key}_{name}"), &whole(value));
-                }
+            Value::Advanced(all) => advanced(&mut out, name, all),
+            Value::Summaries(several) => {
+                several.iter().for_each(|(key, all)| advanced(&mut out, &format!("{key}_{name}"), all));
             }
+            Value::Totals(several) => totals(&mut out, name, several),
         }
     }
     out
+}
+
+fn advanced(out: &mut String, name: &str, all: &Distribution) {
+    summary(out, name, all);
+    let recent = &all.recent;
+    for (key, value) in [("p50", recent.p50), ("p95", recent.p95), ("p99", recent.p99), ("p999", recent.p999)]
+    {
+        line(out, &format!("{key}_{name}"), &whole(value));
+    }
+}
+
+/// Some agents discard the whole response if one key has other characters than letters, digits and `_`. These are
+/// replaced, and totals whose keys become equal are added.
+fn totals(out: &mut String, name: &str, several: &[(String, Total)]) {
+    let mut plain: BTreeMap<String, Total> = BTreeMap::new();
+    for (key, Total { count, sum }) in several {
+        let total = plain.entry(key.replace(|c: char| !c.is_ascii_alphanumeric(), "_")).or_default();
+        *total = Total { count: total.count.saturating_add(*count), sum: total.sum.saturating_add(*sum) };
+    }
+    for (key, Total { count, sum }) in plain {
+        let average = (sum as f64 / count.max(1) as f64 * 1e4).round() / 1e4;
+        line(out, &format!("avg_{key}_{name}"), &java_double(average));
+        line(out, &format!("cnt_{key}_{name}"), &count);
+        line(out, &format!("sum_{key}_{name}"), &sum);
+    }
 }
 
 fn summary(out: &mut String, name: &str, all: &Distribution) {
@@ -80,5 +102,14 @@ mod tests {
              zk_p99_readlatency\t4\nzk_p999_readlatency\t5\n"
         );
         assert_eq!(whole(f64::NAN), 0);
+    }
+
+    #[test]
+    fn names_from_clients_become_plain_keys() {
+        let totals = ["a-b", "a b"].map(|key| (key.to_owned(), Total { count: 2, sum: 5 }));
+        assert_eq!(
+            mntr(&[Metric { name: "read_per_namespace", help: "", value: Value::Totals(totals.into()) }]),
+            "zk_avg_a_b_read_per_namespace\t2.5\nzk_cnt_a_b_read_per_namespace\t4\nzk_sum_a_b_read_per_namespace\t10\n"
+        );
     }
 }

@@ -19,11 +19,12 @@ mod notes;
 mod process;
 pub mod prometheus;
 mod table;
+mod traffic;
 
 pub(crate) use counter_sample::{CounterSample, Rates};
 pub use table::{Metrics, Sources};
 
-pub use ostler_runtime::stats::{Distribution, Metric, Number, Quantiles, Value};
+pub use ostler_runtime::stats::{Distribution, Metric, Number, Quantiles, Total, Value};
 
 #[cfg(test)]
 pub(crate) mod tests {

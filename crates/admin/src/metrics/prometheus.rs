@@ -28,21 +28,24 @@ fn family(row: &Metric) -> MetricFamily {
     let Metric { name, help, value } = row;
     let (name, kind, samples) = match value {
         Value::Text(text) => {
-            let mut sample = gauge(1.0);
+            let mut sample = gauge(&Number::Whole(1));
             sample.set_label(vec![label(name, text)]);
             (format!("ostler_{name}"), MetricType::GAUGE, vec![sample])
         }
-        Value::Gauge(number) => ((*name).to_owned(), MetricType::GAUGE, vec![gauge(number.as_f64())]),
-        Value::Counter(number) => ((*name).to_owned(), MetricType::COUNTER, vec![counter(number.as_f64())]),
+        Value::Gauge(number) => ((*name).to_owned(), MetricType::GAUGE, vec![gauge(number)]),
+        Value::Counter(number) => ((*name).to_owned(), MetricType::COUNTER, vec![counter(number)]),
         Value::Gauges(several) => ((*name).to_owned(), MetricType::GAUGE, by_key(several, gauge)),
         Value::Counters(several) => ((*name).to_owned(), MetricType::COUNTER, by_key(several, counter)),
-        Value::Basic(all) => {
-            ((*name).to_owned(), MetricType::SUMMARY, vec![summary(all, &[(0.5, all.recent.p50)])])
-        }
-        Value::Advanced(all) => {
-            let recent = &all.recent;
-            let quantiles = [(0.5, recent.p50), (0.9, recent.p90), (0.99, recent.p99)];
-            ((*name).to_owned(), MetricType::SUMMARY, vec![summary(all, &quantiles)])
+        Value::Basic(all) => (
+            (*name).to_owned(),
+            MetricType::SUMMARY,
+            vec![summary(all.count, all.sum, &[(0.5, all.recent.p50)])],
+        ),
+        Value::Advanced(all) => ((*name).to_owned(), MetricType::SUMMARY, vec![advanced(all)]),
+        Value::Summaries(several) => ((*name).to_owned(), MetricType::SUMMARY, by_key(several, advanced)),
+        Value::Totals(several) => {
+            let samples = by_key(several, |total| summary(total.count, total.sum as f64, &[]));
+            ((*name).to_owned(), MetricType::SUMMARY, samples)
         }
     };
     let mut family = MetricFamily::default();
@@ -53,23 +56,23 @@ fn family(row: &Metric) -> MetricFamily {
     family
 }
 
-fn gauge(value: f64) -> Sample {
+fn gauge(value: &Number) -> Sample {
     let mut gauge = Gauge::default();
-    gauge.set_value(value);
+    gauge.set_value(value.as_f64());
     Sample::from_gauge(gauge)
 }
 
-fn counter(value: f64) -> Sample {
+fn counter(value: &Number) -> Sample {
     let mut counter = Counter::default();
-    counter.set_value(value);
+    counter.set_value(value.as_f64());
     let mut sample = Sample::default();
     sample.set_counter(counter);
     sample
 }
 
-fn by_key(several: &[(String, Number)], sample: impl Fn(f64) -> Sample) -> Vec<Sample> {
-    let samples = several.iter().map(|(key, number)| {
-        let mut sample = sample(number.as_f64());
+fn by_key<T>(several: &[(String, T)], sample: impl Fn(&T) -> Sample) -> Vec<Sample> {
+    let samples = several.iter().map(|(key, value)| {
+        let mut sample = sample(value);
         sample.set_label(vec![label(KEY, key)]);
         sample
     });
@@ -83,7 +86,12 @@ fn label(name: &str, value: &str) -> LabelPair {
     label
 }
 
-fn summary(all: &Distribution, quantiles: &[(f64, f64)]) -> Sample {
+fn advanced(all: &Distribution) -> Sample {
+    let recent = &all.recent;
+    summary(all.count, all.sum, &[(0.5, recent.p50), (0.9, recent.p90), (0.99, recent.p99)])
+}
+
+fn summary(count: u64, sum: f64, quantiles: &[(f64, f64)]) -> Sample {
     let quantiles = quantiles.iter().map(|&(at, value)| {
         let mut quantile = Quantile::default();
         quantile.set_quantile(at);
@@ -91,8 +99,8 @@ fn summary(all: &Distribution, quantiles: &[(f64, f64)]) -> Sample {
         quantile
     });
     let mut summary = Summary::default();
-    summary.set_sample_count(all.count);
-    summary.set_sample_sum(all.sum);
+    summary.set_sample_count(count);
+    summary.set_sample_sum(sum);
     summary.set_quantile(quantiles.collect());
     let mut sample = Sample::default();
     sample.set_summary(summary);

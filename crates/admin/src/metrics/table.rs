@@ -7,7 +7,9 @@ use std::time::{Duration, SystemTime};
 
 use ostler_datadir::lost_data::SetAside;
 use ostler_diagnosis::health::Notes;
-use ostler_engine::{CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Recorder, SharedState};
+use ostler_engine::{
+    CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Namespaces, Recorder, SharedState,
+};
 use ostler_platform::clock;
 use ostler_platform::tls::CertificateExpiry;
 use ostler_runtime::audit::AuditStats;
@@ -72,6 +74,8 @@ pub struct Metrics {
     startup: Series,
     /// Time to load the snapshot at startup, if there was one.
     startup_snapshot: Series,
+    /// Traffic that has been collected from the frontends.
+    pub(super) namespaces: Mutex<Namespaces>,
 }
 
 const NOT_YET: MonoTime = MonoTime::MAX;
@@ -83,8 +87,8 @@ impl Metrics {
     pub fn new(sources: Sources, started: MonoTime) -> Metrics {
         let started_unix_ms = clock::wall_ms() - clock::now().since(started).get() as i64;
         let serving_since = AtomicU64::new(NOT_YET.get());
-        let (startup, startup_snapshot) = Default::default();
-        Metrics { sources, started, started_unix_ms, serving_since, startup, startup_snapshot }
+        let (startup, startup_snapshot, namespaces) = Default::default();
+        Metrics { sources, started, started_unix_ms, serving_since, startup, startup_snapshot, namespaces }
     }
 
     /// Records the time taken to load the snapshot at startup.
@@ -113,6 +117,7 @@ impl Metrics {
     pub(crate) fn reset(&self) {
         let Sources { frontends, resources, tls, log, snapshots, core, .. } = &self.sources;
         frontends.iter().for_each(|stats| stats.reset());
+        *self.namespaces.lock() = Namespaces::default();
         tls.reset();
         resources.reset_counters();
         log.reset();
@@ -246,12 +251,14 @@ impl Metrics {
         if let Some(status) = &status {
             rows.extend(self.ensemble(status));
         }
+        rows.extend(self.replication_latencies());
         rows.extend(self.quotas());
+        rows.extend(self.namespaces());
         rows
     }
 
     /// Returns the sizes of the last, largest and smallest reply, or -1 before the first reply.
-    fn reply_sizes(&self) -> [i64; 3] {
+    pub(crate) fn reply_sizes(&self) -> [i64; 3] {
         let all = self.sources.frontends.iter().filter(|stats| stats.min_frame.get() > 0);
         let last = all.clone().max_by_key(|stats| stats.last_frame.1.get()).map(|s| s.last_frame.0.get());
         let max = all.clone().map(|stats| stats.max_frame.get()).max();

@@ -3,6 +3,8 @@
 //!
 //! Up to [`SAMPLES_PER_WINDOW`] requests per [`WINDOW_MS`] are tracked from arrival to reply. Each is weighted to represent the
 //! requests that were skipped. A lightly loaded server samples every request.
+//!
+//! The same samples give the traffic by namespace, which is summed from the table of paths once per second.
 
 use compact_str::CompactString;
 use foldhash::fast::FixedState;
@@ -13,11 +15,15 @@ use ostler_wire::multi::ReadOp;
 use ostler_wire::{Limits, OpCode, Request};
 use serde::{Deserialize, Serialize};
 
+use super::namespaces::{Namespaces, Traffic};
 use super::request::is_write;
+use super::stats::FrontendStats;
 use crate::ConnId;
 
 /// Length of a window. Statistics cover the current and the previous window.
 const WINDOW_MS: Millis = Millis(10_000);
+/// Minimum interval between updates of the traffic by namespace.
+const PUBLISH_MS: Millis = Millis(1_000);
 /// Target number of samples per window.
 const SAMPLES_PER_WINDOW: u64 = 1_000;
 /// Maximum number of sampled requests that await a reply. Further samples are counted without their latency.
@@ -60,12 +66,20 @@ pub(super) struct PathSampler {
     since: MonoTime,
     current: PathTable,
     previous: PathTable,
+    /// Unpublished traffic that is not in `current`.
+    namespaces: Namespaces,
+    /// Whether any traffic is unpublished.
+    has_traffic: bool,
+    next_publication: MonoTime,
 }
 
 type PathTable = HashMap<CompactString, PathCounters, FixedState>;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PathCounters {
+    /// Traffic that has not been added to the namespaces yet.
+    traffic: Traffic,
+    /// Requests that have been added.
     reads: f64,
     writes: f64,
     answered: u64,
@@ -79,6 +93,8 @@ struct PendingSample {
     connection: ConnId,
     xid: Xid,
     received: MonoTime,
+    /// Number of bytes that each byte of the reply represents for each path; 0 for a write.
+    reply_weight: f64,
     paths: Vec<CompactString>,
 }
 
@@ -107,35 +123,81 @@ impl PathSampler {
             // The load has risen: halve the sampling rate.
             self.skipped += (u32::MAX - self.skipped) / 2;
         }
+        self.has_traffic = true;
+        // The paths of a multi share its size.
+        let share = weight / f64::from(paths.len() as u32);
+        let is_write = is_write(op);
+        let count = |traffic: &mut Traffic| {
+            if is_write {
+                traffic.writes += weight;
+                traffic.write_bytes += share * f64::from(body.len() as u32);
+            } else {
+                traffic.reads += weight;
+            }
+        };
         for path in &paths {
-            if let Some(counters) = of_path(&mut self.current, path) {
-                *(if is_write(op) { &mut counters.writes } else { &mut counters.reads }) += weight;
+            match of_path(&mut self.current, path) {
+                Some(counters) => count(&mut counters.traffic),
+                None => {
+                    let mut traffic = Traffic::default();
+                    count(&mut traffic);
+                    self.namespaces.add_path(path, traffic, now);
+                }
             }
         }
         if self.pending.len() < MAX_PENDING_SAMPLES {
-            self.pending.push(PendingSample { connection, xid, received: now, paths });
+            let reply_weight = if is_write { 0.0 } else { share };
+            self.pending.push(PendingSample { connection, xid, received: now, reply_weight, paths });
         }
     }
 
-    /// Records the latency of a request if it was sampled.
+    /// Records the latency of a request and the size of its reply, if it was sampled.
     #[inline]
-    pub(super) fn answered(&mut self, connection: ConnId, xid: Xid, now: MonoTime) {
+    pub(super) fn answered(&mut self, connection: ConnId, xid: Xid, bytes: usize, now: MonoTime) {
         if !self.pending.is_empty() {
-            self.finish(connection, xid, now);
+            self.finish(connection, xid, bytes, now);
         }
     }
 
-    fn finish(&mut self, connection: ConnId, xid: Xid, now: MonoTime) {
+    fn finish(&mut self, connection: ConnId, xid: Xid, bytes: usize, now: MonoTime) {
         let is_match = |pending: &PendingSample| (pending.connection, pending.xid) == (connection, xid);
         let Some(at) = self.pending.iter().position(is_match) else { return };
         // Preserve the order, because a client may reuse an xid while an earlier request with it is outstanding.
-        let PendingSample { received, paths, .. } = self.pending.remove(at);
+        let PendingSample { received, reply_weight, paths, .. } = self.pending.remove(at);
+        let read_bytes = reply_weight * f64::from(bytes as u32);
+        self.has_traffic = true;
         let latency = now.since(received);
         for path in &paths {
             if let Some(counters) = of_path(&mut self.current, path) {
                 counters.answered += 1;
                 counters.latency_total_ms += latency;
                 counters.latency_max_ms = counters.latency_max_ms.max(latency);
+                counters.traffic.read_bytes += read_bytes;
+            } else {
+                self.namespaces.add_path(path, Traffic { read_bytes, ..Traffic::default() }, now);
+            }
+        }
+    }
+
+    /// Adds the new traffic by namespace to `stats`, if that is due.
+    #[inline]
+    pub(super) fn publish(&mut self, stats: &FrontendStats, now: MonoTime) {
+        if self.has_traffic && now >= self.next_publication {
+            (self.has_traffic, self.next_publication) = (false, now + PUBLISH_MS);
+            self.sum_namespaces(now);
+            stats.namespaces.lock().absorb(std::mem::take(&mut self.namespaces), now);
+        }
+    }
+
+    /// Moves the new traffic of each path to its namespace.
+    #[cold]
+    fn sum_namespaces(&mut self, now: MonoTime) {
+        for (path, counters) in &mut self.current {
+            let traffic = std::mem::take(&mut counters.traffic);
+            if traffic != Traffic::default() {
+                counters.reads += traffic.reads;
+                counters.writes += traffic.writes;
+                self.namespaces.add_path(path, traffic, now);
             }
         }
     }
@@ -151,6 +213,7 @@ impl PathSampler {
         if age < WINDOW_MS {
             return;
         }
+        self.sum_namespaces(now);
         self.previous = std::mem::take(&mut self.current);
         if age >= 2 * WINDOW_MS {
             self.previous.clear();
@@ -164,6 +227,7 @@ impl PathSampler {
     /// Returns the statistics of the last 10 to 20 seconds, unordered.
     pub(super) fn facts(&mut self, now: MonoTime) -> Vec<PathStats> {
         self.rotate_window(now);
+        self.sum_namespaces(now);
         let before_ms = if self.previous.is_empty() { Millis::ZERO } else { WINDOW_MS };
         let seconds = (now.since(self.since) + before_ms).max(Millis(1_000)).get() as f64 / 1_000.0;
         let mut all = self.previous.clone();
@@ -248,9 +312,9 @@ mod tests {
             sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, MonoTime::ZERO);
         }
         // This reply belongs to another connection.
-        sampler.answered(ConnId(2), Xid(3), MonoTime(500));
-        sampler.answered(ConnId(1), Xid(3), MonoTime(30));
-        sampler.answered(ConnId(1), Xid(4), MonoTime(10));
+        sampler.answered(ConnId(2), Xid(3), 20, MonoTime(500));
+        sampler.answered(ConnId(1), Xid(3), 20, MonoTime(30));
+        sampler.answered(ConnId(1), Xid(4), 20, MonoTime(10));
         sampler.arrived(ConnId(1), Xid::PING, OpCode::Ping, &[], MonoTime::ZERO);
         let facts = of(&mut sampler, "/a", MonoTime(2_000)).unwrap();
         assert_eq!((facts.reads_per_s, facts.writes_per_s), (10.0, 0.0));
@@ -333,7 +397,7 @@ mod tests {
                 let (body, now) =
                     (if number % 4 == 0 { &rare } else { &busy }, second * 1_000 + number / 100);
                 sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, body, MonoTime(now));
-                sampler.answered(ConnId(1), Xid(1), MonoTime(now));
+                sampler.answered(ConnId(1), Xid(1), 20, MonoTime(now));
             }
         }
         assert!(sampler.taken < 2 * SAMPLES_PER_WINDOW, "{}", sampler.taken);
@@ -352,9 +416,9 @@ mod tests {
         sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &slow, MonoTime::ZERO);
         for now in 0..1_000 {
             sampler.arrived(ConnId(2), Xid(1), OpCode::Exists, &fast, MonoTime(now));
-            sampler.answered(ConnId(2), Xid(1), MonoTime(now));
+            sampler.answered(ConnId(2), Xid(1), 20, MonoTime(now));
         }
-        sampler.answered(ConnId(1), Xid(1), MonoTime(1_000));
+        sampler.answered(ConnId(1), Xid(1), 20, MonoTime(1_000));
         assert_eq!(of(&mut sampler, "/slow", MonoTime(1_000)).unwrap().latency_max_ms, 1_000);
         assert_eq!(of(&mut sampler, "/fast", MonoTime(1_000)).unwrap().latency_max_ms, 0);
     }
@@ -378,5 +442,30 @@ mod tests {
         assert_eq!((sampler.current.len(), sampler.pending.len()), (MAX_PATHS, MAX_PENDING_SAMPLES));
         sampler.connection_closed(ConnId(1));
         assert_eq!(sampler.pending.len(), 0);
+    }
+
+    #[test]
+    fn traffic_is_published_once_by_namespace_even_if_the_table_of_paths_is_full() {
+        let (mut sampler, stats) = (PathSampler::default(), FrontendStats::default());
+        let delete = body(&Request::Delete { path: "/b/c".into(), version: -1 });
+        // Several windows, each with more paths than the table holds.
+        for number in 0..30_000 {
+            let now = MonoTime(number);
+            sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &read(&format!("/a/{number}")), now);
+            sampler.answered(ConnId(1), Xid(1), 100, now);
+            sampler.arrived(ConnId(1), Xid(2), OpCode::Delete, &delete, now);
+            sampler.answered(ConnId(1), Xid(2), 100, now);
+            sampler.publish(&stats, now);
+        }
+        sampler.publish(&stats, MonoTime(31_000));
+        let namespaces = stats.take_namespaces();
+        let [("a", a), ("b", b)] = namespaces.iter().collect::<Vec<_>>()[..] else {
+            panic!("{namespaces:?}")
+        };
+        let requests = [a.reads, a.read_bytes / 100.0, b.writes, b.write_bytes / delete.len() as f64];
+        assert!(requests.iter().all(|count| (29_000.0..31_000.0).contains(count)), "{requests:?}");
+        assert_eq!([a.writes, a.write_bytes, b.reads, b.read_bytes], [0.0; 4]);
+        sampler.publish(&stats, MonoTime(40_000));
+        assert_eq!(stats.take_namespaces().iter().count(), 0);
     }
 }

@@ -257,7 +257,7 @@ impl Frontend {
     ) {
         let latency = now.since(received);
         self.stats.answered(op, latency, now);
-        self.path_sampler.answered(id, xid, now);
+        self.path_sampler.answered(id, xid, bytes, now);
         let connection = &mut self.connections[id];
         // The exception is a read that closes its own connection because there is no memory for one of its watches.
         debug_assert!(

@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{EventType, SessionId, Xid, Zxid};
 use ostler_wire::OpCode;
+use parking_lot::Mutex;
 
 use super::connection::ConnectionEnd;
 use super::histogram::Histogram;
+use super::namespaces::Namespaces;
 use super::request::is_write;
 use crate::recorder::{ENDS, SERVER_ENDED, end_index};
 use crate::watches::Modes;
@@ -85,6 +87,8 @@ pub struct FrontendStats {
     pub sessions_attached: Gauge,
     /// Failed authentications.
     pub auth_failed: Gauge,
+    /// Traffic since the last call of [`take_namespaces`](Self::take_namespaces).
+    pub(super) namespaces: Mutex<Namespaces>,
 }
 
 impl FrontendStats {
@@ -110,6 +114,12 @@ impl FrontendStats {
         }
         self.closed.iter().for_each(|gauge| gauge.set(0));
         [&self.read_ms, &self.write_ms].into_iter().chain(&self.notified).for_each(Histogram::reset);
+        self.take_namespaces();
+    }
+
+    /// Takes the traffic by namespace since the last call. Requests appear in it within about a second.
+    pub fn take_namespaces(&self) -> Namespaces {
+        std::mem::take(&mut self.namespaces.lock())
     }
 
     /// Returns the number of closed connections for each reason, named as in session records.

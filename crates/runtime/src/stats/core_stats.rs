@@ -7,7 +7,7 @@ use ostler_tree::{EndCause, QuotaExceeded};
 use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 
-use super::{Number, Series};
+use super::{Number, ReplicationStats, Series};
 
 /// Labels for the ways a session ends, as in the session records.
 const ENDS: [(EndCause, &str); 4] = [
@@ -35,6 +35,7 @@ pub struct CoreStats {
     pub elections: Series,
     /// Time from the proposal of a log entry to its application here, measured across the clocks of both machines.
     pub propagation: Series,
+    pub replication: ReplicationStats,
     counts: Mutex<Counts>,
 }
 
@@ -99,6 +100,7 @@ impl CoreStats {
     pub fn reset(&self) {
         self.elections.reset();
         self.propagation.reset();
+        self.replication.reset();
         let mut counts = self.counts.lock();
         *counts = Counts { looking_since: counts.looking_since, ..Counts::default() };
     }

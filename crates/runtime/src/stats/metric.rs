@@ -33,6 +33,17 @@ pub enum Value {
     Basic(Distribution),
     /// A summary with the quantiles of ZooKeeper's *advanced* summaries.
     Advanced(Distribution),
+    /// One advanced summary per label value.
+    Summaries(Vec<(String, Distribution)>),
+    /// One summary without quantiles per label value, which clients may choose.
+    Totals(Vec<(String, Total)>),
+}
+
+/// Number and sum of measurements.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Total {
+    pub count: u64,
+    pub sum: u64,
 }
 
 /// An integer or a floating-point number, which `mntr` formats differently.

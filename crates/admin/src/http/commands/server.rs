@@ -144,6 +144,11 @@ struct Sizes {
 }
 
 impl Sizes {
+    fn of_replies(server: &ServerHandle) -> Sizes {
+        let [last, max, min] = server.metrics.reply_sizes();
+        Sizes { last_buffer_size: last, min_buffer_size: min, max_buffer_size: max }
+    }
+
     fn new(sizes: Option<ProposalSizes>) -> Sizes {
         let [last, min, max] =
             sizes.map_or([-1; 3], |sizes| [sizes.last, sizes.min, sizes.max].map(|size| size as i64));
@@ -157,7 +162,7 @@ pub(super) fn server_stats(server: &ServerHandle) -> ServerStats {
         version: VERSION,
         read_only: report.mode == Mode::ReadOnly,
         server_stats: statistics(server, &report),
-        client_response: Sizes::new(None),
+        client_response: Sizes::of_replies(server),
         proposal_stats: (report.mode == Mode::Leader).then(|| Sizes::new(report.proposal_sizes)),
         node_count: report.nodes,
     }
@@ -176,7 +181,7 @@ fn statistics(server: &ServerHandle, report: &ServerReport) -> Ordered<Value> {
         ("packets_sent", json!(report.sent)),
         ("packets_received", json!(report.received)),
         ("fsync_threshold_exceed_count", metric("ostler_fsync_threshold_exceed_count")),
-        ("client_response_stats", json!(Sizes::new(None))),
+        ("client_response_stats", json!(Sizes::of_replies(server))),
         ("server_state", json!(report.mode.to_string())),
         ("min_latency", json!(latency.min)),
         ("avg_latency", json!(latency.average())),

@@ -22,6 +22,10 @@ if TYPE_CHECKING:
 HERE = Path(__file__).resolve().parent
 # A data directory of a real ZooKeeper.
 GOLDEN = HERE.parent.parent / "crates" / "zkfiles" / "tests" / "golden" / "stopped"
+# Read before the root changes.
+MONITORING = {
+    name: (HERE.parent.parent / "packaging" / "monitoring" / name).read_text() for name in ("ostler.rules.yml", "ostler-dashboard.json")
+}
 # Where the packages are in the copy.
 PACKAGES = Path("/packages")
 SERVER = "127.0.0.1:2181"
@@ -107,6 +111,13 @@ def znode(path: str) -> str:
     return shell(f"ostler shell {SERVER} get {path}").strip()
 
 
+def check_monitoring(prefix: str) -> None:
+    """The alert rules and the dashboard are installed, readable by Prometheus and Grafana."""
+    files = list(Path(prefix, "share/ostler/monitoring").iterdir())
+    assert {file.name: file.read_text() for file in files} == MONITORING
+    assert all(file.stat().st_mode & 0o777 == 0o644 for file in files)
+
+
 def clean() -> None:
     """Removes what a purge leaves to people."""
     shutil.rmtree(DATA, ignore_errors=True)
@@ -120,6 +131,7 @@ def a_fresh_installation_serves() -> None:
     assert Path("/proc", pid).owner() == DATA.owner() == CONFIGURATION.owner() == CONFIGURATION.parent.owner() == "ostler"
     assert DATA.stat().st_mode & 0o777 == 0o750 and CONFIGURATION.stat().st_mode & 0o777 == 0o640
     shell("systemctl is-enabled ostler.service; test -s /usr/share/man/man1/ostler-status.1.gz")
+    check_monitoring("/usr")
     if shutil.which("systemd-analyze"):
         findings = shell("systemd-analyze verify --man=no /usr/lib/systemd/system/ostler.service")
         assert not findings.strip(), findings
@@ -196,6 +208,7 @@ def an_rpm_does_the_same_but_for_the_start() -> None:
     assert re.search(r"libc\.so\.6\(GLIBC_[0-9.]+\)\(64bit\)", needs), needs
     rpm(f"--install {first}")
     assert not active() and CONFIGURATION.owner() == DATA.owner() == "ostler"
+    check_monitoring("/usr")
     shell("systemctl enable --now ostler")
     wait_until_it_serves()
     shell(f"ostler shell {SERVER} create /kept yes")
@@ -214,6 +227,7 @@ def the_archive_is_installed_as_its_readme_says() -> None:
     _, _, commands = (directory / "README.md").read_text().split("```\n")[1:4]
     shell(f"cd {directory}\n{commands}")
     wait_until_it_serves()
+    check_monitoring("/usr/local")
     # An upgrade.
     shell(f"cd {directory}\n{commands.splitlines()[0]}\nsystemctl restart ostler")
     wait_until_it_serves()

@@ -22,6 +22,8 @@ contents:
   - {src: completions/ostler.fish, dst: /usr/share/fish/vendor_completions.d/ostler.fish}
   - {src: completions/_ostler, dst: /usr/share/zsh/vendor-completions/_ostler, packager: deb}
   - {src: completions/_ostler, dst: /usr/share/zsh/site-functions/_ostler, packager: rpm}
+  - {dst: /usr/share/ostler, type: dir, file_info: {mode: 0755}}
+  - {src: monitoring/, dst: /usr/share/ostler/monitoring, type: tree}
   - {src: doc/, dst: /usr/share/doc/ostler, type: tree}
   - {src: changelog.Debian.gz, dst: /usr/share/doc/ostler/changelog.Debian.gz, packager: deb}
   # It may get passwords. On Debian the user is made behind the unpacking, and gets the file then.

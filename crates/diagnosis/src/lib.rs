@@ -20,6 +20,7 @@
 //! ```
 
 mod cause;
+pub mod events;
 mod format;
 pub mod health;
 mod losses;

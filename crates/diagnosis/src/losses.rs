@@ -8,20 +8,21 @@ use serde::{Deserialize, Serialize};
 use crate::cause::Cause;
 
 /// Maximum gap between two losses of the same event, in milliseconds.
-const MAX_GAP_MS: i64 = 30_000;
+pub(crate) const MAX_GAP_MS: i64 = 30_000;
 /// Maximum duration of an event. Longer runs of losses are split.
-const MAX_DURATION_MS: i64 = 600_000;
+pub(crate) const MAX_DURATION_MS: i64 = 600_000;
 /// Minimum number of losses in an event.
-const MIN_SESSIONS: usize = 5;
+pub(crate) const MIN_SESSIONS: usize = 5;
 /// Percentage of the clients that a network must contain to be reported.
-const NETWORK_PERCENT: usize = 90;
+const NETWORK_PERCENT: u64 = 90;
 /// Number of session ids listed as examples.
-const EXAMPLES: usize = 5;
+pub(crate) const EXAMPLES: usize = 5;
 /// An event is over after this long without a loss.
 const QUIET_MS: i64 = 60_000;
 /// Prefix lengths to try, smallest network first.
-const V4_BITS: [u32; 4] = [32, 24, 16, 8];
-const V6_BITS: [u32; 4] = [128, 64, 48, 32];
+const V4_BITS: [u32; NETWORK_SIZES] = [32, 24, 16, 8];
+const V6_BITS: [u32; NETWORK_SIZES] = [128, 64, 48, 32];
+pub(crate) const NETWORK_SIZES: usize = 4;
 
 /// A session that ended without being closed by its client.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -115,19 +116,24 @@ impl MassLoss {
 fn network(losses: &[&Loss]) -> Option<String> {
     let addresses: Vec<IpAddr> =
         losses.iter().filter_map(|loss| loss.address).map(|address| address.to_canonical()).collect();
-    (0..V4_BITS.len()).find_map(|size| {
+    (0..NETWORK_SIZES).find_map(|size| {
         let mut counts: BTreeMap<(IpAddr, u32), usize> = BTreeMap::new();
         addresses.iter().for_each(|address| *counts.entry(network_prefix(*address, size)).or_default() += 1);
-        let (&(address, bits), &most) = counts.iter().max_by_key(|(_, count)| **count)?;
-        (most * 100 >= losses.len() * NETWORK_PERCENT).then(|| match bits {
-            32 if address.is_ipv4() => address.to_string(),
-            128 => address.to_string(),
-            _ => format!("{address}/{bits}"),
-        })
+        let (&network, &most) = counts.iter().max_by_key(|(_, count)| **count)?;
+        network_name(network, most, losses.len())
     })
 }
 
-fn network_prefix(address: IpAddr, size: usize) -> (IpAddr, u32) {
+/// Names a network if its `count` clients are nearly `all`.
+pub(crate) fn network_name((address, bits): (IpAddr, u32), count: usize, all: usize) -> Option<String> {
+    (count as u64 * 100 >= all as u64 * NETWORK_PERCENT).then(|| match bits {
+        32 if address.is_ipv4() => address.to_string(),
+        128 => address.to_string(),
+        _ => format!("{address}/{bits}"),
+    })
+}
+
+pub(crate) fn network_prefix(address: IpAddr, size: usize) -> (IpAddr, u32) {
     match address {
         IpAddr::V4(v4) => {
             let bits = V4_BITS[size];

@@ -1,6 +1,7 @@
 //! The threads that write and read the data directory.
 
 pub mod catch_up;
+pub mod checked_file;
 pub mod disk_budget;
 pub mod log_writer;
 pub mod membership_writer;

@@ -7,6 +7,7 @@ pub mod client_io;
 pub mod combiner;
 pub mod core;
 pub mod disk;
+pub mod faults;
 pub mod limits;
 pub mod messages;
 pub mod session_log;

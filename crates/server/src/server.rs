@@ -156,6 +156,7 @@ pub struct Server {
     side: Vec<SideThread>,
     /// The thread that saves session records. It saves a last time when the sender is dropped.
     records: Option<(Sender<()>, SideThread)>,
+    history: Option<api::HistoryThreads>,
     /// Signalled by the core once sessions can be served. `None` if startup already waited for that.
     serving: Mutex<Option<(Receiver<()>, Arc<Metrics>)>>,
     audit: Option<AuditThread>,
@@ -334,6 +335,7 @@ impl Server {
             rest: Vec::new(),
             side: Vec::new(),
             records: None,
+            history: None,
             serving: Mutex::new(None),
             audit: None,
             backups: Vec::new(),
@@ -373,6 +375,7 @@ impl Server {
         } = parts;
         let (mut archive, archive_events) = archive;
         let Reporting { metrics, reporter, context } = reporting;
+        self.history = Some(api::HistoryThreads::start(&context)?);
         // Do this before serving, so that a slow startup can be monitored.
         if let Some(web) = &mut self.web {
             web.attach(&context)?;
@@ -536,6 +539,7 @@ impl Server {
         if let Some(audit) = &self.audit {
             audit.stopping();
         }
+        let history = self.history.map(api::HistoryThreads::stop);
         drop(self.backups);
         let (handed_over, done) = sync_channel(1);
         if self.peers.is_some() && self.core.send(CoreEvent::HandOver(handed_over)).is_ok() {
@@ -556,6 +560,7 @@ impl Server {
             worker.send(WorkerMessage::Stop);
         }
         self.worker_threads.into_iter().for_each(join);
+        history.into_iter().for_each(api::StoppingHistory::join);
         // The core exits once the log is idle, and the threads that wait on it follow.
         let _ = self.core.send(CoreEvent::Stop);
         drop(self.core);

@@ -1,6 +1,5 @@
 //! State shared by the HTTP handlers.
 
-use std::sync::mpsc::Receiver;
 use std::sync::{Arc, OnceLock};
 
 use ostler_engine::{Audit, AuthSettings};
@@ -46,11 +45,6 @@ impl Context {
             audit,
             query_permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
         }
-    }
-
-    /// Samples the server's counters for `/api/v1/history` until the sender of `stop` is dropped.
-    pub fn record_history(&self, stop: &Receiver<()>) {
-        self.api.sampler.run(&self.server.metrics, stop);
     }
 
     /// Runs `query` on the blocking thread pool, so that it does not stall the HTTP thread.

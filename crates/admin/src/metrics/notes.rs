@@ -94,7 +94,7 @@ impl Metrics {
         })
     }
 
-    fn low_memory(&self) -> Option<String> {
+    pub(crate) fn low_memory(&self) -> Option<String> {
         let memory = self.sources.resources.memory();
         let room = memory.usage().filter(|_| memory.pressure() == MemoryPressure::Low)?;
         let threshold = room.limit.saturating_sub(room.reserve()) >> 20;
@@ -105,7 +105,7 @@ impl Metrics {
         ))
     }
 
-    fn full_disk(&self) -> Option<String> {
+    pub(crate) fn full_disk(&self) -> Option<String> {
         let (directory, time) = self.sources.space.full_first()?;
         (time < DISK_FULL_HORIZON).then(|| {
             format!(

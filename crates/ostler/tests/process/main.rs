@@ -16,6 +16,7 @@ mod ensemble_disk_full;
 mod ensemble_disks;
 mod ensemble_failover;
 mod exactly_once;
+mod history;
 mod kill;
 mod linearizable;
 mod logins;

@@ -155,6 +155,15 @@ impl BackupStats {
         self.failures.store(0, Ordering::Relaxed);
     }
 
+    /// Describes the current failure, however short.
+    pub fn failure(&self) -> Option<String> {
+        let describe = |trouble: &Mutex<Option<OngoingFailure>>, what: &str| {
+            trouble.lock().as_ref().map(|trouble| format!("{what}: {}", trouble.text))
+        };
+        describe(&self.snapshot_failure, "a backup failed")
+            .or_else(|| describe(&self.log_failure, "the log could not be archived"))
+    }
+
     /// Describes a failure that has lasted for at least `REPORT_AFTER_MS`.
     pub fn lasting_failure(&self) -> Option<String> {
         let now_ms = clock::wall_ms();

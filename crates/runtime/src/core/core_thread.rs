@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ostler_diagnosis::Cause;
+use ostler_diagnosis::events::BurstKind;
 use ostler_engine::{Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Recorder, SessionEnd, SharedState};
 use ostler_node::{CoreSchedule, LogPurge, SnapshotRequest, ticket_from};
 use ostler_peers::{Delivery, PeerEvent, PeerStatus, Peers, Sent};
@@ -36,6 +37,9 @@ const HAND_OVER_MS: Millis = Millis(1_500);
 
 /// Timeout for flushing the log at shutdown, after every client has its reply.
 const STOP_MS: Millis = Millis(3_000);
+
+/// A tick that is this late is reported as a stall.
+const STALL_MS: Millis = Millis(500);
 
 /// Arguments of [`CoreThread::new`].
 pub struct CoreParts {
@@ -80,6 +84,9 @@ pub struct CoreThread {
     /// Requests for session deadlines, also deferred to the core thread.
     deadline_requests: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
     schedule: CoreSchedule,
+    tick_ms: Millis,
+    /// Time of the last tick.
+    ticked: Option<MonoTime>,
     is_stopping: bool,
     /// Deadline at which the core stops even if the log is not durable.
     stop_by: Option<MonoTime>,
@@ -150,6 +157,8 @@ impl CoreThread {
             deferred: Vec::new(),
             deadline_requests: Vec::new(),
             schedule: CoreSchedule::new(tick_ms, clock::now()),
+            tick_ms,
+            ticked: None,
             is_stopping: false,
             stop_by: None,
             core,
@@ -202,6 +211,7 @@ impl CoreTask for CoreThread {
         self.has_events = budget == 0;
         let is_tick = self.schedule.tick(&mut self.core, is_inline, now);
         if is_tick {
+            self.detect_stall(now);
             self.exchange_memory_state(now);
             self.exchange_disk_state(now);
         }
@@ -342,6 +352,7 @@ impl CoreThread {
                     "peer connection established"
                 );
                 self.links.insert(node, link);
+                self.resources.faults().set_refusing(server, false);
                 self.rejoin.is_here(server);
                 self.core.link_up(node, server, version, now);
                 if let PeerStatus::NotMember { index } = standing {
@@ -355,6 +366,7 @@ impl CoreThread {
             }
             PeerEvent::Gone { server_id, node_id } => {
                 tracing::info!(server = server_id.get(), "peer is down: connection refused");
+                self.resources.faults().set_refusing(server_id, true);
                 if let Some((_, address_book)) = &self.peers {
                     address_book.peer_exited(server_id);
                 }
@@ -396,6 +408,14 @@ impl CoreThread {
                 tracing::warn!(index = ticket.index, %error, "failed to fetch the leader's snapshot; waiting for the next offer");
                 self.core.fetch_failed(LogIndex(ticket.index));
             }
+        }
+    }
+
+    fn detect_stall(&mut self, now: MonoTime) {
+        let Some(ticked) = self.ticked.replace(now) else { return };
+        let late = now.since(ticked).saturating_sub(self.tick_ms);
+        if late > STALL_MS {
+            self.resources.faults().count(BurstKind::Stall, late.get(), None);
         }
     }
 

@@ -9,6 +9,7 @@ use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use ostler_diagnosis::events::BurstKind;
 use ostler_engine::Persist;
 use ostler_node::AppendQueue;
 use ostler_peers::{Delivery, Peers};
@@ -355,6 +356,7 @@ impl Writer {
         }
         if took > self.fsync_warning {
             self.stats.slow_fsyncs.fetch_add(1, Ordering::Relaxed);
+            self.resources.faults().count(BurstKind::SlowFsync, took.as_millis() as u64, None);
             tracing::warn!(
                 took_ms = took.as_millis() as u64,
                 "writing the log took longer than fsync.warningthresholdms: the disk is slow or busy, and every \
@@ -710,6 +712,10 @@ mod tests {
             shared.writer.lock().record_latency(took, has_synced, shared);
             assert_eq!((sharer.is_fast(), stats.slow()), (is_fast, slow_ones), "{took:?}");
         }
+        let bursts = shared.writer.lock().resources.faults().take();
+        let bursts: Vec<_> =
+            bursts.iter().map(|burst| (burst.kind, burst.count, u128::from(burst.size))).collect();
+        assert_eq!(bursts, [(BurstKind::SlowFsync, 1, 2 * slow.as_millis())]);
         stats.reset();
         assert_eq!((stats.slow(), stats.fsync.distribution().count), (0, 0));
         disk.fail_from(0, Fault::Enospc);

@@ -7,8 +7,6 @@
 //! The records are diagnostic only. So the file is not synced, which would delay the log, and an unreadable file does
 //! not prevent startup.
 
-use std::fs;
-use std::io::{ErrorKind, Result};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -19,9 +17,12 @@ use ostler_engine::Recorder;
 use ostler_platform::clock;
 use parking_lot::Mutex;
 
+use super::checked_file;
+
 /// Interval between saves. A killed server loses up to this much, except for session closes, which are also in the log.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
-const FILE: &str = "sessions";
+/// Name of the file.
+pub const FILE: &str = "sessions";
 /// Size limit for reading the file, in bytes. The configurable maximum of 100,000 closed sessions takes at most 130 MB,
 /// and half a million live sessions fit into the rest. A larger file was not written by the server and must not exhaust
 /// its memory.
@@ -49,21 +50,9 @@ impl SessionRecords {
         records
     }
 
-    fn load(&self) -> std::result::Result<(), String> {
-        let length = fs::metadata(&self.file).map(|file| file.len());
-        if length.as_ref().is_ok_and(|&length| length > MAX_FILE_BYTES) {
-            return Err("the file is too large".to_owned());
-        }
-        let bytes = match length.and_then(|_| fs::read(&self.file)) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(error.to_string()),
-        };
-        let (bytes, checksum) = bytes.split_last_chunk::<4>().ok_or("the file is too short")?;
-        if crc32c::crc32c(bytes).to_le_bytes() != *checksum {
-            return Err("checksum mismatch".to_owned());
-        }
-        self.recorder.load(bytes).map_err(|error| error.to_string())
+    fn load(&self) -> Result<(), String> {
+        let Some(bytes) = checked_file::read(&self.file, MAX_FILE_BYTES)? else { return Ok(()) };
+        self.recorder.load(&bytes).map_err(|error| error.to_string())
     }
 
     /// Writes the file if the records have changed.
@@ -73,26 +62,13 @@ impl SessionRecords {
         if *saved == Some(changes) {
             return;
         }
-        match self.write() {
+        match checked_file::replace(&self.file, self.recorder.save(clock::now()), false) {
             Ok(()) => *saved = Some(changes),
             // The log reports a full disk, and the next save tries again.
             Err(error) => {
                 tracing::debug!(file = %self.file.display(), %error, "failed to save the session records")
             }
         }
-    }
-
-    fn write(&self) -> Result<()> {
-        let mut bytes = self.recorder.save(clock::now());
-        let checksum = crc32c::crc32c(&bytes);
-        bytes.extend_from_slice(&checksum.to_le_bytes());
-        let new = self.file.with_extension("tmp");
-        let written = fs::write(&new, bytes).and_then(|()| fs::rename(&new, &self.file));
-        if written.is_err() {
-            // A partial file would only take space that the log needs. It may not exist.
-            let _ = fs::remove_file(&new);
-        }
-        written
     }
 
     /// Saves every minute, and when the sender of `stop` is dropped. Also calls `meanwhile` every minute.
@@ -107,6 +83,8 @@ impl SessionRecords {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     impl SessionRecords {

@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ostler_config::{ConnectionThrottle, ListenConfig, Whitelist, Word};
+use ostler_diagnosis::events::BurstKind;
 use ostler_engine::Admission;
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_storage::{Space, WriteFailureKind};
 use ostler_types::ServerId;
 use ostler_types::time::{Millis, MonoTime};
 
+use crate::faults::Faults;
 use crate::limits::memory::Memory;
 
 /// Server-wide limits on connections and handshakes, and the disk and memory state that decides whether writes are
@@ -40,6 +42,7 @@ pub struct ResourceLimits {
     /// Number of rejected connections and throttled handshakes, for the metrics.
     rejected: AtomicU64,
     throttled: AtomicU64,
+    faults: Faults,
 }
 
 /// Ports whose connections are counted together.
@@ -130,6 +133,7 @@ impl ResourceLimits {
             outstanding: AtomicUsize::new(0),
             rejected: AtomicU64::new(0),
             throttled: AtomicU64::new(0),
+            faults: Faults::default(),
         }
     }
 
@@ -145,8 +149,14 @@ impl ResourceLimits {
 
     /// Admits a connection, unless it would exceed a limit.
     pub fn admit(self: &Arc<Self>, kind: PortKind, address: IpAddr) -> Result<ConnectionPermit, Refusal> {
-        self.try_acquire(kind, address).inspect_err(|_| {
+        self.try_acquire(kind, address).inspect_err(|&refusal| {
             self.rejected.fetch_add(1, Ordering::Relaxed);
+            let (kind, limit) = match refusal {
+                Refusal::PerAddress(limit) => (BurstKind::TooManyFromAddress, limit),
+                Refusal::Total(limit) => (BurstKind::TooManyConnections, limit),
+                Refusal::Descriptors(limit) => (BurstKind::TooManyFiles, limit),
+            };
+            self.faults.count(kind, limit as u64, Some(address));
         })?;
         Ok(ConnectionPermit { resources: self.clone(), kind, address })
     }
@@ -209,6 +219,11 @@ impl ResourceLimits {
     /// Returns the memory state.
     pub fn memory(&self) -> &Memory {
         &self.memory
+    }
+
+    /// Returns the refusals, and the faults that other threads have reported.
+    pub fn faults(&self) -> &Faults {
+        &self.faults
     }
 
     /// Returns the number of connections that [`admit`](Self::admit) rejected.
@@ -301,6 +316,7 @@ impl Admission for ResourceLimits {
             }
             None => {
                 self.throttled.fetch_add(1, Ordering::Relaxed);
+                self.faults.count(BurstKind::Throttled, throttle.capacity(), None);
                 false
             }
         }

@@ -2,7 +2,6 @@
 
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
 
 use ostler_admin::http::{self, Context, ContextSlot, HttpServer, Https};
 use ostler_config::ServerConfig;
@@ -17,8 +16,6 @@ pub(super) struct HttpPorts {
     context: ContextSlot,
     /// Listeners of the metrics port, until it is served.
     scrapers: Vec<TcpListener>,
-    /// Stops the thread that samples the metrics history when dropped.
-    pulse: Option<Sender<()>>,
 }
 
 impl HttpPorts {
@@ -40,7 +37,7 @@ impl HttpPorts {
             let routes = http::admin_routes(config, context.clone(), waits_for);
             server.serve(admin, routes, http::admin_limits(config), https)?;
         }
-        Ok(Some(HttpPorts { server, context, scrapers, pulse: None }))
+        Ok(Some(HttpPorts { server, context, scrapers }))
     }
 
     #[cfg(test)]
@@ -52,13 +49,6 @@ impl HttpPorts {
     pub(super) fn attach(&mut self, context: &Arc<Context>) -> std::io::Result<()> {
         // This is only called once.
         let _ = self.context.set(context.clone());
-        if context.server.config.admin.is_some() {
-            let (sender, stop) = channel();
-            let context = context.clone();
-            let remember = move || context.record_history(&stop);
-            ostler_platform::side_task::spawn("pulse", remember)?;
-            self.pulse = Some(sender);
-        }
         let process =
             context.server.config.metrics.prometheus.as_ref().is_some_and(|endpoint| endpoint.process);
         let routes = http::metrics_routes(self.context.clone(), process);

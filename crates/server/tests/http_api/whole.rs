@@ -60,10 +60,16 @@ fn the_documentation_shows_what_servers_answer() {
         ".last_change",
         ".members[0].line",
         ".version",
+        ".memory.limit_bytes",
+        ".memory.limit_source",
+        ".replication.snapshot_index",
+        ".replication.fsync_p99_ms",
     ];
     for (target, name) in [
         ("overview", "overview"),
         ("history", "history"),
+        ("events", "events"),
+        ("servers/1", "servers/1"),
         ("sessions?state=all", "sessions"),
         ("losses", "losses"),
         ("znode?path=/app", "znode"),

@@ -3,19 +3,21 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 
-use ostler_diagnosis::{Cause, Loss, MassLoss, mass_losses};
+use ostler_diagnosis::events::LossEvent;
+use ostler_diagnosis::{Cause, Loss};
 use ostler_platform::clock;
 use ostler_types::SessionId;
 use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::error::{ApiError, Result};
+use super::journal::synchronize;
 use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use super::{ApiResponse, Call, sessions};
 use crate::http::Context;
 
 /// Default length of the time range.
-const DAY_MS: i64 = 24 * 3_600_000;
+pub(super) const DAY_MS: i64 = 24 * 3_600_000;
 /// Maximum number of points in the timeline.
 const MAX_POINTS: i64 = 288;
 /// Available bucket widths: 1, 5, 10 and 30 minutes, 1 and 6 hours, and a day.
@@ -73,6 +75,8 @@ impl EnsembleLosses {
     pub(super) fn gather(context: &Context) -> EnsembleLosses {
         let own = (context.server.server_id(), context.api.lost.refresh(context));
         let Replies { answers, no_answer } = query_all(context, &PeerQuery::Losses, own);
+        // Afterwards, so that the groups contain all of these losses.
+        synchronize(context);
         EnsembleLosses { losses: merge(answers), no_answer }
     }
 
@@ -84,23 +88,23 @@ impl EnsembleLosses {
     }
 }
 
-/// Deduplicates losses. The owning server's record wins because it shows how the connection ended, but the client may
-/// have reconnected to any server.
+/// Deduplicates losses. A record with a cause wins, and among those the owning server's, because with older releases only
+/// that one shows how the connection ended. The client may have reconnected to any server.
 fn merge(answers: Vec<(i64, Vec<Loss>)>) -> Vec<Loss> {
-    let mut merged: HashMap<String, (bool, Loss)> = HashMap::new();
+    let mut merged: HashMap<String, ((bool, bool), Loss)> = HashMap::new();
     for (server, losses) in answers {
         for loss in losses {
-            let is_owner = loss.server == server;
+            let rank = (loss.cause != Cause::Unknown, loss.server == server);
             match merged.get_mut(&loss.session) {
-                Some((is_from_owner, known)) => {
+                Some((known_rank, known)) => {
                     let has_returned = known.has_returned || loss.has_returned;
-                    if is_owner && !*is_from_owner {
-                        (*is_from_owner, *known) = (true, loss);
+                    if rank > *known_rank {
+                        (*known_rank, *known) = (rank, loss);
                     }
                     known.has_returned = has_returned;
                 }
                 None => {
-                    merged.insert(loss.session.clone(), (is_owner, loss));
+                    merged.insert(loss.session.clone(), (rank, loss));
                 }
             }
         }
@@ -119,7 +123,7 @@ struct Timeline<'a> {
     known_since_ms: Option<i64>,
     total: usize,
     points: Vec<Point>,
-    events: Vec<MassLoss>,
+    events: Vec<LossEvent>,
     no_answer: &'a [NoAnswer],
 }
 
@@ -151,12 +155,13 @@ pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
     let losses = all.between(from_ms, until_ms);
     let length = until_ms.saturating_sub(from_ms) / MAX_POINTS;
     let every_ms = STEPS_MS.into_iter().find(|&step| step >= length).unwrap_or(STEPS_MS[6]);
-    let mut events = mass_losses(losses, now_ms);
-    if events.len() > MAX_EVENTS {
-        events.sort_by_key(|event| std::cmp::Reverse(event.sessions));
-        events.truncate(MAX_EVENTS);
-        events.sort_by_key(|event| std::cmp::Reverse(event.until_ms));
-    }
+    let is_shown = |event: &LossEvent| {
+        event.is_mass_loss() && event.group.from_ms <= until_ms && event.group.until_ms >= from_ms
+    };
+    let mut events: Vec<LossEvent> = context.api.journal.journal.lock().losses().filter(is_shown).collect();
+    events.sort_by_key(|event| std::cmp::Reverse(event.group.sessions));
+    events.truncate(MAX_EVENTS);
+    events.sort_by_key(|event| std::cmp::Reverse(event.group.until_ms));
     let kept_ms = context.server.config.sessions.records.ended_for.as_millis() as i64;
     let is_full = all.losses.len() >= context.server.config.sessions.records.ended / 2;
     let oldest_ms = all.losses.first().filter(|_| is_full).map(|loss| loss.at_ms);
@@ -189,6 +194,13 @@ mod tests {
         let answers = [(1, vec![stopped, other]), (2, vec![silent])];
         assert_eq!(merge(answers.to_vec()), expected);
         assert_eq!(merge(answers.into_iter().rev().collect()), expected);
+    }
+
+    #[test]
+    fn any_cause_wins_over_unknown() {
+        let (unknown, gone) =
+            (loss("0x1", 2, 5, Cause::Unknown, false), loss("0x1", 2, 5, Cause::ClientGone, false));
+        assert_eq!(merge(vec![(1, vec![gone.clone()]), (2, vec![unknown])]), [gone]);
     }
 
     #[test]

@@ -16,8 +16,10 @@ mod cache;
 mod caller;
 mod cross_site;
 mod error;
+mod events;
 mod history;
 mod hot;
+mod journal;
 mod local_session;
 mod logins;
 mod losses;
@@ -26,6 +28,7 @@ mod members;
 mod overview;
 mod peer_query;
 mod query;
+mod servers;
 mod sessions;
 mod subtree_sizes;
 mod tree;
@@ -49,6 +52,7 @@ pub(crate) use self::caller::Caller;
 pub(crate) use self::error::ApiError;
 use self::error::Result;
 use self::history::Sampler;
+pub use self::journal::{HistoryThreads, StoppingHistory};
 use self::logins::Logins;
 use self::query::Query;
 use ostler_peers::Peers;
@@ -65,6 +69,8 @@ type Handler = fn(&Call, &Caller, &Context) -> Result<ApiResponse>;
 
 /// Every resource below [`ROOT`], with the access that it requires. The rows of one resource are adjacent.
 static RESOURCES: &[(&str, Method, Need, Handler)] = &[
+    // The handler leaves out the clients unless the caller is an administrator.
+    ("events", Method::GET, Need::Nothing, events::get),
     ("history", Method::GET, Need::Nothing, |call, _, context| history::get(call, context)),
     ("hot", Method::GET, Need::Admin, |call, _, context| hot::get(call, context)),
     ("login", Method::POST, Need::Nothing, caller::login),
@@ -75,6 +81,8 @@ static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("members", Method::POST, Need::Znodes, members::set),
     ("overview", Method::GET, Need::Nothing, |call, _, context| overview::get(call, context)),
     ("search", Method::GET, Need::Znodes, tree::search::get),
+    // The handler leaves out the settings unless the caller may read `conf`.
+    ("servers/*", Method::GET, Need::Nothing, servers::get),
     ("sessions", Method::GET, Need::Admin, |call, _, context| sessions::list(call, context)),
     ("sessions/*", Method::GET, Need::Admin, |call, caller, context| {
         sessions::explain(call.id(), call, caller, context)
@@ -172,14 +180,18 @@ pub struct Api {
     /// Limits the API to half of the blocking queries, so that requests waiting for unreachable servers do not delay
     /// metrics and health checks.
     permits: Arc<Semaphore>,
-    /// Recent counter samples, collected by [`Sampler::run`].
-    pub sampler: Sampler,
+    sampler: Sampler,
+    journal: journal::SharedJournal,
     logins: Logins,
     changes: members::Reconfigurations,
     lost: losses::LossCache,
     counts: hot::RequestCounts,
     overview: Cached<overview::Overview>,
     history: Cached<history::Histories>,
+    /// The peers that did not contribute to the last update of the journal for `timeline`.
+    synchronized: Cached<Vec<peer_query::NoAnswer>>,
+    timeline: Cached<events::Timeline>,
+    details: Cached<servers::Details>,
     sessions: Cached<sessions::EnsembleSessions>,
     losses: Cached<losses::EnsembleLosses>,
     hot: Cached<hot::EnsembleLoad>,
@@ -193,12 +205,16 @@ impl Default for Api {
         Api {
             permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES / 2)),
             sampler: Sampler::default(),
+            journal: journal::SharedJournal::default(),
             logins: Logins::default(),
             changes: members::Reconfigurations::default(),
             lost: losses::LossCache::default(),
             counts: hot::RequestCounts::default(),
             overview: Cached::new(seconds(1)),
             history: Cached::new(seconds(2)),
+            synchronized: Cached::new(seconds(1)),
+            timeline: Cached::new(seconds(1)),
+            details: Cached::new(seconds(1)),
             sessions: Cached::new(seconds(1)),
             losses: Cached::new(seconds(2)),
             hot: Cached::new(seconds(2)),

@@ -99,7 +99,7 @@ struct Totals {
 pub(super) struct Overview {
     now_ms: i64,
     server: i64,
-    health: Health,
+    pub(super) health: Health,
     pub(super) members: Vec<Member>,
     links: Vec<Link>,
     rates: EnsembleRates,
@@ -206,6 +206,13 @@ impl Overview {
                 })
                 .collect(),
         }
+    }
+}
+
+impl Member {
+    /// Returns the number of transactions that the member is behind, if it serves, or else 0.
+    pub(super) fn lag(&self) -> i64 {
+        if let State::Serving(stats) = &self.state { stats.lag } else { 0 }
     }
 }
 

@@ -1,14 +1,19 @@
 //! Queries to the other servers of the ensemble. Each server reports its own data, and the server that received the
 //! HTTP request merges the replies.
 
+use std::fmt;
 use std::time::Duration;
 
+use ostler_diagnosis::events::Update;
+use ostler_peers::{AskError, Asked};
 use ostler_types::ServerId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::history::History;
+use super::journal::{self, Cursor};
 use super::member_status::MemberStatus;
+use super::servers::Details;
 use super::{hot, sessions, tree};
 use crate::http::Context;
 
@@ -16,7 +21,7 @@ use crate::http::Context;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A query between servers. The variant names are part of the wire format. An unknown query gets the reply `null`.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum PeerQuery {
     /// The server's [`MemberStatus`].
@@ -33,6 +38,30 @@ pub(super) enum PeerQuery {
     Hot,
     /// The server's clients that watch this path.
     Watchers(String),
+    /// The changes of the server's journal after its cursor, or all of it.
+    Journal(Vec<Cursor>),
+    /// An update for the server's journal. The reply is `null`.
+    Announce(Update),
+    /// The live sessions that the server opened in this period.
+    Opened { from_ms: i64, until_ms: i64 },
+    /// The server's [`Details`].
+    Details,
+}
+
+/// The reason for a missing reply.
+#[derive(Debug)]
+pub(super) enum Failure {
+    Unsupported,
+    Ask(AskError),
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Failure::Unsupported => f.write_str("its release does not support this request"),
+            Failure::Ask(error) => error.fmt(f),
+        }
+    }
 }
 
 /// A server that did not reply, with the error.
@@ -51,16 +80,14 @@ pub(super) struct Replies<T> {
 /// Sends a query to all other servers concurrently, and returns their replies after `own`.
 pub(super) fn query_all<T: DeserializeOwned>(context: &Context, query: &PeerQuery, own: T) -> Replies<T> {
     let mut replies = Replies { answers: vec![own], no_answer: Vec::new() };
-    for (server, answer) in query_peers(context, query) {
-        match answer.and_then(|json| serde_json::from_slice(&json).map_err(|_| UNSUPPORTED.to_owned())) {
+    for (server, answer) in query_each(context, &others(context), query) {
+        match answer {
             Ok(answer) => replies.answers.push(answer),
-            Err(error) => replies.no_answer.push(NoAnswer { server, error }),
+            Err(failure) => replies.no_answer.push(NoAnswer { server, error: failure.to_string() }),
         }
     }
     replies
 }
-
-const UNSUPPORTED: &str = "its release does not support this request";
 
 /// Handles a query from another server and returns the encoded reply.
 pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
@@ -74,22 +101,48 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
         }
         Ok(PeerQuery::Hot) => serde_json::to_vec(&hot::ServerLoad::gather(context)),
         Ok(PeerQuery::Watchers(path)) => serde_json::to_vec(&tree::watchers::local(&path, context)),
+        Ok(PeerQuery::Journal(cursors)) => serde_json::to_vec(&journal::answer(&cursors, context)),
+        Ok(PeerQuery::Announce(update)) => {
+            context.api.journal.journal.lock().merge(update);
+            Ok(b"null".to_vec())
+        }
+        Ok(PeerQuery::Opened { from_ms, until_ms }) => {
+            serde_json::to_vec(&journal::opened_sessions(from_ms, until_ms, context))
+        }
+        Ok(PeerQuery::Details) => serde_json::to_vec(&Details::own(context)),
         // A query from a newer release. The sender treats a reply that it cannot parse as "unsupported".
         Err(_) => Ok(b"null".to_vec()),
     };
     answer.expect("replies always serialize")
 }
 
-fn query_peers(context: &Context, query: &PeerQuery) -> Vec<(i64, Result<Vec<u8>, String>)> {
-    let me = context.server.recorder.server();
-    let others: Vec<ServerId> = {
-        let state = context.server.state.read();
-        let members = state.membership().by_id(&state.membership().members);
-        members.keys().copied().filter(|&id| id != me).collect()
+/// Returns the other members.
+pub(super) fn others(context: &Context) -> Vec<ServerId> {
+    let (me, state) = (context.server.recorder.server(), context.server.state.read());
+    state.membership().by_id(&state.membership().members).into_keys().filter(|&id| id != me).collect()
+}
+
+/// Sends a query to these servers concurrently, and waits for their replies.
+pub(super) fn query_each<T: DeserializeOwned>(
+    context: &Context,
+    servers: &[ServerId],
+    query: &PeerQuery,
+) -> Vec<(i64, Result<T, Failure>)> {
+    let reply = |asked: Asked| {
+        serde_json::from_slice(&asked.wait().map_err(Failure::Ask)?).map_err(|_| Failure::Unsupported)
     };
+    send(context, servers, query, QUERY_TIMEOUT).into_iter().map(|(id, asked)| (id, reply(asked))).collect()
+}
+
+/// Sends a query to these servers without waiting.
+pub(super) fn send(
+    context: &Context,
+    servers: &[ServerId],
+    query: &PeerQuery,
+    within: Duration,
+) -> Vec<(i64, Asked)> {
     // A standalone server has no peers.
     let Some(peers) = context.server.peers() else { return Vec::new() };
     let query = serde_json::to_vec(query).expect("queries always serialize");
-    let asked: Vec<_> = others.into_iter().map(|id| (id, peers.ask(id, &query, QUERY_TIMEOUT))).collect();
-    asked.into_iter().map(|(id, asked)| (id.get(), asked.wait().map_err(|error| error.to_string()))).collect()
+    servers.iter().map(|&id| (id.get(), peers.ask(id, &query, within))).collect()
 }

@@ -1,0 +1,169 @@
+//! Keeps this server's copy of the ensemble's history ([`ostler_diagnosis::events`]).
+//!
+//! ```text
+//!  ostler-observe:  the state of this server, its counters ---.
+//!  ostler-history:  the journals of the peers ----------------+--> Journal --> events, losses, history
+//!                   on the leader: lost sessions, the tree ---'       '------> ostler-journal: files
+//! ```
+//!
+//! The threads are separate so that neither an unresponsive peer nor a hung disk delays the observations.
+
+mod exchange;
+mod files;
+mod lost_sessions;
+mod reading;
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+use ostler_datadir::lost_data;
+use ostler_diagnosis::events::{Journal, Observer};
+use ostler_peers::Asked;
+use ostler_platform::clock;
+use ostler_platform::side_task::{self, SideThread};
+use parking_lot::Mutex;
+
+use self::exchange::Exchange;
+pub(super) use self::exchange::{Cursor, answer, synchronize};
+use self::files::Files;
+pub(super) use self::lost_sessions::opened_sessions;
+use self::lost_sessions::{Recorded, RecoveryWatch};
+pub(super) use self::reading::leader;
+use super::history;
+use crate::http::Context;
+
+/// Interval between readings of the server's state, in milliseconds. It divides the interval of the charts.
+const READING_MS: i64 = 500;
+/// Interval between searches for lost sessions and their returns, and between writes of the recent history.
+const WORK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The journal, and the state of its sources. Lock order: `observer` or `recorded`, then `journal`.
+#[derive(Default)]
+pub(super) struct SharedJournal {
+    pub(super) journal: Mutex<Journal>,
+    /// Set when the threads start.
+    observer: Mutex<Option<Observer>>,
+    exchange: Mutex<Exchange>,
+    recorded: Mutex<Recorded>,
+}
+
+impl SharedJournal {
+    /// Returns the time of this server's last reading. Judged by a later time, a stall would look like a lost quorum.
+    pub(super) fn now_ms(&self) -> i64 {
+        self.observer.lock().as_ref().map_or_else(clock::wall_ms, Observer::now_ms)
+    }
+
+    /// Returns the ids of the peers whose release keeps no history.
+    pub(super) fn older_peers(&self) -> Vec<i64> {
+        self.exchange.lock().older.iter().copied().collect()
+    }
+}
+
+/// The threads that keep the history.
+pub struct HistoryThreads {
+    context: Arc<Context>,
+    /// The threads exit when these are dropped.
+    running: Vec<Sender<()>>,
+    saver: SideThread,
+}
+
+/// The threads of a server that has announced its stop.
+pub struct StoppingHistory {
+    saver: SideThread,
+    announcements: Vec<Asked>,
+}
+
+impl HistoryThreads {
+    /// Loads the saved history, records the start of this server, and starts the threads.
+    pub fn start(context: &Arc<Context>) -> std::io::Result<HistoryThreads> {
+        let (server, shared) = (&context.server, &context.api.journal);
+        let mut files = Files::new(&server.config.data);
+        let started_ms = server.metrics.started_ms();
+        let mut observer =
+            Observer::new(server.server_id(), started_ms, env!("CARGO_PKG_VERSION"), files.has_older_data());
+        files.load(&shared.journal);
+        let set_aside = lost_data::last_set_aside(&server.config.data.data_dir);
+        if set_aside.is_some_and(|aside| aside.unix_seconds() as i64 >= started_ms / 1_000) {
+            observer.repaired(server.metrics.status().node.0);
+        }
+        *shared.observer.lock() = Some(observer);
+        observe(context);
+
+        let mut running = Vec::new();
+        let mut parts = || {
+            let (sender, stop) = channel();
+            running.push(sender);
+            (context.clone(), stop)
+        };
+        let (observed, stop) = parts();
+        side_task::spawn("observe", move || {
+            let until_next = || Duration::from_millis((READING_MS - clock::wall_ms() % READING_MS) as u64);
+            while is_running(&stop, until_next()) {
+                observe(&observed);
+            }
+        })?;
+        // Detached, so that a stop does not wait for an unresponsive peer.
+        let (followed, stop) = parts();
+        side_task::spawn("history", move || follow(&followed, &stop))?;
+        let (saved, stop) = parts();
+        let saver = side_task::spawn("journal", move || {
+            let journal = &saved.api.journal.journal;
+            files.save(journal, true);
+            while is_running(&stop, WORK_INTERVAL) {
+                files.save(journal, false);
+            }
+            files.save(journal, true);
+        })?;
+        Ok(HistoryThreads { context: context.clone(), running, saver })
+    }
+
+    /// Records a graceful stop and announces it to the other servers, which could not tell it from a crash otherwise.
+    pub fn stop(self) -> StoppingHistory {
+        let shared = &self.context.api.journal;
+        let stop = |observer: &mut Observer| observer.stop(&mut shared.journal.lock(), clock::wall_ms());
+        let update = shared.observer.lock().as_mut().map(stop).unwrap_or_default();
+        drop(self.running);
+        StoppingHistory { saver: self.saver, announcements: exchange::announce(update, &self.context) }
+    }
+}
+
+impl StoppingHistory {
+    /// Waits until the history is saved, and the announcements are delivered or have timed out.
+    pub fn join(self) {
+        self.saver.join();
+        // `Asked::wait` must not run in an async task, where a program that embeds the server may stop it.
+        let announcements = self.announcements;
+        let wait = move || announcements.into_iter().for_each(|asked| drop(asked.wait()));
+        if let Ok(thread) = std::thread::Builder::new().spawn(wait) {
+            let _ = thread.join();
+        }
+    }
+}
+
+fn is_running(stop: &Receiver<()>, pause: Duration) -> bool {
+    stop.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
+}
+
+fn observe(context: &Context) {
+    let shared = &context.api.journal;
+    let reading = reading::read(context);
+    if let Some(observer) = &mut *shared.observer.lock() {
+        observer.observe(&mut shared.journal.lock(), &reading);
+    }
+    history::sample(context, reading.now_ms);
+}
+
+/// Copies the peers' journals, and follows lost sessions.
+fn follow(context: &Context, stop: &Receiver<()>) {
+    let mut watch = RecoveryWatch::default();
+    for is_due in [true, false].into_iter().cycle() {
+        if is_due || !exchange::is_current(context) {
+            exchange::pull(context);
+        }
+        watch.run(context);
+        if !is_running(stop, WORK_INTERVAL) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Copies the changes of the other servers' journals.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ostler_diagnosis::events::Update;
+use ostler_peers::{AskError, Asked};
+use ostler_platform::clock;
+use ostler_types::Term;
+use serde::{Deserialize, Serialize};
+
+use super::super::peer_query::{Failure, NoAnswer, PeerQuery, others, query_each, send};
+use super::lost_sessions;
+use crate::http::Context;
+
+/// Longest delay of a stop by a peer that does not confirm the announcement.
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A position in the journal of one run of a server.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub(in super::super) struct Cursor {
+    server: i64,
+    run_ms: i64,
+    changes: u64,
+}
+
+/// The reply to [`PeerQuery::Journal`].
+#[derive(Deserialize, Serialize)]
+pub(in super::super) struct Changes {
+    cursor: Cursor,
+    update: Update,
+}
+
+#[derive(Default)]
+pub(super) struct Exchange {
+    cursors: BTreeMap<i64, Cursor>,
+    /// Time of each peer's last reply.
+    answered_ms: BTreeMap<i64, i64>,
+    /// Peers whose last query failed despite a link, with the time of their last reply. A frozen process keeps its links.
+    pub(super) silent: BTreeMap<i64, i64>,
+    /// Peers whose release keeps no journal.
+    pub(super) older: BTreeSet<i64>,
+    /// The term in which the last completed exchange began.
+    term: Option<Term>,
+}
+
+/// Whether the journals have been copied in the current term, so that this server knows the previous leader's work.
+pub(super) fn is_current(context: &Context) -> bool {
+    let term = context.server.metrics.status().term;
+    context.api.journal.exchange.lock().term == Some(term)
+}
+
+/// Merges the changes of all peers into the journal, and returns the peers that gave none.
+pub(super) fn pull(context: &Context) -> Vec<NoAnswer> {
+    let (shared, members) = (&context.api.journal, others(context));
+    let (term, asked_ms) = (context.server.metrics.status().term, clock::wall_ms());
+    let query = PeerQuery::Journal(shared.exchange.lock().cursors.values().copied().collect());
+    let mut outcomes = Vec::new();
+    for (server, reply) in query_each::<Changes>(context, &members, &query) {
+        let merge = |Changes { cursor, update }| {
+            shared.journal.lock().merge(update);
+            cursor
+        };
+        outcomes.push((server, reply.map(merge)));
+    }
+    let mut exchange = shared.exchange.lock();
+    let old = std::mem::take(&mut *exchange);
+    let mut no_answer = Vec::new();
+    for (server, outcome) in outcomes {
+        let is_older = match &outcome {
+            Err(Failure::Unsupported | Failure::Ask(AskError::Older(_))) => true,
+            Err(Failure::Ask(_)) => old.older.contains(&server),
+            Ok(_) => false,
+        };
+        exchange.older.extend(is_older.then_some(server));
+        let mut answered_ms = asked_ms;
+        if matches!(outcome, Err(Failure::Ask(AskError::Late(_) | AskError::Failed { .. }))) {
+            answered_ms = old.answered_ms.get(&server).copied().unwrap_or(asked_ms);
+            exchange.silent.insert(server, answered_ms);
+        }
+        exchange.answered_ms.insert(server, answered_ms);
+        let cursor = outcome.as_ref().ok().or(old.cursors.get(&server));
+        exchange.cursors.extend(cursor.map(|&cursor| (server, cursor)));
+        no_answer.extend(outcome.err().map(|failure| NoAnswer { server, error: failure.to_string() }));
+    }
+    exchange.term = Some(term);
+    no_answer
+}
+
+/// Brings the journal up to date for a request, and returns the peers that did not contribute.
+pub(in super::super) fn synchronize(context: &Context) -> Vec<NoAnswer> {
+    let no_answer = pull(context);
+    lost_sessions::record(context);
+    no_answer
+}
+
+/// Returns the changes that a peer with these cursors lacks.
+pub(in super::super) fn answer(cursors: &[Cursor], context: &Context) -> Changes {
+    lost_sessions::record(context);
+    let (server, run_ms) = (context.server.server_id(), context.server.metrics.started_ms());
+    let known = cursors.iter().find(|cursor| (cursor.server, cursor.run_ms) == (server, run_ms));
+    let journal = context.api.journal.journal.lock();
+    let update = journal.since(known.map_or(0, |cursor| cursor.changes));
+    Changes { cursor: Cursor { server, run_ms, changes: journal.changes() }, update }
+}
+
+/// Sends an update to all responsive peers, without waiting for them.
+pub(super) fn announce(update: Update, context: &Context) -> Vec<Asked> {
+    let (mut peers, silent) = (others(context), context.api.journal.exchange.lock().silent.clone());
+    peers.retain(|peer| !silent.contains_key(&peer.get()));
+    let asked = send(context, &peers, &PeerQuery::Announce(update), ANNOUNCEMENT_TIMEOUT);
+    asked.into_iter().map(|(_, asked)| asked).collect()
+}

@@ -1,0 +1,176 @@
+//! Saves the journal (docs/reference/log-and-snapshot.md, "The history files"). No failure here stops the server.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use ostler_config::DataConfig;
+use ostler_diagnosis::events::{Journal, Update};
+use ostler_runtime::disk::{checked_file, session_records};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+const VERSION: u32 = 1;
+/// Minimum interval between synced writes of the whole journal.
+const SYNC_INTERVAL: Duration = Duration::from_secs(30);
+/// A full journal is less than half as large.
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
+#[derive(Deserialize, Serialize)]
+struct Contents {
+    version: u32,
+    #[serde(default)]
+    journal: Update,
+}
+
+pub(super) struct Files {
+    /// The journal without samples.
+    whole: PathBuf,
+    /// The samples, and the changes since `whole` was written.
+    recent: PathBuf,
+    /// The journal's number of changes when `whole` was written.
+    saved: u64,
+    attempted: Instant,
+}
+
+impl Files {
+    pub(super) fn new(config: &DataConfig) -> Files {
+        Files::within(&ostler_datadir::recovery::directories(config).0)
+    }
+
+    fn within(dir: &Path) -> Files {
+        Files {
+            whole: dir.join("history"),
+            recent: dir.join("history.recent"),
+            saved: 0,
+            attempted: Instant::now(),
+        }
+    }
+
+    /// Whether a server has used the directory without keeping a history.
+    pub(super) fn has_older_data(&self) -> bool {
+        self.whole.with_file_name(session_records::FILE).exists()
+            && !self.whole.exists()
+            && !self.recent.exists()
+    }
+
+    pub(super) fn load(&self, journal: &Mutex<Journal>) {
+        for file in [&self.whole, &self.recent] {
+            match read(file) {
+                Ok(update) => journal.lock().merge(update),
+                Err(why) => tracing::warn!(
+                    file = %file.display(),
+                    "discarding an unreadable file of the event history, which other servers may supply again: {why}"
+                ),
+            }
+        }
+    }
+
+    /// Writes the recent changes. Also writes the whole journal if `is_urgent` is set, or if it is due.
+    pub(super) fn save(&mut self, journal: &Mutex<Journal>, is_urgent: bool) {
+        let recent = {
+            let journal = journal.lock();
+            let mut update = journal.since(self.saved);
+            update.samples = journal.samples().collect();
+            update
+        };
+        if is_urgent || (recent.has_events() && self.attempted.elapsed() >= SYNC_INTERVAL) {
+            self.attempted = Instant::now();
+            let (mut whole, changes) = {
+                let journal = journal.lock();
+                (journal.since(0), journal.changes())
+            };
+            whole.samples.clear();
+            if is_written(&self.whole, checked_file::replace(&self.whole, encode(whole), true)) {
+                self.saved = changes;
+            }
+        }
+        is_written(&self.recent, checked_file::overwrite(&self.recent, encode(recent)));
+    }
+}
+
+fn encode(journal: Update) -> Vec<u8> {
+    serde_json::to_vec(&Contents { version: VERSION, journal }).expect("journals always serialize")
+}
+
+fn read(file: &Path) -> Result<Update, String> {
+    let Some(bytes) = checked_file::read(file, MAX_FILE_BYTES)? else { return Ok(Update::default()) };
+    match serde_json::from_slice(&bytes).map_err(|error| error.to_string())? {
+        Contents { version: VERSION, journal } => Ok(journal),
+        Contents { version, .. } => Err(format!("it has version {version}, from a later release")),
+    }
+}
+
+/// The log reports a full or failing disk, and the next save tries again.
+fn is_written(file: &Path, result: std::io::Result<()>) -> bool {
+    result
+        .inspect_err(|error| tracing::debug!(file = %file.display(), %error, "failed to save the history"))
+        .is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use ostler_diagnosis::events::{Observer, Reading, timeline};
+    use ostler_platform::testing::Log;
+
+    use super::*;
+
+    fn start(journal: &Mutex<Journal>, server: i64) {
+        let reading = Reading { now_ms: 1_000, ..Reading::default() };
+        Observer::new(server, 1_000, "0.3.0", false).observe(&mut journal.lock(), &reading);
+    }
+
+    /// Returns the number of events in the files, and the number of files that were discarded.
+    fn loaded(files: &Files) -> (usize, usize) {
+        let (journal, log) = (Mutex::default(), Log::start());
+        files.load(&journal);
+        (timeline(&journal.lock(), 1_000).len(), log.count("discarding"))
+    }
+
+    #[test]
+    fn changes_survive_a_crash_and_an_unreadable_file_loses_only_its_own_part() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut files, journal) = (Files::within(dir.path()), Mutex::default());
+        assert_eq!(loaded(&files), (0, 0));
+        start(&journal, 1);
+        files.save(&journal, true);
+        start(&journal, 2);
+        files.save(&journal, false);
+        assert_eq!(loaded(&files), (2, 0));
+
+        let saved = fs::read(&files.whole).unwrap();
+        for corrupt in [&saved[1..], &saved[..saved.len() - 1], &[]] {
+            fs::write(&files.whole, corrupt).unwrap();
+            assert_eq!(loaded(&files), (1, 1));
+        }
+        for foreign in [r#"{"version":2}"#, r#"{"version":1,"journal":{"losses":[7]}}"#, "[[[["] {
+            checked_file::replace(&files.whole, foreign.into(), false).unwrap();
+            assert_eq!(loaded(&files), (1, 1), "{foreign}");
+        }
+    }
+
+    #[test]
+    fn the_recent_file_keeps_everything_while_the_whole_journal_cannot_be_written() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut files, journal) = (Files::within(dir.path()), Mutex::default());
+        fs::create_dir(&files.whole).unwrap();
+        for server in [1, 2] {
+            start(&journal, server);
+            files.save(&journal, true);
+        }
+        files.save(&journal, false);
+        assert_eq!(loaded(&files), (2, 1));
+    }
+
+    #[test]
+    fn session_records_without_a_history_are_from_an_older_release() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut files = Files::within(dir.path());
+        assert!(!files.has_older_data());
+        fs::write(dir.path().join(session_records::FILE), "").unwrap();
+        assert!(files.has_older_data());
+        files.save(&Mutex::default(), true);
+        assert!(!files.has_older_data());
+    }
+}

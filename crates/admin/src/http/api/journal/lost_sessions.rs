@@ -1,0 +1,212 @@
+//! Adds lost sessions to the journal, and looks for their returns. One server does this for the ensemble.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use ostler_diagnosis::Life;
+use ostler_diagnosis::events::{Client, Ephemeral, Listing, LostSession};
+use ostler_engine::{CHILDREN_AT_ONCE, ListedSession};
+use ostler_peers::AskError;
+use ostler_platform::clock;
+use ostler_tree::{Listed, ListingCursor, Owner};
+use ostler_types::{ServerId, SessionId, Zxid};
+
+use super::super::peer_query::{Failure, PeerQuery, others, query_each};
+use super::super::sessions;
+use super::{exchange, reading};
+use crate::http::Context;
+
+/// Longest wait for another thread that is adding a large number of losses.
+const RECORD_TIMEOUT: Duration = Duration::from_millis(500);
+/// Number of sessions handled per acquisition of a lock.
+const SESSIONS_PER_LOCK: usize = 250;
+/// A parent with more children is not listed.
+const MAX_CHILDREN: usize = 100_000;
+/// Maximum number of new sessions that one server reports at a time.
+const MAX_OPENED: usize = 20_000;
+/// A new session counts as a return at this age. Those of commands and probes end sooner.
+const SETTLED_MS: i64 = 3_000;
+/// A search for returns is followed by a pause of this multiple of its duration, up to the limit.
+const PAUSE_FACTOR: u32 = 50;
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+
+/// The part of the session records that has been examined.
+#[derive(Default)]
+pub(super) struct Recorded {
+    /// The recorder's count of changes.
+    changes: Option<u64>,
+    newest: Option<SessionId>,
+}
+
+/// Whether this server writes the losses. That is the leader, or the lowest id if the leader's release keeps no history.
+fn is_writer(context: &Context) -> bool {
+    let (server, status) = (&context.server, context.server.metrics.status());
+    if !status.serving || !exchange::is_current(context) {
+        return false;
+    }
+    let older = context.api.journal.older_peers();
+    let is_older = |leader| older.contains(&leader);
+    let leaves_it = |peer: &ServerId| is_older(peer.get()) || peer.get() > server.server_id();
+    status.is_leader
+        || (reading::leader(&status, server.state.read().membership()).is_some_and(is_older)
+            && server.peers().is_some_and(|peers| peers.connected().iter().all(leaves_it)))
+}
+
+/// Adds the new losses to the journal, if this server is the writer. Returns whether it has done so.
+pub(super) fn record(context: &Context) -> bool {
+    let (shared, recorder) = (&context.api.journal, &context.server.recorder);
+    let Some(mut recorded) =
+        is_writer(context).then(|| shared.recorded.try_lock_for(RECORD_TIMEOUT)).flatten()
+    else {
+        return false;
+    };
+    let changes = Some(recorder.changes());
+    if recorded.changes == changes {
+        return true;
+    }
+    let [_, ended] = recorder.ended_ids();
+    let through = shared.journal.lock().lost_through();
+    let loss = |&session: &SessionId| {
+        LostSession::of(&Life::of(session.to_string(), vec![sessions::record(session, context)?])?)
+    };
+    let unexamined = ended.iter().rev().take_while(|&&session| Some(session) != recorded.newest);
+    let mut losses: Vec<LostSession> =
+        unexamined.filter_map(loss).take_while(|loss| loss.zxid() > through).collect();
+    losses.sort_by_key(LostSession::zxid);
+    losses.chunks(SESSIONS_PER_LOCK).for_each(|part| shared.journal.lock().add_losses(part));
+    *recorded = Recorded { changes, newest: ended.last().copied() };
+    true
+}
+
+/// Looks for the znodes and clients of lost sessions.
+#[derive(Default)]
+pub(super) struct RecoveryWatch {
+    /// The `pzxid` of each parent at its last listing, or zero if it did not exist.
+    listed: HashMap<String, Zxid>,
+    /// Sessions opened until this time have been counted.
+    counted_ms: i64,
+    next_listing: Option<Instant>,
+    next_count: Option<Instant>,
+}
+
+impl RecoveryWatch {
+    pub(super) fn run(&mut self, context: &Context) {
+        if !record(context) {
+            *self = RecoveryWatch::default();
+            return;
+        }
+        self.next_listing = paced(self.next_listing, || self.count_znodes(context));
+        self.next_count = paced(self.next_count, || self.count_clients(context));
+        let now_ms = clock::wall_ms();
+        if record(context) {
+            context.api.journal.journal.lock().settle_losses(now_ms);
+        }
+    }
+
+    fn count_znodes(&mut self, context: &Context) {
+        let journal = &context.api.journal.journal;
+        let parents = journal.lock().awaited_parents();
+        self.listed.retain(|path, _| parents.contains(path));
+        for path in parents {
+            // Sessions may have been lost during the listing, and their znodes are missing from it.
+            if let Some((pzxid, listing)) = list(&path, self.listed.get(&path).copied(), context)
+                && record(context)
+            {
+                journal.lock().count_znodes(&path, &listing);
+                self.listed.insert(path, pzxid);
+            }
+        }
+    }
+
+    fn count_clients(&mut self, context: &Context) {
+        let journal = &context.api.journal.journal;
+        let Some(since_ms) = journal.lock().clients_awaited_since_ms() else { return };
+        let (from_ms, until_ms) = (since_ms.max(self.counted_ms), clock::wall_ms() - SETTLED_MS);
+        if from_ms >= until_ms {
+            return;
+        }
+        let mut opened = opened_sessions(from_ms, until_ms, context);
+        let query = PeerQuery::Opened { from_ms, until_ms };
+        for (_, reply) in query_each::<Vec<(i64, Client)>>(context, &others(context), &query) {
+            match reply {
+                Ok(theirs) => opened.extend(theirs),
+                Err(Failure::Ask(AskError::Late(_))) => return,
+                Err(_) => {}
+            }
+        }
+        journal.lock().count_clients(&opened, until_ms);
+        self.counted_ms = until_ms;
+    }
+}
+
+/// Runs `work` unless it is before `next`, and returns the earliest time of the next run.
+fn paced(next: Option<Instant>, work: impl FnOnce()) -> Option<Instant> {
+    let began = Instant::now();
+    if next.is_some_and(|next| began < next) {
+        return next;
+    }
+    work();
+    Some(Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE))
+}
+
+/// Lists the children of a znode, and returns its `pzxid` too. Returns `None` if that is still `known`, or if children
+/// were deleted between two parts of the listing.
+fn list(path: &str, known: Option<Zxid>, context: &Context) -> Option<(Zxid, Listing)> {
+    let (mut cursor, mut ephemerals) = (ListingCursor::default(), Vec::new());
+    let mut child = format!("{}/", path.trim_end_matches('/'));
+    let prefix = child.len();
+    loop {
+        let state = context.server.state.read();
+        let parent = state.lookup(path);
+        let (pzxid, children) =
+            parent.map_or((Zxid::ZERO, 0), |parent| (parent.stat().pzxid, parent.children().len()));
+        if known == Some(pzxid) || !state.is_settled_at(path) {
+            return None;
+        }
+        let add = |name: &str| {
+            child.replace_range(prefix.., name);
+            let znode = state.lookup(&child).filter(|znode| matches!(znode.owner(), Owner::Ephemeral(_)));
+            ephemerals.extend(
+                znode.map(|znode| znode.stat()).map(|stat| Ephemeral::new(name, stat.czxid.0, stat.ctime)),
+            );
+        };
+        let is_listed = children <= MAX_CHILDREN;
+        let listed = parent
+            .filter(|_| is_listed)
+            .map(|parent| parent.list_children(&mut cursor, CHILDREN_AT_ONCE, add));
+        match listed {
+            Some(Listed::More) => continue,
+            Some(Listed::Outdated) => return None,
+            Some(Listed::All) => {}
+            None => ephemerals.clear(),
+        }
+        let (zxid, ephemerals) = (state.last_zxid().0, is_listed.then_some(ephemerals));
+        return Some((pzxid, Listing { zxid, children: children as u32, ephemerals }));
+    }
+}
+
+/// Returns the live sessions that this server opened after `from_ms` and until `until_ms`, with their times.
+pub(in super::super) fn opened_sessions(
+    from_ms: i64,
+    until_ms: i64,
+    context: &Context,
+) -> Vec<(i64, Client)> {
+    let new = |listed: ListedSession<'_>| {
+        let opened_ms = listed.opened_ms.filter(|&at_ms| from_ms < at_ms && at_ms <= until_ms)?;
+        let address = listed.peer?.parse::<SocketAddr>().ok()?.ip().to_canonical();
+        Some((
+            opened_ms,
+            Client { address, timeout_ms: listed.timeout_ms, has_ephemerals: listed.ephemerals > 0 },
+        ))
+    };
+    let (mut opened, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));
+    while let Some(first) = next.filter(|_| opened.len() < MAX_OPENED) {
+        let state = context.server.state.read();
+        next = context
+            .server
+            .recorder
+            .live(&state, first, SESSIONS_PER_LOCK, |listed| opened.extend(new(listed)));
+    }
+    opened
+}

@@ -1,0 +1,80 @@
+//! Reads the state of this server for the journal.
+
+use ostler_diagnosis::events::{Alarm, AlarmKind, Member, Reading, Witnesses};
+use ostler_engine::CoreStatus;
+use ostler_platform::clock;
+use ostler_tree::Membership;
+use ostler_types::ServerId;
+use ostler_types::time::MonoTime;
+
+use crate::four_letter::Trouble;
+use crate::http::Context;
+use crate::metrics::Metrics;
+
+pub(super) fn read(context: &Context) -> Reading {
+    let server = &context.server;
+    let membership = server.state.read().membership().clone();
+    let status = server.metrics.status();
+    let (now, now_ms) = (clock::now(), clock::wall_ms());
+    let wall_ms = |at: MonoTime| now_ms - now.since(at.min(now)).get() as i64;
+    let member = |(id, member): (ServerId, &ostler_tree::Member)| {
+        (id.get(), Member { line: member.spec.to_string(), node: member.node.map(|node| node.0) })
+    };
+    let (silent, has_older_peers) = {
+        let exchange = context.api.journal.exchange.lock();
+        (exchange.silent.clone(), !exchange.older.is_empty())
+    };
+    // A removed server has lost its links and its quorum on purpose.
+    let members = membership.by_id(&membership.members).into_iter().filter(|_| !status.removed);
+    let faults = server.resources.faults();
+    Reading {
+        now_ms,
+        // Before the first contact and after a removal, the time is at the beginning of the clock.
+        contact_ms: Some(wall_ms(status.contact)).filter(|&at_ms| at_ms >= server.metrics.started_ms()),
+        witnesses: match has_older_peers {
+            _ if membership.members.len() < 2 || status.removed => Witnesses::Standalone,
+            true => Witnesses::Some,
+            false => Witnesses::All,
+        },
+        leader: leader(&status, &membership).map(|leader| (leader, status.term.0)),
+        leading_since_ms: status.leading_since.map(wall_ms),
+        is_serving: status.serving && !status.removed,
+        version: membership.version.0,
+        members: members.map(member).collect(),
+        connected: server.peers().iter().flat_map(|peers| peers.connected()).map(ServerId::get).collect(),
+        silent,
+        refusing: faults.refusing(),
+        alarms: alarms(&server.metrics),
+        bursts: faults.take(),
+    }
+}
+
+/// Returns the id of the leader.
+pub(in super::super) fn leader(status: &CoreStatus, membership: &Membership) -> Option<i64> {
+    Some(membership.id_of(membership.server_of(status.leader?)?).get())
+}
+
+fn alarms(metrics: &Metrics) -> Vec<Alarm> {
+    let own = |trouble| {
+        let kind = match trouble {
+            Trouble::Log(_) => AlarmKind::LogFull,
+            Trouble::Memory(_) => AlarmKind::MemoryShort,
+            Trouble::Snapshots(_) => AlarmKind::SnapshotsFail,
+            Trouble::LogElsewhere(_) | Trouble::MemoryElsewhere(_) => return None,
+        };
+        Some((kind, trouble.to_string()))
+    };
+    let warnings =
+        [(AlarmKind::MemoryLow, metrics.low_memory()), (AlarmKind::DiskFilling, metrics.full_disk())];
+    let warnings = warnings.into_iter().filter_map(|(kind, note)| Some((kind, note?)));
+    let split = |(kind, note): (AlarmKind, String)| {
+        let (text, remedy) = note.split_once("; ").unwrap_or((&note, ""));
+        Alarm { kind, text: text.to_owned(), remedy: remedy.to_owned() }
+    };
+    let backups = metrics.backups().and_then(|backups| backups.failure()).map(|text| Alarm {
+        kind: AlarmKind::BackupsFail,
+        text,
+        remedy: "check the store in ostler.backup.to; the server retries by itself".to_owned(),
+    });
+    metrics.troubles().filter_map(own).chain(warnings).map(split).chain(backups).collect()
+}

@@ -189,6 +189,9 @@ pub struct Connection {
     pub silent_ms: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub late_heartbeats: Option<LateHeartbeats>,
+    /// The server's [finding](Evidence::finding) about the connection. Releases up to 0.2.0 report none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finding: Option<String>,
     #[serde(default)]
     pub oversized: u32,
     #[serde(default)]

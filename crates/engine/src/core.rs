@@ -528,7 +528,7 @@ impl Core {
             PeerFrame::NotMember { index } => self.handle_not_member(index),
             PeerFrame::Time { wall_ms } => self.handle_clock_report(node, wall_ms, now),
             PeerFrame::Memory { is_short } => self.shortage.record_report(node, is_short, now),
-            PeerFrame::Findings(all) => all.into_iter().for_each(|found| self.findings.all.add(found)),
+            PeerFrame::Findings(all) => self.handle_findings(all),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }
         Ok(())

@@ -36,6 +36,9 @@ impl World {
             let steady_since = (!self.changes_members()).then(|| self.steady_since());
             self.sockets[socket].closing = Some((self.now, steady_since));
             self.promises.diagnosis.server_closes(socket, end, self.now);
+            if !self.sockets[socket].is_answered {
+                self.promises.diagnosis.interrupted(self.sockets[socket].server, Some(end), self.now);
+            }
         }
     }
 
@@ -90,10 +93,15 @@ impl World {
                 process.recorder.describe(session, &process.state.read(), server.clock.now(self.now))?;
             Some(serde_json::from_slice::<Record>(&json).expect("the record has the documented format"))
         });
-        let ended: Vec<Record> = records.filter(|record| record.end.is_some()).collect();
-        let cause = |records| Life::of(String::new(), records).map(|life| diagnose(&life).cause);
-        let merged = cause(ended.clone());
-        for cause in ended.into_iter().filter_map(|record| cause(vec![record])).chain(merged) {
+        let records: Vec<Record> = records.collect();
+        // A lagging server does not know yet that the session has ended.
+        let cause = |records| {
+            Life::of(String::new(), records)
+                .filter(|life| life.end.is_some())
+                .map(|life| diagnose(&life).cause)
+        };
+        let merged = cause(records.clone());
+        for cause in records.into_iter().filter_map(|record| cause(vec![record])).chain(merged) {
             self.promises.diagnosis.reported(session, cause)?;
         }
         Ok(merged)

@@ -4,9 +4,6 @@ use super::{Cause, client_error};
 use crate::format::seconds;
 use crate::record::{Connection, End, Life, Stall};
 
-/// A restarted server resets the last contact time of its sessions within this many milliseconds of starting.
-const RESTART_MS: i64 = 1_000;
-
 /// A cause, with the facts for its explanation.
 struct Verdict<'a> {
     cause: Cause,
@@ -44,15 +41,12 @@ fn infer<'a>(life: &'a Life, end: &End) -> Verdict<'a> {
             && stall.until_ms + if stayed_open { 0 } else { third_ms } >= heard_ms
     };
     let stalled_ms = life.stalls.iter().filter(counts).map(|stall| i64::from(stall.for_ms)).sum();
-    let has_restarted = life
-        .witness(life.owner)
-        .is_some_and(|owner| (heard_ms - RESTART_MS..=end.at_ms).contains(&owner.up_since_ms));
-    let cause = match last_end {
-        _ if stalled_ms > 0 && stalled_ms >= third_ms => Cause::ServerStalled,
+    let cause = match last.and_then(|last| last.finding.as_deref()) {
+        Some(finding) => Cause::of_finding(finding),
+        None if stalled_ms > 0 && stalled_ms >= third_ms => Cause::ServerStalled,
         // The records of a crashed server may be a minute old, so they do not show when the connection ended.
-        _ if last.is_some() && last_end != Some("server_ended") => Cause::of_last_end(last_end),
-        _ if has_restarted => Cause::ServerStopped,
-        _ => Cause::Unknown,
+        None if last.is_none() || last_end == Some("server_ended") => Cause::Unknown,
+        None => Cause::of_last_end(last_end),
     };
     Verdict { cause, end: last_end, stalled_ms }
 }
@@ -108,10 +102,14 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
             verdict.end.and_then(client_error).unwrap_or("of a client error (see the server's log)")
         ),
         Cause::ServerStalled => format!(
-            "Server {server} stalled for {} while it owned the session, and the connection was lost. Stalls do not count \
+            "Server {server} stalled{} while it owned the session, and the connection was lost. Stalls do not count \
              against session timeouts. {too_late} Check that server's host for CPU starvation, swapping, or a suspended or \
              migrated virtual machine. Check that {connection_string}.",
-            seconds(verdict.stalled_ms)
+            if verdict.stalled_ms > 0 {
+                format!(" for {}", seconds(verdict.stalled_ms))
+            } else {
+                String::new()
+            }
         ),
         Cause::ServerStopped => format!(
             "Server {server} stopped while it owned the session. {too_late} Check that {connection_string}, that the client \

@@ -189,14 +189,12 @@ fn heartbeats_delayed_by_a_server_stall_are_not_late() {
 }
 
 #[test]
-fn without_evidence_only_a_restart_before_the_expiry_counts_as_a_stop() {
+fn without_evidence_only_the_record_of_the_sessions_server_counts() {
     assert_eq!(cause(vec![record(2, json!({}))]), Cause::Unknown);
     assert_eq!(cause(vec![record(1, json!({ "up_since_ms": 56_000 }))]), Cause::Unknown);
-    // A server resets the last contact time of all its sessions when it starts.
-    for up_since_ms in [25_000, 19_990] {
-        assert_eq!(cause(vec![record(1, json!({ "up_since_ms": up_since_ms }))]), Cause::ServerStopped);
-    }
-    assert_eq!(cause(vec![record(1, json!({}))]), Cause::Unknown);
+    let mut paused_then_killed = connection(Some(("peer_closed", 29_000)));
+    paused_then_killed["connections"][0]["finding"] = json!("client_silent");
+    assert_eq!(cause(vec![record(1, paused_then_killed)]), Cause::ClientSilent);
     let stalled = json!({ "stalls": [{ "until_ms": 26_000, "for_ms": 6_000 }] });
     assert_eq!(cause(vec![record(1, stalled)]), Cause::ServerStalled);
 }

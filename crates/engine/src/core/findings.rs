@@ -99,6 +99,14 @@ impl Core {
         }
     }
 
+    /// Keeps another server's findings. If this server lags, it gets those about newer sessions from a repetition.
+    pub(super) fn handle_findings(&mut self, all: Vec<SessionEvidence>) {
+        let state = self.replica.state().read();
+        for found in all.into_iter().filter(|found| state.session(found.session).is_some()) {
+            self.findings.all.add(found);
+        }
+    }
+
     /// Makes all findings due, for a server that has just connected.
     pub(super) fn repeat_findings(&mut self) {
         self.findings.own.values_mut().for_each(|repeated| repeated.due = MonoTime::ZERO);

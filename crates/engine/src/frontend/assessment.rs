@@ -1,15 +1,17 @@
 //! Determines why a connection has stopped working, for the [evidence](crate::evidence) of its session's expiry.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
 
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{Generation, SessionId};
 use ostler_wire::{OpCode, frame};
 
 use super::Frontend;
-use super::connection::{Connection, ConnectionEnd};
-use crate::ConnId;
+use super::connection::{Connection, ConnectionEnd, Phase};
 use crate::evidence::Finding;
 use crate::recorder::{LargePacket, STALL_MS};
+use crate::{ConnId, ConnToken};
 
 /// The longest reply that the Java client accepts by default (`jute.maxbuffer`), with its length prefix.
 pub(super) const JAVA_REPLY_BYTES: usize = 0xf_ffff + frame::LENGTH_BYTES;
@@ -17,6 +19,8 @@ pub(super) const JAVA_REPLY_BYTES: usize = 0xf_ffff + frame::LENGTH_BYTES;
 const STALLS: usize = 8;
 /// A client whose last xid is above this has nearly exhausted the 32-bit counter.
 const LAST_XIDS: i32 = i32::MAX - (1 << 20);
+/// Maximum number of interrupted handshakes kept.
+const INTERRUPTED: usize = 1_024;
 /// Size of the header that precedes each operation of a multi.
 const MULTI_HEADER_BYTES: usize = 9;
 
@@ -26,11 +30,20 @@ pub(super) struct Assessment {
     next_scan: MonoTime,
     /// Start and end times of the recent periods in which this frontend did not run.
     stalls: VecDeque<(MonoTime, MonoTime)>,
+    /// The newest connections that closed while their session was being created or attached, by serial number.
+    interrupted: BTreeMap<u64, Interrupted>,
+}
+
+#[derive(Debug)]
+struct Interrupted {
+    peer: SocketAddr,
+    end: ConnectionEnd,
+    finding: Finding,
 }
 
 impl Assessment {
     pub(super) fn new() -> Assessment {
-        Assessment { next_scan: MonoTime::MAX, stalls: VecDeque::new() }
+        Assessment { next_scan: MonoTime::MAX, stalls: VecDeque::new(), interrupted: BTreeMap::new() }
     }
 
     /// Schedules a scan for a session that was just established.
@@ -80,7 +93,13 @@ impl Frontend {
     }
 
     /// Records the findings about a connection that is being removed.
-    pub(super) fn assess_removed(&self, id: ConnId, end: ConnectionEnd, now: MonoTime) {
+    pub(super) fn assess_removed(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) {
+        if let Some(interrupted) = self.interrupted(&self.connections[id], end, now) {
+            self.assessment.interrupted.insert(self.connections[id].token.serial, interrupted);
+            if self.assessment.interrupted.len() > INTERRUPTED {
+                self.assessment.interrupted.pop_first();
+            }
+        }
         let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
         if !connection.has_replicated_session() {
             return;
@@ -92,6 +111,42 @@ impl Frontend {
         if finding != Finding::None && !connection.activity.is_final {
             recorder.assessed(connection.session, connection.generation, finding, stalled);
         }
+    }
+
+    /// Records the connection of a session whose client never received the response to its handshake.
+    pub(super) fn assess_interrupted(
+        &mut self,
+        token: ConnToken,
+        (session, generation): (SessionId, Generation),
+        timeout_ms: u32,
+        now: MonoTime,
+    ) {
+        let closing = self
+            .connections
+            .by_token(token)
+            .and_then(|connection| self.interrupted(connection, connection.end?, now));
+        let Some(Interrupted { peer, end, finding }) =
+            closing.or_else(|| self.assessment.interrupted.remove(&token.serial))
+        else {
+            return;
+        };
+        let recorder = &self.settings.recorder;
+        recorder.connected(session, generation, peer, timeout_ms, &[], now);
+        recorder.disconnected(session, generation, end, Millis::ZERO, now);
+        if finding != Finding::None {
+            recorder.assessed(session, generation, finding, Millis::ZERO);
+        }
+    }
+
+    fn interrupted(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> Option<Interrupted> {
+        let Phase::Connecting(connecting) = &connection.phase else { return None };
+        let end = connection.end.unwrap_or(end);
+        let finding = match self.finding_of(end) {
+            // A client that gives up on a slow handshake is not at fault, and the reason for the delay is unknown.
+            Finding::Gone if now.since(connecting.received) > STALL_MS => Finding::None,
+            finding => finding,
+        };
+        Some(Interrupted { peer: connection.peer, end, finding })
     }
 
     fn assess_open(&self, connection: &Connection, now: MonoTime) -> Finding {
@@ -109,18 +164,10 @@ impl Frontend {
     /// Returns the finding for a closed connection, and the duration of the stall if that is the finding. An earlier finding
     /// takes precedence, because the close was not the first failure.
     fn assess_end(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> (Finding, Millis) {
-        use ConnectionEnd::*;
-        let by_end = match end {
-            PeerClosed | SocketError => Finding::Gone,
-            BadFrame | ClientAhead | AuthFailed | NotReading | ReadTooLarge => Finding::ClientError,
-            Throttled => Finding::Overloaded,
-            LeaseOver if self.settings.lease.is_draining() => Finding::Overloaded,
-            LeaseOver | SnapshotInstalled => Finding::CutOff,
-            Shutdown => Finding::Stopped,
-            // The connection has no session, or is no longer the session's last.
-            NoSession | BadHandshake | SessionRefused | AttachLost | Moved | SessionEnded(_)
-            | TextAnswered | ReadOnlyOver => return (Finding::None, Millis::ZERO),
-        };
+        let by_end = self.finding_of(end);
+        if by_end == Finding::None {
+            return (by_end, Millis::ZERO);
+        }
         // Nothing is read from a closing connection, so its silence since then means nothing.
         let earlier = if connection.end.is_some() {
             connection.activity.finding
@@ -133,11 +180,31 @@ impl Frontend {
         let stalled: Millis =
             self.stalls(now).filter(|&(_, over)| over > since).map(|(began, over)| over - began).sum();
         match (earlier, by_end) {
-            (Finding::None, Finding::Gone | Finding::CutOff) if stalled >= third => {
+            (Finding::None, Finding::Gone) if stalled >= third => (Finding::Stalled, stalled),
+            // The lease is shorter.
+            (Finding::None, Finding::CutOff)
+                if end == ConnectionEnd::LeaseOver
+                    && stalled >= third.min(self.settings.lease.length(connection.timeout_ms)) / 2 =>
+            {
                 (Finding::Stalled, stalled)
             }
             (Finding::None, _) => (by_end, Millis::ZERO),
             _ => (earlier, Millis::ZERO),
+        }
+    }
+
+    fn finding_of(&self, end: ConnectionEnd) -> Finding {
+        use ConnectionEnd::*;
+        match end {
+            PeerClosed | SocketError => Finding::Gone,
+            BadFrame | ClientAhead | AuthFailed | NotReading | ReadTooLarge => Finding::ClientError,
+            Throttled => Finding::Overloaded,
+            LeaseOver if self.settings.lease.is_draining() => Finding::Overloaded,
+            LeaseOver | SnapshotInstalled => Finding::CutOff,
+            Shutdown => Finding::Stopped,
+            // The connection has no session, or is no longer the session's last.
+            NoSession | BadHandshake | SessionRefused | AttachLost | Moved | SessionEnded(_)
+            | TextAnswered | ReadOnlyOver => Finding::None,
         }
     }
 

@@ -245,7 +245,7 @@ impl Frontend {
         let id = token.id;
         // The client may have disconnected in the meantime. Its session then waits for a reconnect.
         if !self.connections.is_open(token) {
-            return;
+            return self.assess_interrupted(token, (session, generation), timeout_ms, now);
         }
         let connection = &mut self.connections[id];
         let Phase::Connecting(connecting) = std::mem::replace(&mut connection.phase, Phase::Established)

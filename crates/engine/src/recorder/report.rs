@@ -145,6 +145,7 @@ struct ConnectionReport<'a> {
     silent_ms: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     late_heartbeats: Option<LateHeartbeats>,
+    finding: &'static str,
     #[serde(skip_serializing_if = "is_zero")]
     oversized: u16,
     #[serde(skip_serializing_if = "is_zero")]
@@ -556,6 +557,7 @@ impl Connection {
             end,
             silent_ms: end.map(|_| self.silent_ms),
             late_heartbeats: (self.gaps > 0).then_some(late),
+            finding: self.finding.name(),
             oversized: self.oversized,
             throttled: self.throttled,
         }

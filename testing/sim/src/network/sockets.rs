@@ -384,7 +384,12 @@ impl World {
             (socket.at_server, socket.is_open) = (None, false);
             worker.sockets.remove(&id.0);
             let end = if is_reset { ConnectionEnd::SocketError } else { ConnectionEnd::PeerClosed };
+            if !socket.is_answered {
+                self.promises.diagnosis.interrupted(server, None, at);
+            }
+            let decided = worker.frontend.end_of(id);
             worker.frontend.remove(id, end, now);
+            self.observe_output(number, &[], decided);
         }
     }
 

@@ -61,6 +61,8 @@ pub(crate) struct Diagnosis {
     connections: BTreeMap<usize, Connection>,
     /// The socket on which each session was last established.
     sockets: BTreeMap<SessionId, usize>,
+    /// Connections that closed without an established session: the server, the time, and the server's reason if it had one.
+    interrupted: Vec<(usize, Micros, Option<ConnectionEnd>)>,
     deaths: Vec<(usize, Micros)>,
     pauses: Vec<(usize, Micros, Micros)>,
     /// The periods with faults of servers or their network.
@@ -119,6 +121,11 @@ impl Diagnosis {
 
     pub(crate) fn server_closes(&mut self, socket: usize, end: ConnectionEnd, now: Micros) {
         self.connections.entry(socket).and_modify(|connection| connection.server_closed = Some((now, end)));
+    }
+
+    /// Records the close of a connection on which the server has sent nothing.
+    pub(crate) fn interrupted(&mut self, server: usize, end: Option<ConnectionEnd>, now: Micros) {
+        self.interrupted.push((server, now, end));
     }
 
     pub(crate) fn died(&mut self, server: usize, now: Micros) {
@@ -187,10 +194,11 @@ impl Diagnosis {
                 (Cause::ClientGone, last.client_closed.is_some() && !was_overdue && !has_given_up),
                 (Cause::ClientMisbehaved, end.is_some_and(is_error)),
             ];
+            let stalled = self.paused_for(facts.owner, heard.saturating_sub(timeout), now);
             of_server.extend([
                 (
                     Cause::ServerStalled,
-                    self.paused_for(facts.owner, heard.saturating_sub(timeout), now) >= timeout / 4,
+                    stalled >= timeout / 4 || stalled >= 500_000 && end == Some(ConnectionEnd::LeaseOver),
                 ),
                 (
                     Cause::ServerCutOff,
@@ -210,6 +218,16 @@ impl Diagnosis {
             {
                 of_server.clear();
             }
+        } else {
+            let interrupted =
+                self.interrupted.iter().filter(|&&(server, at, _)| server == facts.owner && at >= since);
+            of_client.extend(interrupted.map(|&(.., end)| match end {
+                None => (Cause::ClientGone, true),
+                Some(end) => (
+                    Cause::ServerCutOff,
+                    matches!(end, ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled),
+                ),
+            }));
         }
         let true_causes = of_server
             .into_iter()

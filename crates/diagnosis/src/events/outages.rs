@@ -162,15 +162,17 @@ impl<'j> Evidence<'j> {
         let span =
             Span { from_ms, until_ms: end_ms.unwrap_or(from_ms).max(from_ms), is_ongoing: end_ms.is_none() };
         let outcome = match end_ms {
-            None => "is down".to_owned(),
-            Some(_) => format!("was down for {}", span.length()),
+            None => ", and is down".to_owned(),
+            // It was removed from the ensemble before.
+            Some(end_ms) if end_ms <= from_ms => String::new(),
+            Some(_) => format!(", and was down for {}", span.length()),
         };
         Some(if run.is_open {
-            let summary = format!("Server {server} crashed or was killed, and {outcome}.");
+            let summary = format!("Server {server} crashed or was killed{outcome}.");
             down(server, Level::Warning, span, summary).advising(AFTER_CRASH)
         } else {
             let level = if span.is_ongoing { Level::Warning } else { Level::Info };
-            down(server, level, span, format!("Server {server} was stopped, and {outcome}."))
+            down(server, level, span, format!("Server {server} was stopped{outcome}."))
         })
     }
 

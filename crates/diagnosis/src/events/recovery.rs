@@ -291,12 +291,14 @@ impl Progress {
         let other = if clients < sessions { "other " } else { "" };
         Some(match (clients, back) {
             (0, _) => return None,
-            (1, 0) => format!("No similar session has been opened from the address of the {other}client."),
+            (1, 0) => {
+                format!("It is unknown whether the {other}client is back: no similar session has appeared.")
+            }
             (1, _) => {
                 format!("The {other}client appears to be back: its address has opened a similar session.")
             }
             (_, 0) => format!(
-                "No similar sessions have been opened from the addresses of the {clients} {other}clients."
+                "It is unknown whether the {clients} {other}clients are back: no similar sessions have appeared."
             ),
             _ => format!(
                 "Judging by similar sessions from the same addresses, {back} of {clients} {other}clients {} back.",

@@ -220,7 +220,10 @@ fn clients_without_ephemerals_are_matched_one_for_one() {
     let others = [Client { timeout_ms: 9_000, ..CLIENT }, Client { has_ephemerals: true, ..CLIENT }];
     world.journal.count_clients(&[(59_000, CLIENT), (61_000, others[0]), (61_000, others[1])], 62_000);
     world.wait(10);
-    world.expect(&[(Unknown, "No similar sessions have been opened from the addresses of the 2 clients.")]);
+    world.expect(&[(
+        Unknown,
+        "It is unknown whether the 2 clients are back: no similar sessions have appeared.",
+    )]);
     for _ in 0..2 {
         world.journal.count_clients(&[(65_000, CLIENT)], 67_000);
         world.expect(&[(

@@ -239,7 +239,10 @@ fn planned_changes_are_not_failures() {
     let copied = "and fetched a copy from the other servers.";
     assert_eq!(world.summaries(1, Kind::Repaired), [format!("Server 3 rejoined without its data, {copied}")]);
     world.servers[2].observer.as_mut().unwrap().repaired(7);
+    world.reading.members.remove(&3);
     world.run(2);
+    world.stop(3);
+    assert_eq!(world.summaries(1, Kind::ServerDown)[2], "Server 3 was stopped.");
     assert_eq!(world.summaries(1, Kind::Repaired), [format!("Server 3 could not use its data, {copied}")]);
 }
 

@@ -328,6 +328,7 @@ fn named(servers: &[i64]) -> String {
 
 fn duration(ms: i64) -> String {
     match ms / 60_000 {
+        _ if ms < 1_000 => format!("{ms} ms"),
         ..5 => seconds(ms),
         minutes @ ..180 => format!("{minutes} minutes"),
         minutes => format!("{} hours", minutes / 60),

@@ -23,15 +23,19 @@ mod cause;
 pub mod events;
 mod format;
 pub mod health;
+mod leaks;
 mod losses;
 mod record;
+mod search;
 mod timeline;
 
 pub use cause::{Cause, Diagnosis, diagnose};
 pub use format::{Several, counted, seconds};
+pub use leaks::{Finding, FindingKind, findings};
 pub use losses::{Loss, MassLoss, mass_losses};
 pub use record::{
     CameBack, Connection, End, Evidence, LateHeartbeats, Life, List, Listed, Notes, Packet, Parent, Record,
     Series, Stall, State, VERSION, Witness, merge,
 };
+pub use search::{ClientAddress, PathMatch};
 pub use timeline::{Event, EventKind, timeline};

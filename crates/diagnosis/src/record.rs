@@ -221,14 +221,14 @@ impl Stall {
 }
 
 /// A server that responded to the query.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Witness {
     pub server: i64,
     pub up_since_ms: i64,
 }
 
 /// History of a session, merged from the records of all servers.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Life {
     pub session: String,
     pub state: State,
@@ -342,6 +342,12 @@ pub struct Listed {
     /// Recent trouble of a live session: `reply_too_large`, `contested` or `oversized_request`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
+    /// Number of paths that a live session watches, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watches: Option<u32>,
+    /// Estimated number of those that do not exist. Set only for a session with hundreds of watches.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub absent_watches: Option<u32>,
 }
 
 /// Merges session lists, keeping the most complete entry for each session. Live sessions come first.

@@ -576,7 +576,20 @@ impl Frontend {
     }
 
     fn record_heartbeat(&mut self, id: ConnId, now: MonoTime) {
-        self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now);
+        if self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now) {
+            self.record_watches(id);
+        }
+    }
+
+    /// Tells the flight recorder how many paths a connection watches, and how many of them do not exist.
+    #[cold]
+    fn record_watches(&self, id: ConnId) {
+        let connection = &self.connections[id];
+        // The caller may hold the lock already, and must not wait for it otherwise.
+        if let Some(state) = self.state.try_read_recursive().filter(|_| connection.has_replicated_session()) {
+            let absent = self.watches.estimate(id, |path| state.lookup(path).is_none());
+            self.settings.recorder.watching(connection.session, self.watches.paths_of(id), absent);
+        }
     }
 
     /// Marks a connection to be closed once its output is written. The first reason is kept.

@@ -91,6 +91,8 @@ struct Records {
     notes: HashMap<SessionId, Notes, FixedState>,
     /// Connections whose finding has changed since the core last asked.
     assessed: Vec<(SessionId, Generation)>,
+    /// Connected sessions with watches: the number of watched paths, and an estimate of those that do not exist.
+    watching: HashMap<SessionId, (u32, Option<u32>), FixedState>,
     names: IdentityTable,
     stalls: VecDeque<Stall>,
     changes: u64,
@@ -236,6 +238,15 @@ impl Recorder {
         });
     }
 
+    /// Records the watches of a connected session. They are not saved.
+    pub(crate) fn watching(&self, session: SessionId, paths: usize, absent: Option<usize>) {
+        let watching = &mut self.records.lock().watching;
+        match paths {
+            0 => watching.remove(&session),
+            _ => watching.insert(session, (clamp(paths as u64), absent.map(|absent| clamp(absent as u64)))),
+        };
+    }
+
     /// Records the end of a connection.
     pub(crate) fn disconnected(
         &self,
@@ -247,6 +258,7 @@ impl Recorder {
     ) {
         let at_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
+        records.watching.remove(&session);
         let Some(connection) = records.connection(session, generation) else { return };
         connection.close(end, silent, at_ms);
         let closed = *connection;

@@ -312,6 +312,16 @@ impl WatchTable {
         self.by_connection.get(&connection).map_or(0, |&watcher| self.watchers[watcher as usize].paths.len())
     }
 
+    /// Estimates from a sample how many of a connection's paths satisfy `holds`. `None` if it has only few.
+    pub(crate) fn estimate(&self, connection: ConnId, holds: impl Fn(&str) -> bool) -> Option<usize> {
+        const SAMPLE: usize = 32;
+        let paths = &self.watchers[*self.by_connection.get(&connection)? as usize].paths;
+        // The square keeps the sample from following a period in the client's paths.
+        let sample = (0..SAMPLE).map(|at| paths[(at * paths.len() / SAMPLE + at * at % 29) % paths.len()]);
+        let holding = || sample.filter(|&path| holds(&self.paths.text(path))).count();
+        (paths.len() >= SAMPLE * SAMPLE / 2).then(|| paths.len() * holding() / SAMPLE)
+    }
+
     /// Returns every watch as connection, path and modes.
     pub fn watches(&self) -> impl Iterator<Item = (ConnId, String, Modes)> {
         self.watchers.iter().filter(|(_, watcher)| !watcher.is_closed).flat_map(move |(id, watcher)| {

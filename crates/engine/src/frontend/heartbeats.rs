@@ -86,8 +86,11 @@ impl Heartbeats {
     }
 
     /// Records a heartbeat. The flight recorder gets only a few in each session timeout, however much the client sends.
-    pub(super) fn record(&mut self, connection: &mut Connection, recorder: &Recorder, now: MonoTime) {
-        if now.since(connection.activity.last_recorded) > Millis::from(connection.timeout_ms) / 4 {
+    /// Returns whether it got this one.
+    pub(super) fn record(&mut self, connection: &mut Connection, recorder: &Recorder, now: MonoTime) -> bool {
+        let is_recorded =
+            now.since(connection.activity.last_recorded) > Millis::from(connection.timeout_ms) / 4;
+        if is_recorded {
             // A gap that includes a pause is not the client's: its socket was not read.
             let was_paused = connection.flow.take_was_paused();
             connection.activity.last_recorded = now;
@@ -106,6 +109,7 @@ impl Heartbeats {
             connection.activity.is_unreported = true;
             self.active.push(connection.token.id);
         }
+        is_recorded
     }
 
     /// Keeps the unreported heartbeat of a removed connection for the next report.

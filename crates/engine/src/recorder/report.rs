@@ -245,6 +245,12 @@ pub struct ListedSession<'a> {
     /// Recent trouble of a live session on this server: `reply_too_large`, `contested` or `oversized_request`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trouble: Option<&'static str>,
+    /// Number of watched paths, if the client is connected to this server and has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watches: Option<u32>,
+    /// Estimated number of those that do not exist, if there are many watches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub absent_watches: Option<u32>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires this signature")]
@@ -431,6 +437,8 @@ impl Records {
             cause: None,
             ended_ms: None,
             ephemerals: clamp(state.ephemeral_count_of(session) as u64),
+            watches: self.watching.get(&session).map(|(paths, _)| *paths),
+            absent_watches: self.watching.get(&session).and_then(|(_, absent)| *absent),
             trouble: self.notes.get(&session).and_then(|notes| notes.incidents.as_ref()?.trouble(now_ms)),
         }
     }
@@ -454,6 +462,8 @@ impl Records {
             ended_ms: Some(ended.at_ms),
             ephemerals: ended.ephemerals,
             trouble: None,
+            watches: None,
+            absent_watches: None,
         }
     }
 }

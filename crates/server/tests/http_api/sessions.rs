@@ -34,6 +34,17 @@ fn sessions_are_listed_explained_and_ended() {
         assert_eq!(list["sessions"][0]["ephemerals"], json!(1));
         assert_eq!(world.get("sessions?network=10.0.0.0/8", &[SUPER])["total"], json!(0));
 
+        let found =
+            |query: &str| world.get(&format!("sessions?paged=false&{query}"), &[SUPER])["sessions"].clone();
+        for query in ["path=/lock", "path=/", "text=/lock/&address=127.0.0.0/8"] {
+            assert_eq!(
+                [&found(query)[0]["session"], &found(query)[0]["matched_path"]],
+                [&*id, "/lock"],
+                "{query}"
+            );
+        }
+        assert_eq!([found("path=/loc"), found("path=/lock&state=ended")], [json!([]), json!([])]);
+
         let told = world.get(&format!("sessions/{id}"), &[SUPER]);
         assert_eq!(told["diagnosis"]["cause"], json!("alive"), "{told}");
         assert_eq!((&told["events"][0]["kind"], &told["may_end"]), (&json!("opened"), &json!(true)));
@@ -49,6 +60,8 @@ fn sessions_are_listed_explained_and_ended() {
         assert_eq!(world.refusal("DELETE", &target, &[SUPER], &Value::Null), (404, "no_session".to_owned()));
         let told = world.get(&target, &[SUPER]);
         assert_eq!(told["diagnosis"]["cause"], json!("killed_by_operator"), "{told}");
+        let deleted = found("state=ended&path=/lock");
+        assert_eq!([&deleted[0]["session"], &deleted[0]["matched_path"]], [&*id, "/lock"], "{deleted}");
         assert_eq!(world.refusal("GET", "znode?path=/lock", &[], &Value::Null).1, "no_node");
     });
     assert_eq!(world.refusal("GET", "sessions/0x77", &[SUPER], &Value::Null), (404, "no_session".to_owned()));

@@ -1,14 +1,19 @@
 //! `/api/v1/sessions`: the ensemble's sessions, filtered, sorted and paginated on this server, and the details of one
 //! session.
 
+mod by_path;
+
 use std::cmp::Ordering;
+use std::collections::HashSet;
 use std::net::SocketAddr;
 
 use hyper::StatusCode;
-use ostler_diagnosis::{Cause, Diagnosis, Event, Life, Listed, Record, State, diagnose, merge, timeline};
+use ostler_diagnosis::{
+    Cause, ClientAddress, Diagnosis, Event, Finding, Life, Listed, PathMatch, Record, State, diagnose,
+    findings, merge, timeline,
+};
 use ostler_engine::{ListedSession, parse_session};
 use ostler_platform::clock;
-use ostler_tree::acl::Network;
 use ostler_types::SessionId;
 use ostler_wire::Request;
 use serde::{Deserialize, Serialize};
@@ -18,7 +23,7 @@ use super::caller::Caller;
 use super::error::{ApiError, Result};
 use super::local_session::Session;
 use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
-use super::query::Query;
+use super::query::{Query, valid};
 use super::{ApiResponse, Call};
 use crate::http::Context;
 
@@ -32,6 +37,9 @@ const RECORDS: &str = "/zookeeper/ostler/sessions";
 pub(super) struct EnsembleSessions {
     now_ms: i64,
     sessions: Vec<Listed>,
+    /// Ended sessions with ephemerals that only other servers have recorded, newest first.
+    ended_elsewhere: Vec<String>,
+    findings: Vec<Finding>,
     no_answer: Vec<NoAnswer>,
 }
 
@@ -73,6 +81,8 @@ fn owned(listed: &ListedSession<'_>) -> Listed {
         cause: listed.cause.map(str::to_owned),
         ended_ms: listed.ended_ms,
         ephemerals: Some(listed.ephemerals),
+        watches: listed.watches,
+        absent_watches: listed.absent_watches,
         trouble: listed.trouble.map(str::to_owned),
     }
 }
@@ -81,8 +91,20 @@ impl EnsembleSessions {
     fn gather(context: &Context) -> EnsembleSessions {
         let Replies { answers, no_answer } =
             query_all(context, &PeerQuery::Sessions, ServerSessions::gather(context));
+        let has_deleted = |listed: &&Listed| listed.state == State::Ended && listed.ephemerals > Some(0);
+        let own: HashSet<String> =
+            answers[0].0.iter().filter(has_deleted).map(|listed| listed.session.clone()).collect();
         let sessions = merge(answers.into_iter().flat_map(|ServerSessions(sessions)| sessions));
-        EnsembleSessions { now_ms: clock::wall_ms(), sessions, no_answer }
+        let ended = sessions.iter().filter(has_deleted).map(|listed| &listed.session);
+        let ended_elsewhere = ended.filter(|session| !own.contains(*session)).cloned().collect();
+        let now_ms = clock::wall_ms();
+        EnsembleSessions {
+            now_ms,
+            findings: findings(&sessions, now_ms),
+            sessions,
+            ended_elsewhere,
+            no_answer,
+        }
     }
 }
 
@@ -92,8 +114,10 @@ struct Filter {
     state: Option<State>,
     causes: Vec<String>,
     text: Option<String>,
+    /// Applied by [`by_path::find`].
+    path: Option<String>,
     server: Option<i64>,
-    network: Option<Network>,
+    addresses: Vec<ClientAddress>,
     from_ms: i64,
     until_ms: i64,
 }
@@ -101,11 +125,22 @@ struct Filter {
 impl Filter {
     fn read(query: &mut Query) -> Result<Filter> {
         let states = [("live", Some(State::Live)), ("ended", Some(State::Ended)), ("all", None)];
-        let network = query.text("network").map(|text| {
-            let wrong =
-                || ApiError::bad_request(format!("network={text}: expected a network such as 10.1.7.0/24"));
-            Network::parse(&text).ok_or_else(wrong)
-        });
+        let mut addresses = Vec::new();
+        for name in ["network", "address"] {
+            let Some(text) = query.text(name) else { continue };
+            addresses
+                .push(text.parse().map_err(|why| ApiError::bad_request(format!("{name}={text}: {why}")))?);
+        }
+        let mut path = query.text("path");
+        path.as_deref().map(valid).transpose()?;
+        let mut text = query.text("text").filter(|text| !text.is_empty());
+        // This text is searched as it is typed, so an incomplete path is no error.
+        if let Some(typed) = text.take_if(|text| text.starts_with('/') && path.is_none()) {
+            match typed.parse() {
+                Ok(address) => addresses.push(address),
+                Err(_) => path = Some(format!("/{}", typed.trim_matches('/'))),
+            }
+        }
         let causes = query.text("cause").unwrap_or_default();
         let causes: Vec<String> =
             causes.split(',').filter(|cause| !cause.is_empty()).map(str::to_owned).collect();
@@ -116,19 +151,16 @@ impl Filter {
         Ok(Filter {
             state: query.word("state", &states)?,
             causes,
-            text: query.text("text").filter(|text| !text.is_empty()).map(|text| text.to_lowercase()),
+            text: text.map(|text| text.to_lowercase()),
+            path,
             server: query.number("server")?,
-            network: network.transpose()?,
+            addresses,
             from_ms: query.number("from_ms")?.unwrap_or(i64::MIN),
             until_ms: query.number("until_ms")?.unwrap_or(i64::MAX),
         })
     }
 
     fn matches(&self, listed: &Listed) -> bool {
-        let is_address = |network: Network| {
-            let peer: Option<SocketAddr> = listed.peer.as_ref().and_then(|peer| peer.parse().ok());
-            peer.is_some_and(|peer| network.has(peer.ip()))
-        };
         let is_text = |text: &String| {
             let texts = [Some(&listed.session), listed.peer.as_ref(), listed.identities.as_ref()];
             texts.into_iter().flatten().any(|given| given.to_lowercase().contains(&**text))
@@ -140,7 +172,7 @@ impl Filter {
                 || listed.cause.as_ref().is_some_and(|cause| self.causes.contains(cause)))
             && self.server.is_none_or(|server| server == listed.owner)
             && (!has_time || listed.ended_ms.is_some_and(is_time))
-            && self.network.is_none_or(is_address)
+            && self.addresses.iter().all(|address| address.matches(listed))
             && self.text.as_ref().is_none_or(is_text)
     }
 }
@@ -224,22 +256,54 @@ struct Page<'a> {
     now_ms: i64,
     total: usize,
     offset: usize,
-    sessions: &'a [&'a Listed],
-    no_answer: &'a [NoAnswer],
+    sessions: Vec<Row<'a>>,
+    findings: &'a [Finding],
+    no_answer: Vec<NoAnswer>,
+}
+
+#[derive(Serialize)]
+struct Row<'a> {
+    #[serde(flatten)]
+    listed: &'a Listed,
+    #[serde(flatten)]
+    found: Option<&'a PathMatch>,
 }
 
 pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
     let filter = Filter::read(&mut query)?;
     let order = order(&mut query)?;
+    // Commands take the whole list at once, because pages of a changing list overlap and have gaps.
+    let is_whole = query.word("paged", &[("true", false), ("false", true)])?;
     let (limit, offset) = (query.limit()?, query.number("offset")?.unwrap_or(0));
     query.finish()?;
+    if is_whole {
+        context.api.sessions.invalidate();
+    }
     let all = context.api.sessions.get(|| EnsembleSessions::gather(context));
-    let mut rows: Vec<&Listed> = all.sessions.iter().filter(|listed| filter.matches(listed)).collect();
+    let mut no_answer = all.no_answer.clone();
+    let found =
+        filter.path.as_ref().map(|path| by_path::find(path, &all.ended_elsewhere, &mut no_answer, context));
+    let is_found = |listed: &&Listed| found.as_ref().is_none_or(|found| found.contains_key(&listed.session));
+    let mut rows: Vec<&Listed> =
+        all.sessions.iter().filter(is_found).filter(|listed| filter.matches(listed)).collect();
     sort(&mut rows, order);
-    let total = rows.len();
-    let page = &rows[offset.min(total)..offset.saturating_add(limit).min(total)];
-    ApiResponse::json(&Page { now_ms: all.now_ms, total, offset, sessions: page, no_answer: &all.no_answer })
+    let page = if is_whole {
+        &rows[..]
+    } else {
+        &rows[offset.min(rows.len())..offset.saturating_add(limit).min(rows.len())]
+    };
+    let sessions = page
+        .iter()
+        .map(|listed| Row { listed, found: found.as_ref().and_then(|found| found.get(&listed.session)) });
+    ApiResponse::json(&Page {
+        now_ms: all.now_ms,
+        total: rows.len(),
+        offset: if is_whole { 0 } else { offset },
+        sessions: sessions.collect(),
+        findings: &all.findings[..all.findings.len().min(Finding::SHOWN)],
+        no_answer,
+    })
 }
 
 /// The response for a single session.
@@ -254,6 +318,7 @@ struct SessionDetail {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ephemeral_paths: Vec<String>,
     may_end: bool,
+    findings: Vec<Finding>,
     no_answer: Vec<NoAnswer>,
 }
 
@@ -298,6 +363,11 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
     let diagnosis = diagnose(&life);
     let may_end = caller.is_super() && life.state == State::Live;
     let events = timeline(&life);
+    let all = context.api.sessions.get(|| EnsembleSessions::gather(context));
+    let listed = all.sessions.iter().find(|listed| listed.session == life.session);
+    let findings =
+        all.findings.iter().filter(|finding| listed.is_some_and(|listed| finding.concerns(listed)));
+    let findings = findings.cloned().collect();
     ApiResponse::json(&SessionDetail {
         life,
         diagnosis,
@@ -305,6 +375,7 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
         ephemerals,
         ephemeral_paths,
         may_end,
+        findings,
         no_answer,
     })
 }
@@ -377,6 +448,9 @@ mod tests {
             ("state=all&text=0.16.1", &["0x10"]),
             ("state=all&network=10.0.4.0/23&sort=session", &["0x4", "0x5"]),
             ("network=10.0.8.1", &["0x8"]),
+            ("address=10.0.8.1:99", &["0x8"]),
+            ("address=10.0.8.1:9", &[]),
+            ("text=/10.0.8.1:99", &["0x8"]),
             ("server=2&sort=-timeout", &["0x10", "0xa", "0x4"]),
             ("state=all&cause=expired,killed&server=1&sort=peer", &["0x3", "0x9", "0xf"]),
             ("cause=closed", &[]),
@@ -387,9 +461,18 @@ mod tests {
         for query in ["state=all&server=2&sort=cause", "state=all&server=2&sort=-cause"] {
             assert_eq!(filtered(query).unwrap().last().unwrap(), "0xa", "{query}");
         }
-        for wrong in
-            ["state=dead", "cause=x", "network=10.0.0.0/33", "network=x", "sort=x", "server=x", "x=1"]
-        {
+        for wrong in [
+            "state=dead",
+            "cause=x",
+            "network=10.0.0.0/33",
+            "network=x",
+            "sort=x",
+            "address=x",
+            "path=a",
+            "path=/a/",
+            "server=x",
+            "x=1",
+        ] {
             assert_eq!(filtered(wrong).unwrap_err().code, "bad_request", "{wrong}");
         }
     }

@@ -1,0 +1,58 @@
+//! Finds the sessions that own or owned an ephemeral znode at or below a path.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use ostler_diagnosis::{PathMatch, Record};
+use ostler_types::SessionId;
+
+use super::record;
+use crate::http::Context;
+use crate::http::api::peer_query::{NoAnswer, PeerQuery, query_all};
+
+/// Time after which no further record is fetched from other servers.
+const PEER_SEARCH: Duration = Duration::from_secs(2);
+
+/// Returns the matches by session id. The records of `ended_elsewhere` are fetched from the other servers; if that
+/// takes too long, `no_answer` says so.
+pub(super) fn find(
+    path: &str,
+    ended_elsewhere: &[String],
+    no_answer: &mut Vec<NoAnswer>,
+    context: &Context,
+) -> HashMap<String, PathMatch> {
+    let deleted = |record: Record| PathMatch::deleted_by(&record.end?, path);
+    let ended = context.server.recorder.ended_with_path(path).into_iter();
+    let ended = ended.filter_map(|(session, _)| Some((session, deleted(record(session, context)?)?)));
+    let all = owners(path, context).into_iter().chain(ended);
+    let mut found: HashMap<_, _> = all.map(|(session, found)| (session.to_string(), found)).collect();
+    let began = Instant::now();
+    for (searched, session) in ended_elsewhere.iter().enumerate() {
+        if began.elapsed() > PEER_SEARCH {
+            let left = ended_elsewhere.len() - searched;
+            let error =
+                format!("{left} sessions that ended while it was down were not searched; ask another server");
+            no_answer.push(NoAnswer { server: context.server.server_id(), error });
+            break;
+        }
+        let records =
+            query_all::<Option<Record>>(context, &PeerQuery::Session(session.clone()), None).answers;
+        found.extend(records.into_iter().flatten().find_map(deleted).map(|it| (session.clone(), it)));
+    }
+    found
+}
+
+/// Returns the live sessions with an ephemeral at or below `path`.
+fn owners(path: &str, context: &Context) -> Vec<(SessionId, PathMatch)> {
+    let state = &context.server.state;
+    if state.read().lookup(path).is_none() {
+        return Vec::new();
+    }
+    // Lock once per session, so that millions of ephemerals do not starve writers.
+    let owners: Vec<SessionId> = state.read().ephemeral_owners().collect();
+    let matched = |session| {
+        let paths = state.read().ephemerals_of(session);
+        Some((session, PathMatch::among(&paths, path)?))
+    };
+    owners.into_iter().filter_map(matched).collect()
+}

@@ -1,7 +1,7 @@
 //! A handle to the running server, with the queries behind the four-letter words and the admin HTTP interface.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::atomic::AtomicI64;
 use std::sync::mpsc::{Sender, SyncSender, sync_channel};
@@ -12,13 +12,14 @@ use ostler_config::ServerConfig;
 use ostler_engine::{ConnectionInfo, Recorder, SharedState, WatchInfo};
 use ostler_peers::Peers;
 use ostler_platform::clock;
+use ostler_runtime::client_io::worker::ConnectionDispatcher;
 use ostler_runtime::combiner::CoreSender;
-use ostler_runtime::limits::admission::ResourceLimits;
-use ostler_runtime::messages::{CoreEvent, DownloadEvent, WorkerHandle, WorkerMessage};
+use ostler_runtime::limits::admission::{PortKind, Refusal, ResourceLimits};
+use ostler_runtime::messages::{AcceptedConnection, CoreEvent, DownloadEvent, WorkerHandle, WorkerMessage};
 use ostler_runtime::stats::Mode;
 use ostler_storage::{SnapshotInfo, SnapshotStore};
-use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{AuthId, SessionId};
 use ostler_wire::OpCode;
 
 use crate::four_letter::{
@@ -90,6 +91,27 @@ impl ServerHandle {
         let (sender, reply) = sync_channel(1);
         worker.send(query(sender));
         reply.recv_timeout(QUERY_TIMEOUT).ok()
+    }
+
+    /// Passes a non-blocking socket to a worker, as the connection of a client that has proved its `identities`.
+    pub(crate) fn serve_client(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        identities: Vec<AuthId>,
+    ) -> Result<(), Refusal> {
+        let permit = self.resources.admit(PortKind::Http, peer.ip())?;
+        let mut dispatcher = ConnectionDispatcher::new(self.workers.clone());
+        dispatcher.give(AcceptedConnection {
+            stream,
+            peer,
+            permit,
+            is_linearizable: false,
+            tls_session: None,
+            identities,
+        });
+        dispatcher.wake();
+        Ok(())
     }
 
     /// Returns the links to the other servers.

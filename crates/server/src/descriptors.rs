@@ -39,7 +39,8 @@ pub(crate) fn for_clients(config: &ServerConfig, workers: usize) -> Option<usize
 /// Descriptors reserved for everything but clients.
 fn reserve(config: &ServerConfig, workers: usize) -> usize {
     let scrapers = config.metrics.prometheus.as_ref().map_or(0, |_| http::SCRAPERS);
-    let http = scrapers + config.admin.as_ref().map_or(0, |_| http::ADMIN_CONNECTIONS);
+    let http =
+        http::LOCAL_CONNECTIONS + scrapers + config.admin.as_ref().map_or(0, |_| http::ADMIN_CONNECTIONS);
     let servers = config.ensemble.as_ref().map_or(0, |ensemble| {
         ostler_peers::STRANGERS
             + 2 * (ostler_peers::TRANSFERS + ostler_peers::QUESTIONS)
@@ -63,7 +64,7 @@ mod tests {
     fn descriptors_are_reserved_for_the_log_and_peers() {
         let config = standalone_default(&Overrides::default()).unwrap().config;
         let reserve = reserve(&config, 8);
-        assert!((FIXED + LOG..128).contains(&reserve), "{reserve}");
+        assert!((FIXED + LOG..144).contains(&reserve), "{reserve}");
         assert_eq!(capacity(1_024, reserve), 1_024 - reserve);
         assert_eq!(capacity(64, reserve), 16);
     }

@@ -239,7 +239,7 @@ impl Server {
         let (server, parts) =
             Server::assemble(config, (ports, secure, access), opened, (core, events), started)?;
         drop(turned_away);
-        let mut server = Server { super_file, web, ..server };
+        let mut server = Server { super_file, web: Some(web), ..server };
         match server.launch(parts) {
             Ok(()) => Ok(server),
             Err(error) => {

@@ -26,19 +26,8 @@ const LINGER: Duration = Duration::from_secs(1);
 
 type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
 
-/// Serves a connection until the client closes it, or it times out or is evicted.
-pub(super) async fn serve(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, port: Arc<Port>) {
-    let idle_timeout = port.limits.idle_timeout;
-    tokio::select! {
-        () = negotiate(stream, peer, activity.clone(), port) => {}
-        () = activity.wait_for_close(idle_timeout) => {
-            tracing::debug!(%peer, "closed an idle HTTP connection");
-        }
-    }
-}
-
 /// Performs the TLS handshake if the client starts one, then serves requests.
-async fn negotiate(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, port: Arc<Port>) {
+pub(super) async fn serve(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, port: Arc<Port>) {
     let https = match &port.https {
         Some(https) if Https::starts_handshake(&stream).await => Some(https.clone()),
         Some(_) | None => None,
@@ -57,7 +46,7 @@ async fn negotiate(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>,
     }
 }
 
-async fn serve_requests<S>(stream: S, client: Client, activity: Arc<Activity>, port: Arc<Port>)
+pub(super) async fn serve_requests<S>(stream: S, client: Client, activity: Arc<Activity>, port: Arc<Port>)
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
@@ -92,7 +81,7 @@ where
 
 /// Shuts down the write side and waits for the client to close. Closing with unread input, such as an ignored body,
 /// would send a TCP reset that can discard the response (design, "Graceful stop").
-async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
+pub(super) async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
     let discard = async {
         stream.shutdown().await?;
         let mut rest = [0; 4 << 10];

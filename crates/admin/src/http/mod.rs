@@ -1,4 +1,4 @@
-//! HTTP for operators and their tools: the admin port, and the port of `metricsProvider.httpPort`.
+//! HTTP for operators and their tools: the admin port, the local socket, and the port of `metricsProvider.httpPort`.
 //!
 //! ```text
 //!  port --> connection slot --> connection --> routes --> handler --> response (charged to the body budget)
@@ -23,6 +23,7 @@ mod console;
 mod context;
 mod health;
 mod https;
+mod local;
 mod login_throttle;
 mod metrics;
 mod request;
@@ -35,6 +36,7 @@ use std::time::Duration;
 use authenticator::Authenticator;
 pub use context::{Context, ContextSlot};
 pub use https::Https;
+pub use local::LocalSocket;
 use login_throttle::LoginThrottle;
 pub(crate) use login_throttle::evict_oldest;
 pub use request::{Client, Request};
@@ -53,6 +55,10 @@ pub const SCRAPERS: usize = 32;
 /// Limits of the metrics port. The timeout matches Prometheus's default scrape timeout.
 pub const SCRAPER_LIMITS: Limits =
     Limits { connections: SCRAPERS, idle_timeout: Duration::from_secs(10), keep_alive: false };
+/// Maximum concurrent HTTP connections to the local socket.
+pub const LOCAL_CONNECTIONS: usize = 8;
+const LOCAL_LIMITS: Limits =
+    Limits { connections: LOCAL_CONNECTIONS, idle_timeout: Duration::from_secs(30), keep_alive: true };
 
 pub fn admin_limits(config: &AdminConfig) -> Limits {
     Limits { connections: ADMIN_CONNECTIONS, idle_timeout: config.idle_timeout, keep_alive: true }

@@ -1,5 +1,6 @@
 //! The HTTP thread and the ports that it serves.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -7,10 +8,11 @@ use std::time::Duration;
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_platform::side_task;
 use ostler_storage::WriteFailureKind;
-use tokio::net::TcpListener;
-use tokio::runtime::{self, Handle};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{self, EnterGuard, Handle};
 use tokio::sync::oneshot;
 
+use super::activity::Activity;
 use super::body_budget::BodyBudget;
 use super::connection_slots::ConnectionSlots;
 use super::{Https, Routes, connection};
@@ -39,6 +41,35 @@ pub(super) struct Port {
     slots: Arc<ConnectionSlots>,
     pub(super) replies: Arc<BodyBudget>,
     pub(super) requests: Arc<BodyBudget>,
+}
+
+/// A listening socket.
+pub(super) trait Listener: Send + Sync + 'static {
+    type Accepted: Send;
+
+    fn accept(&self) -> impl Future<Output = std::io::Result<Self::Accepted>> + Send;
+
+    /// Serves a connection until the client closes it. The future is dropped if the connection times out or is evicted.
+    fn serve(
+        &self,
+        accepted: Self::Accepted,
+        activity: Arc<Activity>,
+        port: Arc<Port>,
+    ) -> impl Future<Output = ()> + Send;
+}
+
+impl Listener for TcpListener {
+    type Accepted = (TcpStream, SocketAddr);
+
+    async fn accept(&self) -> std::io::Result<Self::Accepted> {
+        TcpListener::accept(self).await
+    }
+
+    async fn serve(&self, (stream, peer): Self::Accepted, activity: Arc<Activity>, port: Arc<Port>) {
+        // `TCP_NODELAY` affects only latency, so a failure is ignored.
+        let _ = stream.set_nodelay(true);
+        connection::serve(stream, peer, activity, port).await;
+    }
 }
 
 /// The HTTP thread. Dropping it stops the thread and closes all connections.
@@ -82,8 +113,24 @@ impl HttpServer {
         limits: Limits,
         https: Option<Arc<Https>>,
     ) -> std::io::Result<()> {
-        let _context = self.runtime.enter();
+        let _runtime = self.enter();
         let listeners: Vec<_> = listeners.into_iter().map(TcpListener::from_std).collect::<Result<_, _>>()?;
+        self.listen(listeners, routes, limits, https);
+        Ok(())
+    }
+
+    /// Makes the sockets that the calling thread creates belong to the HTTP thread.
+    pub(super) fn enter(&self) -> EnterGuard<'_> {
+        self.runtime.enter()
+    }
+
+    pub(super) fn listen(
+        &self,
+        listeners: Vec<impl Listener>,
+        routes: Routes,
+        limits: Limits,
+        https: Option<Arc<Https>>,
+    ) {
         if let Some(https) = &https {
             self.runtime.spawn(https.clone().watch());
         }
@@ -99,7 +146,6 @@ impl HttpServer {
                 }
             });
         }
-        Ok(())
     }
 }
 
@@ -112,9 +158,9 @@ impl Drop for HttpServer {
     }
 }
 
-async fn accept(listener: Arc<TcpListener>, port: Arc<Port>) {
+async fn accept(listener: Arc<impl Listener>, port: Arc<Port>) {
     loop {
-        let (stream, peer) = match listener.accept().await {
+        let accepted = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
                 if let Some(text) = log_rate_limit::due(Line::warning("cannot accept an HTTP connection")) {
@@ -125,11 +171,13 @@ async fn accept(listener: Arc<TcpListener>, port: Arc<Port>) {
             }
         };
         let slot = port.slots.take().await;
-        // `TCP_NODELAY` affects only latency, so a failure is ignored.
-        let _ = stream.set_nodelay(true);
-        let (port, activity) = (port.clone(), slot.activity.clone());
+        let (listener, port, activity) = (listener.clone(), port.clone(), slot.activity.clone());
         tokio::spawn(async move {
-            connection::serve(stream, peer, activity, port).await;
+            let idle_timeout = port.limits.idle_timeout;
+            tokio::select! {
+                () = listener.serve(accepted, activity.clone(), port) => {}
+                () = activity.wait_for_close(idle_timeout) => tracing::debug!("closed an idle HTTP connection"),
+            }
             drop(slot);
         });
         // Yield, so that in a burst of connections each can read its request before it could be evicted.
@@ -140,7 +188,7 @@ async fn accept(listener: Arc<TcpListener>, port: Arc<Port>) {
 #[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
-    use std::net::{Shutdown, SocketAddr, TcpStream};
+    use std::net::{Shutdown, TcpStream};
 
     use hyper::body::Bytes;
     use hyper::{Method, StatusCode};

@@ -1,9 +1,10 @@
-//! The HTTP ports. The admin port is served before recovery, so that a slowly starting server passes liveness probes.
+//! The HTTP ports and the local socket. The admin port is served before recovery, so that a slowly starting server
+//! passes liveness probes.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use ostler_admin::http::{self, Context, ContextSlot, HttpServer, Https};
+use ostler_admin::http::{self, Context, ContextSlot, HttpServer, Https, LocalSocket};
 use ostler_config::ServerConfig;
 use ostler_platform::startup::StartupStatus;
 use ostler_platform::tls::CertificateExpiry;
@@ -16,28 +17,30 @@ pub(super) struct HttpPorts {
     context: ContextSlot,
     /// Listeners of the metrics port, until it is served.
     scrapers: Vec<TcpListener>,
+    /// The addresses of the client ports, which identify the local socket.
+    clients: Vec<SocketAddr>,
+    local: Option<LocalSocket>,
 }
 
 impl HttpPorts {
-    /// Starts serving the admin port. Returns `None` if there is no HTTP port.
+    /// Starts serving the admin port, if there is one.
     pub(super) fn start(
         config: &ServerConfig,
         ports: &mut Ports,
         certificates: &Arc<CertificateExpiry>,
         waits_for: &StartupStatus,
-    ) -> std::io::Result<Option<HttpPorts>> {
+    ) -> std::io::Result<HttpPorts> {
         let https = https(config, ports, certificates);
         let (admin, scrapers) = (std::mem::take(&mut ports.admin), std::mem::take(&mut ports.metrics));
-        if admin.is_empty() && scrapers.is_empty() {
-            return Ok(None);
-        }
+        let clients =
+            ports.clients.ports()?.iter().map(|(port, _)| port.local_addr()).collect::<Result<_, _>>()?;
         let (server, context) = (HttpServer::start(Sizes::new(config).bodies)?, ContextSlot::default());
         if let Some((config, address)) = config.admin.as_ref().zip(ports.addresses.admin) {
             tracing::info!(%address, "admin HTTP server listening");
             let routes = http::admin_routes(config, context.clone(), waits_for);
             server.serve(admin, routes, http::admin_limits(config), https)?;
         }
-        Ok(Some(HttpPorts { server, context, scrapers }))
+        Ok(HttpPorts { server, context, scrapers, clients, local: None })
     }
 
     #[cfg(test)]
@@ -45,10 +48,21 @@ impl HttpPorts {
         self.context.clone()
     }
 
-    /// Enables the routes that need the recovered data, and the metrics port.
+    /// Enables the routes that need the recovered data, the local socket and the metrics port.
     pub(super) fn attach(&mut self, context: &Arc<Context>) -> std::io::Result<()> {
         // This is only called once.
         let _ = self.context.set(context.clone());
+        match LocalSocket::serve(&self.server, context, &self.clients) {
+            Ok(socket) => {
+                tracing::info!(path = %socket.path().display(), "local socket listening");
+                self.local = Some(socket);
+            }
+            Err(error) => tracing::warn!(
+                %error,
+                "cannot create the local socket, so commands on this machine need credentials; set TMPDIR to a \
+                 writable directory"
+            ),
+        }
         let process =
             context.server.config.metrics.prometheus.as_ref().is_some_and(|endpoint| endpoint.process);
         let routes = http::metrics_routes(self.context.clone(), process);

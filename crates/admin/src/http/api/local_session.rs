@@ -6,9 +6,6 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use ostler_runtime::client_io::worker::ConnectionDispatcher;
-use ostler_runtime::limits::admission::PortKind;
-use ostler_runtime::messages::AcceptedConnection;
 use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Response};
 
@@ -41,20 +38,9 @@ impl Session {
         let (ours, theirs) = UnixStream::pair().map_err(system)?;
         theirs.set_nonblocking(true).map_err(system)?;
         ours.set_write_timeout(Some(WRITE_TIMEOUT)).map_err(system)?;
-        let place = server
-            .resources
-            .admit(PortKind::Http, caller.address().ip())
+        server
+            .serve_client(OwnedFd::from(theirs).into(), caller.address(), caller.identities.clone())
             .map_err(|_| refused("it has too many connections"))?;
-        let mut dealer = ConnectionDispatcher::new(server.workers.clone());
-        dealer.give(AcceptedConnection {
-            stream: OwnedFd::from(theirs).into(),
-            peer: caller.address(),
-            permit: place,
-            is_linearizable: false,
-            tls_session: None,
-            identities: caller.identities.clone(),
-        });
-        dealer.wake();
         let mut session = Session { stream: ours, xid: 0 };
         let mut request = Vec::new();
         ConnectRequest {

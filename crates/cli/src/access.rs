@@ -3,6 +3,8 @@
 mod any;
 mod client_addresses;
 mod client_configuration;
+mod listeners;
+pub(crate) mod local;
 mod properties;
 
 pub(crate) use any::ServerErrors;
@@ -17,8 +19,9 @@ use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use ostler_client::connection::{self, Client, ConnectError, ConnectOptions, Event};
 use ostler_client::sasl::JaasFileError;
-use ostler_client::tls::{Tls, TlsError};
+use ostler_client::tls::{Tls, TlsError, TlsSettings};
 use ostler_client::{AttemptError, Options, ServerAddress, Stream, Tcp, Transport};
+use ostler_tls::rustls::ClientConfig;
 use ostler_types::ErrorCode;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
@@ -93,13 +96,14 @@ pub enum AccessError {
 pub struct Access {
     transport: Arc<dyn Transport>,
     tls: Option<Tls>,
+    tls_settings: Option<Arc<TlsSettings>>,
     logs_in: bool,
 }
 
 impl Default for Access {
     /// Plain TCP without authentication.
     fn default() -> Self {
-        Access { transport: Arc::new(Tcp), tls: None, logs_in: false }
+        Access { transport: Arc::new(Tcp), tls: None, tls_settings: None, logs_in: false }
     }
 }
 
@@ -119,15 +123,23 @@ impl Access {
             None => Arc::new(Tcp),
         };
         let login = wanted.login().map_err(|source| AccessError::Login { path: path.to_owned(), source })?;
+        let tls_settings = wanted.tls.map(Arc::new);
         Ok(match login {
-            Some(login) => Access { transport: Arc::new(login.over(transport)), tls, logs_in: true },
-            None => Access { transport, tls, logs_in: false },
+            Some(login) => {
+                Access { transport: Arc::new(login.over(transport)), tls, tls_settings, logs_in: true }
+            }
+            None => Access { transport, tls, tls_settings, logs_in: false },
         })
     }
 
     /// Returns the TLS settings, if any. Used by load generators, which open their own sockets.
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
+    }
+
+    /// Returns the same TLS settings for a connection to an HTTP port.
+    pub(crate) fn https(&self) -> Result<Option<Arc<ClientConfig>>, TlsError> {
+        self.tls_settings.as_ref().map(|settings| Ok(settings.client()?.config)).transpose()
     }
 
     /// Whether connections authenticate with SASL.

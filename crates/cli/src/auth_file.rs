@@ -41,6 +41,14 @@ impl SuperUserDenial {
             None => SuperUserDenial::NoIdentity,
         }
     }
+
+    /// Returns the reason as a sentence that follows another remedy.
+    pub(crate) fn otherwise(self) -> String {
+        match self {
+            SuperUserDenial::NoIdentity => format!("Otherwise {self}"),
+            SuperUserDenial::OtherIdentity => format!("Note: {self}"),
+        }
+    }
 }
 
 impl fmt::Display for SuperUserDenial {

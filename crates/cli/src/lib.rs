@@ -10,7 +10,9 @@ pub mod terminal;
 pub mod access;
 mod auth_file;
 pub mod dev;
+pub mod events;
 mod four_letter;
+mod http;
 pub mod kubernetes;
 pub mod membership;
 mod page;
@@ -23,6 +25,7 @@ pub mod snapshot;
 pub mod status;
 pub mod super_user;
 mod text_file;
+mod times;
 pub mod tls;
 
 pub use progress::Progress;

@@ -1,13 +1,17 @@
 //! `ostler session`: lists, explains or kills sessions. Reads the servers' session records below /zookeeper/ostler as
-//! an ordinary client.
+//! an ordinary client, or through the local socket.
 
 mod args;
+mod by_path;
+mod search;
 mod servers;
+mod source;
 mod text;
 
+use std::fmt::Display;
 use std::process::ExitCode;
 
-use ostler_diagnosis::{Life, List, Record, VERSION, diagnose, merge};
+use ostler_diagnosis::{Finding, diagnose, findings};
 use ostler_types::{ErrorCode, SessionId};
 use serde_json::{Value, json};
 
@@ -15,12 +19,16 @@ pub use args::SessionArgs;
 pub(crate) use args::SessionCommand;
 
 use crate::access::ServerErrors;
+use crate::access::local::{self, AS_OWNER, LocalError};
 use crate::auth_file::{self, AuthFileError, SuperUserDenial};
+use crate::http::ApiError;
 use crate::page::Page;
+use crate::times;
 
-use args::{ListFilter, OneSession};
-use servers::{Answers, QueryError, ROOT};
+use args::{Explain, ListFilter, OneSession, Subject};
 pub(crate) use servers::{Connector, ROOT as RECORDS};
+use servers::{QueryError, Servers};
+use source::Source;
 
 /// Error from a session command.
 #[derive(Debug, thiserror::Error)]
@@ -31,10 +39,24 @@ pub(crate) enum SessionError {
         "session {session} not found: it never existed, or its record has expired \
          (ostler.endedSessionsKept, ostler.endedSessionsKeptHours){}", not_asked(.silent)
     )]
-    NoSuchSession { session: SessionId, silent: Vec<(String, QueryError)> },
+    NoSuchSession { session: SessionId, silent: Vec<(String, String)> },
+    #[error(
+        "found no session{search}. Persistent znodes have no session, and records of ended sessions expire \
+         (ostler.endedSessionsKept, ostler.endedSessionsKeptHours){}", not_asked(.silent)
+    )]
+    NoMatch { search: String, silent: Vec<(String, String)> },
+    #[error("a session id cannot be combined with --path, --client or a time")]
+    IdAndSearch,
+    #[error("{0} is not a session id, a znode path, a client's IP address or a time")]
+    NoSubject(String),
     #[error("session {0} is not live: check with `ostler session explain`")]
     NotLive(SessionId),
-    #[error("permission denied: only the super user may kill a session; {0}")]
+    #[error(
+        "Permission denied: only the super user and the users in ostler.admins may read session records. {AS_OWNER} {}",
+        .0.otherwise()
+    )]
+    NotAdmin(SuperUserDenial),
+    #[error("Permission denied: only the super user may kill a session. {AS_OWNER} {}", .0.otherwise())]
     PermissionDenied(SuperUserDenial),
     #[error("session {0} may or may not have been killed: {1}")]
     Unknown(SessionId, ostler_client::connection::Error),
@@ -42,6 +64,10 @@ pub(crate) enum SessionError {
     Version(u32),
     #[error(transparent)]
     AuthFile(#[from] AuthFileError),
+    #[error(transparent)]
+    Local(#[from] LocalError),
+    #[error("the request to the local server failed: {0}")]
+    Api(#[from] ApiError),
     #[error("cannot start: {0}")]
     Runtime(std::io::Error),
     #[error("cannot write the result: {0}")]
@@ -50,7 +76,7 @@ pub(crate) enum SessionError {
 
 type Result<T, E = SessionError> = std::result::Result<T, E>;
 
-fn not_asked(silent: &[(String, QueryError)]) -> String {
+fn not_asked(silent: &[(String, String)]) -> String {
     if silent.is_empty() {
         String::new()
     } else {
@@ -59,6 +85,16 @@ fn not_asked(silent: &[(String, QueryError)]) -> String {
 }
 
 impl SessionError {
+    /// Summarizes the failures of all servers. A refusal is the real reason even if other servers are down.
+    fn of_all(mut failed: Vec<(String, QueryError)>) -> SessionError {
+        failed.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let refusal = failed.iter().find_map(|(_, why)| match why {
+            QueryError::NotAuthorised(denial) => Some(*denial),
+            _ => None,
+        });
+        refusal.map_or(SessionError::AllFailed(failed), SessionError::NotAdmin)
+    }
+
     /// Whether no server could be reached.
     pub(crate) fn is_unreachable(&self) -> bool {
         let is_unreachable = |(_, why): &(String, QueryError)| matches!(why, QueryError::Unreachable(_));
@@ -84,13 +120,9 @@ pub(crate) struct SessionReport {
 ///
 /// Exit status 0: success; 1: failure, with the reason on standard error.
 pub fn run(args: &SessionArgs) -> ExitCode {
-    let done = auth_file::identity(args.servers.auth_file.as_deref()).map_err(SessionError::AuthFile);
-    let done = done.and_then(|identity| {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let connector =
-            Connector { access: args.servers.access.get(), identities: identity.into_iter().collect() };
-        let asked = ask(args.question, &args.servers.server, &connector);
-        let answer = runtime.map_err(SessionError::Runtime)?.block_on(asked)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let answer = runtime.map_err(SessionError::Runtime).and_then(|runtime| runtime.block_on(answer(args)));
+    let done = answer.and_then(|answer| {
         if args.servers.json {
             return print(&format!("{}\n", answer.json));
         }
@@ -107,51 +139,114 @@ pub fn run(args: &SessionArgs) -> ExitCode {
     }
 }
 
+/// Runs the query through the local socket if it admits this user, and otherwise over the client ports.
+async fn answer(args: &SessionArgs) -> Result<SessionReport> {
+    let ((question, servers), options) = (args.question(), &args.servers);
+    let identity = auth_file::identity(options.auth_file.as_deref())?;
+    let Some(server) = options.local.for_clients(&servers, identity.is_some()).await? else {
+        let connector =
+            Connector { access: options.access.get(), identities: identity.into_iter().collect() };
+        return ask(&question, &local::or_default(&servers), &connector).await;
+    };
+    let connector = Connector { access: server.access(), identities: Vec::new() };
+    answer_from(&question, &[server.address()], &connector, async || Source::local(server)).await
+}
+
 /// Runs the query against `servers` and the other members of their ensemble.
 pub(crate) async fn ask(
-    question: SessionCommand,
+    question: &SessionCommand,
     servers: &[String],
     connector: &Connector,
 ) -> Result<SessionReport> {
-    match question {
-        SessionCommand::Explain(OneSession { session }) => explain(session, servers, connector).await,
-        SessionCommand::List(which) => list(which, servers, connector).await,
-        SessionCommand::Kill(OneSession { session }) => kill(session, servers, connector).await,
-    }
+    answer_from(question, servers, connector, async || Source::of(Servers::connect(servers, connector).await))
+        .await
 }
 
-fn path(session: SessionId) -> String {
-    format!("{ROOT}/sessions/{session}")
-}
-
-async fn explain(session: SessionId, servers: &[String], connector: &Connector) -> Result<SessionReport> {
-    let answers = servers::ask_all::<Record>(servers, connector, &path(session)).await;
-    let (records, silent) = sort(answers, |record| record.version)?;
-    let Some(life) = Life::of(session.to_string(), records) else {
-        return Err(SessionError::NoSuchSession { session, silent });
+async fn answer_from(
+    question: &SessionCommand,
+    servers: &[String],
+    connector: &Connector,
+    open: impl AsyncFnOnce() -> Source,
+) -> Result<SessionReport> {
+    let (report, source) = match question {
+        SessionCommand::Kill(OneSession { session }) => return kill(*session, servers, connector).await,
+        SessionCommand::Explain(which) => {
+            let mut source = open().await;
+            (explain(which, &mut source).await, source)
+        }
+        SessionCommand::List(which) => {
+            let mut source = open().await;
+            (list(which, &mut source).await, source)
+        }
     };
-    let diagnosis = diagnose(&life);
-    Ok(SessionReport {
-        text: text::explain(&life, &diagnosis),
-        remarks: remark(&silent),
-        json: json!({ "life": life, "diagnosis": diagnosis, "no_answer": no_answer(&silent) }),
-    })
+    source.close().await;
+    report
 }
 
-async fn list(which: ListFilter, servers: &[String], connector: &Connector) -> Result<SessionReport> {
-    let answers = servers::ask_all::<List>(servers, connector, &format!("{ROOT}/sessions")).await;
-    let (lists, silent) = sort(answers, |list| list.version)?;
-    let mut sessions = merge(lists.into_iter().flat_map(|list| list.sessions));
-    sessions.retain(|listed| match listed.cause.as_deref() {
+fn record_path(session: impl Display) -> String {
+    format!("{RECORDS}/sessions/{session}")
+}
+
+async fn explain(which: &Explain, source: &mut Source) -> Result<SessionReport> {
+    let (mut search, mut id) = (which.search.clone(), None);
+    match which.session.clone() {
+        Some(Subject::Session(_)) if !search.is_empty() => return Err(SessionError::IdAndSearch),
+        Some(Subject::Session(session)) => id = Some(session),
+        Some(Subject::Client(client)) => search.client = Some(client),
+        Some(Subject::Path(path)) => search.path = Some(path),
+        Some(Subject::Time(time)) => search.at = Some(time),
+        Some(Subject::Servers(text)) => return Err(SessionError::NoSubject(text)),
+        None => {}
+    }
+    let all = source.sessions().await?;
+    let mut findings = findings(&all, times::now_ms());
+    let mut matches = if id.is_some() { Vec::new() } else { search.run(&all, source).await? };
+    search.rank(&mut matches, &findings);
+    let Some(session) = id.or_else(|| args::session(&matches.first()?.listed.session).ok()) else {
+        return Err(SessionError::NoMatch { search: search.to_string(), silent: source.gaps() });
+    };
+    let Some(life) = source.life(session).await? else {
+        return Err(SessionError::NoSuchSession { session, silent: source.gaps() });
+    };
+    let listed = all.iter().find(|listed| listed.session == life.session);
+    findings.retain(|finding| listed.is_some_and(|listed| finding.concerns(listed)));
+    let (diagnosis, page) = (diagnose(&life), Page::of_stdout());
+    let text = text::matches(&search, &matches, page) + &text::explain(&life, &diagnosis, &findings, page);
+    let mut json = json!({ "life": life, "diagnosis": diagnosis, "findings": findings });
+    if id.is_none() {
+        json["matches"] = json!(matches);
+    }
+    Ok(report(json, text, source))
+}
+
+async fn list(which: &ListFilter, source: &mut Source) -> Result<SessionReport> {
+    let all = source.sessions().await?;
+    let mut findings = findings(&all, times::now_ms());
+    findings.truncate(Finding::SHOWN);
+    let mut rows = which.search.run(&all, source).await?;
+    rows.retain(|row| match row.listed.cause.as_deref() {
         Some("expired") => true,
-        Some("closed") => which.closed,
-        _ => !which.expired,
+        _ if which.expired => false,
+        Some("closed") => which.closed || row.found.is_some(),
+        _ => true,
     });
-    Ok(SessionReport {
-        text: text::list(&sessions, Page::of_stdout()),
-        remarks: remark(&silent),
-        json: json!({ "sessions": sessions, "no_answer": no_answer(&silent) }),
-    })
+    let text = text::list(&which.search, &rows, &findings, Page::of_stdout());
+    Ok(report(json!({ "sessions": rows, "findings": findings }), text, source))
+}
+
+/// Completes a report with the servers that could not be queried.
+fn report(mut json: Value, text: String, source: &Source) -> SessionReport {
+    let silent = source.gaps();
+    json["no_answer"] =
+        silent.iter().map(|(server, why)| json!({ "server": server, "error": why })).collect();
+    let remarks = match &silent[..] {
+        [] => String::new(),
+        _ => format!(
+            "Results may be incomplete. Some servers could not be queried:{}\n",
+            ServerErrors(&silent)
+        ),
+    };
+    SessionReport { json, text, remarks }
 }
 
 async fn kill(session: SessionId, servers: &[String], connector: &Connector) -> Result<SessionReport> {
@@ -164,9 +259,8 @@ async fn kill(session: SessionId, servers: &[String], connector: &Connector) -> 
                 continue;
             }
         };
-        let killed = client.delete(&path(session), -1).await;
-        // If closing fails, the session expires.
-        let _ = client.close().await;
+        let killed = client.delete(&record_path(session), -1).await;
+        servers::close(&client).await;
         return match killed {
             Ok(()) => Ok(SessionReport {
                 json: json!({ "killed": session.to_string() }),
@@ -184,38 +278,6 @@ async fn kill(session: SessionId, servers: &[String], connector: &Connector) -> 
         };
     }
     Err(SessionError::AllFailed(silent))
-}
-
-/// The records received, and the servers that failed.
-type Sorted<T> = (Vec<T>, Vec<(String, QueryError)>);
-
-/// Separates responses from failures. Fails if no server responded.
-fn sort<T>(answers: Answers<T>, version: impl Fn(&T) -> u32) -> Result<Sorted<T>> {
-    let (mut records, mut silent, mut answered) = (Vec::new(), Vec::new(), false);
-    for (server, answer) in answers {
-        answered |= answer.is_ok();
-        match answer {
-            Ok(Some(record)) if version(&record) > VERSION => {
-                return Err(SessionError::Version(version(&record)));
-            }
-            Ok(record) => records.extend(record),
-            Err(why) => silent.push((server, why)),
-        }
-    }
-    if answered { Ok((records, silent)) } else { Err(SessionError::AllFailed(silent)) }
-}
-
-fn no_answer(silent: &[(String, QueryError)]) -> Value {
-    silent.iter().map(|(server, why)| json!({ "server": server, "error": why.to_string() })).collect()
-}
-
-fn remark(silent: &[(String, QueryError)]) -> String {
-    match silent {
-        [] => String::new(),
-        _ => {
-            format!("Results may be incomplete. Some servers could not be queried:{}\n", ServerErrors(silent))
-        }
-    }
 }
 
 fn print(text: &str) -> Result<()> {

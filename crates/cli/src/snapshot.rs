@@ -1,5 +1,5 @@
-//! `ostler snapshot save`: downloads a snapshot of a running server over the client port, as the super user (protocol,
-//! "Snapshots").
+//! `ostler snapshot save`: downloads a snapshot of a running server as the super user, over the client port or the
+//! local socket (protocol, "Snapshots").
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -16,6 +16,7 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::access::local::{self, AS_OWNER, LocalArgs, LocalError};
 use crate::access::{Access, AccessArgs, ServerErrors, remedy};
 use crate::auth_file::{self, AuthFileError, SuperUserDenial};
 use crate::progress::Progress;
@@ -36,9 +37,9 @@ const WINDOW: usize = 8;
 /// Save a snapshot of a running server to a file
 ///
 /// Works with any ensemble member or a standalone server. The snapshot is consistent and contains all writes
-/// acknowledged before the command started; `ostler snapshot restore` creates a data directory from it. Requires the
-/// super user, because the file contains all data regardless of ACLs. After a lost connection the download resumes if
-/// the server returns within a minute.
+/// acknowledged before the command started; `ostler snapshot restore` creates a data directory from it. The file contains
+/// all data regardless of ACLs, so this requires the super user or, on the server's machine, root or the owner of the
+/// data directory. After a lost connection the download resumes if the server returns within a minute.
 ///
 /// Exit status 0: saved and verified; 1: failure, with the reason on standard error.
 #[derive(Args, Clone, Debug)]
@@ -46,8 +47,8 @@ pub struct SaveArgs {
     /// Output file; replaced only after the snapshot is complete and verified
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Servers to connect to; the first reachable one is used
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = "127.0.0.1:2181")]
+    /// Servers to connect to; the first reachable one is used [default: 127.0.0.1:2181, or the only server on this machine]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     server: Vec<String>,
     /// File with USER:PASSWORD of the super user in its first line
     #[arg(long, value_name = "FILE")]
@@ -55,6 +56,8 @@ pub struct SaveArgs {
     /// Print a line of JSON instead of text
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    local: LocalArgs,
     #[command(flatten)]
     access: AccessArgs,
 }
@@ -71,7 +74,9 @@ enum SaveError {
     AuthFile(#[from] AuthFileError),
     #[error("authentication failed: {0}")]
     Auth(Error),
-    #[error("permission denied: only the super user may save a snapshot; {0}")]
+    #[error(transparent)]
+    Local(#[from] LocalError),
+    #[error("Permission denied: only the super user may save a snapshot. {AS_OWNER} {}", .0.otherwise())]
     PermissionDenied(SuperUserDenial),
     #[error("{0} does not support snapshots: not an Ostler server, or an older release")]
     NoSnapshots(String),
@@ -154,12 +159,15 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
         return Err(SaveError::NoFile(args.file.clone()));
     }
     let auth = auth_file::identity(args.auth_file.as_deref())?;
-    let access = args.access.get();
+    let (servers, access) = match args.local.for_clients(&args.server, auth.is_some()).await? {
+        Some(server) => (vec![server.address()], server.access()),
+        None => (local::or_default(&args.server), args.access.get()),
+    };
     let directory = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
     // Create the file before the server does any work. Only its owner can read it.
     let mut file = NamedTempFile::new_in(directory).map_err(failed)?;
-    let mut server = SnapshotSource::first_of(&args.server, access, auth).await?;
+    let mut server = SnapshotSource::first_of(&servers, access, auth).await?;
     let mut progress = Progress::new();
     let description = server.take_snapshot(&mut progress).await?;
     let Description { bytes, part_bytes, .. } = description;
@@ -200,7 +208,7 @@ fn report(args: &SaveArgs, server: &str, description: &Description) -> Result<()
             args.file.display()
         )
     };
-    crate::terminal::print(&format!("{text}\n")).map_err(SaveError::Output)
+    crate::terminal::print_prose(&format!("{text}\n")).map_err(SaveError::Output)
 }
 
 /// Connection to the server that holds the snapshot. The download can only resume on that server.

@@ -23,8 +23,7 @@ Examples:
   ostler import-zookeeper /var/lib/zookeeper --into /var/lib/ostler
                                        migrate from a stopped Apache ZooKeeper
                                        or ClickHouse Keeper
-  ostler snapshot save backup.snap --auth-file ostler-data/super.txt
-                                       back up a running server;
+  ostler snapshot save backup.snap     back up a running server;
                                        `ostler snapshot restore` restores it
   ostler snapshot restore-subtree /app --from /backups --at 2026-12-20T02:10Z
                                        restore one subtree on running servers;
@@ -37,6 +36,7 @@ Examples:
   ostler upgrade-check zk2:2181        check that a server is safe to stop
   ostler watches zk1:2181              show the most watched paths
   ostler session explain 0x1000001a2   explain why a session ended
+  ostler events --since 1h             show outages, elections and losses
   ostler tls create zk1 zk2 zk3        create certificates for an ensemble
 
 Commands take servers as their last argument or with --server.
@@ -107,6 +107,7 @@ pub(crate) enum Command {
     Config(ostler_cli::membership::ConfigArgs),
     Reconfig(Box<ostler_cli::membership::ReconfigArgs>),
     Session(ostler_cli::session::SessionArgs),
+    Events(ostler_cli::events::EventsArgs),
     /// Keep the ensemble membership in sync with a Kubernetes StatefulSet.
     ///
     /// Used by the pods of the Helm chart. See docs/manual/kubernetes.md.

@@ -45,6 +45,7 @@ pub(crate) fn run(arguments: Arguments) -> ExitCode {
         Some(Command::Config(config)) => ostler_cli::membership::config(&config),
         Some(Command::Reconfig(reconfig)) => ostler_cli::membership::reconfig(&reconfig),
         Some(Command::Session(session)) => ostler_cli::session::run(&session),
+        Some(Command::Events(events)) => ostler_cli::events::run(&events),
         Some(Command::Kubernetes(command)) => ostler_cli::kubernetes::run(&command),
         Some(Command::Shell(shell)) => ostler_cli::shell::run(&shell),
         Some(Command::Status(status)) => ostler_cli::status::status(&status),
@@ -68,7 +69,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
         }
     };
     if options.print_config {
-        return print(&format!("{:#}", loaded.to_json()));
+        return print_bytes(format!("{:#}\n", loaded.to_json()).as_bytes());
     }
     // Re-executing reads the configuration again, which is impossible if it comes from a pipe.
     if settings.len() != 1 || Path::new(&settings[0]).is_file() {
@@ -131,14 +132,18 @@ fn load(settings: &[String], options: &ServeOptions) -> Result<Loaded, ConfigErr
     }
 }
 
-/// Prints a line to standard output, reporting a closed pipe as a failure.
+/// Prints a line to standard output, wrapped on a terminal, reporting a closed pipe as a failure.
 pub(crate) fn print(text: &str) -> Exit {
-    print_bytes(format!("{text}\n").as_bytes())
+    exit_after(ostler_cli::terminal::print_prose(&format!("{text}\n")))
 }
 
 /// Adds no line break.
 pub(crate) fn print_bytes(bytes: &[u8]) -> Exit {
-    match ostler_cli::terminal::print(&String::from_utf8_lossy(bytes)) {
+    exit_after(ostler_cli::terminal::print(&String::from_utf8_lossy(bytes)))
+}
+
+fn exit_after(printed: std::io::Result<()>) -> Exit {
+    match printed {
         Ok(()) => Exit::Success,
         Err(error) => {
             eprintln!("ostler: cannot write the output: {error}");

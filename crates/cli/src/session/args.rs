@@ -2,44 +2,109 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
+use ostler_client::ServerAddress;
+use ostler_diagnosis::ClientAddress;
 use ostler_types::SessionId;
 
+use super::search::{Search, znode_path};
 use crate::access::AccessArgs;
+use crate::access::local::LocalArgs;
+use crate::times::{self, Timestamp};
+
+const EXPLAIN_USAGE: &str = "\
+ostler session explain [OPTIONS] <SESSION|PATH|ADDRESS|TIME> [CONNECT]
+       ostler session explain <--path|--client|--at|--since|--until> [CONNECT]";
+
+const EXAMPLES: &str = "\
+Examples:
+  ostler session explain 0x10000003a0b0001   the id from a client's log
+  ostler session explain /brokers/ids/1      why this ephemeral znode vanished
+  ostler session explain 10.1.7.4            the last loss of this client
+  ostler session explain --at 14:05          the loss nearest to this time (UTC)
+  ostler session list --path /services --since 10m
+  ostler session list --server zk1:2181 --auth-file super.txt";
 
 /// List, explain or kill sessions
 ///
-/// Queries every server of the ensemble; the members are discovered from the first server. Requires the super user or a
-/// user listed in ostler.admins. A server started without a configuration file allows all local clients.
+/// Covers every server of the ensemble; the members are discovered from the first server. On a server's machine, root
+/// and the owner of the data directory need no credentials, and `list` and `explain` need no quorum. Other users must be
+/// the super user or listed in ostler.admins. A server started without a configuration file lets all local clients read.
 ///
 /// Exit status 0: success; 1: failure, with the reason on standard error.
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = EXAMPLES, mut_subcommand("explain", |explain| explain.override_usage(EXPLAIN_USAGE)))]
 pub struct SessionArgs {
     #[command(subcommand)]
-    pub(super) question: SessionCommand,
+    question: SessionCommand,
     #[command(flatten)]
     pub(super) servers: Servers,
 }
 
 /// Session subcommands, shared with the shell.
-#[derive(Clone, Copy, Debug, Subcommand)]
+#[derive(Clone, Debug, Subcommand)]
 pub(crate) enum SessionCommand {
     /// Show the history of an active or ended session, the most likely cause of its end, and the remedy
-    Explain(OneSession),
-    /// List active sessions, and sessions that recently ended without being closed
+    ///
+    /// If several sessions match, they are listed, and the newest one that was lost or is in trouble is explained.
+    Explain(Explain),
+    /// List active sessions, sessions that recently ended without being closed, and clients that leak or are in trouble
     List(ListFilter),
     /// Terminate a session and delete its ephemeral znodes (super user only)
     Kill(OneSession),
 }
 
-#[derive(Args, Clone, Copy, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct ListFilter {
     /// Only expired sessions
     #[arg(long, conflicts_with = "closed")]
     pub(super) expired: bool,
-    /// Include sessions closed by their clients; each run of this command adds one
+    /// Include sessions closed by their clients, as --path does
     #[arg(long)]
     pub(super) closed: bool,
+    #[command(flatten)]
+    pub(super) search: Search,
+}
+
+#[derive(Args, Clone, Debug)]
+#[command(group(ArgGroup::new("subject").required(true).multiple(true).args(["session", "path", "client", "since", "until", "at"])))]
+pub(crate) struct Explain {
+    /// A session id, in hexadecimal as clients log it (0x10000003a0b0001) or in decimal (kazoo's client_id); or a value
+    /// of --path, --client or --at
+    #[arg(value_name = "SESSION", value_parser = subject)]
+    pub(super) session: Option<Subject>,
+    #[command(flatten)]
+    pub(super) search: Search,
+}
+
+/// The starting point of an explanation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    Session(SessionId),
+    Client(ClientAddress),
+    Path(String),
+    Time(Timestamp),
+    /// The servers, which take this position if options describe the session.
+    Servers(String),
+}
+
+impl SessionArgs {
+    /// Returns the question and the servers. In `explain --at TIME HOST:PORT`, the address is a server's.
+    pub(super) fn question(&self) -> (SessionCommand, Vec<String>) {
+        if let SessionCommand::Explain(Explain { session: Some(subject), search }) = &self.question
+            && !search.is_empty()
+            && self.servers.server.is_empty()
+        {
+            let servers = match subject {
+                Subject::Servers(servers) => servers.clone(),
+                Subject::Client(ClientAddress::Socket(address)) => address.to_string(),
+                _ => return (self.question.clone(), Vec::new()),
+            };
+            let question = SessionCommand::Explain(Explain { session: None, search: search.clone() });
+            return (question, servers.split(',').map(str::to_owned).collect());
+        }
+        (self.question.clone(), self.servers.server.clone())
+    }
 }
 
 #[derive(Args, Clone, Copy, Debug)]
@@ -52,15 +117,9 @@ pub(crate) struct OneSession {
 /// Connection and output options.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Servers {
-    /// One or more ensemble members
-    #[arg(
-        long,
-        value_name = "HOST:PORT,...",
-        value_delimiter = ',',
-        default_value = "127.0.0.1:2181",
-        global = true
-    )]
-    pub(super) server: Vec<String>,
+    /// One or more ensemble members [default: 127.0.0.1:2181, or the only server on this machine]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = server, global = true)]
+    server: Vec<String>,
     /// File whose first line holds digest credentials as USER:PASSWORD
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) auth_file: Option<PathBuf>,
@@ -68,10 +127,39 @@ pub(super) struct Servers {
     #[arg(long, global = true)]
     pub(super) json: bool,
     #[command(flatten)]
+    pub(super) local: LocalArgs,
+    #[command(flatten)]
     pub(super) access: AccessArgs,
 }
 
-fn session(text: &str) -> Result<SessionId, &'static str> {
+fn server(text: &str) -> Result<String, &'static str> {
+    if text.starts_with('/') {
+        Err("expected HOST:PORT; --path searches by a znode")
+    } else {
+        Ok(text.to_owned())
+    }
+}
+
+fn subject(text: &str) -> Result<Subject, String> {
+    let known = session(text).map(Subject::Session).or_else(|_| text.parse().map(Subject::Client));
+    match known.or_else(|_| times::parse(text).map(Subject::Time)) {
+        Ok(subject) => Ok(subject),
+        Err(_) if text.starts_with('/') => znode_path(text).map(Subject::Path),
+        Err(_)
+            if text
+                .split(',')
+                .all(|server| server.contains(':') && server.parse::<ServerAddress>().is_ok()) =>
+        {
+            Ok(Subject::Servers(text.to_owned()))
+        }
+        Err(_) => Err(
+            "expected a session id such as 0x10000003a0b0001, a znode path, a client's IP address or a time"
+                .to_owned(),
+        ),
+    }
+}
+
+pub(super) fn session(text: &str) -> Result<SessionId, &'static str> {
     let prefixed = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
     let digits = prefixed.unwrap_or(text);
     // The first byte is the server id, so a decimal id is always longer than 16 digits.
@@ -96,6 +184,17 @@ mod tests {
     #[test]
     fn the_definition_is_consistent() {
         Program::command().debug_assert();
+    }
+
+    #[test]
+    fn the_form_of_the_subject_selects_the_search() {
+        assert_eq!(subject("1ff"), Ok(Subject::Session(SessionId(0x1ff))));
+        assert_eq!(subject("/brokers/ids/"), Ok(Subject::Path("/brokers/ids".to_owned())));
+        assert_eq!(subject("/10.1.7.4:5"), Ok(Subject::Client("10.1.7.4:5".parse().unwrap())));
+        assert!(matches!(subject("14:05:30"), Ok(Subject::Time(_))));
+        for wrong in ["", "brokers/ids", "//a", "zk1"] {
+            assert!(subject(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

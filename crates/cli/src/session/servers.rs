@@ -1,16 +1,18 @@
 //! Reads session records from every server of an ensemble.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ostler_client::ServerAddress;
 use ostler_client::connection::{Client, ConnectOptions, Error};
-use ostler_diagnosis::{List, Record};
+use ostler_diagnosis::{List, Record, VERSION};
 use ostler_types::ErrorCode;
 use ostler_types::member::ServerSpec;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
+use super::SessionError;
 use crate::access::{Access, MemberAddress, remedy};
 use crate::auth_file::SuperUserDenial;
 
@@ -37,7 +39,7 @@ pub(crate) enum QueryError {
     Auth(Error),
     #[error("no session records: not an Ostler server, or an older release")]
     NoRecords,
-    #[error("Permission denied: use --auth-file, or add your user to ostler.admins.{}", super_user_hint(.0))]
+    #[error("Permission denied: not the super user or a user in ostler.admins")]
     NotAuthorised(SuperUserDenial),
     #[error("client address unknown because several servers share its host: add it to the server list")]
     AddressUnknown,
@@ -45,14 +47,6 @@ pub(crate) enum QueryError {
     Request(Error),
     #[error("invalid response: {0}")]
     Unreadable(#[from] serde_json::Error),
-}
-
-/// Returns further sentences on the super user's credentials and where they are stored.
-fn super_user_hint(reason: &SuperUserDenial) -> String {
-    match reason {
-        SuperUserDenial::NoIdentity => format!(" For full access, {reason}"),
-        SuperUserDenial::OtherIdentity => format!(" Note: {reason}"),
-    }
 }
 
 impl QueryError {
@@ -68,6 +62,8 @@ impl QueryError {
 
 /// A JSON record that may be split across several znodes.
 pub(super) trait Document: DeserializeOwned + Send + 'static {
+    fn version(&self) -> u32;
+
     /// Takes the names of the child znodes that hold further parts.
     fn take_next(&mut self) -> Vec<String> {
         Vec::new()
@@ -77,9 +73,17 @@ pub(super) trait Document: DeserializeOwned + Send + 'static {
     fn add(&mut self, _part: Self) {}
 }
 
-impl Document for Record {}
+impl Document for Record {
+    fn version(&self) -> u32 {
+        self.version
+    }
+}
 
 impl Document for List {
+    fn version(&self) -> u32 {
+        self.version
+    }
+
     fn take_next(&mut self) -> Vec<String> {
         std::mem::take(&mut self.next)
     }
@@ -89,60 +93,121 @@ impl Document for List {
     }
 }
 
-/// The result from each server, by address. `Ok(None)` means that the server has no such record.
-pub(super) type Answers<T> = Vec<(String, Result<Option<T>, QueryError>)>;
+/// Sessions on the servers of an ensemble.
+pub(super) struct Servers {
+    connector: Connector,
+    /// By address, in order.
+    clients: Vec<(String, Arc<Client>)>,
+    failed: Vec<(String, QueryError)>,
+}
 
-/// Reads the record at `path` on the given servers, and on all others of their ensemble.
-pub(super) async fn ask_all<T: Document>(given: &[String], connector: &Connector, path: &str) -> Answers<T> {
-    let (mut answers, mut others) = (Vec::new(), BTreeMap::new());
-    let mut asked: BTreeSet<String> = BTreeSet::new();
-    let mut known = BTreeSet::new();
-    let mut next: Vec<String> = given.to_vec();
-    while !next.is_empty() {
-        let mut tasks = JoinSet::new();
-        for address in next.drain(..).filter(|address| asked.insert(address.clone())) {
-            let (connector, path) = (connector.clone(), path.to_owned());
-            tasks.spawn(async move {
-                let answer = ask(&address, &connector, &path).await;
-                (address, answer)
-            });
+impl Servers {
+    /// Connects to the given servers, and to all others of their ensemble.
+    pub(super) async fn connect(given: &[String], connector: &Connector) -> Servers {
+        let mut servers = Servers { connector: connector.clone(), clients: Vec::new(), failed: Vec::new() };
+        let (mut asked, mut known, mut others) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
+        let mut next: Vec<String> = given.to_vec();
+        while !next.is_empty() {
+            let mut tasks = JoinSet::new();
+            for address in next.drain(..).filter(|address| asked.insert(address.clone())) {
+                let connector = connector.clone();
+                tasks.spawn(async move { (open(&address, &connector).await, address) });
+            }
+            for (opened, address) in tasks.join_all().await {
+                match opened {
+                    Ok((client, server, members)) => {
+                        known.insert(server);
+                        others.extend(members);
+                        servers.clients.push((address, Arc::new(client)));
+                    }
+                    Err(why) => servers.failed.push((address, why)),
+                }
+            }
+            others.retain(|id, _| !known.contains(id));
+            next = others.values().flatten().map(ServerAddress::to_string).collect();
+            next.retain(|address| !asked.contains(address));
         }
-        for (address, answer) in tasks.join_all().await {
-            let answer = answer.map(|ServerReply { server, members, record }| {
-                known.extend(server);
-                others.extend(members);
-                record
-            });
-            answers.push((address, answer));
-        }
-        others.retain(|id, _| !known.contains(id));
-        next = others.values().flatten().map(ServerAddress::to_string).collect();
-        next.retain(|address| !asked.contains(address));
+        let nowhere = others.into_iter().filter(|(_, address)| address.is_none());
+        servers.failed.extend(nowhere.map(|(id, _)| (format!("server {id}"), QueryError::AddressUnknown)));
+        servers.clients.sort_by(|(one, _), (other, _)| one.cmp(other));
+        servers
     }
-    let nowhere = others.into_iter().filter(|(_, address)| address.is_none());
-    answers.extend(nowhere.map(|(id, _)| (format!("server {id}"), Err(QueryError::AddressUnknown))));
-    answers.sort_by(|(one, _), (other, _)| one.cmp(other));
-    answers
+
+    pub(super) fn clients(&self) -> &[(String, Arc<Client>)] {
+        &self.clients
+    }
+
+    pub(super) fn failed(&self) -> &[(String, QueryError)] {
+        &self.failed
+    }
+
+    /// Reads the record at `path` on all servers that have it. A server that fails is not asked again.
+    ///
+    /// # Errors
+    /// No server has responded, or a record is of a later release.
+    pub(super) async fn read<T: Document>(&mut self, path: &str) -> Result<Vec<T>, SessionError> {
+        let mut tasks = JoinSet::new();
+        for (address, client) in self.clients.drain(..) {
+            let (connector, path) = (self.connector.clone(), path.to_owned());
+            tasks.spawn(async move { (read::<T>(&client, &connector, &path).await, address, client) });
+        }
+        let mut answers = tasks.join_all().await;
+        answers.sort_by(|(_, one, _), (_, other, _)| one.cmp(other));
+        let mut records = Vec::new();
+        for (answer, address, client) in answers {
+            match answer {
+                Ok(record) => {
+                    records.extend(record);
+                    self.clients.push((address, client));
+                }
+                Err(why) => {
+                    close(&client).await;
+                    self.failed.push((address, why));
+                }
+            }
+        }
+        if self.clients.is_empty() {
+            return Err(SessionError::of_all(std::mem::take(&mut self.failed)));
+        }
+        match records.iter().map(T::version).find(|&version| version > VERSION) {
+            Some(version) => Err(SessionError::Version(version)),
+            None => Ok(records),
+        }
+    }
+
+    pub(super) async fn close(self) {
+        for (_, client) in self.clients {
+            close(&client).await;
+        }
+    }
 }
 
-struct ServerReply<T> {
-    /// The server's id, if known.
-    server: Option<i64>,
-    /// The other members of the ensemble.
-    members: Vec<MemberAddress>,
-    record: Option<T>,
-}
-
-async fn ask<T: Document>(
-    address: &str,
-    connector: &Connector,
-    path: &str,
-) -> Result<ServerReply<T>, QueryError> {
-    let client = connect(address, connector).await?;
-    let answer = read(&client, connector, path, address).await;
+pub(super) async fn close(client: &Client) {
     // If closing fails, the session expires.
     let _ = client.close().await;
-    answer
+}
+
+/// Opens a session on one server. Also returns the server's id and the members of its ensemble.
+async fn open(address: &str, connector: &Connector) -> Result<(Client, i64, Vec<MemberAddress>), QueryError> {
+    #[derive(serde::Deserialize)]
+    struct Own {
+        server: i64,
+    }
+    let client = connect(address, connector).await?;
+    let server = match document(&client, connector, ROOT).await {
+        Ok(Some(Own { server })) => server,
+        failed => {
+            close(&client).await;
+            return Err(failed.err().unwrap_or(QueryError::NoRecords));
+        }
+    };
+    // The configuration is normally world-readable. If it is not, still use this server.
+    let config = client.get_data(CONFIG, false).await.ok().and_then(|(data, _)| data).unwrap_or_default();
+    let members = members(&String::from_utf8_lossy(&config));
+    // The address parses, since the connection succeeded.
+    let members =
+        address.parse().map(|named: ServerAddress| connector.access.client_addresses(&members, &named));
+    Ok((client, server, members.unwrap_or_default()))
 }
 
 /// Opens an authenticated session on one server.
@@ -159,19 +224,7 @@ async fn read<T: Document>(
     client: &Client,
     connector: &Connector,
     path: &str,
-    address: &str,
-) -> Result<ServerReply<T>, QueryError> {
-    #[derive(serde::Deserialize)]
-    struct Own {
-        server: i64,
-    }
-    let (own, _) = client.get_data(ROOT, false).await.map_err(|error| match error.code() {
-        Some(ErrorCode::NoNode) => QueryError::NoRecords,
-        _ => QueryError::from_request(error, connector),
-    })?;
-    let Own { server } = serde_json::from_slice(&own.unwrap_or_default())?;
-    // The configuration is normally world-readable. If it is not, still return this server's record.
-    let config = client.get_data(CONFIG, false).await.ok().and_then(|(data, _)| data).unwrap_or_default();
+) -> Result<Option<T>, QueryError> {
     let mut record: Option<T> = document(client, connector, path).await?;
     if let Some(whole) = &mut record {
         let mut next = whole.take_next();
@@ -187,13 +240,7 @@ async fn read<T: Document>(
             whole.add(first);
         }
     }
-    let members = members(&String::from_utf8_lossy(&config));
-    // The address parses, since the connection succeeded.
-    let members = address
-        .parse()
-        .map(|named: ServerAddress| connector.access.client_addresses(&members, &named))
-        .unwrap_or_default();
-    Ok(ServerReply { server: Some(server), members, record })
+    Ok(record)
 }
 
 async fn document<T: DeserializeOwned>(

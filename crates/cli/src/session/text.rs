@@ -1,34 +1,40 @@
 //! Text output of `ostler session`.
 
-use std::fmt;
+use ostler_diagnosis::{
+    Diagnosis, Event, Finding, FindingKind, Life, Listed, PathMatch, State, seconds, timeline,
+};
+use ostler_types::text::OneLine;
 
-use ostler_diagnosis::{Diagnosis, Event, Life, Listed, State, seconds, timeline};
-use time::OffsetDateTime;
-
+use super::search::{Row, Search};
 use crate::page::{Page, columns};
+use crate::times::Timestamp;
 
-/// A timestamp, displayed in UTC with milliseconds.
-struct Timestamp(i64);
+/// Maximum number of matches that precede an explanation.
+const MATCHES_SHOWN: usize = 10;
 
-impl fmt::Display for Timestamp {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Ok(time) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(self.0) * 1_000_000) else {
-            return write!(f, "{} ms", self.0);
-        };
-        let (hour, minute, second, ms) = time.to_hms_milli();
-        write!(f, "{} {hour:02}:{minute:02}:{second:02}.{ms:03}", time.date())
-    }
+/// Formats the matches of a search, the first of which is explained next. Empty if there are none.
+pub(super) fn matches(search: &Search, rows: &[Row<'_>], page: Page) -> String {
+    let heading = match rows.len() {
+        0 => return String::new(),
+        1 => format!("Found 1 session{search}.\n\n"),
+        count => format!("Found {count} sessions{search}. The first is explained below.\n\n"),
+    };
+    let more = match rows.len().saturating_sub(MATCHES_SHOWN) {
+        0 => String::new(),
+        more => format!("... and {more} more: `ostler session list --closed` shows all.\n"),
+    };
+    format!("{}{}{more}\n", page.prose(&heading), table(&rows[..rows.len().min(MATCHES_SHOWN)], page))
 }
 
-/// Formats the output of `explain`.
-pub(super) fn explain(life: &Life, diagnosis: &Diagnosis) -> String {
+/// Formats the history and the diagnosis of a session.
+pub(super) fn explain(life: &Life, diagnosis: &Diagnosis, findings: &[Finding], page: Page) -> String {
     let state = match life.state {
         State::Live => "is live",
         State::Ended => "has ended",
     };
     let mut out = format!("Session {} {state}. Times are UTC.\n\n", life.session);
     for Event { at_ms, text, .. } in timeline(life) {
-        out.push_str(&format!("  {}  {text}\n", Timestamp(at_ms)));
+        out.push_str(&format!("  {}  {}\n", Timestamp(at_ms), OneLine(text)));
     }
     let known = life.connections.len() as u64;
     if life.attached > known {
@@ -38,26 +44,48 @@ pub(super) fn explain(life: &Life, diagnosis: &Diagnosis) -> String {
         ));
     }
     out.push_str(&format!("\n{}\n", diagnosis.explanation));
-    out
+    // The diagnosis covers the other kinds.
+    let is_leak =
+        |finding: &&Finding| matches!(finding.kind, FindingKind::SessionLeak | FindingKind::WatchLeak);
+    out.extend(findings.iter().filter(is_leak).map(warning));
+    page.prose(&out)
+}
+
+/// Formats the output of `list`. The findings come last, where they are still on the screen after a long list.
+pub(super) fn list(search: &Search, rows: &[Row<'_>], findings: &[Finding], page: Page) -> String {
+    let sessions = match rows.is_empty() && !search.is_empty() {
+        true => page.prose(&format!("Found no session{search}.\n")),
+        false => table(rows, page),
+    };
+    sessions + &page.prose(&findings.iter().map(warning).collect::<String>())
+}
+
+fn warning(finding: &Finding) -> String {
+    format!("\nWarning: {}\nRemedy: {}\n", OneLine(&finding.text), finding.remedy)
 }
 
 /// One line for each session; two if its client does not fit into the width of the page.
-pub(super) fn list(sessions: &[Listed], page: Page) -> String {
+fn table(sessions: &[Row<'_>], page: Page) -> String {
     let mut rows = vec![(
         format!("{:<20} {:<8} {:>6} {:>9}  {:<24}", "SESSION", "STATE", "SERVER", "TIMEOUT", "SINCE (UTC)"),
         "CLIENT".to_owned(),
     )];
-    for Listed { session, state, owner, timeout_ms, peer, identities, opened_ms, cause, ended_ms, .. } in
-        sessions
-    {
+    for Row { listed, found } in sessions {
+        let Listed {
+            session, state, owner, timeout_ms, peer, identities, opened_ms, cause, ended_ms, ..
+        } = listed;
         let state = match state {
             State::Live => "live",
             State::Ended => cause.as_deref().unwrap_or("ended"),
         };
         let since =
             ended_ms.or(*opened_ms).map_or_else(|| "-".to_owned(), |at_ms| Timestamp(at_ms).to_string());
-        let client =
-            [peer.as_deref(), identities.as_deref()].into_iter().flatten().collect::<Vec<_>>().join(" ");
+        let path = found.as_ref().map(|PathMatch { matched_path, is_possible_match }| {
+            format!("{}{matched_path}", if *is_possible_match { "possibly " } else { "" })
+        });
+        let trouble = listed.trouble.as_ref().map(|trouble| format!("({trouble})"));
+        let client = [peer, identities, &path, &trouble].into_iter().flatten().map(String::as_str);
+        let client = OneLine(client.collect::<Vec<_>>().join(" ")).to_string();
         let timeout = seconds((*timeout_ms).into());
         rows.push((format!("{session:<20} {state:<8} {owner:>6} {timeout:>9}  {since:<24}"), client));
     }

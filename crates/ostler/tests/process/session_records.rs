@@ -54,11 +54,12 @@ fn every_cause_is_distinguished() {
     ensemble.configure(1, &[(1, "participant")], SETTINGS);
     ensemble.start(1);
     let (server, auth_file) = (ensemble.address(1).to_string(), ensemble.auth_file());
+    let admin_file = ensemble.server_dir(1).join("admin");
+    std::fs::write(&admin_file, "admin:secret").unwrap();
     let kill = |session: &str, as_super: bool| {
         let mut arguments = vec!["session", "kill", session, "--server", &server];
-        if as_super {
-            arguments.extend(["--auth-file", auth_file.to_str().unwrap()]);
-        }
+        let file = if as_super { &auth_file } else { &admin_file };
+        arguments.extend(["--auth-file", file.to_str().unwrap()]);
         run(&arguments)
     };
     block_on(async {

@@ -178,7 +178,10 @@ fn only_the_super_user_saves_and_only_a_good_file_is_restored() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| -> PathBuf { dir.path().join(name) };
     let server = ensemble.address(1).to_string();
-    let refused = run(&["snapshot", "save", path("a").to_str().unwrap(), "--server", &server]);
+    let admin = ensemble.server_dir(1).join("admin");
+    std::fs::write(&admin, "admin:secret").unwrap();
+    let login = ["--server", &server, "--auth-file", admin.to_str().unwrap()];
+    let refused = run(&[&["snapshot", "save", path("a").to_str().unwrap()], &login[..]].concat());
     assert_eq!(refused.status.code(), Some(1));
     assert!(text(&refused.stderr).contains("only the super user"), "{}", text(&refused.stderr));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
@@ -236,11 +239,11 @@ fn the_owner_of_the_data_saves_it_without_a_configuration() {
         let arguments = ["snapshot", "save", "backup.snap", "--server", &address];
         command().args(arguments).args(identity).current_dir(dir.path()).output().unwrap()
     };
-    let refused = text(&save(&[]).stderr);
-    assert!(refused.contains("--auth-file") && refused.contains("super.txt"), "{refused}");
+    let saved = save(&[]);
+    assert_eq!(saved.status.code(), Some(0), "{}", text(&saved.stderr));
     std::fs::write(dir.path().join("other.txt"), "super:guessed").unwrap();
     let refused = text(&save(&["--auth-file", "other.txt"]).stderr);
-    assert!(refused.contains("wrong user name or password"), "{refused}");
+    assert!(refused.contains("wrong user name or password") && refused.contains("super.txt"), "{refused}");
 
     // A socket is not replaced by the backup.
     let socket = std::os::unix::net::UnixListener::bind(dir.path().join("socket")).unwrap();

@@ -1,0 +1,135 @@
+//! The two ways to read the session records of an ensemble.
+
+use std::collections::BTreeMap;
+
+use hyper::StatusCode;
+use ostler_diagnosis::{Life, List, Listed, PathMatch, Record, State, merge};
+use ostler_types::SessionId;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use super::servers::Servers;
+use super::{Result, SessionError, by_path, record_path};
+use crate::access::local::LocalServer;
+use crate::http::{self, NoAnswer};
+
+enum Way {
+    /// The API of a server on this machine, which asks the other members and needs no quorum.
+    Local(LocalServer),
+    /// The client port of every member.
+    Servers(Servers),
+}
+
+/// The session records of an ensemble.
+pub(super) struct Source {
+    way: Way,
+    /// The reasons why results may be incomplete, by server.
+    gaps: BTreeMap<String, String>,
+}
+
+/// A response of the API.
+#[derive(Deserialize)]
+struct Response<T> {
+    #[serde(alias = "sessions", alias = "life")]
+    content: T,
+    no_answer: Vec<NoAnswer>,
+}
+
+impl Source {
+    pub(super) fn local(server: LocalServer) -> Source {
+        Source { way: Way::Local(server), gaps: BTreeMap::new() }
+    }
+
+    pub(super) fn of(servers: Servers) -> Source {
+        Source { way: Way::Servers(servers), gaps: BTreeMap::new() }
+    }
+
+    /// Returns all recorded sessions: the live ones, then the ended ones, newest first.
+    pub(super) async fn sessions(&mut self) -> Result<Vec<Listed>> {
+        let all: Vec<Listed> = match &mut self.way {
+            Way::Local(server) => get(server, &whole_list(None), &mut self.gaps).await?,
+            Way::Servers(servers) => {
+                let lists = servers.read::<List>(&format!("{}/sessions", super::RECORDS)).await?;
+                lists.into_iter().flat_map(|list| list.sessions).collect()
+            }
+        };
+        Ok(merge(all.into_iter()))
+    }
+
+    /// Returns those of `sessions` that own or owned an ephemeral at or below `path`, by id.
+    pub(super) async fn with_path(
+        &mut self,
+        path: &str,
+        sessions: &[Listed],
+    ) -> Result<BTreeMap<String, PathMatch>> {
+        #[derive(Deserialize)]
+        struct Row {
+            session: String,
+            #[serde(flatten)]
+            found: PathMatch,
+        }
+        match &self.way {
+            Way::Local(server) => {
+                let rows: Vec<Row> = get(server, &whole_list(Some(path)), &mut self.gaps).await?;
+                Ok(rows.into_iter().map(|row| (row.session, row.found)).collect())
+            }
+            Way::Servers(servers) => {
+                let ended = sessions.iter().filter(|it| it.state == State::Ended && it.ephemerals != Some(0));
+                Ok(by_path::find(
+                    servers.clients(),
+                    path,
+                    ended.map(|it| &*it.session).collect(),
+                    &mut self.gaps,
+                )
+                .await)
+            }
+        }
+    }
+
+    pub(super) async fn life(&mut self, session: SessionId) -> Result<Option<Life>> {
+        match &mut self.way {
+            Way::Local(server) => {
+                match get(server, &http::target(&format!("sessions/{session}"), &[]), &mut self.gaps).await {
+                    Err(SessionError::Api(error)) if error.status() == Some(StatusCode::NOT_FOUND) => {
+                        Ok(None)
+                    }
+                    life => life.map(Some),
+                }
+            }
+            Way::Servers(servers) => {
+                Ok(Life::of(session.to_string(), servers.read::<Record>(&record_path(session)).await?))
+            }
+        }
+    }
+
+    /// Returns the reasons why results may be incomplete, by server.
+    pub(super) fn gaps(&self) -> Vec<(String, String)> {
+        let mut gaps = self.gaps.clone();
+        if let Way::Servers(servers) = &self.way {
+            gaps.extend(servers.failed().iter().map(|(server, why)| (server.clone(), why.to_string())));
+        }
+        gaps.into_iter().collect()
+    }
+
+    pub(super) async fn close(self) {
+        if let Way::Servers(servers) = self.way {
+            servers.close().await;
+        }
+    }
+}
+
+fn whole_list(path: Option<&str>) -> String {
+    let mut parameters = vec![("state", "all".to_owned()), ("paged", "false".to_owned())];
+    parameters.extend(path.map(|path| ("path", path.to_owned())));
+    http::target("sessions", &parameters)
+}
+
+async fn get<T: DeserializeOwned>(
+    server: &LocalServer,
+    target: &str,
+    gaps: &mut BTreeMap<String, String>,
+) -> Result<T> {
+    let Response { content, no_answer } = server.get(target).await?;
+    gaps.extend(no_answer.into_iter().map(|NoAnswer { server, error }| (format!("server {server}"), error)));
+    Ok(content)
+}

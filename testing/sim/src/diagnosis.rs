@@ -35,9 +35,11 @@ impl World {
         if let Some(end) = end.filter(|_| self.sockets[socket].closing.is_none()) {
             let steady_since = (!self.changes_members()).then(|| self.steady_since());
             self.sockets[socket].closing = Some((self.now, steady_since));
-            self.promises.diagnosis.server_closes(socket, end, self.now);
+            let server = self.sockets[socket].server;
+            let has_disk_fault = self.servers[server].may_fail;
+            self.promises.diagnosis.server_closes(socket, end, has_disk_fault, self.now);
             if !self.sockets[socket].is_answered {
-                self.promises.diagnosis.interrupted(self.sockets[socket].server, Some(end), self.now);
+                self.promises.diagnosis.interrupted(server, Some((end, has_disk_fault)), self.now);
             }
         }
     }

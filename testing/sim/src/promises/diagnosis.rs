@@ -30,6 +30,8 @@ struct Connection {
     was_congested: bool,
     client_closed: Option<Micros>,
     server_closed: Option<(Micros, ConnectionEnd)>,
+    /// Whether the server had a disk fault when it closed the connection.
+    had_disk_fault: bool,
 }
 
 /// An expired session.
@@ -61,8 +63,9 @@ pub(crate) struct Diagnosis {
     connections: BTreeMap<usize, Connection>,
     /// The socket on which each session was last established.
     sockets: BTreeMap<SessionId, usize>,
-    /// Connections that closed without an established session: the server, the time, and the server's reason if it had one.
-    interrupted: Vec<(usize, Micros, Option<ConnectionEnd>)>,
+    /// Connections that closed without an established session: the server, the time, and the server's reason if it had one,
+    /// with whether it had a disk fault.
+    interrupted: Vec<(usize, Micros, Option<(ConnectionEnd, bool)>)>,
     deaths: Vec<(usize, Micros)>,
     pauses: Vec<(usize, Micros, Micros)>,
     /// The periods with faults of servers or their network.
@@ -92,6 +95,7 @@ impl Diagnosis {
             was_congested: false,
             client_closed: None,
             server_closed: None,
+            had_disk_fault: false,
         };
         self.connections.insert(socket, connection);
         if let Some(earlier) = self.sockets.insert(session, socket) {
@@ -119,12 +123,20 @@ impl Diagnosis {
         }
     }
 
-    pub(crate) fn server_closes(&mut self, socket: usize, end: ConnectionEnd, now: Micros) {
-        self.connections.entry(socket).and_modify(|connection| connection.server_closed = Some((now, end)));
+    pub(crate) fn server_closes(
+        &mut self,
+        socket: usize,
+        end: ConnectionEnd,
+        has_disk_fault: bool,
+        now: Micros,
+    ) {
+        if let Some(connection) = self.connections.get_mut(&socket) {
+            (connection.server_closed, connection.had_disk_fault) = (Some((now, end)), has_disk_fault);
+        }
     }
 
     /// Records the close of a connection on which the server has sent nothing.
-    pub(crate) fn interrupted(&mut self, server: usize, end: Option<ConnectionEnd>, now: Micros) {
+    pub(crate) fn interrupted(&mut self, server: usize, end: Option<(ConnectionEnd, bool)>, now: Micros) {
         self.interrupted.push((server, now, end));
     }
 
@@ -204,7 +216,11 @@ impl Diagnosis {
                     Cause::ServerCutOff,
                     matches!(end, Some(ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled)),
                 ),
-                (Cause::ServerOverloaded, end == Some(ConnectionEnd::Throttled)),
+                (
+                    Cause::ServerOverloaded,
+                    end == Some(ConnectionEnd::Throttled)
+                        || end == Some(ConnectionEnd::LeaseOver) && last.had_disk_fault,
+                ),
             ]);
             // If the client failed while all servers were healthy, a later failure of its server is not the cause.
             let failed = [was_overdue.then_some(overdue), last.client_closed.map(|at| at + SHARING_US)];
@@ -221,13 +237,13 @@ impl Diagnosis {
         } else {
             let interrupted =
                 self.interrupted.iter().filter(|&&(server, at, _)| server == facts.owner && at >= since);
-            of_client.extend(interrupted.map(|&(.., end)| match end {
-                None => (Cause::ClientGone, true),
-                Some(end) => (
-                    Cause::ServerCutOff,
-                    matches!(end, ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled),
-                ),
-            }));
+            for &(.., end) in interrupted {
+                let is_cut_off =
+                    matches!(end, Some((ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled, _)));
+                of_client.push((Cause::ClientGone, end.is_none()));
+                of_server.push((Cause::ServerCutOff, is_cut_off));
+                of_server.push((Cause::ServerOverloaded, end == Some((ConnectionEnd::LeaseOver, true))));
+            }
         }
         let true_causes = of_server
             .into_iter()

@@ -68,7 +68,7 @@ pub type Verify<'v> = &'v dyn Fn(&Path) -> Result<String, String>;
 /// Error from saving a snapshot.
 #[derive(Debug, thiserror::Error)]
 enum SaveError {
-    #[error("all servers are unreachable:{}", ServerErrors(.0))]
+    #[error("no server accepted a session:{}", ServerErrors(.0))]
     Unreachable(Vec<(String, ConnectError)>),
     #[error(transparent)]
     AuthFile(#[from] AuthFileError),

@@ -30,7 +30,7 @@ use crate::disk::snapshots::SnapshotJob;
 use crate::limits::admission::ResourceLimits;
 use crate::messages::{CoreEvent, DownloadEvent, SnapshotRequester, WorkerHandle};
 use crate::session_log::{self, QuotaLog};
-use crate::stats::CoreStats;
+use crate::stats::{CoreStats, EntryTimer};
 
 /// Timeout for the leadership transfer of a stopping leader.
 const HAND_OVER_MS: Millis = Millis(1_500);
@@ -110,6 +110,7 @@ pub struct CoreThread {
     recorder: Arc<Recorder>,
     /// The time of the newest log entry that was applied, Unix milliseconds.
     newest_ms: i64,
+    timer: EntryTimer,
     /// Notified once, when the server starts serving sessions.
     serving: Option<SyncSender<()>>,
     /// Deadline and reply channel of a leadership transfer in progress.
@@ -179,6 +180,7 @@ impl CoreThread {
             stats,
             recorder,
             newest_ms: i64::MAX,
+            timer: EntryTimer::default(),
             serving: Some(serving),
             handing_over: None,
             is_log_abandoned: false,
@@ -274,7 +276,12 @@ impl CoreThread {
         match event {
             CoreEvent::Frontend(requests) => self.core.receive(requests, now),
             CoreEvent::Peer(event) => self.peer(event, now),
-            CoreEvent::Persisted(number) => self.core.persisted(number),
+            CoreEvent::Persisted(number) => {
+                if self.timer.is_following() {
+                    self.timer.persisted(&self.stats.replication, number, clock::now_us());
+                }
+                self.core.persisted(number);
+            }
             CoreEvent::LogRead(read, outcome) => self.core.log_read(read, outcome),
             CoreEvent::SaveSnapshot(requester) => {
                 self.snapshot_requesters.push(requester);
@@ -488,6 +495,10 @@ impl CoreThread {
             self.perform(effect);
         }
         self.send(outgoing);
+        if self.timer.is_following() {
+            let linked = |node| self.links.get(&node).and(self.servers.get(&node)).copied();
+            self.timer.advanced(&self.stats.replication, &self.core.status(), linked, clock::now_us());
+        }
         for read in self.core.take_log_reads() {
             if self.log_reads.as_ref().is_none_or(|reader| reader.send(read).is_err()) {
                 self.core.log_read(read, LogReadOutcome::Unreadable);
@@ -533,6 +544,11 @@ impl CoreThread {
         match effect {
             CoreEffect::Send { .. } => unreachable!("sent together"),
             CoreEffect::Persist(round) => {
+                // Entries are old while this server catches up after its start.
+                if self.peers.is_some() && self.core.is_serving() {
+                    let wall_ms = (!self.core.is_leader()).then_some(clock::wall_ms);
+                    self.timer.writing(&self.stats.replication, &round, wall_ms, clock::now_us());
+                }
                 self.log.push(round);
                 self.follow_up.has_rounds = true;
             }

@@ -189,8 +189,9 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
             details.disks.iter_mut().for_each(|disk| disk.path = None);
         }
     }
-    let problems =
-        overview.health.problems.iter().filter(|problem| problem.server == Some(member.id)).collect();
+    // An outage of several servers is one problem, without a server.
+    let problems = overview.health.problems.iter();
+    let problems = problems.filter(|problem| problem.server.is_none_or(|id| id == member.id)).collect();
     ApiResponse::json(&Page { now_ms: clock::wall_ms(), member, problems, details, no_answer })
 }
 

@@ -72,10 +72,12 @@ export function EventList({ events, now, isBrief = false }) {
 }
 
 /** @param {{ event: EnsembleEvent, now: number }} properties */
-function Duration({ event: { at_ms, until_ms, is_ongoing, level }, now }) {
+function Duration({ event: { kind, at_ms, until_ms, is_ongoing, level }, now }) {
   if (is_ongoing) return html`<p class="outcome"><span class="tag ongoing ${level}">Ongoing</span> for ${duration(now - at_ms)}</p>`;
   if (until_ms === undefined || until_ms <= at_ms) return null;
-  return html`<p class="outcome ended">Ended at <${Timestamp} at=${until_ms} />, after ${duration(until_ms - at_ms)}</p>`;
+  // The summary of an outage has its length.
+  const length = kind === "server_down" || kind === "quorum_lost" ? "" : `, after ${duration(until_ms - at_ms)}`;
+  return html`<p class="outcome ended">Ended at <${Timestamp} at=${until_ms} />${length}</p>`;
 }
 
 /** @param {{ loss: LossEvent, isBrief: boolean, isExplained: boolean }} properties `isExplained`: the explanation is open at first */
@@ -111,11 +113,18 @@ function Loss({ loss, isBrief, isExplained }) {
           znodes.length <= MAX_INLINE && znodes.map(({ path }, at) => html`${at ? ", " : " below "}<${ZnodeLink} path=${path} />`)
         }</span>`
       }
-      <a href=${toLostSessions(loss)}>List the sessions</a>
+      <a href=${toVictims(loss)}>List the sessions</a>
       ${example && html`<button type="button" class="quiet fold" aria-expanded=${String(isOpen)} onClick=${() => setOpen(!isOpen)}>Cause and remedy</button>`}
     </p>
     ${example && isOpen && html`<${Example} id=${example} />`}
   `;
+}
+
+/** Returns the URL of a loss's sessions, with the filters that separate it from other losses of that time. @param {LossEvent} loss */
+function toVictims(loss) {
+  const { sessions, ephemerals, servers = [], recovery } = loss;
+  const parent = recovery?.znodes?.find(({ lost }) => lost === sessions && lost === ephemerals);
+  return toLostSessions(loss, { server: servers.length === 1 ? servers[0] : undefined, text: parent?.path });
 }
 
 /** Shows the diagnosis of one session as an example, because the server explains only single sessions. @param {{ id: string }} properties */

@@ -15,7 +15,10 @@ import { Loading, PartialResults, useWidth } from "./parts.js";
 /** @typedef {{ name: string, unit: string, metric: Metric, least: number, total: (samples: Samples) => number | null }} Measure */
 
 const WINDOW_MS = 600_000;
+/** A shorter history, as of a new ensemble, is stretched over the chart down to this length. */
+const MIN_WINDOW_MS = 120_000;
 const HEIGHT = 96;
+const LEVELS = ["info", "warning", "critical"];
 /** Number of line colours in style.css. */
 const COLOURS = 7;
 
@@ -39,7 +42,8 @@ export function Rates({ now, events = [], server }) {
   const lines = all
     .map((history, at) => ({ history, colour: at % COLOURS }))
     .filter((line) => (server ?? line.history.server) === line.history.server);
-  const from = now - WINDOW_MS;
+  const oldest = Math.min(...all.map(({ until_ms, connections = [] }) => until_ms - connections.length * every));
+  const from = Math.max(now - WINDOW_MS, Math.min(oldest, now - MIN_WINDOW_MS));
   const marks = events.filter(
     (event) =>
       endOf(event, now) >= from && (event.level !== "info" || event.kind === "leader_elected" || event.until_ms || event.is_ongoing),
@@ -55,15 +59,19 @@ export function Rates({ now, events = [], server }) {
       ${lines.length > 1 && lines.map(({ history, colour }) => html`<span><span class="key line-${colour}"></span> server ${history.server}</span>`)}
       ${
         hovered === null
-          ? [...new Map(marks.map((event) => [event.kind, event])).values()].map(
-              ({ kind, level }) => html`<span><span class="key mark ${level}"></span> ${kindLabel(kind).toLowerCase()}</span>`,
-            )
-          : html`<span><b>${second(at)}</b> ${[...new Set(under.map(({ kind }) => kindLabel(kind).toLowerCase()))].join(", ")}</span>`
+          ? LEVELS.map((level) => {
+              const names = kindsOf(marks.filter((event) => event.level === level));
+              return names && html`<span><span class="key mark ${level}"></span> ${names}</span>`;
+            })
+          : html`<span><b>${second(at)}</b> ${kindsOf(under)}</span>`
       }
     </p>
     <${PartialResults} list=${data.no_answer?.filter((silent) => !all.some(({ server }) => server === silent.server))} />
   `;
 }
+
+/** @param {EnsembleEvent[]} events */
+const kindsOf = (events) => [...new Set(events.map(({ kind }) => kindLabel(kind).toLowerCase()))].join(", ");
 
 /**
  * @param {ServerHistory} history
@@ -139,7 +147,7 @@ function Chart({ measure: { name, unit, metric, least, total }, lines, every, fr
 
 /** Draws each event as a bar above the plot and a band behind it. @param {{ events: EnsembleEvent[], plot: Plot }} properties */
 function Marks({ events, plot }) {
-  const ordered = ["info", "warning", "critical"].flatMap((level) => events.filter((event) => event.level === level));
+  const ordered = LEVELS.flatMap((level) => events.filter((event) => event.level === level));
   const rectangles = (/** @type {number} */ y, /** @type {number} */ height) =>
     ordered.map((event) => {
       const x = xOf(plot, event.at_ms);

@@ -72,8 +72,11 @@ export const toZnode = (path) => to("tree", { path: path.replace(/(.)\/+$/, "$1"
 export const toSession = (session) => to(`sessions/${encodeURIComponent(session)}`);
 /** @param {number} id */
 export const toServer = (id) => to(`servers/${id}`);
-/** @param {{ from_ms: number, until_ms: number, network?: string }} when */
-export const toLostSessions = ({ from_ms, until_ms, network }) =>
-  to("sessions", { show: "lost", from_ms: Math.floor(from_ms), until_ms: Math.ceil(until_ms), network });
+/**
+ * @param {{ from_ms: number, until_ms: number, network?: string }} when
+ * @param {Parameters} [filters]
+ */
+export const toLostSessions = ({ from_ms, until_ms, network }, filters) =>
+  to("sessions", { show: "lost", from_ms: Math.floor(from_ms), until_ms: Math.ceil(until_ms), network, ...filters });
 /** Returns the URL of the events within ten minutes of a time. @param {number} ms */
 export const toEventsAround = (ms) => to("events", { from_ms: ms - 600_000, until_ms: ms + 600_000 });

@@ -77,7 +77,7 @@ export function Server({ id, members = [] }) {
         <h2>Settings</h2>
         ${!settings && html`<p class="nothing">Not reported to you. Settings need the same permission as the command <code>conf</code>.</p>`}
         <dl class="settings-list code">
-          ${settings?.map(({ name, value }) => html`<div key=${name}><dt>${name}</dt><dd><${UserText} text=${String(value)} /></dd></div>`)}
+          ${settings?.toSorted((a, b) => (a.name.toLowerCase() < b.name.toLowerCase() ? -1 : 1)).map(({ name, value }) => html`<div key=${name}><dt>${name}</dt><dd><${UserText} text=${String(value)} /></dd></div>`)}
         </dl>
       </section>`
     }
@@ -143,19 +143,20 @@ function Resources({ server: { memory, disks = [] } }) {
         ${plural(memory.znodes, "znode")} with ${bytes(memory.data_bytes)} of data${memory.limit_source && html`; limit: <${Prose} text=${memory.limit_source} />`}
       <//>`
     }
-    ${disks.map(
-      ({
-        role,
-        path,
-        free_bytes,
-        total_bytes,
-        used_bytes,
-      }) => html`<${Meter} key=${role} name="Disk of ${role}" used=${total_bytes - free_bytes} total=${total_bytes}>
-        ${bytes(free_bytes)} free${used_bytes !== undefined && `; ${role === "dataLogDir" ? "the log takes" : "snapshots take"} ${bytes(used_bytes)}`}
-        ${path && html`<span class="code path"><${UserText} text=${path} /></span>`}
-      <//>`,
-    )}
+    ${[...Map.groupBy(disks, ({ role, path }) => path ?? role).values()].map((roles) => html`<${Disk} roles=${roles} />`)}
   </section>`;
+}
+
+/** @param {{ roles: NonNullable<ServerDetail["disks"]> }} properties `roles`: the uses of one directory */
+function Disk({ roles }) {
+  if (!roles[0]) return null;
+  const { path, free_bytes, total_bytes } = roles[0];
+  const uses = roles.map(({ role, used_bytes }) =>
+    used_bytes === undefined ? "" : `; ${role === "dataLogDir" ? "the log takes" : "snapshots take"} ${bytes(used_bytes)}`,
+  );
+  return html`<${Meter} name="Disk of ${roles.map(({ role }) => role).join(" and ")}" used=${total_bytes - free_bytes} total=${total_bytes}>
+    ${bytes(free_bytes)} free${uses} ${path && html`<span class="code path"><${UserText} text=${path} /></span>`}
+  <//>`;
 }
 
 /** @param {{ name: string, used?: number, total?: number, children: Content }} properties */

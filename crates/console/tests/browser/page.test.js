@@ -127,7 +127,7 @@ test("events are filtered by kind, server and time, and only a full recovery is 
       kinds.join(),
     );
   await page.getByText("Something else happened.").waitFor();
-  await page.getByText("after 16 min").waitFor();
+  await page.getByText("after 2 min").waitFor();
   assert.equal(await page.locator(".remedy code", { hasText: "dataLogDir" }).count(), 1);
   await page.getByRole("link", { name: "/locks/a `b` <i>c" }).waitFor();
   await page.getByLabel("Kind").selectOption("sessions_lost");

@@ -70,7 +70,7 @@ const down = (id, at_ms, until_ms) => ({
   until_ms,
   is_ongoing: !until_ms,
   servers: [id],
-  summary: `Server ${id} crashed or lost contact with the other servers.`,
+  summary: `Server ${id} crashed or was killed, and ${until_ms ? `was down for ${(until_ms - at_ms) / MINUTE} minutes` : "is down"}.`,
   remedy: "Check its log and its host.",
 });
 

@@ -52,8 +52,8 @@ function App() {
     scrollTo(0, 0);
   }, [view, rest]);
   return html`
-    <${Header} view=${view} overview=${view === "overview" || isOutdated ? undefined : overview.data} user=${user} />
-    ${isOutdated && html`<${UnreachableBanner} last=${overview.data} />`}
+    <${Header} view=${view} user=${user} />
+    ${isOutdated ? html`<${UnreachableBanner} last=${overview.data} />` : view !== "overview" && html`<${HealthBanner} health=${overview.data?.health} />`}
     <main ref=${main} tabindex="-1" class="${isOutdated ? "old" : ""} view-${VIEWS.some(([name]) => name === view) ? view : "none"}">
       <${View} view=${view} rest=${rest} overview=${overview} isOutdated=${isOutdated} />
     </main>
@@ -80,9 +80,16 @@ function NotFound() {
   return html`<h1>Page not found</h1><p><a href=${to("overview")}>Go to the overview</a></p>`;
 }
 
-/** @param {{ view: string, overview?: Facts, user?: WhoAmI }} properties */
-function Header({ view, overview, user }) {
-  const health = overview?.health;
+/** @param {{ health?: Facts["health"] }} properties */
+function HealthBanner({ health }) {
+  if (!health || health.level === "ok") return null;
+  return html`<aside aria-label="Health">
+    <a class="health ${health.level}" href=${to("overview")}><${StatusIcon} level=${health.level} /><span><${Prose} text=${health.summary} /></span></a>
+  </aside>`;
+}
+
+/** @param {{ view: string, user?: WhoAmI }} properties */
+function Header({ view, user }) {
   return html`<header class="top">
     <a class="brand" href=${to("overview")}>
       <svg viewBox="0 0 24 24" aria-hidden="true"><path d="M5.2 20.5C3.6 16.8 3 13.6 3 11a9 9 0 0 1 18 0c0 2.6-.6 5.8-2.2 9.5" /></svg
@@ -91,13 +98,6 @@ function Header({ view, overview, user }) {
     <nav aria-label="Views">
       ${VIEWS.map(([name, label]) => html`<a key=${name} href=${to(name)} aria-current=${name === view ? "page" : undefined}>${label}</a>`)}
     </nav>
-    ${
-      health &&
-      health.level !== "ok" &&
-      html`<a class="health ${health.level}" href=${to("overview")} title=${health.summary.replaceAll("`", "")}>
-        <${StatusIcon} level=${health.level} /><span><${Prose} text=${health.summary} /></span>
-      </a>`
-    }
     <${GlobalSearch} isMain=${view === "overview"} />
     <div class="settings"><${Clock} /><${Theme} /><${Login} user=${user} /></div>
   </header>`;

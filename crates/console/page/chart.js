@@ -31,7 +31,7 @@ export function roundUp(value) {
 /** @param {{ plot: Plot }} properties */
 export function TimeAxis({ plot }) {
   const { from, until, left, right, top, floor } = plot;
-  const fits = (/** @type {number} */ step) => (step / (until - from)) * (right - left) >= (step < MINUTE ? 72 : 50);
+  const fits = (/** @type {number} */ step) => (step / (until - from)) * (right - left) >= (step < MINUTE ? 64 : 50);
   const step = STEPS.find(fits) ?? Math.ceil((until - from) / 4 / DAY) * DAY;
   const shift = utcOffset(until) * MINUTE;
   const ticks = [];

@@ -35,11 +35,11 @@ export function Ensemble({ overview, events = [] }) {
  */
 export function stateOf({ state, mode, role }) {
   if (state === "serving") return mode ?? role;
-  return { not_serving: "not serving", connected: "connected", unreachable: "unreachable" }[state ?? "unreachable"];
+  return { not_serving: "not serving", connected: "no status", unreachable: "unreachable" }[state ?? "unreachable"];
 }
 
 /** @type {Record<Member["state"], string>} */
-export const LEVELS = { serving: "", connected: "", not_serving: "warning", unreachable: "critical" };
+export const LEVELS = { serving: "", connected: "warning", not_serving: "warning", unreachable: "critical" };
 
 /** A server's id in a circle that shows its state. @param {{ member: Pick<Member, "id" | "role" | "mode"> & { state?: Member["state"] } }} properties */
 export function Node({ member }) {
@@ -65,9 +65,9 @@ function Row({ member, now, isThis, downSince }) {
         ? html`<${ServerMetrics} member=${member} now=${now} />`
         : html`<td colspan="6" class="why">
             ${
-              state === "unreachable" && downSince
-                ? html`since <${Timestamp} at=${downSince} /> <span>(${duration(now - downSince)})</span>`
-                : html`<${Prose} text=${member.error ?? member.reason ?? ""} />`
+              downSince && state !== "not_serving"
+                ? html`${state === "connected" && "not responding "}since <${Timestamp} at=${downSince} /> <span>(${duration(now - downSince)})</span>`
+                : html`<p><${Prose} text=${member.error ?? member.reason ?? ""} /></p>`
             }
           </td>`
     }
@@ -109,7 +109,9 @@ function Links({ members, links, server }) {
     if (!connected && ![from, to].includes(leader ?? server) && (isUnreachable(from) || isUnreachable(to))) return [];
     const [y1, y2] = [a * 100 + 50, b * 100 + 50];
     const depth = 100 - 100 * (1 - 0.66 ** Math.abs(a - b)) * 1.25;
-    const kind = !connected ? "broken" : from === leader || to === leader ? "log" : "";
+    // The connections of a frozen server stay open.
+    const replicates = [from, to].includes(leader ?? NaN) && [a, b].every((at) => members[at]?.state === "serving");
+    const kind = !connected ? "broken" : replicates ? "log" : "";
     return [{ kind, path: `M100 ${y1}C${depth} ${y1} ${depth} ${y2} 100 ${y2}` }];
   });
   const rank = { "": 0, log: 1, broken: 2 };

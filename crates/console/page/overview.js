@@ -3,7 +3,8 @@ import { useState } from "./vendor/hooks.js";
 import { useResource } from "./api.js";
 import { Ensemble } from "./ensemble.js";
 import { EventList } from "./event.js";
-import { bytes, count, moment, plural } from "./format.js";
+import { Findings } from "./findings.js";
+import { bytes, count, moment, plural, sentence } from "./format.js";
 import { html } from "./html.js";
 import { Losses } from "./losses.js";
 import { Loading, Prose, StatusIcon, useTitle } from "./parts.js";
@@ -11,12 +12,14 @@ import { Rates } from "./rates.js";
 import { to, toServer } from "./route.js";
 
 /** @import { Resource } from "./api.js" */
-/** @import { EnsembleEvent, Events, Overview as Facts } from "./types.d.ts" */
+/** @import { EnsembleEvent, Events, Overview as Facts, Sessions } from "./types.d.ts" */
 
 /** Number of events listed. */
 const EVENTS = 6;
 /** Number of problems listed below the most severe one, until the user asks for all. */
 const PROBLEMS = 2;
+/** Lengths of a headline, in characters. */
+const [MIN_HEADLINE, MAX_HEADLINE] = [20, 90];
 
 /** @param {{ overview: Facts, isOutdated: boolean }} properties `isOutdated`: the server no longer responds */
 export function Overview({ overview, isOutdated }) {
@@ -31,11 +34,14 @@ export function Overview({ overview, isOutdated }) {
         : html`<${HealthSummary} health=${health} />`
     }
     <div class="situation">
-      <section aria-label="Servers"><${Ensemble} overview=${overview} events=${events.data?.events} /></section>
+      <section aria-label="Servers and clients">
+        <${Ensemble} overview=${overview} events=${events.data?.events} />
+        <${ClientFaults} sessions=${overview.totals.sessions ?? 0} />
+      </section>
       <${LatestEvents} events=${events} />
       <section>
         <h2>Last 10 minutes</h2>
-        <${Rates} now=${now_ms} events=${events.data?.events} />
+        <${Rates} events=${events.data?.events} />
       </section>
     </div>
     <${Losses} />
@@ -49,12 +55,16 @@ function HealthSummary({ health }) {
   const { level, summary, problems } = health;
   const worst = problems.find(({ text }) => text === summary);
   const others = problems.filter((problem) => problem !== worst);
+  // The end of a long summary is evidence, such as the error of a connection.
+  const cut = summary.length > MAX_HEADLINE ? summary.indexOf(": ", MIN_HEADLINE) : -1;
+  const [headline, evidence] = cut < 0 ? [summary, ""] : [`${summary.slice(0, cut)}.`, sentence(summary.slice(cut + 2))];
+  const advice = `${evidence} ${worst?.remedy ?? ""}`.trim();
   const shown = isAll || others.length <= PROBLEMS + 1 ? others : others.slice(0, PROBLEMS);
   return html`<section class="verdict ${level}">
     <${StatusIcon} level=${level} />
     <div>
-      <div role="status"><h1><${Prose} text=${summary} /></h1></div>
-      ${worst?.remedy && html`<p class="remedy"><${Prose} text=${worst.remedy} /></p>`}
+      <div role="status"><h1><${Prose} text=${headline} /></h1></div>
+      ${advice && html`<p class="remedy"><${Prose} text=${advice} /></p>`}
       ${
         others.length > 0 &&
         html`<ul>
@@ -75,6 +85,18 @@ function HealthSummary({ health }) {
       }
     </div>
   </section>`;
+}
+
+/** Shows the first findings about clients, to users who may list sessions. @param {{ sessions: number }} properties */
+function ClientFaults({ sessions }) {
+  // The servers list all their sessions for each request.
+  /** @type {Resource<Sessions>} */
+  const { data } = useResource("sessions?limit=1", { everyMs: sessions > 2_000 ? 180_000 : 15_000 });
+  const { findings = [] } = data ?? {};
+  return html`
+    <${Findings} findings=${findings.slice(0, PROBLEMS)} />
+    ${findings.length > PROBLEMS && html`<a href=${to("sessions")}>${plural(findings.length - PROBLEMS, "more finding")}</a>`}
+  `;
 }
 
 /**

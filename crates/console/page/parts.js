@@ -99,7 +99,7 @@ export function ErrorMessage({ error, refresh, hasData = false, children }) {
   // A message may quote the path or the search text of the view.
   const source = [...currentRoute().parameters.values()];
   return html`<div class="trouble" role="alert">
-    <p><strong><${Prose} text=${error.message} source=${source} /></strong> ${error.remedy && html`<${Prose} text=${error.remedy} source=${source} />`} ${children}</p>
+    <p><strong><${Prose} text=${error.message} source=${source} /></strong> ${error.remedy && error.remedy !== "Log in." && html`<${Prose} text=${error.remedy} source=${source} />`} ${children}</p>
     ${error.needsLogin && html`<button type="button" onClick=${() => loginIsOpen.set(true)}>Log in</button>`}
     ${refresh && !error.needsLogin && html`<button type="button" onClick=${refresh}>Retry</button>`}
     ${error.needsLogin && error.message.includes("ostler.admins") && html`<${HowToGetRights} />`}
@@ -107,7 +107,7 @@ export function ErrorMessage({ error, refresh, hasData = false, children }) {
 }
 
 function HowToGetRights() {
-  return html`<details open>
+  return html`<details open=${currentRoute().view === "sessions"}>
     <summary>No such user?</summary>
     <p>
       On a server's machine, root or the owner of its data directory can run <code>ostler session list</code>,${" "}

@@ -31,8 +31,8 @@ const MEASURES = [
   { name: "Clients", unit: "connections", metric: "connections", least: 2, total: (of) => sum(of("connections")) },
 ];
 
-/** @param {{ now: number, events?: EnsembleEvent[], server?: number }} properties `server`: draw only this server */
-export function Rates({ now, events = [], server }) {
+/** @param {{ events?: EnsembleEvent[], server?: number }} properties `server`: draw only this server */
+export function Rates({ events = [], server }) {
   /** @type {Resource<History>} */
   const { data, error, refresh } = useResource("history", { everyMs: 4_000 });
   const [hovered, setHovered] = useState(/** @type {number | null} */ (null));
@@ -42,13 +42,14 @@ export function Rates({ now, events = [], server }) {
   const lines = all
     .map((history, at) => ({ history, colour: at % COLOURS }))
     .filter((line) => (server ?? line.history.server) === line.history.server);
+  const now = Math.max(...all.map(({ until_ms }) => until_ms));
   const oldest = Math.min(...all.map(({ until_ms, connections = [] }) => until_ms - connections.length * every));
   const from = Math.max(now - WINDOW_MS, Math.min(oldest, now - MIN_WINDOW_MS));
   const marks = events.filter(
     (event) =>
       endOf(event, now) >= from && (event.level !== "info" || event.kind === "leader_elected" || event.until_ms || event.is_ongoing),
   );
-  const at = hovered ?? Math.max(...all.map(({ until_ms }) => until_ms));
+  const at = hovered ?? now;
   const under = hovered === null ? [] : marks.filter((event) => event.at_ms - 3 * every <= at && at <= endOf(event, now) + 3 * every);
   const shared = { lines, every, from, until: now, marks, at, isHovered: hovered !== null, hover: setHovered };
   return html`

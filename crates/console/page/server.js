@@ -62,7 +62,7 @@ export function Server({ id, members = [] }) {
     <div class="beside">
       <section>
         <h2>Last 10 minutes</h2>
-        <${Rates} now=${now_ms} events=${events.data?.events} server=${member.id} />
+        <${Rates} events=${events.data?.events} server=${member.id} />
       </section>
       <section>
         <header class="title"><h2>Its events</h2><a href=${to("events", { server: id })}>Show all</a></header>

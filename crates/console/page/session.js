@@ -22,6 +22,9 @@ import { to, toEventsAround, toServer } from "./route.js";
 /** @import { Resource } from "./api.js" */
 /** @import { Life, LifeEvent, OneSession } from "./types.d.ts" */
 
+/** Kinds of findings that a session's explanation covers. */
+const EXPLAINED = ["contested", "reply_too_large", "oversized_request"];
+
 /** @param {{ id: string }} properties */
 export function Session({ id }) {
   const [isKilling, setKilling] = useState(false);
@@ -34,14 +37,17 @@ export function Session({ id }) {
   }
   const { life, diagnosis, events, may_end } = data;
   const { end } = life;
-  const side = diagnosis.cause === "alive" ? "well" : sideOf(diagnosis.cause);
+  const { findings = [] } = data;
+  const trouble = findings.find(({ kind, session }) => EXPLAINED.includes(kind) && session === life.session);
+  const cause = (diagnosis.cause === "alive" && trouble?.kind) || diagnosis.cause;
+  const side = cause === "alive" ? "well" : sideOf(cause);
   return html`
     ${back}
     <article class="session">
       <header>
         <h1><span class="code">${id}</span> <${Copy} text=${id} what="session id" /></h1>
         <p class="fate">
-          <span class="side ${side}"></span>${" "}<strong>${statusText(life, diagnosis.cause)}</strong>
+          <span class="side ${side}"></span>${" "}<strong>${statusText(life, cause)}</strong>
           ${end && html`, <${Timestamp} at=${end.at_ms} />`}
         </p>
       </header>
@@ -49,7 +55,7 @@ export function Session({ id }) {
         <section class="why">
           <h2>${end ? "Cause" : "Status"}</h2>
           <p class="explanation"><${Explanation} session=${data} /></p>
-          <${Findings} findings=${data.findings?.filter(({ kind }) => kind !== diagnosis.cause)} source=${life} here=${life.session} />
+          <${Findings} findings=${findings.filter((finding) => finding !== trouble)} source=${life} here=${life.session} />
           <${Details} session=${data} />
           ${
             life.state === "live" &&
@@ -120,14 +126,21 @@ const STATE_LABELS = { connected: "connected", away: "disconnected", silent: "wi
  */
 function Timeline({ life, events }) {
   const all = withLastHeartbeat(life, events);
+  // Only the first and the latest connections are recorded.
+  const hasGaps = life.attached > life.connections.length;
   let state = "connected";
   return html`<ol class="timeline">
     ${all.map((event, at) => {
+      // The previous connection may close after the client has moved, or after the session has ended.
+      const isPrevious = event.kind === "disconnected" && (state === "over" || isConnected(life, event.at_ms));
       // A server stall does not change the connection state.
-      state = STATE_AFTER[event.kind] ?? state;
+      if (!isPrevious) state = STATE_AFTER[event.kind] ?? state;
       const next = all[at + 1]?.at_ms ?? (life.state === "live" ? life.now_ms : undefined);
       const passed = next === undefined ? 0 : next - event.at_ms;
-      const gap = next !== undefined && passed >= 1_000 ? `${duration(passed)} ${STATE_LABELS[state] || "later"}` : "";
+      const gap =
+        next !== undefined && passed >= 1_000
+          ? `${duration(passed)} ${(!(hasGaps && state === "away") && STATE_LABELS[state]) || "later"}`
+          : "";
       return html`<li key=${`${event.at_ms} ${at}`} class="${event.kind} then-${next === undefined ? "nothing" : state}">
         <${Timestamp} at=${event.at_ms} />
         <div>
@@ -138,6 +151,16 @@ function Timeline({ life, events }) {
     })}
     ${life.state === "live" && html`<li class="present then-nothing"><${Timestamp} at=${life.now_ms} /><div><p>Now</p></div></li>`}
   </ol>`;
+}
+
+/**
+ * Returns whether the session's newest connection at a time was open.
+ * @param {Life} life
+ * @param {number} at
+ */
+function isConnected({ connections }, at) {
+  const newest = connections.findLast(({ opened_ms }) => opened_ms <= at);
+  return newest !== undefined && (newest.closed_ms ?? Infinity) > at;
 }
 
 /** States that last longer than this get more vertical space. */

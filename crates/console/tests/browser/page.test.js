@@ -71,6 +71,7 @@ test("the overview shows the health summary and lost sessions", async () => {
   await page.getByRole("heading", { level: 1, name: "Server 3 is down. One more failure loses the quorum." }).waitFor();
   await page.getByText("4000 sessions from 10.1.7.0/24 were lost").waitFor();
   await page.getByText("/services/worker lost 3850 of 3850 members; 3838 are back.").waitFor();
+  await page.getByRole("list", { name: "Findings" }).getByText("two clients appear to use it").waitFor();
   assert.equal(await page.locator(".ensemble tbody tr").count(), 3);
   assert.deepEqual(errors, []);
 });
@@ -92,6 +93,14 @@ test("in an outage the servers are on the first screen, below one statement", as
     }
   }
   assert.deepEqual(errors, []);
+});
+
+test("a frozen server does not look healthy, and its error is not the headline", async () => {
+  const { page } = await open({ scenario: "frozen" });
+  await page.getByRole("heading", { level: 1, name: "Server 2 did not report its status.", exact: true }).waitFor();
+  await page.locator(".verdict .remedy", { hasText: /^Request to server 2 failed: .* Check its host\.$/ }).waitFor();
+  await page.locator(".ensemble tr.warning", { hasText: "no status" }).waitFor();
+  assert.equal(await page.locator(".links .log").count(), 1);
 });
 
 test("charts have axes, units and marks, and are interrupted while a server was down", async () => {
@@ -384,6 +393,7 @@ test("an unauthorized user is prompted to log in, and a wrong password is report
   const loss = page.locator(".events li", { hasText: "4000 sessions were lost." });
   await loss.getByRole("link", { name: "Get access" }).waitFor();
   assert.doesNotMatch(await loss.innerText(), /Ended|Recovered/);
+  await page.getByText("No such user?").click();
   await page.getByText("the owner of its data directory can run").waitFor();
   await page.getByRole("alert").filter({ hasText: "ostler.admins" }).getByRole("button", { name: "Log in" }).click();
   await page.getByLabel("User").fill("alice");

@@ -99,6 +99,7 @@ test("lost sessions are shown with their cause, their znodes, and whether those 
   ]);
   for (const { close } of killed) close();
   // A stall of the machine can split a loss into several events, or be its cause, so the tests follow the sums.
+  // It can also add sessions whose clients never received the connect response.
   const sums = (/** @type {string} */ path, /** @type {number} */ back) =>
     page.waitForFunction(
       ({ path, wanted }) => {
@@ -121,7 +122,7 @@ test("lost sessions are shown with their cause, their znodes, and whether those 
   await join(roles.survivor, "/worker/late-", 2, LONG);
   await sums("/worker", SESSIONS);
   await events("sessions_lost", "/worker lost")
-    .filter({ hasNotText: "/batch" })
+    .filter({ hasNotText: /\/batch|other client/ })
     .locator(".tag:not(.recovered)")
     .first()
     .waitFor({ state: "detached" });

@@ -4,9 +4,10 @@
 /** @import { Loss } from "./sessions.js" */
 
 const MINUTE = 60_000;
+const TIMED_OUT = "request to server 2 failed: the handshake timed out after two seconds: the peer is stalled or is not an Ostler server";
 
 /**
- * @typedef {{ servers: number, observers?: number, down?: number[], live: number, losses: (now: number) => Loss[], problems: Problem[],
+ * @typedef {{ servers: number, observers?: number, down?: number[], frozen?: number, live: number, losses: (now: number) => Loss[], problems: Problem[],
  *   events?: (now: number) => Omit<EnsembleEvent, "id">[] }} Scenario
  * @typedef {{ scenario: Scenario, events: EnsembleEvent[] }} Past
  */
@@ -159,6 +160,13 @@ export const SCENARIOS = {
       { level: "warning", server: 2, text: "Server 2 is 48,211 transactions behind.", remedy: "Check its disk and network." },
     ],
   },
+  frozen: {
+    servers: 3,
+    frozen: 2,
+    live: 500,
+    losses: () => [],
+    problems: [{ level: "warning", server: 2, text: `Server 2 did not report its status: ${TIMED_OUT}.`, remedy: "Check its host." }],
+  },
   calm: { servers: 3, live: 12_651, losses: () => [], problems: [] },
   lone: { servers: 1, live: 0, losses: () => [], problems: [] },
   many: { servers: 7, observers: 2, down: [5], live: 500, losses: (now) => storm(now).slice(3), problems: [] },
@@ -168,12 +176,13 @@ export const SCENARIOS = {
 const wave = (at, of) => of * (1 + 0.12 * Math.sin(at / 40_000) + 0.05 * Math.sin(at / 7_300) + 0.03 * Math.sin(at / 2_100));
 
 /** @param {Scenario} scenario @param {number} now @returns {Member[]} */
-function members({ servers, observers = 0, down = [], live }, now) {
+function members({ servers, observers = 0, down = [], frozen, live }, now) {
   return Array.from({ length: servers + observers }, (_, at) => {
     const id = at + 1;
     /** @type {Pick<Member, "id" | "role" | "address">} */
     const base = { id, role: at < servers ? "participant" : "observer", address: `10.0.0.${id}:2181` };
     if (down.includes(id)) return { ...base, state: "unreachable", error: "not connected" };
+    if (id === frozen) return { ...base, state: "connected", reason: TIMED_OUT };
     if (down.length > servers / 2)
       return { ...base, state: "not_serving", reason: "no quorum", version: "0.3.0", up_since_ms: now - 977 * MINUTE };
     const mode = servers === 1 ? "standalone" : id === 1 ? "leader" : base.role === "observer" ? "observer" : "follower";

@@ -247,7 +247,10 @@ export function sessionDetail(session, now) {
     owner,
     timeout_ms,
     attached: 2,
-    connections: [{ server: owner, peer, identities: session.identities, opened_ms: move + 1_400, closed_ms: ended }],
+    connections: [
+      { server: 1, peer, opened_ms: opened, closed_ms: move },
+      { server: owner, peer, identities: session.identities, opened_ms: move + 1_400, closed_ms: ended },
+    ],
   };
   if (!ended) {
     const ephemerals = { ephemerals: 2, ephemeral_paths: ["/app/lock-0000000007", "/services/billing/10.1.7.4:8080"] };

@@ -90,7 +90,8 @@ fn session_leak(
     now_ms: i64,
 ) -> Option<(usize, Finding)> {
     let live = sessions.iter().filter(|listed| listed.state == State::Live);
-    let is_unused = |listed: &&&Listed| listed.ephemerals.unwrap_or(0) == 0 && listed.watches.is_none();
+    // Releases before 0.3.0 report neither count.
+    let is_unused = |listed: &&&Listed| listed.ephemerals == Some(0) && listed.watches.is_none();
     let mut opened: Vec<i64> = live.clone().filter(is_unused).filter_map(|listed| listed.opened_ms).collect();
     let unused = opened.len();
     if unused < LEAKED_SESSIONS || (unused < MANY_SESSIONS && unused * 5 < all_live) {
@@ -239,6 +240,7 @@ mod tests {
         for (case, all) in [
             ("a pool", sessions("10.0.0.7", 310, 20, &json!({}))),
             ("members", gateway(json!({ "ephemerals": 1 }))),
+            ("an older server", gateway(json!({ "ephemerals": null }))),
             ("watchers", gateway(json!({ "watches": 2 }))),
             ("restarts", gateway(json!({})).into_iter().chain(restarts).collect()),
             ("a small share", [sessions("10.0.0.7", 40, 60_000, &json!({})), crowd].concat()),

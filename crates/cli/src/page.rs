@@ -28,11 +28,12 @@ impl Page {
         Page { colours: false, width: io::stderr().is_terminal().then(terminal_width) }
     }
 
-    /// Wraps the long lines of `text` at words. Lines of JSON stay whole.
+    /// Wraps the long lines of `text` at words. JSON stays whole.
     pub(crate) fn prose(self, text: &str) -> String {
-        let Some(width) = self.width.map(|width| width.min(PROSE_COLUMNS)) else { return text.to_owned() };
+        let Some(width) = self.width.filter(|_| !text.starts_with('{')) else { return text.to_owned() };
+        let width = width.min(PROSE_COLUMNS);
         let line = |line: &str| {
-            if columns(line) <= width || line.starts_with('{') {
+            if columns(line) <= width {
                 return line.to_owned();
             }
             let (head, rest) = line.split_at(start_of_text(line, width));
@@ -146,7 +147,8 @@ mod tests {
             prose(Some(80), &format!("  12:00:00  {long}")),
             format!("  12:00:00  {}\n            {}\n", words(13), words(7))
         );
-        for whole in [format!("{{\"error\":\"{}\"}}\n", words(20)), "\n\nType it: ".to_owned()] {
+        let json = serde_json::json!({ "error": words(20) });
+        for whole in [format!("{json}\n"), format!("{json:#}\n"), "\n\nType it: ".to_owned()] {
             assert_eq!(prose(Some(80), &whole), whole);
         }
         assert_eq!(prose(Some(1), "   a b"), "   a\n     b");

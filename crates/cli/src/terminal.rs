@@ -28,7 +28,7 @@ pub fn print(text: &str) -> io::Result<()> {
     write(&escape_lines(text))
 }
 
-/// Like [`print`], but wraps long lines at words on a terminal. Lines of JSON stay whole.
+/// Like [`print`], but wraps long lines at words on a terminal. JSON stays whole.
 ///
 /// # Errors
 /// Standard output cannot be written.

@@ -7,7 +7,6 @@ use ostler_client::ConnectString;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::page::Page;
 use crate::session::{self, SessionCommand, SessionReport};
 use crate::shell::failure::Result;
 use crate::shell::output::{Report, Text};
@@ -47,6 +46,6 @@ impl Serialize for SessionOutput<'_> {
 
 impl Report for SessionOutput<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
-        out.write_all(Page::of_stdout().prose(&self.0.text).as_bytes())
+        out.write_all(self.0.text.as_bytes())
     }
 }

@@ -6,6 +6,8 @@
 use std::ffi::{OsStr, OsString};
 
 use clap::builder::Resettable;
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
 
 const OPTION: &str = "server";
@@ -22,10 +24,20 @@ pub(crate) fn parse(program: Command, words: &[OsString]) -> Result<ArgMatches, 
     // The first pass only splits the words. Some value parsers read a file, which may be a pipe.
     let split = without_value_parsers(program.clone()).ignore_errors(true).try_get_matches_from(words);
     let servers = split.ok().and_then(|matches| added_values(&matches));
-    match servers {
-        Some(servers) => with_default(program, &servers).try_get_matches_from(words),
-        None => program.try_get_matches_from(words),
+    let Some(servers) = servers else { return program.try_get_matches_from(words) };
+    let matches = with_default(program, &servers).try_get_matches_from(words)?;
+    // clap finds no conflict with a global option that precedes the subcommand.
+    let command = innermost(&matches);
+    if command.ids().any(|id| id == OPTION) && command.value_source(OPTION) == Some(ValueSource::CommandLine)
+    {
+        let text = "the argument '[CONNECT]' cannot be used with '--server'\n";
+        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));
     }
+    Ok(matches)
+}
+
+fn innermost(matches: &ArgMatches) -> &ArgMatches {
+    matches.subcommand().map_or(matches, |(_, matches)| innermost(matches))
 }
 
 fn is_option(arg: &Arg) -> bool {
@@ -66,10 +78,7 @@ fn without_value_parsers(command: Command) -> Command {
 
 /// Returns the values of the added argument. They are leaked, because clap borrows defaults for `'static`.
 fn added_values(matches: &ArgMatches) -> Option<Vec<&'static OsStr>> {
-    if let Some((_, matches)) = matches.subcommand() {
-        return added_values(matches);
-    }
-    let values = matches.try_get_raw(ADDED).ok()??;
+    let values = innermost(matches).try_get_raw(ADDED).ok()??;
     Some(values.map(|value| &*Box::leak(Box::<OsStr>::from(value))).collect())
 }
 
@@ -143,6 +152,8 @@ mod tests {
             assert_eq!(parse(line).unwrap_err().kind(), ErrorKind::ValueValidation, "{line}");
         }
         assert_eq!(parse("ostler bench failover").unwrap_err().kind(), ErrorKind::MissingRequiredArgument);
+        let both = parse("ostler session --server zk1:2181 list zk2:2181");
+        assert_eq!(both.unwrap_err().kind(), ErrorKind::ArgumentConflict);
         assert!(parse("ostler config").unwrap().contains("127.0.0.1:2181"));
     }
 }

@@ -210,6 +210,6 @@ mod tests {
         assert_eq!(status("help ls"), Status::Success);
         assert_eq!(status("ls --help"), Status::Success);
         assert_eq!(status("help session kill"), Status::Success);
-        assert_eq!(status("session explain /a"), Status::Usage);
+        assert_eq!(status("session explain brokers"), Status::Usage);
     }
 }

@@ -153,21 +153,20 @@ async fn show(args: &EventsArgs) -> Result<()> {
         eprintln!("Older events are omitted: raise --limit, or use --until or --kind.");
     }
     if !timeline.no_answer.is_empty() {
-        let silent: Vec<_> =
-            timeline.no_answer.iter().map(|it| (format!("server {}", it.server), &it.error)).collect();
+        let silent: Vec<_> = timeline.no_answer.iter().map(NoAnswer::gap).collect();
         eprintln!("Events may be missing. Some servers could not be queried:{}", ServerErrors(&silent));
     }
     if args.follow {
         let oldest = timeline.events.last().filter(|_| timeline.next.is_some());
         let from_ms = oldest.and_then(|event| event["at_ms"].as_i64()).unwrap_or(from_ms);
-        follow(&endpoint, args, printed, from_ms, timeline.now_ms).await?;
+        follow(endpoint, args, printed, from_ms, timeline.now_ms).await?;
     }
     Ok(())
 }
 
 /// Polls until the process is ended. Each poll covers up to a day, because a server that returns brings old events.
 async fn follow(
-    endpoint: &Endpoint,
+    mut endpoint: Endpoint,
     args: &EventsArgs,
     mut printed: Printed,
     start_ms: i64,
@@ -177,14 +176,18 @@ async fn follow(
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let from_ms = start_ms.max(now_ms - DAY_MS);
-        match fetch(endpoint, args, Some(from_ms), PAGE).await {
+        match fetch(&endpoint, args, Some(from_ms), PAGE).await {
             Ok(timeline) => {
                 (now_ms, is_failing) = (timeline.now_ms, false);
                 print(printed.news(&timeline.events, from_ms), args)?;
             }
-            Err(error @ EventsError::AllFailed(_)) => {
+            Err(EventsError::AllFailed(failed) | EventsError::NotOwner { failed, .. }) => {
                 if !std::mem::replace(&mut is_failing, true) {
-                    eprintln!("retrying: {error}");
+                    eprintln!("retrying: {}", EventsError::AllFailed(failed));
+                }
+                // A socket stands for only one of the given servers. Without any, a new search could find another ensemble.
+                if !args.server.is_empty() && args.auth_file.is_none() {
+                    endpoint = Endpoint::find(args).await.unwrap_or(endpoint);
                 }
             }
             Err(error) => return Err(error),

@@ -56,6 +56,15 @@ pub(crate) struct NoAnswer {
     pub(crate) error: String,
 }
 
+impl NoAnswer {
+    /// Returns the name of the server, and the error without that name.
+    pub(crate) fn gap(&self) -> (String, String) {
+        let server = format!("server {}", self.server);
+        let error = self.error.strip_prefix(&format!("{server} is ")).unwrap_or(&self.error);
+        (server, error.to_owned())
+    }
+}
+
 /// A connection, with or without TLS.
 pub(crate) trait Connection: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 

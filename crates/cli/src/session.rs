@@ -25,7 +25,7 @@ use crate::http::ApiError;
 use crate::page::Page;
 use crate::times;
 
-use args::{Explain, ListFilter, OneSession, Subject};
+use args::{Explain, ListFilter, OneSession};
 pub(crate) use servers::{Connector, ROOT as RECORDS};
 use servers::{QueryError, Servers};
 use source::Source;
@@ -47,6 +47,8 @@ pub(crate) enum SessionError {
     NoMatch { search: String, silent: Vec<(String, String)> },
     #[error("a session id cannot be combined with --path, --client or a time")]
     IdAndSearch,
+    #[error("the first argument cannot be combined with {0}: give only one of them")]
+    SubjectAndOption(&'static str),
     #[error("{0} is not a session id, a znode path, a client's IP address or a time")]
     NoSubject(String),
     #[error("session {0} is not live: check with `ostler session explain`")]
@@ -143,9 +145,9 @@ pub fn run(args: &SessionArgs) -> ExitCode {
 async fn answer(args: &SessionArgs) -> Result<SessionReport> {
     let ((question, servers), options) = (args.question(), &args.servers);
     let identity = auth_file::identity(options.auth_file.as_deref())?;
-    let Some(server) = options.local.for_clients(&servers, identity.is_some()).await? else {
-        let connector =
-            Connector { access: options.access.get(), identities: identity.into_iter().collect() };
+    let access = options.access.get();
+    let Some(server) = options.local.for_clients(&servers, identity.is_some(), &access).await? else {
+        let connector = Connector { access, identities: identity.into_iter().collect() };
         return ask(&question, &local::or_default(&servers), &connector).await;
     };
     let connector = Connector { access: server.access(), identities: Vec::new() };
@@ -188,16 +190,7 @@ fn record_path(session: impl Display) -> String {
 }
 
 async fn explain(which: &Explain, source: &mut Source) -> Result<SessionReport> {
-    let (mut search, mut id) = (which.search.clone(), None);
-    match which.session.clone() {
-        Some(Subject::Session(_)) if !search.is_empty() => return Err(SessionError::IdAndSearch),
-        Some(Subject::Session(session)) => id = Some(session),
-        Some(Subject::Client(client)) => search.client = Some(client),
-        Some(Subject::Path(path)) => search.path = Some(path),
-        Some(Subject::Time(time)) => search.at = Some(time),
-        Some(Subject::Servers(text)) => return Err(SessionError::NoSubject(text)),
-        None => {}
-    }
+    let (id, search) = which.criteria()?;
     let all = source.sessions().await?;
     let mut findings = findings(&all, times::now_ms());
     let mut matches = if id.is_some() { Vec::new() } else { search.run(&all, source).await? };

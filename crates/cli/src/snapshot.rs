@@ -16,7 +16,7 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::access::local::{self, AS_OWNER, LocalArgs, LocalError};
+use crate::access::local::{AS_OWNER, LocalArgs, LocalError};
 use crate::access::{Access, AccessArgs, ServerErrors, remedy};
 use crate::auth_file::{self, AuthFileError, SuperUserDenial};
 use crate::progress::Progress;
@@ -47,7 +47,7 @@ pub struct SaveArgs {
     /// Output file; replaced only after the snapshot is complete and verified
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Servers to connect to; the first reachable one is used [default: 127.0.0.1:2181, or the only server on this machine]
+    /// Servers to connect to; the first reachable one is used [default: 127.0.0.1:2181]
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     server: Vec<String>,
     /// File with USER:PASSWORD of the super user in its first line
@@ -159,9 +159,11 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
         return Err(SaveError::NoFile(args.file.clone()));
     }
     let auth = auth_file::identity(args.auth_file.as_deref())?;
-    let (servers, access) = match args.local.for_clients(&args.server, auth.is_some()).await? {
+    // While the default server is down, a scheduled backup must fail instead of saving the data of another.
+    let (servers, access) = (args.local.or_default(&args.server), args.access.get());
+    let (servers, access) = match args.local.for_clients(&servers, auth.is_some(), &access).await? {
         Some(server) => (vec![server.address()], server.access()),
-        None => (local::or_default(&args.server), args.access.get()),
+        None => (servers, access),
     };
     let directory = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));

@@ -30,6 +30,8 @@ const SUFFIX: &str = ".sock";
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const REFUSAL: &str = "HTTP/1.1 403 Forbidden\r\nConnection: close\r\n\r\n\
                        Permission denied: only root and the owner of the data directory may use this socket.\n";
+/// The user id that Linux reports for all users that a user namespace does not map.
+const UNMAPPED: u32 = 65_534;
 
 /// The socket's file, which is removed when this value is dropped.
 pub struct LocalSocket {
@@ -49,26 +51,28 @@ impl LocalSocket {
         addresses: &[SocketAddr],
     ) -> io::Result<LocalSocket> {
         let data_dir = std::path::absolute(&context.server.config.data.data_dir)?;
-        let owner = data_dir.metadata()?.uid();
+        let uid_map = std::fs::read_to_string("/proc/self/uid_map").ok();
+        let owner = Some(data_dir.metadata()?.uid()).filter(|&uid| is_one_user(uid, uid_map.as_deref()));
         let ports: BTreeSet<u16> = addresses.iter().map(SocketAddr::port).collect();
         let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
         let (listener, socket) = bind(&data_dir, &format!("{PREFIX}{}{SUFFIX}", ports.join("-")))?;
         let user = rustix::process::geteuid();
         if user.is_root() {
             // If this fails, root can still connect.
-            let _ = std::os::unix::fs::lchown(&socket.path, Some(owner), None);
+            let _ = std::os::unix::fs::lchown(&socket.path, owner, None);
         }
         listener.set_nonblocking(true)?;
         let mut routes = Routes::new(ContextSlot::new(context.clone().into()));
         api::add(&mut routes);
-        let description = serde_json::json!({ "addresses": addresses }).to_string();
+        let description =
+            serde_json::json!({ "addresses": addresses, "path": socket.path.to_string_lossy() }).to_string();
         routes.add(Method::GET, "/local", move |_| {
             std::future::ready(reply(StatusCode::OK, "application/json", description.clone()))
         });
         let _runtime = http.enter();
         let listener = LocalListener {
             listener: UnixListener::from_std(listener)?,
-            users: [0, user.as_raw(), owner],
+            users: [0, user.as_raw()].into_iter().chain(owner).collect(),
             context: context.clone(),
         };
         http.listen(vec![listener], routes, LOCAL_LIMITS, None);
@@ -85,6 +89,11 @@ impl Drop for LocalSocket {
         // If this fails, the next start removes the file.
         let _ = std::fs::remove_file(&self.path);
     }
+}
+
+/// Whether `uid` identifies a single user, given the user namespace of this process.
+fn is_one_user(uid: u32, uid_map: Option<&str>) -> bool {
+    uid != UNMAPPED || uid_map.is_none_or(|map| map.split_whitespace().eq(["0", "0", "4294967295"]))
 }
 
 /// Creates the socket in `data_dir`, or in a temporary directory if the path is too long for a socket or the file
@@ -116,7 +125,7 @@ fn remove_stale(data_dir: &Path) -> io::Result<()> {
 struct LocalListener {
     listener: UnixListener,
     /// The admitted user ids.
-    users: [u32; 3],
+    users: Vec<u32>,
     context: Arc<Context>,
 }
 
@@ -163,13 +172,28 @@ impl LocalListener {
         let mut first = [0];
         // A connect request begins with the high byte of its length.
         if stream.peek(&mut first).await? == 1 && first == [0] {
-            let given = self.context.server.serve_client(stream.into_std()?, PEER, identities);
-            return given.map_err(|refusal| io::Error::other(format!("{refusal:?}")));
+            if let Err(refusal) = self.context.server.serve_client(stream.into_std()?, PEER, identities) {
+                refusal.log(PEER);
+            }
+            return Ok(());
         }
         let client =
             Client { address: PEER, local: PEER.ip(), is_encrypted: false, identities: identities.into() };
         let stream = TrackedStream { stream, activity: activity.clone() };
         connection::serve_requests(stream, client, activity, port).await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_outside_the_user_namespace_is_not_admitted() {
+        let rootless = Some("0 1000 1\n1 100000 65536\n");
+        assert!(!is_one_user(UNMAPPED, rootless));
+        assert!(is_one_user(1_001, rootless));
+        assert!(is_one_user(UNMAPPED, Some("         0          0 4294967295\n")));
     }
 }

@@ -2,7 +2,7 @@
 //! the super user (docs/manual/security.md, "The local socket").
 //!
 //! A socket stands for an address only if its server listens there: the server must report that address, and the kernel
-//! must report the same user for both sockets. Any user can create a socket with a fitting name.
+//! must report the same user for both sockets. Any user can create a socket or a symbolic link with a fitting name.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,7 +29,8 @@ const DEFAULT_SERVER: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 2181);
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The remedy that needs no credentials.
-pub(crate) const AS_OWNER: &str = "On a server's machine, run this command without --auth-file, as root (sudo) or as the owner of the data directory.";
+pub(crate) const AS_OWNER: &str = "On a server's machine, run this command without credentials, as root (sudo) or as \
+    the owner of the data directory; --data-dir selects the server.";
 
 /// The option that selects a local server by its directory.
 #[derive(Args, Clone, Debug)]
@@ -72,7 +73,7 @@ pub(crate) struct LocalServer {
     path: PathBuf,
     /// The user that runs the server.
     uid: u32,
-    /// The addresses of its client ports. Empty only while it is being opened.
+    /// The addresses of its client ports. Empty until [`describe`](Self::describe) has returned.
     addresses: Vec<SocketAddr>,
 }
 
@@ -82,12 +83,23 @@ pub(crate) fn or_default(servers: &[String]) -> Vec<String> {
 }
 
 impl LocalArgs {
-    /// Like [`find`](Self::find), for a command that otherwise connects to the client ports.
+    /// Returns `servers` or the default, for a command that must never choose the only local server instead.
+    pub(crate) fn or_default(&self, servers: &[String]) -> Vec<String> {
+        if self.data_dir.is_some() { servers.to_vec() } else { or_default(servers) }
+    }
+
+    /// Like [`find`](Self::find), for a command that otherwise connects to the client ports with `access`.
     pub(crate) async fn for_clients(
         &self,
         servers: &[String],
         has_auth_file: bool,
+        access: &Access,
     ) -> Result<Option<LocalServer>, LocalError> {
+        // A certificate may be the super user's, and is then also valid on the other servers if the local one fails.
+        let has_credentials = access.logs_in() || (access.is_encrypted() && servers.len() > 1);
+        if has_credentials && self.data_dir.is_none() {
+            return Ok(None);
+        }
         match self.find(servers, has_auth_file).await? {
             Found::Server(server) => Ok(Some(server)),
             // The client port may admit this user by its address or certificate.
@@ -145,14 +157,23 @@ async fn open_if_owner(path: &Path, wanted: &[TcpListener]) -> Found {
     if wanted.is_empty() {
         return Found::Nothing;
     }
-    match LocalServer::open(path).await {
-        Ok(server)
-            if wanted.iter().any(|it| it.uid == server.uid && server.addresses.contains(&it.address)) =>
-        {
-            Found::Server(server)
+    let open = async {
+        let mut server = LocalServer::at(path).await?;
+        let uid = server.uid;
+        let mut owned = wanted.iter().filter(|listener| listener.uid == uid).peekable();
+        // Another user's socket gets no request, because it could delay the command.
+        if owned.peek().is_none() {
+            return Ok(None);
         }
+        // A link could later be pointed at another server.
+        let is_link = server.describe().await? != path;
+        let listens = owned.any(|listener| server.addresses.contains(&listener.address));
+        Ok((listens && !is_link).then_some(server))
+    };
+    match open.await {
+        Ok(Some(server)) => Found::Server(server),
         Err(error) if is_denial(&error) => Found::Denied(path.parent().unwrap_or(path).to_owned()),
-        Ok(_) | Err(_) => Found::Nothing,
+        Ok(None) | Err(_) => Found::Nothing,
     }
 }
 
@@ -179,7 +200,8 @@ async fn in_directory(dir: &Path) -> Result<LocalServer, LocalError> {
         let mut paths = std::fs::read_dir(dir)?.flatten().map(|entry| entry.path());
         let path =
             paths.find(|path| ports(path).is_some()).ok_or_else(|| io::Error::other("it has no socket"))?;
-        LocalServer::open(&path).await
+        let mut server = LocalServer::at(&path).await?;
+        server.describe().await.map(|_| server)
     };
     opened.await.map_err(|error| match is_denial(&error) {
         true => LocalError::Denied(dir.to_owned()),
@@ -188,21 +210,26 @@ async fn in_directory(dir: &Path) -> Result<LocalServer, LocalError> {
 }
 
 impl LocalServer {
-    async fn open(path: &Path) -> Result<LocalServer, ApiError> {
+    async fn at(path: &Path) -> io::Result<LocalServer> {
+        // This does not wait: a full backlog is an error.
+        let uid = UnixStream::connect(path).await?.peer_cred()?.uid();
+        Ok(LocalServer { path: path.to_owned(), uid, addresses: Vec::new() })
+    }
+
+    /// Asks the server for its addresses. Returns the path at which it has created its socket.
+    async fn describe(&mut self) -> Result<PathBuf, ApiError> {
         #[derive(Deserialize)]
         struct Description {
             addresses: Vec<SocketAddr>,
+            path: PathBuf,
         }
-        let open = async {
-            let uid = UnixStream::connect(path).await?.peer_cred()?.uid();
-            let server = LocalServer { path: path.to_owned(), uid, addresses: Vec::new() };
-            let Description { addresses } = server.get("/local").await?;
-            if addresses.is_empty() {
-                return Err(io::Error::other("the server has no client port").into());
-            }
-            Ok(LocalServer { addresses, ..server })
-        };
-        timeout(DESCRIBE_TIMEOUT, open).await.map_err(io::Error::from)?
+        let Description { addresses, path } =
+            timeout(DESCRIBE_TIMEOUT, self.get("/local")).await.map_err(io::Error::from)??;
+        if addresses.is_empty() {
+            return Err(io::Error::other("the server has no client port").into());
+        }
+        self.addresses = addresses;
+        Ok(path)
     }
 
     /// Returns an address at which this machine reaches the server's first client port.
@@ -252,6 +279,8 @@ impl Transport for LocalServer {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
 
@@ -263,22 +292,38 @@ mod tests {
         let path = dir.path().join("ostler-7-8.sock");
         assert_eq!(ports(&path), Some(vec![7, 8]));
         let mock = UnixListener::bind(&path).unwrap();
+        let description = serde_json::json!({ "addresses": ["127.0.0.1:7"], "path": path });
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counter = requests.clone();
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = mock.accept().await {
                 if stream.read(&mut [0; 1024]).await.unwrap() > 0 {
+                    counter.fetch_add(1, Ordering::Relaxed);
                     stream
-                        .write_all(b"HTTP/1.0 200 OK\r\n\r\n{\"addresses\":[\"127.0.0.1:7\"]}")
+                        .write_all(format!("HTTP/1.0 200 OK\r\n\r\n{description}").as_bytes())
                         .await
                         .unwrap();
                 }
             }
         });
         let own = rustix::process::geteuid().as_raw();
-        for (address, uid, expected) in
-            [("127.0.0.1:7", own, true), ("127.0.0.2:7", own, false), ("127.0.0.1:7", own + 1, false)]
-        {
-            let found = open_if_owner(&path, &[TcpListener { address: address.parse().unwrap(), uid }]).await;
-            assert_eq!(matches!(found, Found::Server(_)), expected, "{address} {uid}");
+        let link = dir.path().join("ostler-7.sock");
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        for (path, address, uid, expected) in [
+            (&path, "127.0.0.1:7", own, true),
+            (&path, "127.0.0.2:7", own, false),
+            (&path, "127.0.0.1:7", own + 1, false),
+            (&link, "127.0.0.1:7", own, false),
+        ] {
+            let found = open_if_owner(path, &[TcpListener { address: address.parse().unwrap(), uid }]).await;
+            assert_eq!(matches!(found, Found::Server(_)), expected, "{path:?} {address} {uid}");
+            assert_eq!(requests.swap(0, Ordering::Relaxed), usize::from(uid == own));
         }
+    }
+
+    #[test]
+    fn the_default_address_applies_unless_a_directory_is_given() {
+        assert_eq!(LocalArgs { data_dir: None }.or_default(&[]), ["127.0.0.1:2181"]);
+        assert_eq!(LocalArgs { data_dir: Some("data".into()) }.or_default(&[]), [""; 0]);
     }
 }

@@ -63,7 +63,10 @@ impl Endpoint {
                     };
                     let hint = match error {
                         ApiError::NoResponse(_) | ApiError::Connect(_) => {
-                            format!(". Is this the HTTP port (admin.serverPort, {HTTP_PORT} by default)?")
+                            format!(
+                                ". Check that the server is running, and that this is its HTTP port (admin.serverPort, \
+                                 {HTTP_PORT} by default)"
+                            )
                         }
                         _ => String::new(),
                     };

@@ -7,6 +7,7 @@ use ostler_client::ServerAddress;
 use ostler_diagnosis::ClientAddress;
 use ostler_types::SessionId;
 
+use super::SessionError;
 use super::search::{Search, znode_path};
 use crate::access::AccessArgs;
 use crate::access::local::LocalArgs;
@@ -86,6 +87,27 @@ pub(super) enum Subject {
     Time(Timestamp),
     /// The servers, which take this position if options describe the session.
     Servers(String),
+}
+
+impl Explain {
+    /// Returns the session if its id is given, and the search that the first argument and the options describe.
+    pub(super) fn criteria(&self) -> Result<(Option<SessionId>, Search), SessionError> {
+        let mut search = self.search.clone();
+        let twice = |options| Err(SessionError::SubjectAndOption(options));
+        match self.session.clone() {
+            Some(Subject::Session(_)) if !search.is_empty() => return Err(SessionError::IdAndSearch),
+            Some(Subject::Session(session)) => return Ok((Some(session), search)),
+            Some(Subject::Client(_)) if search.client.is_some() => return twice("--client"),
+            Some(Subject::Client(client)) => search.client = Some(client),
+            Some(Subject::Path(_)) if search.path.is_some() => return twice("--path"),
+            Some(Subject::Path(path)) => search.path = Some(path),
+            Some(Subject::Time(_)) if search.has_time() => return twice("--at, --since or --until"),
+            Some(Subject::Time(time)) => search.at = Some(time),
+            Some(Subject::Servers(text)) => return Err(SessionError::NoSubject(text)),
+            None => {}
+        }
+        Ok((None, search))
+    }
 }
 
 impl SessionArgs {
@@ -194,6 +216,21 @@ mod tests {
         assert!(matches!(subject("14:05:30"), Ok(Subject::Time(_))));
         for wrong in ["", "brokers/ids", "//a", "zk1"] {
             assert!(subject(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_subject_does_not_override_an_option() {
+        for (line, is_valid) in [
+            ("/a --client 10.1.7.4 --since 1h", true),
+            ("/a --path /b", false),
+            ("10.1.7.4 --client 10.1.7.5", false),
+            ("14:05 --since 1h", false),
+            ("0x1 --path /b", false),
+        ] {
+            let program = Program::parse_from(["session", "explain"].into_iter().chain(line.split(' ')));
+            let SessionCommand::Explain(explain) = program.session.question else { panic!("{line}") };
+            assert_eq!(explain.criteria().is_ok(), is_valid, "{line}");
         }
     }
 

@@ -130,6 +130,6 @@ async fn get<T: DeserializeOwned>(
     gaps: &mut BTreeMap<String, String>,
 ) -> Result<T> {
     let Response { content, no_answer } = server.get(target).await?;
-    gaps.extend(no_answer.into_iter().map(|NoAnswer { server, error }| (format!("server {server}"), error)));
+    gaps.extend(no_answer.iter().map(NoAnswer::gap));
     Ok(content)
 }

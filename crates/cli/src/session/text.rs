@@ -21,7 +21,7 @@ pub(super) fn matches(search: &Search, rows: &[Row<'_>], page: Page) -> String {
     };
     let more = match rows.len().saturating_sub(MATCHES_SHOWN) {
         0 => String::new(),
-        more => format!("... and {more} more: `ostler session list --closed` shows all.\n"),
+        more => format!("... and {more} more: repeat the search with `ostler session list --closed`.\n"),
     };
     format!("{}{}{more}\n", page.prose(&heading), table(&rows[..rows.len().min(MATCHES_SHOWN)], page))
 }

@@ -17,7 +17,7 @@ use crate::content::files;
 use crate::member_servers::Ensemble;
 use crate::server::{Server, block_on, command, run, text, wait_for, write_config};
 
-const STRANGER: u32 = 65_534;
+const STRANGER: u32 = 65_533;
 
 /// A process that is killed with the test.
 struct Killed(Child);
@@ -130,7 +130,7 @@ fn other_users_are_refused_with_the_reason_and_the_remedy() {
         }
     }
     if geteuid().is_root() {
-        wait_for_audit(dir.path(), &["operation=login", "uid 65534 does not own"]);
+        wait_for_audit(dir.path(), &["operation=login", "uid 65533 does not own"]);
         server.stop();
         std::os::unix::fs::chown(&data, Some(STRANGER), None).unwrap();
         let server = Server::start(dir.path(), "");
@@ -178,9 +178,14 @@ fn the_survivor_reports_events_and_sessions_without_a_quorum() {
     ensemble.form(&[1, 2, 3], "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0");
     let address = ensemble.address(2).to_string();
     let session = block_on(async { ensemble.client(2).await.session().id.to_string() });
-    let follow = ["events", "--follow", "--json", "--kind", "quorum_lost", "--server", &address];
+    let both = format!("{},{address}", ensemble.address(1));
+    let follow = ["events", "--follow", "--json", "--server", &both];
     let mut follower =
         Killed(command().args(follow).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    let lines = BufReader::new(follower.0.stdout.take().unwrap()).lines();
+    let mut followed = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    // The first server answers until it is killed.
+    followed.next().unwrap();
     ensemble.kill(1);
     ensemble.kill(3);
 
@@ -188,9 +193,7 @@ fn the_survivor_reports_events_and_sessions_without_a_quorum() {
     wait_for("the loss of the quorum", || {
         succeeded(events(&["--server", &address])).contains("quorum_lost, ongoing")
     });
-    let mut lines = BufReader::new(follower.0.stdout.take().unwrap()).lines();
-    let line = lines.find(|line| line.as_ref().unwrap().contains("is_ongoing"));
-    assert_eq!(serde_json::from_str::<Value>(&line.unwrap().unwrap()).unwrap()["kind"], "quorum_lost");
+    assert!(followed.any(|event| event["kind"] == "quorum_lost" && event["is_ongoing"] == true));
     assert!(succeeded(run(&["session", "list", "--server", &address])).contains(&session));
 
     let log = ensemble.log(2);

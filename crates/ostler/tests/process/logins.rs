@@ -46,12 +46,16 @@ fn commands_log_in_with_a_jaas_file() {
     assert_eq!(saved.status.code(), Some(0), "{}", text(&saved.stderr));
 
     let file = file("new.snap", "");
+    // The owner of the data directory needs no login on the local socket, which credentials turn off.
+    let digest = dir.path().join("digest.txt");
+    fs::write(&digest, "bob:secret").unwrap();
+    let digest = digest.to_str().unwrap();
     for command in [
         &["shell", "--wait", "10", &address, "ls", "/"][..],
         &["config", "--server", &address],
         &["members", &address],
-        &["session", "list", "--server", &address],
-        &["snapshot", "save", &file, "--server", &address],
+        &["session", "list", "--server", &address, "--auth-file", digest],
+        &["snapshot", "save", &file, "--server", &address, "--auth-file", digest],
         &["reconfig", "--remove", "9", "--server", &address],
         &["bench", "throughput", "--server", &address, "--seconds", "0.1"],
     ] {
@@ -64,7 +68,8 @@ fn commands_log_in_with_a_jaas_file() {
     let guessed = with_password("guessed");
     let config = ["config", "--server", &address, "--client-configuration", &guessed];
     let members = ["members", &address, "--client-configuration", &guessed];
-    for refused in [shell(&guessed), run(&config), run(&members)] {
+    let sessions = ["session", "list", &address, "--client-configuration", &guessed];
+    for refused in [shell(&guessed), run(&config), run(&members), run(&sessions)] {
         assert_eq!(refused.status.code(), Some(1));
         let message = text(&refused.stderr);
         assert!(message.contains("refuses the login") && !message.contains("guessed"), "{message}");

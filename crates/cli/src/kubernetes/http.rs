@@ -4,18 +4,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::Full;
 use hyper::body::Bytes;
-use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use ostler_tls::rustls::ClientConfig;
-use ostler_tls::rustls::pki_types::ServerName;
 use serde_json::Value;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
+
+use crate::http;
 
 /// Timeout for a whole request. Servers respond to a membership change within two seconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
@@ -29,8 +26,6 @@ pub(super) enum HttpError {
     TimedOut,
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error(transparent)]
-    Http(#[from] hyper::Error),
     #[error("{0}")]
     Other(String),
 }
@@ -83,27 +78,9 @@ impl Endpoint {
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(StatusCode, Value), HttpError> {
-        let socket = TcpStream::connect((self.host.as_str(), self.port)).await?;
-        let Some(config) = &self.tls else { return send_request(TokioIo::new(socket), request).await };
-        let name =
-            ServerName::try_from(self.host.clone()).map_err(|error| HttpError::Other(error.to_string()))?;
-        let stream = TlsConnector::from(config.clone()).connect(name, socket).await?;
-        send_request(TokioIo::new(stream), request).await
+        let connection = http::connect(&self.host, self.port, self.tls.as_ref()).await?;
+        let response = http::exchange(connection, request, MAX_ANSWER_BYTES).await;
+        let (status, body) = response.map_err(|error| HttpError::Other(error.to_string()))?;
+        Ok((status, serde_json::from_slice(&body).unwrap_or(Value::Null)))
     }
-}
-
-async fn send_request(
-    stream: impl hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
-    request: Request<Full<Bytes>>,
-) -> Result<(StatusCode, Value), HttpError> {
-    let (mut sender, connection) = http1::handshake(stream).await?;
-    // The task ends when the sender is dropped. Its errors surface through the sender.
-    tokio::spawn(async move {
-        let _ = connection.await;
-    });
-    let response = sender.send_request(request).await?;
-    let status = response.status();
-    let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await;
-    let body = body.map_err(|error| HttpError::Other(error.to_string()))?.to_bytes();
-    Ok((status, serde_json::from_slice(&body).unwrap_or(Value::Null)))
 }

@@ -172,7 +172,7 @@ fn closed(life: &Life) -> (Cause, String) {
 fn client_error(end: &str) -> Option<&'static str> {
     Some(match end {
         "bad_frame" => {
-            "it sent an invalid request (check for a faulty client, or another program using this port)"
+            "it sent an invalid request or TLS record (check for a faulty client, or another program using this port)"
         }
         "auth_failed" => "it failed to authenticate (check its credentials)",
         "not_reading" => "it stopped reading responses (check whether its thread is blocked)",

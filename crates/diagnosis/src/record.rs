@@ -134,6 +134,9 @@ pub struct End {
     /// Set for an expiry, unless a server of an earlier release was a member at the time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evidence: Option<Evidence>,
+    /// Whether the client is known to be a ClickHouse server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_clickhouse: bool,
 }
 
 /// A znode that lost children when a session ended.

@@ -40,6 +40,8 @@ pub enum Finding {
     Unreachable = 9,
     /// The connection belonged to an earlier process of the server, whose findings take precedence.
     Restarted = 10,
+    /// The same, but the connection had missed a heartbeat at the last save of the records. It may have recovered since.
+    Uncertain = 11,
 }
 
 impl Finding {
@@ -57,14 +59,20 @@ impl Finding {
             Overloaded,
             Unreachable,
             Restarted,
+            Uncertain,
         ];
         all.into_iter().find(|&finding| finding as u8 == code).unwrap_or_default()
+    }
+
+    /// Whether a later process made the finding, for lack of the earlier one's.
+    fn is_inherited(self) -> bool {
+        matches!(self, Finding::Restarted | Finding::Uncertain)
     }
 
     /// The name in session records and in the server's log.
     pub fn name(self) -> &'static str {
         match self {
-            Finding::None => "unknown",
+            Finding::None | Finding::Uncertain => "unknown",
             Finding::Silent => "client_silent",
             Finding::NotReading => "client_not_reading",
             Finding::Gone => "client_gone",
@@ -151,22 +159,47 @@ impl SessionEvidence {
 /// The findings of all servers about live sessions. Every server keeps them, because any may become the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    sessions: HashMap<SessionId, (Generation, Evidence), FixedState>,
+    sessions: HashMap<SessionId, Held, FixedState>,
     /// Servers whose port has refused a connection since their last link.
     stopped: BTreeSet<Slot>,
+}
+
+#[derive(Debug)]
+struct Held {
+    generation: Generation,
+    evidence: Evidence,
+    /// Set if the session's server has lost this finding in a restart.
+    is_orphaned: bool,
 }
 
 impl Findings {
     /// Records a finding, or its withdrawal.
     pub(crate) fn add(&mut self, SessionEvidence { session, generation, evidence }: SessionEvidence) {
-        let is_superseded = self.sessions.get(&session).is_some_and(|&(known, _)| {
-            known > generation || known == generation && evidence.finding == Finding::Restarted
-        });
-        match evidence.finding {
-            _ if is_superseded => {}
-            Finding::None => drop(self.sessions.remove(&session)),
-            _ => drop(self.sessions.insert(session, (generation, evidence))),
+        let is_inherited = evidence.finding.is_inherited();
+        match self.sessions.get_mut(&session) {
+            Some(held) if held.generation > generation => {}
+            Some(held) if held.generation == generation && is_inherited => {
+                held.is_orphaned = !held.evidence.finding.is_inherited();
+            }
+            _ if evidence.finding == Finding::None => drop(self.sessions.remove(&session)),
+            _ => drop(self.sessions.insert(session, Held { generation, evidence, is_orphaned: false })),
         }
+    }
+
+    /// Returns the findings that their servers cannot repeat, because they have restarted or are not connected.
+    pub(crate) fn orphaned(
+        &self,
+        is_disconnected: impl Fn(SessionId) -> bool,
+    ) -> impl Iterator<Item = SessionEvidence> {
+        let orphaned = self
+            .sessions
+            .iter()
+            .filter(move |&(&session, held)| held.is_orphaned || is_disconnected(session));
+        orphaned.map(|(&session, &Held { generation, evidence, .. })| SessionEvidence {
+            session,
+            generation,
+            evidence,
+        })
     }
 
     pub(crate) fn set_stopped(&mut self, server: Slot, is_stopped: bool) {
@@ -179,8 +212,8 @@ impl Findings {
 
     /// Drops the findings about sessions that have ended or reconnected.
     pub(crate) fn drop_obsolete(&mut self, state: &State) {
-        self.sessions.retain(|&session, (generation, _)| {
-            state.session(session).is_some_and(|row| row.generation <= *generation)
+        self.sessions.retain(|&session, held| {
+            state.session(session).is_some_and(|row| row.generation <= held.generation)
         });
         if self.sessions.is_empty() {
             self.sessions = HashMap::default();
@@ -201,7 +234,7 @@ impl Findings {
         is_out_of_contact: bool,
     ) -> Evidence {
         let finding = match self.sessions.get(&session) {
-            Some(&(known, evidence)) if known == generation => return evidence,
+            Some(&Held { generation: known, evidence, .. }) if known == generation => return evidence,
             _ if !is_out_of_contact => Finding::None,
             _ if self.stopped.contains(&server) => Finding::Stopped,
             _ => Finding::Unreachable,
@@ -224,13 +257,13 @@ mod tests {
 
     #[test]
     fn every_finding_survives_its_encoding() {
-        for code in 0..=10 {
+        for code in 0..=11 {
             let (sent, mut bytes) = (found(2, Finding::from_code(code)), Vec::new());
             sent.put(&mut bytes);
             assert_eq!((sent.evidence.finding as u8, bytes.len()), (code, SessionEvidence::BYTES));
             assert_eq!(SessionEvidence::read(&mut Fields(&bytes)), Ok(sent));
         }
-        assert_eq!(Finding::from_code(11), Finding::None);
+        assert_eq!(Finding::from_code(12), Finding::None);
     }
 
     #[test]
@@ -242,7 +275,9 @@ mod tests {
         assert_eq!([false, true].map(|out| cause(&findings, 2, out)), [Finding::None, Finding::Unreachable]);
         findings.add(found(2, Finding::Silent));
         findings.set_stopped(Slot(1), true);
+        assert_eq!([false, true].map(|is_down| findings.orphaned(|_| is_down).count()), [0, 1]);
         findings.add(found(2, Finding::Restarted));
+        assert_eq!(Vec::from_iter(findings.orphaned(|_| false)), [found(2, Finding::Silent)]);
         findings.add(found(1, Finding::Gone));
         findings.add(found(1, Finding::None));
         assert_eq!(cause(&findings, 2, true), Finding::Silent);

@@ -56,7 +56,8 @@ pub use frontend::{
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
 pub use peer::{
-    FrameError, LARGE_REMOVALS_VERSION, PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION,
+    EVIDENCE_VERSION, FrameError, LARGE_REMOVALS_VERSION, PeerFrame, Report, TIME_REPORT_VERSION,
+    VERSION as PEER_VERSION,
 };
 pub use recorder::{LargePacket, ListedSession, Recorder, RecorderSettings, parse_session};
 pub use replay::{replay, replay_until, time_of};

@@ -9,7 +9,7 @@ use crate::command::{CommandBuffer, CommandError, Fields};
 use crate::evidence::SessionEvidence;
 
 /// Newest supported version of the peer protocol. The oldest is 1.
-pub const VERSION: u16 = 5;
+pub const VERSION: u16 = 6;
 /// First version in which reports carry the sender's clock.
 pub(crate) const REPORT_CLOCK_VERSION: u16 = 2;
 /// First version in which a removed server is notified with `NotMember`.
@@ -23,8 +23,9 @@ pub const TIME_REPORT_VERSION: u16 = 4;
 pub(crate) const MEMORY_REPORT_VERSION: u16 = 4;
 /// First version in which servers report that their log is out of space.
 pub(crate) const DISK_REPORT_VERSION: u16 = 5;
-/// First version in which servers send their findings about sessions.
-pub(crate) const EVIDENCE_VERSION: u16 = 5;
+/// First version with findings about sessions, and with the feature level
+/// [`Settings::EXPIRY_EVIDENCE`](ostler_tree::Settings::EXPIRY_EVIDENCE).
+pub const EVIDENCE_VERSION: u16 = 6;
 
 /// First version that supports the feature level [`Settings::CERTIFICATES`](ostler_tree::Settings::CERTIFICATES).
 pub(crate) const CERTIFICATES_VERSION: u16 = 4;
@@ -106,7 +107,7 @@ pub enum PeerFrame {
     },
     /// Whether the sender's log cannot grow. Since version 5.
     Disk { is_full: bool },
-    /// The sender's findings about sessions without a working connection. Since version 5.
+    /// The sender's findings about sessions without a working connection. Since version 6.
     Findings(Vec<SessionEvidence>),
 }
 

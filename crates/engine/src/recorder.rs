@@ -91,6 +91,7 @@ struct Records {
     notes: HashMap<SessionId, Notes, FixedState>,
     /// Connections whose finding has changed since the core last asked.
     assessed: Vec<(SessionId, Generation)>,
+    has_unsaved_findings: bool,
     /// Connected sessions with watches: the number of watched paths, and an estimate of those that do not exist.
     watching: HashMap<SessionId, (u32, Option<u32>), FixedState>,
     names: IdentityTable,
@@ -168,6 +169,11 @@ impl Recorder {
     /// Returns a counter that increases with every change that [`save`](Self::save) would write.
     pub fn changes(&self) -> u64 {
         self.records.lock().changes
+    }
+
+    /// Whether a finding has changed since the last [`save`](Self::save). A single server has no other copy of it.
+    pub fn has_unsaved_findings(&self) -> bool {
+        self.records.lock().has_unsaved_findings
     }
 
     /// Records that a local connection has acquired the session.
@@ -280,6 +286,7 @@ impl Recorder {
             records.note(session, |notes| notes.stalled_ms = clamp(stalled.get()));
         }
         records.assessed.push((session, generation));
+        records.has_unsaved_findings = true;
     }
 
     /// Takes the connections whose finding has changed.

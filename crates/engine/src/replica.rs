@@ -782,6 +782,7 @@ impl Replica {
             cause,
             last_heard_ms,
             owner,
+            has_program,
             ephemerals,
             paths,
             parents,
@@ -803,6 +804,7 @@ impl Replica {
             owner,
             timeout_ms,
             attached: generation.0,
+            is_clickhouse: has_program,
             stalled_ms: stalled_ms.map(|ms| u32::try_from(ms.get()).unwrap_or(u32::MAX)),
             ephemerals: u32::try_from(ephemerals).unwrap_or(u32::MAX),
             ..Ended::unknown(state.time_ms())

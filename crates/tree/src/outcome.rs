@@ -123,6 +123,8 @@ pub struct SessionEnded {
     pub last_heard_ms: i64,
     /// From the command.
     pub owner: Slot,
+    /// Whether the client had announced its program, as ClickHouse does.
+    pub has_program: bool,
     /// Number of ephemerals deleted with the session.
     pub ephemerals: usize,
     /// The first few of their paths in sorted order, to help identify the client.

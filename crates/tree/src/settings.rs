@@ -34,7 +34,7 @@ impl Settings {
     /// The feature level from which a recursive delete may exceed [`MAX_UNDOABLE_REMOVALS`](crate::MAX_UNDOABLE_REMOVALS).
     pub const LARGE_REMOVALS: u32 = 3;
     /// The feature level from which the log carries the cause of each expiry.
-    pub const EXPIRY_EVIDENCE: u32 = 3;
+    pub const EXPIRY_EVIDENCE: u32 = 4;
 }
 
 impl Default for Settings {

@@ -363,7 +363,7 @@ impl State {
         deleted: DeletedEphemerals,
     ) -> Outcome {
         let row = self.sessions.get(session).expect("the session was validated");
-        let (generation, timeout_ms) = (row.generation, row.timeout_ms);
+        let (generation, timeout_ms, has_program) = (row.generation, row.timeout_ms, row.program.is_some());
         let zxid = self.position.zxid.next();
         self.sessions.remove(session);
         self.commit(zxid);
@@ -377,6 +377,7 @@ impl State {
             cause,
             last_heard_ms,
             owner,
+            has_program,
             ephemerals,
             paths,
             parents,

@@ -6,8 +6,9 @@ use ostler_types::SessionId;
 use ostler_wire::{ConnectResponse, frame};
 
 use crate::Micros;
+use crate::network::Socket;
 use crate::promises::CheckResult;
-use crate::promises::diagnosis::Circumstances;
+use crate::promises::diagnosis::{Circumstances, Interrupted};
 use crate::world::World;
 
 /// Interval, in seconds, at which the servers save their session records and all expired sessions are queried again.
@@ -23,8 +24,10 @@ impl World {
             && response.read_only != Some(true)
             && let Some(row) = self.promises.model.sessions.get(&response.session)
         {
-            let (place, timeout) =
-                ((socket, self.sockets[socket].server), response.timeout_ms as Micros * 1_000);
+            let (place, timeout) = (
+                (socket, self.sockets[socket].client, self.sockets[socket].server),
+                response.timeout_ms as Micros * 1_000,
+            );
             self.promises.diagnosis.established(
                 place,
                 (response.session, row.attached.len()),
@@ -38,9 +41,21 @@ impl World {
             let server = self.sockets[socket].server;
             let has_disk_fault = self.servers[server].may_fail;
             self.promises.diagnosis.server_closes(socket, end, has_disk_fault, self.now);
-            if !self.sockets[socket].is_answered {
-                self.promises.diagnosis.interrupted(server, Some((end, has_disk_fault)), self.now);
-            }
+            self.observe_close(socket, Some(end));
+        }
+    }
+
+    /// Notes the close of a connection by the server, or by the client if `end` is `None`.
+    pub(crate) fn observe_close(&mut self, socket: usize, end: Option<ConnectionEnd>) {
+        if let Socket { is_answered: false, client, server, .. } = self.sockets[socket] {
+            let had_disk_fault = self.servers[server].may_fail;
+            self.promises.diagnosis.interrupted(Interrupted {
+                client,
+                server,
+                at: self.now,
+                end,
+                had_disk_fault,
+            });
         }
     }
 
@@ -51,6 +66,7 @@ impl World {
             let facts = Circumstances {
                 owner,
                 generation: self.promises.model.sessions[&session].attached.len(),
+                timeout: Micros::from(self.promises.model.sessions[&session].timeout_ms) * 1_000,
                 has_witnesses: self.options.servers > 1 && !changes_members,
                 changes_members,
                 slack: self.options.scenario.slack_us(),
@@ -67,16 +83,18 @@ impl World {
 
     /// Runs the periodic work. Call this every second.
     pub(crate) fn poll_diagnoses(&mut self) {
-        if !(self.now / 1_000_000).is_multiple_of(INTERVAL_S) {
-            return;
-        }
+        let is_due = (self.now / 1_000_000).is_multiple_of(INTERVAL_S);
         for server in &mut self.servers {
-            if let Some(process) = &server.process {
+            if let Some(process) =
+                server.process.as_ref().filter(|process| is_due || process.recorder.has_unsaved_findings())
+            {
                 server.saved_records = Some((server.node, process.recorder.save(server.clock.now(self.now))));
             }
         }
-        let result = self.query_diagnoses();
-        self.check(result);
+        if is_due {
+            let result = self.query_diagnoses();
+            self.check(result);
+        }
     }
 
     pub(crate) fn query_diagnoses(&mut self) -> CheckResult {

@@ -59,8 +59,14 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
     let back = end.came_back.as_ref().map_or_else(String::new, |back| {
         format!(" The client reconnected {} after the session expired.", seconds(back.first_ms - end.at_ms))
     });
-    let too_late = format!("The {client} did not fail over within its timeout of {timeout}.{back}");
-    let connection_string = "the client's connection string lists all servers";
+    let too_late = if end.is_clickhouse {
+        format!("The {client} is a ClickHouse server, which opens a new session after every lost connection.")
+    } else {
+        format!(
+            "The {client} did not reconnect within its timeout of {timeout}.{back} If it was running, check that its connection \
+             string lists all servers and that it can reach them."
+        )
+    };
     match verdict.cause {
         Cause::ClientSilent => {
             let symptom = match &end.evidence {
@@ -99,29 +105,28 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
         Cause::ClientMisbehaved => format!(
             "Server {server} disconnected the {client} because {}. The client did not establish a working connection within \
              the timeout of {timeout}.{back}",
-            verdict.end.and_then(client_error).unwrap_or("of a client error (see the server's log)")
+            match verdict.end {
+                Some("throttled") =>
+                    "it stopped in the middle of a large request (check whether its process was paused)",
+                end => end.and_then(client_error).unwrap_or("of a client error (see the server's log)"),
+            }
         ),
         Cause::ServerStalled => format!(
-            "Server {server} stalled{} while it owned the session, and the connection was lost. Stalls do not count \
-             against session timeouts. {too_late} Check that server's host for CPU starvation, swapping, or a suspended or \
-             migrated virtual machine. Check that {connection_string}.",
+            "Server {server} stalled{} while it owned the session, and the connection was lost. Check that server's host for CPU \
+             starvation, swapping, or a suspended or migrated virtual machine. {too_late}",
             if verdict.stalled_ms > 0 {
                 format!(" for {}", seconds(verdict.stalled_ms))
             } else {
                 String::new()
             }
         ),
-        Cause::ServerStopped => format!(
-            "Server {server} stopped while it owned the session. {too_late} Check that {connection_string}, that the client \
-             can reach them, and that servers are not restarted faster than clients can fail over."
-        ),
+        Cause::ServerStopped => format!("Server {server} stopped while it owned the session. {too_late}"),
         Cause::ServerCutOff => format!(
-            "Server {server} lost contact with the quorum or fell behind, and disconnected its clients. {too_late} Check the \
-             network between the servers, and that {connection_string}."
+            "Server {server} lost contact with the quorum or fell behind, and disconnected its clients. Check the other servers \
+             and the network between them. {too_late}"
         ),
         Cause::ServerOverloaded => format!(
-            "Server {server} ran out of disk space or memory, and closed the connection. {too_late} Run `ostler events` for \
-             the alarm, and check that {connection_string}."
+            "Server {server} ran short of disk space or memory, and closed the connection. Check its limits. {too_late}"
         ),
         Cause::ServerUnreachable => {
             let overlaps = |stall: &&Stall| {
@@ -132,8 +137,8 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
                 None => "its host failed or was paused, or the network between the servers failed".to_owned(),
             };
             format!(
-                "The leader had no contact with server {server}, which owned the session: {why}. {too_late} Check that \
-                 server's host and network, and that {connection_string}."
+                "The leader had no contact with server {server}, which owned the session: {why}. Check that server's host \
+                 and network. {too_late}"
             )
         }
         _ => format!(

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use ostler_tree::{Session, Settings, State};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{Generation, SessionId};
+use ostler_types::{Generation, SessionId, Slot};
 
 use super::{Core, CoreEffect};
 use crate::evidence::{Evidence, Finding, Findings, SessionEvidence};
@@ -16,21 +16,25 @@ use crate::recorder::SERVER_ENDED;
 
 /// Minimum interval between two frames.
 const ROUND_MS: Millis = Millis(50);
-/// Interval at which a finding is repeated, and obsolete ones are dropped.
+/// Time until a finding is first repeated, and the interval at which obsolete ones are dropped.
 const REPEAT_MS: Millis = Millis(1_000);
-/// Number of times that the withdrawal of a finding is sent. A server that misses all of them for longer than the serving lease
+/// Interval of later repetitions.
+const SLOW_REPEAT_MS: Millis = Millis(4_000);
+/// Number of times that a finding is sent at the short interval, and that a withdrawal is sent. A server that misses all of them for longer than the serving lease
 /// receives a new finding when the link returns.
-const WITHDRAWALS: u8 = 4;
+const QUICK_REPEATS: u8 = 4;
 /// Maximum number of findings in a frame.
 const MAX_PER_FRAME: usize = 4_096;
 /// A frame takes at most this fraction of a link's send queue.
 const FRAMES_IN_QUEUE: usize = 16;
+/// Maximum number of frames with the findings of other servers, per second.
+const RELAYED_FRAMES: usize = 4;
 
 #[derive(Debug)]
 struct Repeated {
     generation: Generation,
     due: MonoTime,
-    withdrawals_left: u8,
+    times_sent: u8,
 }
 
 /// The findings that this server has made and received.
@@ -49,7 +53,7 @@ pub(super) struct SharedFindings {
 
 impl SharedFindings {
     fn repeat(&mut self, session: SessionId, generation: Generation) {
-        self.own.insert(session, Repeated { generation, due: MonoTime::ZERO, withdrawals_left: WITHDRAWALS });
+        self.own.insert(session, Repeated { generation, due: MonoTime::ZERO, times_sent: 0 });
     }
 
     /// Number of findings about sessions that have ended.
@@ -87,16 +91,41 @@ impl Core {
         }
         let due = self.take_due_findings(&state, now);
         due.iter().for_each(|&found| self.findings.all.add(found));
+        self.send_findings(due);
         if now >= self.findings.next_sweep {
             self.findings.next_sweep = now + REPEAT_MS;
             self.findings.all.drop_obsolete(&state);
+            self.relay_findings(&state);
         }
-        if !due.is_empty() {
-            let frame = PeerFrame::Findings(due).encode();
+    }
+
+    /// Repeats the findings of servers that have failed since, for a leader that has restarted too.
+    fn relay_findings(&mut self, state: &State) {
+        let linked = self
+            .links
+            .values()
+            .filter(|link| link.up)
+            .filter_map(|link| state.membership().slot_of(link.server));
+        let connected: Vec<Slot> = linked.chain([self.replica.slot()]).collect();
+        let is_disconnected =
+            |session| state.session(session).is_some_and(|row| !connected.contains(&row.server));
+        let per_frame = self.findings_per_frame();
+        let orphaned: Vec<_> =
+            self.findings.all.orphaned(is_disconnected).take(RELAYED_FRAMES * per_frame).collect();
+        orphaned.chunks(per_frame).for_each(|frame| self.send_findings(frame.to_vec()));
+    }
+
+    fn send_findings(&mut self, all: Vec<SessionEvidence>) {
+        if !all.is_empty() {
+            let frame = PeerFrame::Findings(all).encode();
             let links = self.links.iter().filter(|(_, link)| link.up && link.version >= EVIDENCE_VERSION);
             let send = |(&node, _)| CoreEffect::Send { node, frame: frame.clone(), must_deliver: false };
             self.effects.extend(links.map(send));
         }
+    }
+
+    fn findings_per_frame(&self) -> usize {
+        (self.settings.queue_bytes / FRAMES_IN_QUEUE / SessionEvidence::BYTES).clamp(1, MAX_PER_FRAME)
     }
 
     /// Keeps another server's findings. If this server lags, it gets those about newer sessions from a repetition.
@@ -109,18 +138,20 @@ impl Core {
 
     /// Makes all findings due, for a server that has just connected.
     pub(super) fn repeat_findings(&mut self) {
-        self.findings.own.values_mut().for_each(|repeated| repeated.due = MonoTime::ZERO);
+        self.findings
+            .own
+            .values_mut()
+            .for_each(|repeated| (repeated.due, repeated.times_sent) = (MonoTime::ZERO, 0));
     }
 
     /// Returns the findings for the next frame, and drops those that need no repetition.
     fn take_due_findings(&mut self, state: &State, now: MonoTime) -> Vec<SessionEvidence> {
-        let limit =
-            (self.settings.queue_bytes / FRAMES_IN_QUEUE / SessionEvidence::BYTES).clamp(1, MAX_PER_FRAME);
+        let limit = self.findings_per_frame();
         let SharedFindings { own, resume_at, .. } = &mut self.findings;
         let (mut due, mut finished) = (Vec::new(), Vec::new());
         let first = resume_at.take().unwrap_or(SessionId(i64::MIN));
         for (&session, repeated) in own.range_mut(first..).filter(|(_, repeated)| repeated.due <= now) {
-            if due.len() == limit {
+            if due.len() == limit || finished.len() >= MAX_PER_FRAME {
                 *resume_at = Some(session);
                 break;
             }
@@ -137,9 +168,10 @@ impl Core {
                 }
             };
             due.push(SessionEvidence { session, generation, evidence });
-            repeated.due = now + REPEAT_MS;
-            repeated.withdrawals_left -= u8::from(evidence.finding == Finding::None);
-            if repeated.withdrawals_left == 0 {
+            repeated.times_sent = repeated.times_sent.saturating_add(1);
+            let is_quick = repeated.times_sent < QUICK_REPEATS;
+            repeated.due = now + if is_quick { REPEAT_MS } else { SLOW_REPEAT_MS };
+            if evidence.finding == Finding::None && !is_quick {
                 finished.push(session);
             }
         }

@@ -6,6 +6,7 @@ mod clients;
 mod clock;
 mod disk_space;
 mod failover;
+mod findings;
 mod forwarding;
 mod mass_expiry;
 mod memory;

@@ -19,6 +19,8 @@ pub(super) const JAVA_REPLY_BYTES: usize = 0xf_ffff + frame::LENGTH_BYTES;
 const STALLS: usize = 8;
 /// A client whose last xid is above this has nearly exhausted the 32-bit counter.
 const LAST_XIDS: i32 = i32::MAX - (1 << 20);
+/// Input that is read within this time after a stall may have arrived during it.
+const BACKLOG_MS: Millis = Millis(1_000);
 /// Maximum number of interrupted handshakes kept.
 const INTERRUPTED: usize = 1_024;
 /// Size of the header that precedes each operation of a multi.
@@ -38,7 +40,7 @@ pub(super) struct Assessment {
 struct Interrupted {
     peer: SocketAddr,
     end: ConnectionEnd,
-    finding: Finding,
+    found: (Finding, Millis),
 }
 
 impl Assessment {
@@ -88,7 +90,20 @@ impl Frontend {
         for (id, (finding, stalled)) in changed {
             let connection = &mut self.connections[id];
             (connection.activity.finding, connection.activity.is_final) = (finding, connection.end.is_some());
-            self.settings.recorder.assessed(connection.session, connection.generation, finding, stalled);
+            // A close that is no failure, as at the end of the session, leaves the earlier finding.
+            if finding != Finding::None || connection.end.is_none() {
+                self.settings.recorder.assessed(connection.session, connection.generation, finding, stalled);
+            }
+        }
+    }
+
+    /// Records it if the client has nearly run out of xids. A request to close the session does not count: ClickHouse always
+    /// gives it the largest xid. Translated xids say nothing about the client's counter.
+    pub(super) fn assess_xids(&self, id: ConnId) {
+        let Connection { stats, transport: None, session, .. } = &self.connections[id] else { return };
+        if stats.last_op != Some(OpCode::CloseSession) && stats.last_xid.is_some_and(|xid| xid.0 > LAST_XIDS)
+        {
+            self.settings.recorder.xids_exhausted(*session);
         }
     }
 
@@ -104,9 +119,7 @@ impl Frontend {
         if !connection.has_replicated_session() {
             return;
         }
-        if connection.stats.last_xid.is_some_and(|xid| xid.0 > LAST_XIDS) {
-            recorder.xids_exhausted(connection.session);
-        }
+        self.assess_xids(id);
         let (finding, stalled) = self.assess_end(connection, connection.end.unwrap_or(end), now);
         if finding != Finding::None && !connection.activity.is_final {
             recorder.assessed(connection.session, connection.generation, finding, stalled);
@@ -125,7 +138,7 @@ impl Frontend {
             .connections
             .by_token(token)
             .and_then(|connection| self.interrupted(connection, connection.end?, now));
-        let Some(Interrupted { peer, end, finding }) =
+        let Some(Interrupted { peer, end, found: (finding, stalled) }) =
             closing.or_else(|| self.assessment.interrupted.remove(&token.serial))
         else {
             return;
@@ -134,19 +147,19 @@ impl Frontend {
         recorder.connected(session, generation, peer, timeout_ms, &[], now);
         recorder.disconnected(session, generation, end, Millis::ZERO, now);
         if finding != Finding::None {
-            recorder.assessed(session, generation, finding, Millis::ZERO);
+            recorder.assessed(session, generation, finding, stalled);
         }
     }
 
     fn interrupted(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> Option<Interrupted> {
         let Phase::Connecting(connecting) = &connection.phase else { return None };
         let end = connection.end.unwrap_or(end);
-        let finding = match self.finding_of(end) {
+        let found = match self.first_failure(end, connecting.received, connecting.timeout_ms, now) {
             // A client that gives up on a slow handshake is not at fault, and the reason for the delay is unknown.
-            Finding::Gone if now.since(connecting.received) > STALL_MS => Finding::None,
-            finding => finding,
+            (Finding::Gone, _) if now.since(connecting.received) > STALL_MS => (Finding::None, Millis::ZERO),
+            found => found,
         };
-        Some(Interrupted { peer: connection.peer, end, finding })
+        Some(Interrupted { peer: connection.peer, end, found })
     }
 
     fn assess_open(&self, connection: &Connection, now: MonoTime) -> Finding {
@@ -164,9 +177,8 @@ impl Frontend {
     /// Returns the finding for a closed connection, and the duration of the stall if that is the finding. An earlier finding
     /// takes precedence, because the close was not the first failure.
     fn assess_end(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> (Finding, Millis) {
-        let by_end = self.finding_of(end);
-        if by_end == Finding::None {
-            return (by_end, Millis::ZERO);
+        if self.finding_of(end) == Finding::None {
+            return (Finding::None, Millis::ZERO);
         }
         // Nothing is read from a closing connection, so its silence since then means nothing.
         let earlier = if connection.end.is_some() {
@@ -174,22 +186,36 @@ impl Frontend {
         } else {
             self.assess_open(connection, now)
         };
-        // Clients abandon a connection after two thirds of their timeout, of which one third may precede the stall.
-        let third = Millis::from(connection.timeout_ms) / 3;
-        let since = now.saturating_sub(third).max(connection.stats.established);
-        let stalled: Millis =
-            self.stalls(now).filter(|&(_, over)| over > since).map(|(began, over)| over - began).sum();
-        match (earlier, by_end) {
-            (Finding::None, Finding::Gone) if stalled >= third => (Finding::Stalled, stalled),
-            // The lease is shorter.
-            (Finding::None, Finding::CutOff)
-                if end == ConnectionEnd::LeaseOver
-                    && stalled >= third.min(self.settings.lease.length(connection.timeout_ms)) / 2 =>
-            {
-                (Finding::Stalled, stalled)
+        match earlier {
+            Finding::None => {
+                self.first_failure(end, connection.activity.last_heard(), connection.timeout_ms, now)
             }
-            (Finding::None, _) => (by_end, Millis::ZERO),
             _ => (earlier, Millis::ZERO),
+        }
+    }
+
+    /// Returns the finding for a connection that worked until it closed, and was last heard at `heard`.
+    fn first_failure(
+        &self,
+        end: ConnectionEnd,
+        heard: MonoTime,
+        timeout_ms: u32,
+        now: MonoTime,
+    ) -> (Finding, Millis) {
+        // Clients abandon a connection after two thirds of their timeout, of which one third may precede the stall.
+        let third = Millis::from(timeout_ms) / 3;
+        let is_recent = |&(_, over): &(MonoTime, MonoTime)| over + third > now && over + BACKLOG_MS > heard;
+        let stalled: Millis = self.stalls(now).filter(is_recent).map(|(began, over)| over - began).sum();
+        let has_lost_lease =
+            end == ConnectionEnd::LeaseOver && stalled >= self.settings.lease.length(timeout_ms) / 2;
+        match self.finding_of(end) {
+            Finding::Gone if stalled >= third => (Finding::Stalled, stalled),
+            Finding::CutOff if has_lost_lease && stalled > Millis::ZERO => (Finding::Stalled, stalled),
+            // The client was evicted for stopping in the middle of a request.
+            Finding::Overloaded if end == ConnectionEnd::Throttled && now.since(heard) >= BACKLOG_MS => {
+                (Finding::ClientError, Millis::ZERO)
+            }
+            finding => (finding, Millis::ZERO),
         }
     }
 

@@ -526,6 +526,7 @@ impl Frontend {
 
     fn submit_close(&mut self, cx: RequestContext<'_>) {
         let RequestContext { id, xid, received, state, .. } = cx;
+        self.assess_xids(id);
         self.assign_sequence(id);
         let connection = &mut self.connections[id];
         let sequence = connection.sequence;

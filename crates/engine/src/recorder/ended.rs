@@ -28,6 +28,8 @@ pub(crate) struct Ended {
     pub(crate) timeout_ms: u32,
     /// Number of attaches, including the session's creation.
     pub(crate) attached: u64,
+    /// Whether the client is known to be a ClickHouse server.
+    pub(crate) is_clickhouse: bool,
     /// Part of the silence that was discounted for leader stalls. Known only on the leader.
     pub(crate) stalled_ms: Option<u32>,
     /// Number of ephemeral znodes deleted with the session.
@@ -55,6 +57,7 @@ impl Ended {
             owner: Slot::NONE,
             timeout_ms: 0,
             attached: 0,
+            is_clickhouse: false,
             stalled_ms: None,
             ephemerals: 0,
             paths: Box::default(),

@@ -119,6 +119,8 @@ struct EndReport<'a> {
     peer: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     evidence: Option<EvidenceReport>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_clickhouse: bool,
 }
 
 #[derive(Serialize)]
@@ -492,6 +494,7 @@ impl Ended {
                 })
                 .collect(),
             peer: self.peer().map(|peer| peer.to_string()),
+            is_clickhouse: self.is_clickhouse,
             evidence: self.evidence.as_ref().map(|evidence| EvidenceReport {
                 finding: evidence.finding.name(),
                 end: end_name(evidence.end),

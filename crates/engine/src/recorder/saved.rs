@@ -19,6 +19,7 @@ impl Recorder {
     /// Serializes all records except the stalls.
     pub fn save(&self, now: MonoTime) -> Vec<u8> {
         let records = &mut *self.records.lock();
+        records.has_unsaved_findings = false;
         // This scans every connection, which is acceptable because saves are infrequent.
         if records.names.is_full() {
             records.drop_unused_names();
@@ -159,7 +160,9 @@ fn history(
         };
         if connection.end == 0 {
             // The client may have resumed its heartbeats after the save.
-            (connection.end, connection.finding) = (SERVER_ENDED, Finding::None);
+            let finding =
+                if connection.finding == Finding::None { Finding::None } else { Finding::Uncertain };
+            (connection.end, connection.finding) = (SERVER_ENDED, finding);
         }
         history.add(connection);
     }
@@ -175,6 +178,7 @@ fn put_ended(out: &mut Vec<u8>, ended: &Ended) {
         owner,
         timeout_ms,
         attached,
+        is_clickhouse,
         stalled_ms,
         ephemerals,
         paths,
@@ -206,6 +210,7 @@ fn put_ended(out: &mut Vec<u8>, ended: &Ended) {
         put_count(out, *children as usize);
     }
     put_option(out, evidence.as_ref(), |out, evidence| evidence.put(out));
+    out.push((*is_clickhouse).into());
 }
 
 fn ended(fields: &mut Fields<'_>, version: u8, known: &[IdentityId]) -> Result<Ended, CommandError> {
@@ -235,6 +240,7 @@ fn ended(fields: &mut Fields<'_>, version: u8, known: &[IdentityId]) -> Result<E
             (0..count).map(|_| parent(fields)).collect::<Result<_, _>>()?
         },
         evidence: if version > 1 { option(fields, Evidence::read)?.map(Box::new) } else { None },
+        is_clickhouse: version > 1 && fields.u8("client")? != 0,
     })
 }
 

@@ -3,6 +3,7 @@
 mod audit;
 mod blocked_reads;
 mod budgets;
+mod causes;
 mod counters;
 mod exactly_once;
 mod in_doubt;

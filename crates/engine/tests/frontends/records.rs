@@ -13,7 +13,7 @@ use crate::world::{EPHEMERAL, Options, Peer, Session, World, create, data_of, de
 const ROOT: &str = "/zookeeper/ostler";
 const SESSIONS: &str = "/zookeeper/ostler/sessions";
 
-fn path(session: &Session) -> String {
+pub fn path(session: &Session) -> String {
     format!("{SESSIONS}/{}", session.id)
 }
 
@@ -27,7 +27,7 @@ pub fn connect_as(world: &mut World, who: &[u8]) -> Peer {
     peer
 }
 
-fn read(world: &mut World, peer: Peer, path: &str) -> Value {
+pub fn read(world: &mut World, peer: Peer, path: &str) -> Value {
     serde_json::from_slice(&data_of(&world.must(peer, &get(path, false)))).unwrap()
 }
 

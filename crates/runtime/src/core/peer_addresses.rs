@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_config::{EnsembleConfig, is_everywhere};
-use ostler_engine::{LARGE_REMOVALS_VERSION, SharedState, TIME_REPORT_VERSION};
+use ostler_engine::{EVIDENCE_VERSION, LARGE_REMOVALS_VERSION, SharedState, TIME_REPORT_VERSION};
 use ostler_peers::{Hello, KnownServers, PeerAddress, PeerStatus, PeerTarget, Peers, Refusal, RefusalCode};
 use ostler_tree::{PendingChange, Settings, State};
 use ostler_types::member::ServerSpec;
@@ -174,6 +174,7 @@ fn quorum_addresses(spec: &ServerSpec) -> Vec<PeerAddress> {
 /// The oldest version of the peer protocol whose servers can apply every entry that the log has, or may get at any time.
 fn oldest_version(state: &State) -> u16 {
     match state.settings().feature_level {
+        Settings::EXPIRY_EVIDENCE.. => EVIDENCE_VERSION,
         Settings::LARGE_REMOVALS.. => LARGE_REMOVALS_VERSION,
         Settings::CERTIFICATES.. => TIME_REPORT_VERSION,
         _ if state.witnessed_ms().is_some() => TIME_REPORT_VERSION,

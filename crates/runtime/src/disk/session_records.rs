@@ -21,6 +21,9 @@ use super::checked_file;
 
 /// Interval between saves. A killed server loses up to this much, except for session closes, which are also in the log.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
+/// New findings are saved after this time, or later if the file would be written faster than [`BYTES_PER_SECOND`].
+const FINDINGS_EVERY: Duration = Duration::from_secs(1);
+const BYTES_PER_SECOND: u64 = 200_000;
 /// Name of the file.
 pub const FILE: &str = "sessions";
 /// Size limit for reading the file, in bytes. The configurable maximum of 100,000 closed sessions takes at most 130 MB,
@@ -71,11 +74,23 @@ impl SessionRecords {
         }
     }
 
-    /// Saves every minute, and when the sender of `stop` is dropped. Also calls `meanwhile` every minute.
+    /// Saves every minute, soon after new findings, and when the sender of `stop` is dropped. Also calls `meanwhile` every minute.
     pub fn run(&self, stop: &Receiver<()>, meanwhile: impl Fn()) {
-        while stop.recv_timeout(SAVE_EVERY) == Err(RecvTimeoutError::Timeout) {
-            self.save();
-            meanwhile();
+        let (mut since_minute, mut since_findings) = (Duration::ZERO, Duration::ZERO);
+        while stop.recv_timeout(FINDINGS_EVERY) == Err(RecvTimeoutError::Timeout) {
+            since_minute += FINDINGS_EVERY;
+            since_findings += FINDINGS_EVERY;
+            let bytes = || std::fs::metadata(&self.file).map_or(0, |file| file.len());
+            if since_minute >= SAVE_EVERY {
+                since_minute = Duration::ZERO;
+                self.save();
+                meanwhile();
+            } else if self.recorder.has_unsaved_findings()
+                && since_findings.as_secs() >= bytes() / BYTES_PER_SECOND
+            {
+                since_findings = Duration::ZERO;
+                self.save();
+            }
         }
         self.save();
     }

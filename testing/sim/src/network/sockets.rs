@@ -205,7 +205,7 @@ impl World {
     pub(crate) fn choke(&mut self, socket: usize) {
         let state = &mut self.sockets[socket];
         state.was_choked = true;
-        self.promises.diagnosis.choked(socket);
+        self.promises.diagnosis.congested(socket, Micros::MAX);
         if !std::mem::replace(&mut state.is_choked, true) {
             self.rare("connections that took no more");
         }
@@ -384,12 +384,10 @@ impl World {
             (socket.at_server, socket.is_open) = (None, false);
             worker.sockets.remove(&id.0);
             let end = if is_reset { ConnectionEnd::SocketError } else { ConnectionEnd::PeerClosed };
-            if !socket.is_answered {
-                self.promises.diagnosis.interrupted(server, None, at);
-            }
             let decided = worker.frontend.end_of(id);
             worker.frontend.remove(id, end, now);
             self.observe_output(number, &[], decided);
+            self.observe_close(number, None);
         }
     }
 
@@ -433,6 +431,7 @@ impl World {
     /// Lets the server resume sending after the client has read some data.
     fn unchoke(&mut self, socket: usize) {
         if std::mem::take(&mut self.sockets[socket].is_choked) {
+            self.promises.diagnosis.congested(socket, self.now);
             let Socket { server, frontend, incarnation, .. } = self.sockets[socket];
             if self.is_current_process(server, incarnation)
                 && let Some(process) = &mut self.servers[server].process

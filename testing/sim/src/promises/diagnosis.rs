@@ -26,12 +26,24 @@ struct Connection {
     last_arrival: Micros,
     /// The last silence of about a timeout that has ended.
     gap: Option<(Micros, Micros)>,
-    /// Set if the server could not send, or had not read everything when the client closed.
-    was_congested: bool,
+    /// The last time at which the server could not send, or had long left input unread.
+    congested_until: Option<Micros>,
+    client: usize,
     client_closed: Option<Micros>,
     server_closed: Option<(Micros, ConnectionEnd)>,
     /// Whether the server had a disk fault when it closed the connection.
     had_disk_fault: bool,
+}
+
+/// A connection that closed before its server had sent anything.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Interrupted {
+    pub(crate) client: usize,
+    pub(crate) server: usize,
+    pub(crate) at: Micros,
+    /// The server's reason, unless the client closed it.
+    pub(crate) end: Option<ConnectionEnd>,
+    pub(crate) had_disk_fault: bool,
 }
 
 /// An expired session.
@@ -49,6 +61,7 @@ struct Expiry {
 pub(crate) struct Circumstances {
     pub(crate) owner: usize,
     pub(crate) generation: usize,
+    pub(crate) timeout: Micros,
     /// Whether the servers are more than one, and stay members.
     pub(crate) has_witnesses: bool,
     /// Whether members are removed or lose their disks.
@@ -63,9 +76,7 @@ pub(crate) struct Diagnosis {
     connections: BTreeMap<usize, Connection>,
     /// The socket on which each session was last established.
     sockets: BTreeMap<SessionId, usize>,
-    /// Connections that closed without an established session: the server, the time, and the server's reason if it had one,
-    /// with whether it had a disk fault.
-    interrupted: Vec<(usize, Micros, Option<(ConnectionEnd, bool)>)>,
+    interrupted: Vec<Interrupted>,
     deaths: Vec<(usize, Micros)>,
     pauses: Vec<(usize, Micros, Micros)>,
     /// The periods with faults of servers or their network.
@@ -80,7 +91,7 @@ impl Diagnosis {
     /// Records a server's response to a handshake.
     pub(crate) fn established(
         &mut self,
-        (socket, server): (usize, usize),
+        (socket, client, server): (usize, usize, usize),
         (session, generation): (SessionId, usize),
         timeout: Micros,
         now: Micros,
@@ -92,7 +103,8 @@ impl Diagnosis {
             established: now,
             last_arrival: now,
             gap: None,
-            was_congested: false,
+            congested_until: None,
+            client,
             client_closed: None,
             server_closed: None,
             had_disk_fault: false,
@@ -112,14 +124,17 @@ impl Diagnosis {
         }
     }
 
-    pub(crate) fn choked(&mut self, socket: usize) {
-        self.connections.entry(socket).and_modify(|connection| connection.was_congested = true);
+    /// Records that a server cannot send on a connection until this time.
+    pub(crate) fn congested(&mut self, socket: usize, until: Micros) {
+        self.connections.entry(socket).and_modify(|connection| connection.congested_until = Some(until));
     }
 
     pub(crate) fn client_closed(&mut self, socket: usize, has_unread_input: bool, now: Micros) {
         if let Some(connection) = self.connections.get_mut(&socket) {
             connection.client_closed.get_or_insert(now);
-            connection.was_congested |= has_unread_input && now - connection.last_arrival > SHARING_US;
+            if has_unread_input && now - connection.last_arrival > SHARING_US {
+                connection.congested_until = connection.congested_until.max(Some(now));
+            }
         }
     }
 
@@ -135,9 +150,8 @@ impl Diagnosis {
         }
     }
 
-    /// Records the close of a connection on which the server has sent nothing.
-    pub(crate) fn interrupted(&mut self, server: usize, end: Option<(ConnectionEnd, bool)>, now: Micros) {
-        self.interrupted.push((server, now, end));
+    pub(crate) fn interrupted(&mut self, connection: Interrupted) {
+        self.interrupted.push(connection);
     }
 
     pub(crate) fn died(&mut self, server: usize, now: Micros) {
@@ -193,16 +207,18 @@ impl Diagnosis {
             let open_until = closes.into_iter().flatten().fold(resumed, Micros::min);
             let (silence, timeout) = (open_until.saturating_sub(heard), last.timeout);
             let paused = self.paused_for(facts.owner, heard, open_until);
+            let was_congested =
+                last.congested_until.is_some_and(|until| until >= heard.saturating_sub(timeout));
             // By this time the server must have noticed the silence.
             let overdue = heard + paused + timeout * 3 / 4 + SHARING_US;
-            let was_overdue = overdue < open_until && !last.was_congested;
+            let was_overdue = overdue < open_until && !was_congested;
             let has_given_up = paused >= (timeout / 2).max(1_000_000);
             let is_error = |end| {
                 use ConnectionEnd::{AuthFailed, BadFrame, NotReading, ReadTooLarge};
                 matches!(end, BadFrame | AuthFailed | NotReading | ReadTooLarge)
             };
             of_client = vec![
-                (Cause::ClientSilent, silence >= timeout * 9 / 20 || last.was_congested),
+                (Cause::ClientSilent, silence >= timeout * 9 / 20 || was_congested),
                 (Cause::ClientGone, last.client_closed.is_some() && !was_overdue && !has_given_up),
                 (Cause::ClientMisbehaved, end.is_some_and(is_error)),
             ];
@@ -235,14 +251,25 @@ impl Diagnosis {
                 of_server.clear();
             }
         } else {
-            let interrupted =
-                self.interrupted.iter().filter(|&&(server, at, _)| server == facts.owner && at >= since);
-            for &(.., end) in interrupted {
-                let is_cut_off =
-                    matches!(end, Some((ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled, _)));
-                of_client.push((Cause::ClientGone, end.is_none()));
-                of_server.push((Cause::ServerCutOff, is_cut_off));
-                of_server.push((Cause::ServerOverloaded, end == Some((ConnectionEnd::LeaseOver, true))));
+            // The client is unknown if it never received a response.
+            let is_its = |closed: &&Interrupted| {
+                closed.server == facts.owner
+                    && closed.at >= since
+                    && connection.is_none_or(|earlier| earlier.client == closed.client)
+            };
+            for &Interrupted { at, end, had_disk_fault, .. } in self.interrupted.iter().filter(is_its) {
+                let stalled = self.paused_for(facts.owner, at.saturating_sub(facts.timeout), at);
+                let has_given_up = self.paused_for(facts.owner, at.saturating_sub(facts.timeout * 2 / 3), at)
+                    >= (facts.timeout / 2).max(1_000_000);
+                of_client.push((Cause::ClientGone, end.is_none() && !has_given_up));
+                of_server.extend([
+                    (Cause::ServerStalled, stalled >= 500_000),
+                    (
+                        Cause::ServerCutOff,
+                        matches!(end, Some(ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled)),
+                    ),
+                    (Cause::ServerOverloaded, end == Some(ConnectionEnd::LeaseOver) && had_disk_fault),
+                ]);
             }
         }
         let true_causes = of_server
@@ -303,10 +330,16 @@ mod tests {
     /// A client with a timeout of 8 s falls silent at 10 s, and its server dies.
     fn expired(death: Micros) -> Diagnosis {
         let mut judge = Diagnosis::default();
-        judge.established((0, 0), (SESSION, 1), 8 * SECOND, 10 * SECOND);
+        judge.established((0, 0, 0), (SESSION, 1), 8 * SECOND, 10 * SECOND);
         judge.died(0, death);
-        let facts =
-            Circumstances { owner: 0, generation: 1, has_witnesses: true, changes_members: false, slack: 0 };
+        let facts = Circumstances {
+            owner: 0,
+            generation: 1,
+            timeout: 8 * SECOND,
+            has_witnesses: true,
+            changes_members: false,
+            slack: 0,
+        };
         judge.judge(SESSION, &facts, 25 * SECOND);
         judge
     }

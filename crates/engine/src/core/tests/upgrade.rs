@@ -1,7 +1,7 @@
 //! Feature levels while servers of two releases run together.
 
 use super::*;
-use crate::peer::{ANY_ID_VERSION, CERTIFICATES_VERSION, LARGE_REMOVALS_VERSION};
+use crate::peer::{ANY_ID_VERSION, CERTIFICATES_VERSION, EVIDENCE_VERSION, LARGE_REMOVALS_VERSION};
 
 fn levels(world: &mut World) -> [u32; 3] {
     [1, 2, 3].map(|node| world.core(node).replica.state().read().settings().feature_level)
@@ -50,7 +50,7 @@ fn a_feature_is_used_when_the_last_server_knows_it() {
 fn the_level_is_the_one_that_the_oldest_server_knows() {
     let mut world = World::new(3);
     for core in &mut world.cores {
-        core.settings.replicated.feature_level = Settings::LARGE_REMOVALS;
+        core.settings.replicated.feature_level = Settings::EXPIRY_EVIDENCE;
     }
     link(&mut world, 3, LARGE_REMOVALS_VERSION - 1);
     world.core(1).replicator.campaign();
@@ -59,6 +59,9 @@ fn the_level_is_the_one_that_the_oldest_server_knows() {
     link(&mut world, 3, LARGE_REMOVALS_VERSION);
     world.pass(Millis(1_000));
     assert_eq!(levels(&mut world), [Settings::LARGE_REMOVALS; 3]);
+    link(&mut world, 3, EVIDENCE_VERSION);
+    world.pass(Millis(1_000));
+    assert_eq!(levels(&mut world), [Settings::EXPIRY_EVIDENCE; 3]);
 }
 
 #[test]

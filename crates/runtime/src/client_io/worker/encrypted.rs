@@ -65,13 +65,20 @@ impl Worker {
             Err(failure) => {
                 // Try to send the alert.
                 let _ = encryption.flush(&mut socket.stream);
+                let end = match failure {
+                    TlsStreamError::Socket
+                    | TlsStreamError::Tls(ostler_tls::rustls::Error::AlertReceived(_)) => {
+                        ConnectionEnd::SocketError
+                    }
+                    TlsStreamError::Tls(_) => ConnectionEnd::BadFrame,
+                };
                 if let TlsStreamError::Tls(error) = failure
                     && let Some(text) =
                         log_rate_limit::due(Line::warning("TLS error on a client connection, closing it"))
                 {
                     tracing::warn!(peer = %socket.peer, %error, "{text}");
                 }
-                return self.drop_connection(id, ConnectionEnd::SocketError, now);
+                return self.drop_connection(id, end, now);
             }
         }
         if must_write {

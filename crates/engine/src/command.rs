@@ -16,7 +16,7 @@ use ostler_types::{
 use ostler_wire::keeper::{KeeperOp, Writes};
 use ostler_wire::{Create, DecodeError, Limits, OpCode, Request};
 
-use crate::evidence::Evidence;
+use crate::Evidence;
 use crate::operation::{to_keeper_operation, to_operation};
 use crate::pending::Key;
 
@@ -504,7 +504,7 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], auth: &mut AuthCache) -> Result<Decode
         other => return Err(CommandError::Unknown { what: "command kind", value: other.into() }),
     };
     let decoded = match kind {
-        kind::END_WITH_EVIDENCE => DecodedCommand::Explained(command, Box::new(Evidence::read(&mut f)?)),
+        kind::END_WITH_EVIDENCE => DecodedCommand::Explained(command, Box::new(f.evidence()?)),
         _ => DecodedCommand::Plain(command),
     };
     if !f.0.is_empty() {
@@ -638,6 +638,10 @@ impl<'a> Fields<'a> {
 
     pub(crate) fn i64(&mut self, what: &'static str) -> Result<i64, CommandError> {
         self.array(what).map(i64::from_be_bytes)
+    }
+
+    pub(crate) fn evidence(&mut self) -> Result<Evidence, CommandError> {
+        Evidence::read(&mut self.0).map_err(|_| CommandError::Malformed("evidence"))
     }
 
     fn settings(&mut self) -> Result<Settings, CommandError> {

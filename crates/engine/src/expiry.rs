@@ -24,9 +24,10 @@ use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot};
 
+use crate::Evidence;
 use crate::command::CommandBuffer;
 use crate::deadlines::Deadlines;
-use crate::evidence::{Evidence, Findings};
+use crate::evidence::Findings;
 use crate::sender_clock::SenderClock;
 use alarm::Alarm;
 pub use alarm::ExpiryAlarm;

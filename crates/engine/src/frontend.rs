@@ -44,6 +44,7 @@ mod stats;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ostler_recorder::Recorder;
 use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ErrorCode, ServerId, SessionId};
@@ -53,7 +54,6 @@ use crate::audit::Audit;
 use crate::auth::AuthSettings;
 use crate::command::CommandBuffer;
 use crate::inbox::Inbox;
-use crate::recorder::Recorder;
 use crate::replica::{FrontendRequests, Handshake};
 use crate::watches::{Modes, WatchTable};
 use crate::{ConnId, ConnToken, FrontendId, Lease, SharedState};

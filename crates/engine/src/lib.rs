@@ -32,7 +32,6 @@ mod operation;
 mod packed;
 mod peer;
 mod pending;
-mod recorder;
 mod replay;
 mod replica;
 mod reply;
@@ -46,7 +45,7 @@ pub use batch::{ProposalSizes, Proposals};
 pub use cleaner::CleanerSettings;
 pub use command::{CommandError, membership_context, parse_membership_context};
 pub use core::{Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Persist};
-pub use evidence::{Evidence, Finding, SessionEvidence};
+pub use evidence::SessionEvidence;
 pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use frontend::{
     Admission, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo, Effect, Frontend,
@@ -55,11 +54,13 @@ pub use frontend::{
 };
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
+pub use ostler_recorder::{
+    Evidence, Finding, LargePacket, ListedSession, Recorder, RecorderSettings, parse_session,
+};
 pub use peer::{
     EVIDENCE_VERSION, FrameError, LARGE_REMOVALS_VERSION, PeerFrame, Report, TIME_REPORT_VERSION,
     VERSION as PEER_VERSION,
 };
-pub use recorder::{LargePacket, ListedSession, Recorder, RecorderSettings, parse_session};
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
 pub use watches::Modes;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use ostler_recorder::{Ended, Recorder};
 use ostler_tree::incremental_apply::StateLock as _;
 use ostler_tree::{
     Change, Command, EndCause, EndCondition, Moment, Outcome, QuotaExceeded, SecretChange, Session,
@@ -27,14 +28,13 @@ use crate::apply_guard::{ApplyGuard, BetweenSteps};
 use crate::audit::Audit;
 use crate::batch::Batch;
 use crate::command::{AuthCache, CommandBuffer, DecodedCommand, LoggedRequest, ProgramAnnouncement};
-use crate::evidence::{Evidence, Finding};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
 use crate::packed::PackedChanges;
 use crate::pending::{Key, Pending, Waiter};
-use crate::recorder::{Ended, Recorder};
 use crate::reply;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};
+use crate::{Evidence, Finding};
 
 /// Commands that are applied under one hold of the state's write lock; each operation of a multi and each ephemeral of
 /// an ending session counts as one. They take one to three microseconds each, so readers wait a fraction of a

@@ -5,14 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use ostler_recorder::SERVER_ENDED;
 use ostler_tree::{Session, Settings, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot};
 
 use super::{Core, CoreEffect};
-use crate::evidence::{Evidence, Finding, Findings, SessionEvidence};
+use crate::evidence::{Findings, SessionEvidence};
 use crate::peer::{EVIDENCE_VERSION, PeerFrame};
-use crate::recorder::SERVER_ENDED;
+use crate::{Evidence, Finding};
 
 /// Minimum interval between two frames.
 const ROUND_MS: Millis = Millis(50);

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
+use ostler_recorder::{LargePacket, STALL_MS};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId};
 use ostler_wire::{OpCode, frame};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Phase};
-use crate::evidence::Finding;
-use crate::recorder::{LargePacket, STALL_MS};
+use crate::Finding;
 use crate::{ConnId, ConnToken};
 
 /// The longest reply that the Java client accepts by default (`jute.maxbuffer`), with its length prefix.

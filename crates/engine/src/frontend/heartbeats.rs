@@ -1,14 +1,14 @@
 //! Tracks client activity and reports it to the core, which keeps the sessions alive. Any received byte counts as a
 //! heartbeat.
 
+use ostler_recorder::Recorder;
 use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
 
 use super::connection::Connection;
 use super::connections::Connections;
 use crate::ConnId;
-use crate::evidence::Finding;
-use crate::recorder::Recorder;
+use crate::Finding;
 
 /// Interval between two reports.
 const REPORT_MS: Millis = Millis(100);

@@ -2,6 +2,7 @@
 //! super user also reads this server's snapshots and requests subtree restores. None of it is stored in the tree, so it
 //! appears in no list of children, count, digest or snapshot, and it cannot be watched.
 
+use ostler_recorder::{Part, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid};
 use ostler_wire::multi::WriteOp;
@@ -12,7 +13,6 @@ use super::connection::Connection;
 use super::request::RequestContext;
 use super::snapshots::SnapshotRead;
 use crate::ConnId;
-use crate::recorder::{Part, parse_session};
 
 /// The root of the subtree.
 const ROOT: &str = "/zookeeper/ostler";

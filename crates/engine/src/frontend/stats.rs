@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ostler_recorder::{ENDS, SERVER_ENDED, end_index};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{EventType, SessionId, Xid, Zxid};
 use ostler_wire::OpCode;
@@ -12,7 +13,6 @@ use super::connection::ConnectionEnd;
 use super::histogram::Histogram;
 use super::namespaces::Namespaces;
 use super::request::is_write;
-use crate::recorder::{ENDS, SERVER_ENDED, end_index};
 use crate::watches::Modes;
 
 /// A number that one thread writes and other threads read.

@@ -1,5 +1,6 @@
 use super::*;
-use crate::evidence::{Evidence, Finding, SessionEvidence};
+use crate::evidence::SessionEvidence;
+use crate::{Evidence, Finding};
 
 #[test]
 fn a_survivor_passes_on_the_finding_of_a_failed_server_to_a_leader_that_lacks_it() {

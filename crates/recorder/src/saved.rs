@@ -1,5 +1,6 @@
 //! Persists the recorder's contents across restarts (`docs/reference/log-and-snapshot.md`, "The sessions file").
 
+use bytes::{Buf as _, TryGetError};
 use ostler_tree::{EndCause, EphemeralParent};
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot, Zxid};
@@ -9,11 +10,27 @@ use super::ended::Ended;
 use super::identities::{IdentityId, IdentityTable};
 use super::notes::{Incidents, LargePacket, Notes, Series};
 use super::{Recorder, Records};
-use crate::command::{CommandError, Fields};
 use crate::evidence::{Evidence, Finding};
 
 /// Version 1 has no findings, parents, evidence or notes.
 const VERSION: u8 = 2;
+
+/// Saved records cannot be loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LoadError {
+    /// They were saved by a later release.
+    #[error("the file has version {0}, which this version of Ostler does not know")]
+    Version(u8),
+    /// They are truncated or inconsistent.
+    #[error("the file is malformed")]
+    Malformed,
+}
+
+impl From<TryGetError> for LoadError {
+    fn from(_: TryGetError) -> LoadError {
+        LoadError::Malformed
+    }
+}
 
 impl Recorder {
     /// Serializes all records except the stalls.
@@ -53,37 +70,34 @@ impl Recorder {
     ///
     /// # Errors
     /// The data is malformed or has an unknown version. The recorder is then unchanged.
-    pub fn load(&self, bytes: &[u8]) -> Result<(), CommandError> {
-        let fields = &mut Fields(bytes);
-        let version = fields.u8("version")?;
+    pub fn load(&self, bytes: &[u8]) -> Result<(), LoadError> {
+        let fields = &mut &*bytes;
+        let version = fields.try_get_u8()?;
         if !(1..=VERSION).contains(&version) {
-            return Err(CommandError::Unknown {
-                what: "version of the record of sessions",
-                value: version.into(),
-            });
+            return Err(LoadError::Version(version));
         }
-        fields.i64("time")?;
+        fields.try_get_i64()?;
         let mut records = Records::default();
         let mut names = IdentityTable::default();
         let mut known = vec![IdentityId::default()];
-        for _ in 0..fields.u32("number of names")? {
-            known.push(names.keep(fields.text("name")?));
+        for _ in 0..fields.try_get_u32()? {
+            known.push(names.keep(text(fields)?));
         }
         records.names = names;
-        for _ in 0..fields.u32("number of sessions")? {
-            let session = SessionId(fields.i64("session")?);
+        for _ in 0..fields.try_get_u32()? {
+            let session = SessionId(fields.try_get_i64()?);
             records.histories.insert(session, history(fields, version, &known)?);
         }
-        for _ in 0..fields.u32("number of ended sessions")? {
-            let session = SessionId(fields.i64("session")?);
+        for _ in 0..fields.try_get_u32()? {
+            let session = SessionId(fields.try_get_i64()?);
             records.add_ended(session, ended(fields, version, &known)?);
         }
-        for _ in 0..if version > 1 { fields.u32("number of notes")? } else { 0 } {
-            let (session, loaded) = (SessionId(fields.i64("session")?), notes(fields)?);
+        for _ in 0..if version > 1 { fields.try_get_u32()? } else { 0 } {
+            let (session, loaded) = (SessionId(fields.try_get_i64()?), notes(fields)?);
             records.note(session, |notes| *notes = loaded);
         }
-        if !fields.0.is_empty() {
-            return Err(CommandError::Malformed("end of the record of sessions"));
+        if !fields.is_empty() {
+            return Err(LoadError::Malformed);
         }
         records.evict(&self.settings, None);
         *self.records.lock() = records;
@@ -98,6 +112,11 @@ fn put_count(out: &mut Vec<u8>, count: usize) {
 fn put_text(out: &mut Vec<u8>, text: &str) {
     put_count(out, text.len());
     out.extend_from_slice(text.as_bytes());
+}
+
+fn text<'a>(fields: &mut &'a [u8]) -> Result<&'a str, LoadError> {
+    let length = fields.try_get_u32()? as usize;
+    fields.split_off(..length).and_then(|text| std::str::from_utf8(text).ok()).ok_or(LoadError::Malformed)
 }
 
 fn put_history(out: &mut Vec<u8>, history: &ConnectionHistory) {
@@ -133,30 +152,26 @@ fn put_history(out: &mut Vec<u8>, history: &ConnectionHistory) {
     }
 }
 
-fn history(
-    fields: &mut Fields<'_>,
-    version: u8,
-    known: &[IdentityId],
-) -> Result<ConnectionHistory, CommandError> {
+fn history(fields: &mut &[u8], version: u8, known: &[IdentityId]) -> Result<ConnectionHistory, LoadError> {
     let mut history = ConnectionHistory::default();
-    for _ in 0..fields.u8("number of connections")? {
-        let short = |fields: &mut Fields<'_>| fields.array("short number").map(u16::from_be_bytes);
+    for _ in 0..fields.try_get_u8()? {
+        let short = |fields: &mut &[u8]| fields.try_get_u16();
         let mut connection = Connection {
-            opened_ms: fields.i64("beginning")?,
-            closed_ms: fields.i64("end")?,
-            address: fields.array("address")?,
-            generation: fields.u32("generation")?,
-            timeout_ms: fields.u32("timeout")?,
-            silent_ms: fields.u32("silence")?,
-            longest_gap_ms: fields.u32("gap")?,
-            gap_over_cs: fields.u32("gap")?,
+            opened_ms: fields.try_get_i64()?,
+            closed_ms: fields.try_get_i64()?,
+            address: fields.try_get_u128()?.to_be_bytes(),
+            generation: fields.try_get_u32()?,
+            timeout_ms: fields.try_get_u32()?,
+            silent_ms: fields.try_get_u32()?,
+            longest_gap_ms: fields.try_get_u32()?,
+            gap_over_cs: fields.try_get_u32()?,
             gaps: short(fields)?,
             oversized: short(fields)?,
             throttled: short(fields)?,
             port: short(fields)?,
             identity: known.get(usize::from(short(fields)?)).copied().unwrap_or(IdentityId::MANY),
-            end: fields.u8("end of a connection")?,
-            finding: if version > 1 { Finding::from_code(fields.u8("finding")?) } else { Finding::None },
+            end: fields.try_get_u8()?,
+            finding: if version > 1 { Finding::from_code(fields.try_get_u8()?) } else { Finding::None },
         };
         if connection.end == 0 {
             // The client may have resumed its heartbeats after the save.
@@ -213,40 +228,43 @@ fn put_ended(out: &mut Vec<u8>, ended: &Ended) {
     out.push((*is_clickhouse).into());
 }
 
-fn ended(fields: &mut Fields<'_>, version: u8, known: &[IdentityId]) -> Result<Ended, CommandError> {
-    let cause = match fields.u8("cause")? {
+fn ended(fields: &mut &[u8], version: u8, known: &[IdentityId]) -> Result<Ended, LoadError> {
+    let cause = match fields.try_get_u8()? {
         0 => None,
-        code => Some(EndCause::from_code(code).ok_or(CommandError::Malformed("cause"))?),
+        code => Some(EndCause::from_code(code).ok_or(LoadError::Malformed)?),
     };
     Ok(Ended {
         cause,
-        owner: Slot(fields.u8("owner")?),
-        at_ms: fields.i64("time")?,
-        zxid: Zxid(fields.i64("zxid")?),
-        last_heard_ms: fields.i64("last heard")?,
-        attached: fields.u64("attaches")?,
-        timeout_ms: fields.u32("timeout")?,
-        ephemerals: fields.u32("number of ephemerals")?,
-        stalled_ms: Some(fields.u32("stalls")?).filter(|&stalled| stalled != u32::MAX),
-        asked_again: Some((fields.i64("coming back")?, fields.u32("coming back")?))
-            .filter(|again| again.1 > 0),
+        owner: Slot(fields.try_get_u8()?),
+        at_ms: fields.try_get_i64()?,
+        zxid: Zxid(fields.try_get_i64()?),
+        last_heard_ms: fields.try_get_i64()?,
+        attached: fields.try_get_u64()?,
+        timeout_ms: fields.try_get_u32()?,
+        ephemerals: fields.try_get_u32()?,
+        stalled_ms: Some(fields.try_get_u32()?).filter(|&stalled| stalled != u32::MAX),
+        asked_again: Some((fields.try_get_i64()?, fields.try_get_u32()?)).filter(|again| again.1 > 0),
         paths: {
-            let count = fields.u8("number of paths")?;
-            (0..count).map(|_| fields.text("path").map(Box::from)).collect::<Result<_, _>>()?
+            let count = fields.try_get_u8()?;
+            (0..count).map(|_| text(fields).map(Box::from)).collect::<Result<_, _>>()?
         },
         history: history(fields, version, known)?,
         parents: {
-            let count = if version > 1 { fields.u8("number of parents")? } else { 0 };
+            let count = if version > 1 { fields.try_get_u8()? } else { 0 };
             (0..count).map(|_| parent(fields)).collect::<Result<_, _>>()?
         },
-        evidence: if version > 1 { option(fields, Evidence::read)?.map(Box::new) } else { None },
-        is_clickhouse: version > 1 && fields.u8("client")? != 0,
+        evidence: if version > 1 {
+            option(fields, |fields| Ok(Evidence::read(fields)?))?.map(Box::new)
+        } else {
+            None
+        },
+        is_clickhouse: version > 1 && fields.try_get_u8()? != 0,
     })
 }
 
-fn parent(fields: &mut Fields<'_>) -> Result<EphemeralParent, CommandError> {
-    let path = fields.text("parent")?.to_owned();
-    Ok(EphemeralParent { path, deleted: fields.u32("parent")?, children: fields.u32("parent")? })
+fn parent(fields: &mut &[u8]) -> Result<EphemeralParent, LoadError> {
+    let path = text(fields)?.to_owned();
+    Ok(EphemeralParent { path, deleted: fields.try_get_u32()?, children: fields.try_get_u32()? })
 }
 
 fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: impl FnOnce(&mut Vec<u8>, T)) {
@@ -257,10 +275,10 @@ fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: impl FnOnce(&mut Vec<
 }
 
 fn option<'a, T>(
-    fields: &mut Fields<'a>,
-    read: impl FnOnce(&mut Fields<'a>) -> Result<T, CommandError>,
-) -> Result<Option<T>, CommandError> {
-    (fields.u8("presence")? != 0).then(|| read(fields)).transpose()
+    fields: &mut &'a [u8],
+    read: impl FnOnce(&mut &'a [u8]) -> Result<T, LoadError>,
+) -> Result<Option<T>, LoadError> {
+    (fields.try_get_u8()? != 0).then(|| read(fields)).transpose()
 }
 
 fn put_notes(out: &mut Vec<u8>, Notes { requested_ms, stalled_ms, are_xids_exhausted, incidents }: &Notes) {
@@ -280,15 +298,15 @@ fn put_notes(out: &mut Vec<u8>, Notes { requested_ms, stalled_ms, are_xids_exhau
     });
 }
 
-fn notes(fields: &mut Fields<'_>) -> Result<Notes, CommandError> {
+fn notes(fields: &mut &[u8]) -> Result<Notes, LoadError> {
     Ok(Notes {
-        requested_ms: fields.u32("requested timeout")?,
-        stalled_ms: fields.u32("stall")?,
-        are_xids_exhausted: fields.u8("xids")? != 0,
+        requested_ms: fields.try_get_u32()?,
+        stalled_ms: fields.try_get_u32()?,
+        are_xids_exhausted: fields.try_get_u8()? != 0,
         incidents: option(fields, |fields| {
             Ok(Box::new(Incidents {
                 displaced: series(fields)?,
-                oversized: option(fields, |fields| Ok((packet(fields)?, fields.i64("time")?)))?,
+                oversized: option(fields, |fields| Ok((packet(fields)?, fields.try_get_i64()?)))?,
                 rejected: option(fields, |fields| Ok((packet(fields)?, series(fields)?)))?,
                 reply: None,
             }))
@@ -302,11 +320,11 @@ fn put_series(out: &mut Vec<u8>, Series { times, first_ms, last_ms }: &Series) {
     out.extend_from_slice(&last_ms.to_be_bytes());
 }
 
-fn series(fields: &mut Fields<'_>) -> Result<Series, CommandError> {
+fn series(fields: &mut &[u8]) -> Result<Series, LoadError> {
     Ok(Series {
-        times: fields.u32("series")?,
-        first_ms: fields.i64("series")?,
-        last_ms: fields.i64("series")?,
+        times: fields.try_get_u32()?,
+        first_ms: fields.try_get_i64()?,
+        last_ms: fields.try_get_i64()?,
     })
 }
 
@@ -316,7 +334,7 @@ fn put_packet(out: &mut Vec<u8>, LargePacket { op, path, bytes }: &LargePacket) 
     put_count(out, *bytes as usize);
 }
 
-fn packet(fields: &mut Fields<'_>) -> Result<LargePacket, CommandError> {
-    let op = fields.array("operation").map(i32::from_be_bytes)?;
-    Ok(LargePacket { op, path: fields.text("path")?.into(), bytes: fields.u32("size")? })
+fn packet(fields: &mut &[u8]) -> Result<LargePacket, LoadError> {
+    let op = fields.try_get_i32()?;
+    Ok(LargePacket { op, path: text(fields)?.into(), bytes: fields.try_get_u32()? })
 }

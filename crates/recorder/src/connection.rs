@@ -15,7 +15,7 @@ const KEPT: usize = 3;
 
 /// Record of one connection that held a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Connection {
+pub struct Connection {
     pub(super) opened_ms: i64,
     /// Close time. While the connection is open, the time of the last recorded activity, which may lag by a quarter of
     /// the timeout.
@@ -115,7 +115,7 @@ pub(super) fn end_name(end: u8) -> Option<&'static str> {
 }
 
 /// Names of the [`ConnectionEnd`] variants in reports. The indexes are stored on disk, so only append.
-pub(crate) const ENDS: [&str; 23] = [
+pub const ENDS: [&str; 23] = [
     "peer_closed",
     "socket_error",
     "no_session",
@@ -142,10 +142,10 @@ pub(crate) const ENDS: [&str; 23] = [
 ];
 
 /// Value of [`Connection::end`] if the server exited without closing the connection, as in a power failure.
-pub(crate) const SERVER_ENDED: u8 = 21;
+pub const SERVER_ENDED: u8 = 21;
 
 /// Returns the index of a close reason in [`ENDS`].
-pub(crate) fn end_index(end: ConnectionEnd) -> usize {
+pub fn end_index(end: ConnectionEnd) -> usize {
     match end {
         ConnectionEnd::PeerClosed => 0,
         ConnectionEnd::SocketError => 1,
@@ -174,7 +174,7 @@ pub(crate) fn end_index(end: ConnectionEnd) -> usize {
 
 /// A session's connections to this server, oldest first: the very first and the most recent ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ConnectionHistory(pub(super) Box<[Connection]>);
+pub struct ConnectionHistory(pub(super) Box<[Connection]>);
 
 impl ConnectionHistory {
     pub(super) fn add(&mut self, connection: Connection) {

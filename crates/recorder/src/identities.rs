@@ -11,7 +11,7 @@ const MANY: &str = "(not recorded: too many different identities)";
 
 /// Index in [`IdentityTable`] plus one, or 0 for a client identified only by its address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct IdentityId(pub(super) u16);
+pub struct IdentityId(pub(super) u16);
 
 impl IdentityId {
     /// A client whose identity is not kept.

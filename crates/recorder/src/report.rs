@@ -189,7 +189,7 @@ struct ListReport<'a> {
 
 /// A page of the session list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub enum Part {
     /// The live sessions with the smallest ids, and the ones that ended last.
     First,
     /// Live sessions, starting at this id.
@@ -200,7 +200,7 @@ pub(crate) enum Part {
 
 impl Part {
     /// Parses a page name from [`ListReport::next`].
-    pub(crate) fn parse(name: &str) -> Option<Part> {
+    pub fn parse(name: &str) -> Option<Part> {
         match name.split_once('/')? {
             ("live", id) => parse_session(id).map(Part::Live),
             ("ended", id) => parse_session(id).map(Part::Ended),
@@ -356,14 +356,14 @@ impl Recorder {
     }
 
     /// Returns this server's id and time as JSON.
-    pub(crate) fn describe_server(&self, now: MonoTime) -> Vec<u8> {
+    pub fn describe_server(&self, now: MonoTime) -> Vec<u8> {
         let report =
             ServerReport { version: VERSION, server: self.settings.server.get(), now_ms: self.wall_ms(now) };
         serde_json::to_vec(&report).expect("reports always serialize")
     }
 
     /// Returns as many session ids as fit in a response: live sessions in id order, then ended ones, newest first.
-    pub(crate) fn names(&self, state: &State) -> Vec<String> {
+    pub fn names(&self, state: &State) -> Vec<String> {
         let records = self.records.lock();
         let live = state.sessions().map(|(session, _)| session);
         let ended = records.past.oldest_first(&records.ended).into_iter().rev();
@@ -372,7 +372,7 @@ impl Recorder {
     }
 
     /// Returns one page of session summaries as JSON.
-    pub(crate) fn list(&self, part: Part, state: &State, now: MonoTime) -> Vec<u8> {
+    pub fn list(&self, part: Part, state: &State, now: MonoTime) -> Vec<u8> {
         let records = self.records.lock();
         let mut past = records.past.oldest_first(&records.ended);
         let past_len = past.len();

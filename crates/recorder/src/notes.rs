@@ -29,7 +29,7 @@ pub struct LargePacket {
 
 impl LargePacket {
     /// `path` comes from the client and has not been validated.
-    pub(crate) fn new(op: i32, path: &[u8], bytes: usize) -> LargePacket {
+    pub fn new(op: i32, path: &[u8], bytes: usize) -> LargePacket {
         let path = String::from_utf8_lossy(&path[..path.len().min(MAX_PATH_BYTES)]);
         LargePacket { op, path: path.replace(char::is_control, "?").into(), bytes: clamp(bytes as u64) }
     }
@@ -102,17 +102,17 @@ impl Incidents {
 
 impl Recorder {
     /// Records that the session's newest connection requested a longer timeout than it got.
-    pub(crate) fn timeout_reduced(&self, session: SessionId, requested_ms: u32) {
+    pub fn timeout_reduced(&self, session: SessionId, requested_ms: u32) {
         self.records.lock().note(session, |notes| notes.requested_ms = requested_ms);
     }
 
     /// Records that a connection closed when its client had nearly run out of xids.
-    pub(crate) fn xids_exhausted(&self, session: SessionId) {
+    pub fn xids_exhausted(&self, session: SessionId) {
         self.records.lock().note(session, |notes| notes.are_xids_exhausted = true);
     }
 
     /// Records a request that was refused for its size.
-    pub(crate) fn oversized(&self, session: SessionId, request: LargePacket, now: MonoTime) {
+    pub fn oversized(&self, session: SessionId, request: LargePacket, now: MonoTime) {
         let oversized = Some((request, self.wall_ms(now)));
         self.records
             .lock()
@@ -120,13 +120,7 @@ impl Recorder {
     }
 
     /// Records a reply that some clients reject.
-    pub(crate) fn large_reply(
-        &self,
-        session: SessionId,
-        generation: Generation,
-        reply: LargePacket,
-        now: MonoTime,
-    ) {
+    pub fn large_reply(&self, session: SessionId, generation: Generation, reply: LargePacket, now: MonoTime) {
         let reply = Some((reply, generation.0 as u32, self.wall_ms(now)));
         self.records.lock().note(session, |notes| notes.incidents.get_or_insert_default().reply = reply);
     }

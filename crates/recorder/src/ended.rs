@@ -15,40 +15,40 @@ const PARENTS_BYTES: usize = 2 * MAX_PATH_BYTES;
 
 /// Record of a session that has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub struct Ended {
     /// End time, by the log's clock.
-    pub(crate) at_ms: i64,
+    pub at_ms: i64,
     /// `None` if this server skipped the end by installing a snapshot.
-    pub(crate) cause: Option<EndCause>,
-    pub(crate) zxid: Zxid,
+    pub cause: Option<EndCause>,
+    pub zxid: Zxid,
     /// Time of the client's last activity, by the leader's wall clock.
-    pub(crate) last_heard_ms: i64,
+    pub last_heard_ms: i64,
     /// The session's last server.
-    pub(crate) owner: Slot,
-    pub(crate) timeout_ms: u32,
+    pub owner: Slot,
+    pub timeout_ms: u32,
     /// Number of attaches, including the session's creation.
-    pub(crate) attached: u64,
+    pub attached: u64,
     /// Whether the client is known to be a ClickHouse server.
-    pub(crate) is_clickhouse: bool,
+    pub is_clickhouse: bool,
     /// Part of the silence that was discounted for leader stalls. Known only on the leader.
-    pub(crate) stalled_ms: Option<u32>,
+    pub stalled_ms: Option<u32>,
     /// Number of ephemeral znodes deleted with the session.
-    pub(crate) ephemerals: u32,
+    pub ephemerals: u32,
     /// A sample of their paths.
-    pub(crate) paths: Box<[Box<str>]>,
+    pub paths: Box<[Box<str>]>,
     /// The parents that lost the most of them.
-    pub(crate) parents: Box<[EphemeralParent]>,
+    pub parents: Box<[EphemeralParent]>,
     /// The leader's evidence for an expiry, if the log carries it.
-    pub(crate) evidence: Option<Box<Evidence>>,
+    pub evidence: Option<Box<Evidence>>,
     /// Time of the first reconnect that this server refused after the session's end, and the number of such attempts.
-    pub(crate) asked_again: Option<(i64, u32)>,
+    pub asked_again: Option<(i64, u32)>,
     /// The session's connections to this server.
-    pub(crate) history: ConnectionHistory,
+    pub history: ConnectionHistory,
 }
 
 impl Ended {
     /// Creates a record with only the end time.
-    pub(crate) fn unknown(at_ms: i64) -> Ended {
+    pub fn unknown(at_ms: i64) -> Ended {
         Ended {
             at_ms,
             cause: None,
@@ -69,7 +69,7 @@ impl Ended {
     }
 
     /// Adds a sample of the deleted ephemeral znodes' paths.
-    pub(crate) fn with_paths(mut self, paths: Vec<String>) -> Ended {
+    pub fn with_paths(mut self, paths: Vec<String>) -> Ended {
         let short = |path: String| Box::<str>::from(&path[..path.floor_char_boundary(MAX_PATH_BYTES)]);
         let mut left = PATHS_BYTES;
         self.paths = paths.into_iter().map(short).take_while(|path| take(&mut left, path.len())).collect();
@@ -77,7 +77,7 @@ impl Ended {
     }
 
     /// Adds the evidence and the parents of the deleted ephemeral znodes.
-    pub(crate) fn with_details(mut self, evidence: Option<Evidence>, parents: Vec<EphemeralParent>) -> Ended {
+    pub fn with_details(mut self, evidence: Option<Evidence>, parents: Vec<EphemeralParent>) -> Ended {
         let mut left = PARENTS_BYTES;
         self.parents = parents.into_iter().filter(|parent| take(&mut left, parent.path.len())).collect();
         self.evidence = evidence.map(Box::new);

@@ -8,7 +8,6 @@ use ostler_types::{Slot, Zxid};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::command::CommandError;
 
 const T0: i64 = 1_700_000_000_000;
 const HOUR_MS: i64 = 3_600_000;
@@ -414,5 +413,5 @@ fn saved_records_are_loaded_by_the_next_run() {
     }
     assert!(new.load(&[&saved[..], &[0]].concat()).is_err());
     let newer = [&[3], &saved[1..]].concat();
-    assert!(matches!(new.load(&newer), Err(CommandError::Unknown { value: 3, .. })));
+    assert!(matches!(new.load(&newer), Err(LoadError::Version(3))));
 }

@@ -2,13 +2,15 @@
 //! ended.
 //!
 //! The state and the clients' replies do not depend on the recorder. It is therefore not replicated, and its contents may
-//! differ between servers ([decision 8](../../../docs/internals/decisions/0008-flight-recorder.md)). It records changes
+//! differ between servers ([decision 8](../../docs/internals/decisions/0008-flight-recorder.md)). It records changes
 //! and never requests, so one lock for all threads is enough. Lock order: the state's lock first, then the recorder's.
 //!
 //! Times are Unix milliseconds by this server's wall clock. The ends of sessions have the log's time.
 
 mod connection;
+mod connection_end;
 mod ended;
+mod evidence;
 mod identities;
 mod notes;
 mod report;
@@ -25,19 +27,20 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Generation, ServerId, SessionId};
 use parking_lot::Mutex;
 
-use crate::ConnectionEnd;
-use crate::evidence::{Evidence, Finding};
 use connection::{Connection, ConnectionHistory};
-pub(crate) use connection::{ENDS, SERVER_ENDED, end_index};
-pub(crate) use ended::Ended;
+pub use connection::{ENDS, SERVER_ENDED, end_index};
+pub use connection_end::ConnectionEnd;
+pub use ended::Ended;
+pub use evidence::{Evidence, Finding};
 use identities::IdentityTable;
 pub use notes::LargePacket;
 use notes::Notes;
-pub(crate) use report::Part;
+pub use report::Part;
 pub use report::{ListedSession, parse_session};
+pub use saved::LoadError;
 
 /// A gap in the core's loop longer than this is recorded as a stall of the server. Heartbeats are seconds apart.
-pub(crate) const STALL_MS: Millis = Millis(500);
+pub const STALL_MS: Millis = Millis(500);
 /// Minimum interval between observations of the core's loop, which may run thousands of times a second.
 const OBSERVE_INTERVAL_MS: Millis = Millis(20);
 /// Maximum recorded length of a path, in bytes.
@@ -122,7 +125,7 @@ impl Recorder {
     }
 
     /// Records an iteration of the core's loop, and detects clock jumps and stalls.
-    pub(crate) fn observe(&self, now: MonoTime, wall_ms: i64) {
+    pub fn observe(&self, now: MonoTime, wall_ms: i64) {
         let before = self.observed.load(Ordering::Relaxed);
         let gap = now.since(MonoTime(before));
         if gap < OBSERVE_INTERVAL_MS {
@@ -177,7 +180,7 @@ impl Recorder {
     }
 
     /// Records that a local connection has acquired the session.
-    pub(crate) fn connected(
+    pub fn connected(
         &self,
         session: SessionId,
         generation: Generation,
@@ -204,7 +207,7 @@ impl Recorder {
 
     /// Records that a reconnecting client was disconnected because it has seen a newer state than this server. This
     /// reason supersedes the end of the session's previous connection.
-    pub(crate) fn client_ahead(
+    pub fn client_ahead(
         &self,
         session: SessionId,
         generation: Generation,
@@ -220,14 +223,14 @@ impl Recorder {
     }
 
     /// Records the client's identities after authentication.
-    pub(crate) fn identified(&self, session: SessionId, generation: Generation, auth: &[AuthId]) {
+    pub fn identified(&self, session: SessionId, generation: Generation, auth: &[AuthId]) {
         let records = &mut *self.records.lock();
         let identity = records.names.of(auth);
         records.change(session, generation, |connection| connection.identity = identity);
     }
 
     /// Records client activity after a silence of `gap`.
-    pub(crate) fn heard(&self, session: SessionId, generation: Generation, gap: Millis, now: MonoTime) {
+    pub fn heard(&self, session: SessionId, generation: Generation, gap: Millis, now: MonoTime) {
         let at_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
         // A heartbeat alone is no reason to save the record.
@@ -237,7 +240,7 @@ impl Recorder {
     }
 
     /// Records the connection's totals of oversized requests and of throttled writes.
-    pub(crate) fn refused(&self, session: SessionId, generation: Generation, oversized: u32, throttled: u32) {
+    pub fn refused(&self, session: SessionId, generation: Generation, oversized: u32, throttled: u32) {
         let clamp = |count| u16::try_from(count).unwrap_or(u16::MAX);
         self.records.lock().change(session, generation, |connection| {
             (connection.oversized, connection.throttled) = (clamp(oversized), clamp(throttled));
@@ -245,7 +248,7 @@ impl Recorder {
     }
 
     /// Records the watches of a connected session. They are not saved.
-    pub(crate) fn watching(&self, session: SessionId, paths: usize, absent: Option<usize>) {
+    pub fn watching(&self, session: SessionId, paths: usize, absent: Option<usize>) {
         let watching = &mut self.records.lock().watching;
         match paths {
             0 => watching.remove(&session),
@@ -254,7 +257,7 @@ impl Recorder {
     }
 
     /// Records the end of a connection.
-    pub(crate) fn disconnected(
+    pub fn disconnected(
         &self,
         session: SessionId,
         generation: Generation,
@@ -273,13 +276,7 @@ impl Recorder {
     }
 
     /// Records why a connection does not work, or that it works again. `stalled` is set for [`Finding::Stalled`].
-    pub(crate) fn assessed(
-        &self,
-        session: SessionId,
-        generation: Generation,
-        finding: Finding,
-        stalled: Millis,
-    ) {
+    pub fn assessed(&self, session: SessionId, generation: Generation, finding: Finding, stalled: Millis) {
         let records = &mut *self.records.lock();
         records.change(session, generation, |connection| connection.finding = finding);
         if stalled > Millis::ZERO {
@@ -290,12 +287,12 @@ impl Recorder {
     }
 
     /// Takes the connections whose finding has changed.
-    pub(crate) fn take_assessed(&self) -> Vec<(SessionId, Generation)> {
+    pub fn take_assessed(&self) -> Vec<(SessionId, Generation)> {
         std::mem::take(&mut self.records.lock().assessed)
     }
 
     /// Returns the evidence about a connection, if it is recorded.
-    pub(crate) fn evidence(&self, session: SessionId, generation: Generation) -> Option<Evidence> {
+    pub fn evidence(&self, session: SessionId, generation: Generation) -> Option<Evidence> {
         let records = &mut *self.records.lock();
         let &mut Connection { finding, end, address, port, .. } = records.connection(session, generation)?;
         let notes = records.notes.get(&session);
@@ -304,7 +301,7 @@ impl Recorder {
     }
 
     /// Records the end of a session. Returns the client's address, if it is known.
-    pub(crate) fn ended(&self, session: SessionId, end: Ended) -> Option<SocketAddr> {
+    pub fn ended(&self, session: SessionId, end: Ended) -> Option<SocketAddr> {
         let records = &mut *self.records.lock();
         let last = records.histories.get(&session).and_then(|history| history.0.last());
         let peer = end.peer().or(last.map(Connection::peer));
@@ -336,7 +333,7 @@ impl Recorder {
     }
 
     /// Records a client's attempt to reconnect to a session that has ended.
-    pub(crate) fn late_reconnect(&self, session: SessionId, now: MonoTime) {
+    pub fn late_reconnect(&self, session: SessionId, now: MonoTime) {
         let at_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
         if let Some(ended) = records.ended.get_mut(&session) {
@@ -347,7 +344,7 @@ impl Recorder {
 
     /// Reconciles the records with an up-to-date state. Sessions whose end was skipped by a snapshot are recorded as
     /// ended without a cause.
-    pub(crate) fn caught_up(&self, state: &State) {
+    pub fn caught_up(&self, state: &State) {
         let records = &mut *self.records.lock();
         let gone = records.histories.keys().filter(|&&session| state.session(session).is_none());
         let mut gone: Vec<SessionId> = gone.copied().collect();

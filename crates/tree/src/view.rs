@@ -122,6 +122,7 @@ impl<'s> View<'s> {
     }
 
     /// Whether `auth` has any of the permissions `wanted` on the znode, or ACLs are not checked (`skipACL`).
+    #[inline]
     pub fn allows(&self, znode: ZnodeKey, wanted: Perms, auth: &[AuthId]) -> bool {
         self.skips_acl || self.acl(znode).allows(wanted, auth)
     }

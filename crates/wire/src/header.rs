@@ -21,6 +21,7 @@ impl RequestHeader {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`](crate::DecodeError::Truncated)
+    #[inline]
     pub fn decode(payload: &[u8]) -> Result<(RequestHeader, &[u8])> {
         let mut reader = Reader::new(payload, Limits::default());
         let header = RequestHeader { xid: Xid(reader.int()?), op: reader.int()? };

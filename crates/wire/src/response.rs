@@ -20,6 +20,7 @@ pub struct ReplyWriter<'o> {
 
 impl<'o> ReplyWriter<'o> {
     /// Begins the reply to the request `xid`. A reply with an error has no body, except for SASL.
+    #[inline]
     pub fn begin(out: &'o mut Vec<u8>, xid: Xid, zxid: Zxid, error: Option<ErrorCode>) -> Self {
         ReplyWriter::begin_with_code(out, xid, zxid, error.map_or(0, ErrorCode::code))
     }

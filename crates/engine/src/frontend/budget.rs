@@ -63,6 +63,7 @@ impl Frontend {
 
     /// Whether this request sets a single watch for which there is no memory. Such a request gets an error; other
     /// requests close the connection in [`watch`](Self::watch).
+    #[inline]
     pub(super) fn refuses_watch(&mut self, id: ConnId, request: &Request<'_>) -> bool {
         match request {
             Request::Exists { path, watch: true }

@@ -318,6 +318,7 @@ impl FlowControl {
     }
 
     /// Returns the reason why a connection cannot take another request now.
+    #[inline]
     pub(super) fn pause_reason(
         &self,
         connection: &Connection,

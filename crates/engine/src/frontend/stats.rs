@@ -139,6 +139,7 @@ impl FrontendStats {
         self.closed[end_index(end)].add(1);
     }
 
+    #[inline]
     pub(super) fn answered(&self, op: OpCode, latency: Millis, now: MonoTime) {
         self.sent.add(1);
         let is_logged = is_write(op) || matches!(op, OpCode::CreateSession | OpCode::CloseSession);

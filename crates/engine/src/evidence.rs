@@ -85,6 +85,10 @@ impl Findings {
         })
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.sessions.is_empty()
+    }
+
     pub(crate) fn set_stopped(&mut self, server: Slot, is_stopped: bool) {
         if is_stopped {
             self.stopped.insert(server);

@@ -583,12 +583,17 @@ impl Frontend {
 
     /// Tells the flight recorder how many paths a connection watches, and how many of them do not exist.
     #[cold]
-    fn record_watches(&self, id: ConnId) {
-        let connection = &self.connections[id];
+    fn record_watches(&mut self, id: ConnId) {
+        let paths = self.watches.paths_of(id);
+        let connection = &mut self.connections[id];
+        if paths == 0 && !connection.activity.has_recorded_watches {
+            return;
+        }
         // The caller may hold the lock already, and must not wait for it otherwise.
         if let Some(state) = self.state.try_read_recursive().filter(|_| connection.has_replicated_session()) {
             let absent = self.watches.estimate(id, |path| state.lookup(path).is_none());
-            self.settings.recorder.watching(connection.session, self.watches.paths_of(id), absent);
+            self.settings.recorder.watching(connection.session, paths, absent);
+            connection.activity.has_recorded_watches = paths > 0;
         }
     }
 

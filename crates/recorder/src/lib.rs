@@ -18,7 +18,7 @@ mod saved;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -81,6 +81,8 @@ pub struct Recorder {
     observed: AtomicU64,
     /// Wall time of the first observation. Earlier events come only from a saved record.
     since_ms: AtomicI64,
+    /// Whether [`Records::assessed`] has entries. It changes only under the lock.
+    has_assessed: AtomicBool,
     records: Mutex<Records>,
 }
 
@@ -283,12 +285,20 @@ impl Recorder {
             records.note(session, |notes| notes.stalled_ms = clamp(stalled.get()));
         }
         records.assessed.push((session, generation));
+        self.has_assessed.store(true, Ordering::Relaxed);
         records.has_unsaved_findings = true;
     }
 
     /// Takes the connections whose finding has changed.
     pub fn take_assessed(&self) -> Vec<(SessionId, Generation)> {
-        std::mem::take(&mut self.records.lock().assessed)
+        let mut records = self.records.lock();
+        self.has_assessed.store(false, Ordering::Relaxed);
+        std::mem::take(&mut records.assessed)
+    }
+
+    /// Whether a finding has changed since [`take_assessed`](Self::take_assessed). Takes no lock.
+    pub fn has_assessed(&self) -> bool {
+        self.has_assessed.load(Ordering::Relaxed)
     }
 
     /// Returns the evidence about a connection, if it is recorded.

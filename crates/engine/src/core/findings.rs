@@ -73,9 +73,14 @@ impl Core {
             return;
         }
         self.findings.next_round = now + ROUND_MS;
+        let SharedFindings { all, own, is_logged, .. } = &mut self.findings;
+        *is_logged =
+            *is_logged || self.replica.state().read().settings().feature_level >= Settings::EXPIRY_EVIDENCE;
+        if !must_inherit && own.is_empty() && all.is_empty() && !self.replica.recorder().has_assessed() {
+            return;
+        }
         let shared = self.replica.state().clone();
         let state = shared.read();
-        self.findings.is_logged = state.settings().feature_level >= Settings::EXPIRY_EVIDENCE;
         if must_inherit {
             // This process has not attached a session yet, so these were attached by an earlier one.
             self.findings.has_inherited = true;

@@ -25,6 +25,7 @@ pub(super) struct Activity {
     pub(super) finding: Finding,
     /// Set if that finding includes the close of the connection.
     pub(super) is_final: bool,
+    pub(super) has_recorded_watches: bool,
 }
 
 impl Activity {
@@ -35,6 +36,7 @@ impl Activity {
             is_unreported: false,
             finding: Finding::None,
             is_final: false,
+            has_recorded_watches: false,
         }
     }
 

@@ -55,6 +55,7 @@ fn a_handshake_that_the_client_abandoned_during_a_stall_is_not_its_fault() {
         world.cut(session.peer);
         let retry = world.open(0);
         world.ask_session(retry, TIMEOUT_MS, Some(&session));
+        world.turn_frontend(0);
         if is_answered {
             world.settle();
         }

@@ -518,7 +518,7 @@ impl World {
     }
 
     /// Runs one iteration of a worker's loop.
-    fn turn_frontend(&mut self, index: usize) {
+    pub fn turn_frontend(&mut self, index: usize) {
         let now = self.now;
         for socket in &mut self.sockets {
             let frontend = &mut self.frontends[index];

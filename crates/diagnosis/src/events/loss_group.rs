@@ -166,6 +166,8 @@ impl LossGroup {
         }
         match self.cause {
             _ if gap_ms <= BURST_MS => true,
+            // A new failure, possibly of a client that had returned. One group would count its znodes as lost and as back.
+            _ if loss.last_heard_ms > self.until_ms && self.progress.has_regrown_before(loss) => false,
             Cause::ServerStalled
             | Cause::ServerStopped
             | Cause::ServerCutOff

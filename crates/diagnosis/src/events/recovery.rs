@@ -4,18 +4,20 @@
 //! the ephemerals that are created below it afterwards. Clients without such a parent are matched by address and timeout.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
 use super::journal::Journal;
 use super::loss_group::{BURST_MS, LossGroup, LostSession};
+use crate::cause::Cause;
 use crate::format::counted;
 
-/// Limits of one group: parents followed, names kept per parent, and kinds of clients awaited.
+/// Limits of one group: parents followed, names and stems kept per parent, and kinds of clients awaited.
 const MAX_PARENTS: usize = 16;
 const MAX_NAMES: usize = 64;
+const MAX_STEMS: usize = 8;
 const MAX_CLIENTS: usize = 256;
 /// The session records may have truncated a longer path.
 const MAX_PATH_BYTES: usize = 250;
@@ -45,7 +47,7 @@ pub enum RecoveryState {
     Unknown,
 }
 
-/// A znode that lost `lost` of its `of` children, of which `back` have been replaced.
+/// A znode that lost `lost` of its `of` ephemeral children, of which `back` have been replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ZnodeRecovery {
     pub path: String,
@@ -67,19 +69,25 @@ pub struct Listing {
 #[derive(Clone, Copy, Debug)]
 pub struct Ephemeral {
     name: u32,
+    stem: u32,
     czxid: i64,
     created_ms: i64,
 }
 
 impl Ephemeral {
     pub fn new(name: &str, czxid: i64, created_ms: i64) -> Ephemeral {
-        Ephemeral { name: hash(name), czxid, created_ms }
+        Ephemeral { name: hash(name.bytes()), stem: stem(name), czxid, created_ms }
     }
 }
 
 /// FNV-1a, which is the same in every release.
-fn hash(name: &str) -> u32 {
-    name.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+fn hash(bytes: impl Iterator<Item = u8>) -> u32 {
+    bytes.fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}
+
+/// Hashes a name without its digits. This tells apart applications that share a parent, such as `web-1` and `db-1`.
+fn stem(name: &str) -> u32 {
+    hash(name.bytes().filter(|byte| !byte.is_ascii_digit()))
 }
 
 /// The properties by which a new session resembles a lost one.
@@ -116,6 +124,10 @@ struct Parent {
     lost: u32,
     /// Number of children before the first loss.
     of: u32,
+    /// Number of children that are not ephemeral, at the first listing.
+    persistent: Option<u32>,
+    /// Number of children after the last loss.
+    left: u32,
     back: u32,
     /// The first and the last loss.
     first_zxid: i64,
@@ -127,6 +139,10 @@ struct Parent {
     counted_zxid: i64,
     /// Hashes of some names that are still missing.
     names: Vec<u32>,
+    /// The stems of all lost names, or `None` if there are too many or some are unknown.
+    stems: Option<Vec<u32>>,
+    /// Number of additional children whose stem is that of surviving members, and of no lost one.
+    unlike: u32,
     /// Earliest time at which a lost client was last heard.
     silent_ms: i64,
     /// Number of ephemerals that were created after `silent_ms`, but too early to count as returns. A client that
@@ -141,22 +157,53 @@ impl Parent {
     }
 
     fn may_be_replaced(&self) -> bool {
-        self.missing() > 0 && (self.missing()..=self.lost).contains(&self.early)
+        self.missing() > 0 && self.early.saturating_add(self.unlike) >= self.missing()
+    }
+
+    /// Returns the number of ephemerals before the first loss. Until a listing, it includes the other children.
+    fn members(&self) -> u32 {
+        self.of.saturating_sub(self.persistent.unwrap_or(0))
+    }
+
+    /// Records the names of `deleted` lost children.
+    fn add_names(&mut self, names: &[&str], deleted: u32) {
+        let room = MAX_NAMES.saturating_sub(self.names.len());
+        self.names.extend(names.iter().take(room).map(|name| hash(name.bytes())));
+        if let Some(stems) = &mut self.stems {
+            stems.extend(names.iter().map(|name| stem(name)));
+            stems.sort_unstable();
+            stems.dedup();
+        }
+        self.stems.take_if(|stems| stems.len() > MAX_STEMS || names.len() < deleted as usize);
     }
 
     fn text(&self) -> String {
-        let Parent { path, lost, back, early, .. } = self;
-        let outcome = match back {
-            _ if self.is_too_large && self.missing() > 0 => "it has too many children to follow".to_owned(),
-            0 => "none is back".to_owned(),
-            1 => "1 is back".to_owned(),
-            _ => format!("{back} are back"),
+        let &Parent { ref path, lost, back, early, unlike, .. } = self;
+        let [lost_members, members] = [lost, self.members()].map(|count| counted(count as usize, "member"));
+        let loss = match self.persistent {
+            None => return format!("{path} lost {lost_members}."),
+            Some(_) if lost > self.members() => format!("{path} lost {lost_members} while others joined"),
+            Some(_) => format!("{path} lost {lost} of {members}"),
         };
-        let early = match self.may_be_replaced() {
-            true => format!(", but {early} joined shortly before the loss, possibly from restarted clients"),
-            false => String::new(),
-        };
-        format!("{path} lost {lost} of {}; {outcome}{early}.", counted(self.of.max(*lost) as usize, "member"))
+        if self.is_too_large && self.missing() > 0 {
+            return format!("{loss}; it has too many children to follow.");
+        }
+        let doubts = [
+            (early, "shortly before the loss, possibly from restarted clients"),
+            (unlike, "under names like those of the surviving members"),
+        ];
+        let doubts = doubts.into_iter().filter(|&(count, _)| count > 0 && self.missing() > 0);
+        let doubts: Vec<String> = doubts.map(|(count, how)| format!("{count} joined {how}")).collect();
+        let but = if doubts.is_empty() { "" } else { ", but " };
+        format!("{loss}; {}{but}{}.", are_back(back.into()), doubts.join(", and "))
+    }
+}
+
+fn are_back(count: u64) -> String {
+    match count {
+        0 => "none is back".to_owned(),
+        1 => "1 is back".to_owned(),
+        _ => format!("{count} are back"),
     }
 }
 
@@ -181,25 +228,34 @@ impl Progress {
         }
     }
 
+    /// Whether a parent of the lost session's ephemerals has gained children since its last loss in this group.
+    pub(super) fn has_regrown_before(&self, loss: &LostSession) -> bool {
+        let has_regrown = |(path, _, children): &(String, u32, u32)| {
+            self.parent(path).is_some_and(|index| *children > self.parents[index].left)
+        };
+        loss.parents.iter().any(has_regrown)
+    }
+
     pub(super) fn add(&mut self, loss: &LostSession) {
+        // The client of a killed session was running, so nothing has replaced it earlier.
+        let silent_ms = if loss.cause == Cause::KilledByOperator { loss.at_ms } else { loss.last_heard_ms };
         let mut followed = 0u32;
         for &(ref path, deleted, children) in &loss.parents {
             if self.parent(path).is_none() && self.parents.len() < MAX_PARENTS && path.len() <= MAX_PATH_BYTES
             {
-                let (path, first_zxid, silent_ms) = (path.clone(), loss.zxid, loss.last_heard_ms);
-                self.parents.push(Parent { path, of: children, first_zxid, silent_ms, ..Parent::default() });
+                let (path, of, first_zxid, stems) = (path.clone(), children, loss.zxid, Some(Vec::new()));
+                self.parents.push(Parent { path, of, first_zxid, stems, silent_ms, ..Parent::default() });
             }
             let Some(index) = self.parent(path) else { continue };
             let parent = &mut self.parents[index];
             followed = followed.saturating_add(deleted);
             parent.lost = parent.lost.saturating_add(deleted);
-            (parent.last_zxid, parent.expected) = (loss.zxid, children.saturating_sub(deleted));
-            parent.silent_ms = parent.silent_ms.min(loss.last_heard_ms);
+            parent.left = children.saturating_sub(deleted);
+            (parent.last_zxid, parent.expected) = (loss.zxid, parent.left);
+            parent.silent_ms = parent.silent_ms.min(silent_ms);
             let split = loss.paths.iter().filter_map(|child| child.rsplit_once('/'));
-            let names =
-                split.filter(|(above, _)| *above == path.trim_end_matches('/')).map(|(_, name)| hash(name));
-            let room = MAX_NAMES.saturating_sub(parent.names.len());
-            parent.names.extend(names.take(room));
+            let names = split.filter(|(above, _)| *above == path.trim_end_matches('/')).map(|(_, name)| name);
+            parent.add_names(&Vec::from_iter(names), deleted);
         }
         self.other_ephemerals =
             self.other_ephemerals.saturating_add(loss.ephemerals.saturating_sub(followed).into());
@@ -268,19 +324,19 @@ impl Progress {
         let mut sentences: Vec<String> = described.iter().map(|parent| parent.text()).collect();
         if !rest.is_empty() {
             let sum = |of: fn(&Parent) -> u32| rest.iter().map(|parent| u64::from(of(parent))).sum::<u64>();
-            let (paths, lost, back) =
-                (counted(rest.len(), "more path"), sum(|one| one.lost), sum(|one| one.back));
-            sentences.push(format!("{paths} lost {lost}, with {back} back."));
+            let (paths, lost) =
+                (counted(rest.len(), "more path"), counted(sum(|one| one.lost) as usize, "member"));
+            sentences.push(format!("{paths} lost {lost}; {}.", are_back(sum(|one| one.back))));
         }
         if self.other_ephemerals > 0 {
             sentences.push(format!("Ephemerals that are not followed by path: {}.", self.other_ephemerals));
         }
         sentences.extend(self.clients_text(sessions));
-        let znode = |&&Parent { ref path, lost, of, back, .. }: &&Parent| ZnodeRecovery {
-            path: path.clone(),
-            lost,
-            of: of.max(lost),
-            back,
+        let znode = |parent: &&Parent| ZnodeRecovery {
+            path: parent.path.clone(),
+            lost: parent.lost,
+            of: parent.members().max(parent.lost),
+            back: parent.back,
         };
         let znodes = parents.iter().map(znode).collect();
         Recovery { state, text: sentences.join(" "), recovered_ms: self.recovered_ms, znodes }
@@ -390,6 +446,15 @@ fn count_returns(groups: &mut [(LossGroup, usize)], listing: &Listing) {
     let mut new: Vec<&Ephemeral> = all.iter().filter(|znode| znode.czxid > counted_zxid).collect();
     new.sort_by_key(|znode| znode.czxid);
     let has_new = !new.is_empty();
+    let mut oldest = BTreeMap::new();
+    for znode in all {
+        let created_ms = oldest.entry(znode.stem).or_insert(znode.created_ms);
+        *created_ms = znode.created_ms.min(*created_ms);
+    }
+    let is_unlike = |znode: &Ephemeral, parent: &Parent| {
+        parent.stems.as_ref().is_some_and(|stems| !stems.contains(&znode.stem))
+            && oldest[&znode.stem] < parent.silent_ms
+    };
     // A znode with a lost name belongs to the group that lost it. Any other is counted for the latest loss.
     for by_name in [true, false] {
         new.retain(|znode| {
@@ -398,7 +463,10 @@ fn count_returns(groups: &mut [(LossGroup, usize)], listing: &Listing) {
                 let lacks = entry.0.progress.is_followed && parent(entry).missing() > 0;
                 lacks
                     && znode.czxid > parent(entry).first_zxid
-                    && (!by_name || parent(entry).names.contains(&znode.name))
+                    && match by_name {
+                        true => parent(entry).names.contains(&znode.name),
+                        false => !is_unlike(znode, parent(entry)),
+                    }
             };
             let is_return = by_name || !is_after_losses || listing.children > expected;
             let Some((group, index)) = groups.iter_mut().find(fits).filter(|_| is_return) else {
@@ -422,10 +490,16 @@ fn count_returns(groups: &mut [(LossGroup, usize)], listing: &Listing) {
             continue;
         }
         parent.is_too_large = listing.ephemerals.is_none();
+        let persistent =
+            if parent.is_too_large { 0 } else { listing.children.saturating_sub(all.len() as u32) };
+        parent.persistent.get_or_insert(persistent);
+        let unlike = all.iter().filter(|znode| znode.czxid > parent.first_zxid && is_unlike(znode, parent));
+        let unlike = unlike.count() as u32;
+        parent.unlike = listing.children.saturating_sub(expected).min(unlike);
         let is_first_listing = parent.counted_zxid < parent.last_zxid;
         if is_first_listing {
             let joined = all.iter().filter(|znode| znode.created_ms > parent.silent_ms).count();
-            parent.early = (joined as u32).saturating_sub(parent.back);
+            parent.early = (joined as u32).saturating_sub(parent.back).saturating_sub(unlike);
         }
         if (is_first_listing || has_new) && !parent.is_too_large {
             parent.counted_zxid = listing.zxid;

@@ -12,6 +12,8 @@ struct World {
     zxid: i64,
     /// Ephemerals by parent and name.
     tree: BTreeMap<String, BTreeMap<String, Ephemeral>>,
+    /// Number of further children of every parent.
+    persistent: u32,
     losses: Vec<LostSession>,
 }
 
@@ -50,12 +52,12 @@ impl World {
     fn lose(&mut self, parent: &str, prefix: &str, numbers: std::ops::Range<u32>) {
         for name in numbers.map(|number| format!("{prefix}{number}")) {
             let siblings = self.tree.get_mut(parent).unwrap();
-            let parents = vec![(parent.to_owned(), 1, siblings.len() as u32)];
+            let parents = vec![(parent.to_owned(), 1, siblings.len() as u32 + self.persistent)];
             siblings.remove(&name).unwrap();
             let loss = LostSession {
                 ephemerals: 1,
                 parents,
-                paths: vec![format!("{parent}/{name}")],
+                paths: vec![format!("{}/{name}", parent.trim_end_matches('/'))],
                 ..self.loss("10.1.7.4")
             };
             self.add(loss);
@@ -66,8 +68,11 @@ impl World {
         self.now_ms += seconds * 1_000;
         for path in self.journal.awaited_parents() {
             let ephemerals: Vec<Ephemeral> = self.tree[&path].values().copied().collect();
-            let listing =
-                Listing { zxid: self.zxid, children: ephemerals.len() as u32, ephemerals: Some(ephemerals) };
+            let listing = Listing {
+                zxid: self.zxid,
+                children: ephemerals.len() as u32 + self.persistent,
+                ephemerals: Some(ephemerals),
+            };
             self.journal.count_znodes(&path, &listing);
         }
         self.journal.settle_losses(self.now_ms);
@@ -174,6 +179,77 @@ fn a_new_znode_counts_for_one_event_and_no_more_return_than_were_lost() {
         (Recovered, "/s lost 50 of 150 members; 50 are back."),
         (Recovered, "/s lost 100 of 100 members; 100 are back."),
     ]);
+}
+
+#[test]
+fn only_ephemerals_are_members() {
+    let mut world = World { persistent: 3, ..World::default() };
+    world.create("/", "controller", 0..1);
+    world.wait(60);
+    world.lose("/", "controller", 0..1);
+    world.expect(&[(NotRecovered, "/ lost 1 member.")]);
+    world.wait(1);
+    world.expect(&[(NotRecovered, "/ lost 1 of 1 member; none is back.")]);
+    world.create("/", "controller", 0..1);
+    world.wait(10);
+    world.expect(&[(Recovered, "/ lost 1 of 1 member; 1 is back.")]);
+}
+
+#[test]
+fn members_that_return_and_fail_again_are_not_counted_twice() {
+    let storms = |pause| {
+        let mut world = World::default();
+        world.create("/s", "w", 0..6);
+        world.wait(60);
+        world.lose("/s", "w", 0..5);
+        world.create("/s", "w", 10..14);
+        world.wait(pause);
+        world.lose("/s", "w", 10..14);
+        world.wait(1);
+        world
+    };
+    storms(10).expect(&[
+        (Partial, "/s lost 5 of 6 members; 4 are back."),
+        (NotRecovered, "/s lost 4 of 5 members; none is back."),
+    ]);
+    storms(3).expect(&[(Partial, "/s lost 9 members while others joined; 4 are back.")]);
+}
+
+#[test]
+fn new_members_of_another_application_are_not_returns() {
+    let mut world = World::default();
+    world.create("/s", "web-", 0..6);
+    world.create("/s", "db-", 6..12);
+    world.wait(60);
+    world.lose("/s", "web-", 0..6);
+    world.create("/s", "db-", 12..18);
+    world.wait(10);
+    let text = "/s lost 6 of 12 members; none is back, but 6 joined under names like those of the surviving members.";
+    world.expect(&[(Unknown, text)]);
+    world.create("/s", "web-", 18..24);
+    world.wait(10);
+    world.expect(&[(Recovered, "/s lost 6 of 12 members; 6 are back.")]);
+}
+
+#[test]
+fn any_number_of_early_members_is_mentioned_unless_the_sessions_were_killed() {
+    let outcome = |joined, cause| {
+        let mut world = World { now_ms: 60_000, ..World::default() };
+        world.create("/s", "w", 0..joined);
+        let loss = LostSession {
+            cause,
+            ephemerals: 2,
+            parents: vec![("/s".into(), 2, 2 + joined)],
+            ..world.loss("")
+        };
+        world.add(loss);
+        world.wait(10);
+        let recovery = world.journal.losses().next().unwrap().recovery;
+        (recovery.state, recovery.text.contains(&format!("but {joined} joined shortly before")))
+    };
+    assert_eq!(outcome(1, Cause::ClientGone), (NotRecovered, true));
+    assert_eq!(outcome(3, Cause::ClientGone), (Unknown, true));
+    assert_eq!(outcome(3, Cause::KilledByOperator), (NotRecovered, false));
 }
 
 #[test]

@@ -174,11 +174,11 @@ fn starts(runs: &[&Observation]) -> Vec<Event> {
         let summary = format!("Server {server} started, release {release}.");
         events.push(event("server_started", Kind::ServerStarted, summary));
         let summary = match before.replace(release) {
+            _ if *has_older_data => {
+                format!("Server {server} started release {release} on the data of an earlier release.")
+            }
             Some(old) if old != release => {
                 format!("Server {server} changed from release {old} to {release}.")
-            }
-            None if *has_older_data => {
-                format!("Server {server} started release {release} on the data of an earlier release.")
             }
             _ => continue,
         };

@@ -139,6 +139,11 @@ impl Observation {
 }
 
 impl Fact {
+    /// Whether this is a run that follows one of a release without a history.
+    pub(super) fn follows_older_release(&self) -> bool {
+        matches!(self, Fact::Run { has_older_data: true, .. })
+    }
+
     /// Facts compete for space only within their class, so that frequent ones do not evict rare ones.
     pub(super) fn class(&self) -> (u8, u8) {
         match self {

@@ -18,6 +18,8 @@ const RENEW_MS: i64 = 600_000;
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
     pub now_ms: i64,
+    /// The wall clock minus the monotonic clock. It changes when the wall clock is set.
+    pub clock_offset_ms: i64,
     /// Time of the last contact with a quorum.
     pub contact_ms: Option<i64>,
     pub witnesses: Witnesses,
@@ -70,6 +72,7 @@ pub struct Observer {
     run_ms: i64,
     /// Time of the last reading.
     now_ms: i64,
+    clock_offset_ms: i64,
     numbers: u64,
     current: BTreeMap<Topic, Observation>,
     /// Observations that have changed since they were last merged into the journal.
@@ -87,6 +90,7 @@ impl Observer {
             server,
             run_ms,
             now_ms: run_ms,
+            clock_offset_ms: 0,
             numbers: 0,
             current: BTreeMap::new(),
             changed: Vec::new(),
@@ -141,7 +145,10 @@ impl Observer {
         Update { observations: std::mem::take(&mut self.changed), ..Update::default() }
     }
 
-    fn quorum(&mut self, &Reading { contact_ms, witnesses, .. }: &Reading) {
+    fn quorum(&mut self, &Reading { contact_ms, witnesses, clock_offset_ms, .. }: &Reading) {
+        // The time that a clock skips is not a period without contact.
+        let skipped_ms =
+            (clock_offset_ms - std::mem::replace(&mut self.clock_offset_ms, clock_offset_ms)).max(0);
         let fact = Fact::Quorum { witnesses };
         let Some(contact_ms) = contact_ms else {
             // A server that has left the ensemble has not lost its quorum.
@@ -151,7 +158,7 @@ impl Observer {
             return;
         };
         match self.current.get(&Topic::Quorum) {
-            Some(known) if contact_ms - known.until_ms <= QUORUM_GAP_MS => {
+            Some(known) if contact_ms - known.until_ms <= QUORUM_GAP_MS + skipped_ms => {
                 self.extend(Topic::Quorum, contact_ms, |known| known.fact = fact);
             }
             _ => self.begin(Topic::Quorum, contact_ms, false, fact),

@@ -74,9 +74,7 @@ impl<'j> Evidence<'j> {
             self.runs.keys().map(|&id| (id, Vec::new())).collect();
         for seen in self.journal.observations() {
             let Fact::Unreachable { peer, is_refused, is_restored } = seen.fact else { continue };
-            let span = self.span(seen);
-            // If the peer had a quorum meanwhile, the observer was the one that was cut off.
-            if !self.had_quorum(peer, span.middle_ms()) {
+            if let Some(span) = self.without_quorum(peer, self.span(seen)) {
                 let observers = BTreeSet::from([seen.server]);
                 silences.entry(peer).or_default().push(Silence { span, observers, is_refused, is_restored });
             }
@@ -97,10 +95,20 @@ impl<'j> Evidence<'j> {
         events
     }
 
-    fn had_quorum(&self, server: i64, at_ms: i64) -> bool {
-        let covers =
-            |seen: &Observation| seen.server == server && (seen.at_ms..=seen.until_ms).contains(&at_ms);
-        self.contacts.iter().any(|(seen, _)| covers(seen))
+    /// Narrows a silence of `server` to the time in which it had no quorum, because observers notice its beginning and
+    /// its end only at intervals. Returns `None` if it had a quorum in the middle: then the observer was cut off.
+    fn without_quorum(&self, server: i64, mut span: Span) -> Option<Span> {
+        let middle_ms = span.middle_ms();
+        for (contact, _) in self.contacts.iter().filter(|(contact, _)| contact.server == server) {
+            if contact.until_ms < middle_ms {
+                span.from_ms = span.from_ms.max(contact.until_ms);
+            } else if contact.at_ms <= middle_ms {
+                return None;
+            } else if !span.is_ongoing {
+                span.until_ms = span.until_ms.min(contact.at_ms);
+            }
+        }
+        Some(span)
     }
 
     /// Returns the outages of a server from the start of `run` to the start of `next`. `run` is `None` for the time
@@ -147,23 +155,33 @@ impl<'j> Evidence<'j> {
         // The others notice a crash more exactly than the server's last sign of life shows it, unless they were down too.
         let noticed_ms = silence.as_ref().map(|silence| silence.span.from_ms);
         let latest_ms = if run.is_open { run.until_ms + ALIVE_MS } else { run.until_ms };
-        let from_ms = noticed_ms.filter(|&at_ms| at_ms <= latest_ms).unwrap_or(run.until_ms);
+        let is_better =
+            |at_ms: &i64| *at_ms <= latest_ms && !(0..READING_MS).contains(&(run.until_ms - at_ms));
+        let from_ms = noticed_ms.filter(is_better).unwrap_or(run.until_ms);
         if run.is_open && next.is_none() {
             let mut silence = silence?;
             silence.span.from_ms = from_ms;
             return Some(unreachable(server, &silence, true));
         }
+        // After a downgrade, the server runs without recording it.
+        let restored_ms =
+            silence.as_ref().filter(|silence| silence.is_restored).map(|silence| silence.span.until_ms);
         let end_ms = match (next, silence) {
-            (Some(next), _) => Some(next.at_ms),
+            (Some(next), _) if restored_ms.is_none() && next.fact.follows_older_release() => Some(from_ms),
+            (Some(next), _) => Some(restored_ms.map_or(next.at_ms, |at_ms| at_ms.min(next.at_ms))),
             (None, Some(silence)) if silence.span.is_ongoing => None,
-            (None, Some(silence)) if silence.is_restored => Some(silence.span.until_ms),
-            (None, _) => self.removed_ms(run),
+            (None, silence) => {
+                let missed_ms = silence.map_or(run.until_ms, |silence| silence.span.until_ms);
+                restored_ms
+                    .or_else(|| self.removed_ms(run))
+                    .or(self.is_any_watching_after(missed_ms).then_some(from_ms))
+            }
         };
         let span =
             Span { from_ms, until_ms: end_ms.unwrap_or(from_ms).max(from_ms), is_ongoing: end_ms.is_none() };
         let outcome = match end_ms {
             None => ", and is down".to_owned(),
-            // It was removed from the ensemble before.
+            // It was removed from the ensemble before, or the time of its return is unknown.
             Some(end_ms) if end_ms <= from_ms => String::new(),
             Some(_) => format!(", and was down for {}", span.length()),
         };
@@ -174,6 +192,23 @@ impl<'j> Evidence<'j> {
             let level = if span.is_ongoing { Level::Warning } else { Level::Info };
             down(server, level, span, format!("Server {server} was stopped{outcome}."))
         })
+    }
+
+    /// Whether any server has run for long enough after `at_ms` to report a member that is down.
+    fn is_any_watching_after(&self, at_ms: i64) -> bool {
+        let mut latest = self.runs.values().filter_map(|runs| runs.last());
+        latest.any(|run| run.until_ms - run.at_ms.max(at_ms) > ALIVE_MS)
+    }
+
+    /// Whether a contact with the quorum may continue: its server is not known to be down, or to have run on without it.
+    /// A gap after it is then only the difference between two clocks.
+    fn may_continue(&self, contact: &Observation, downs: &[Event]) -> bool {
+        let is_current = |run: &&Observation| {
+            run.run_ms == contact.run_ms && run.is_open && run.until_ms - contact.until_ms <= QUORUM_GAP_MS
+        };
+        let is_down =
+            |down: &Event| down.servers == [contact.server] && down.overlaps(contact.until_ms, i64::MAX);
+        self.runs_of(contact.server).last().is_some_and(is_current) && !downs.iter().any(is_down)
     }
 
     /// Returns the time at which a server was removed from the ensemble during or after this run.
@@ -192,14 +227,15 @@ impl<'j> Evidence<'j> {
         let mut events = Vec::new();
         let mut contacts = self.contacts.iter().copied().peekable();
         while let Some((first, mut witnesses)) = contacts.next() {
-            let mut from_ms = first.until_ms;
+            let mut last = first;
             while let Some((seen, theirs)) =
-                contacts.next_if(|(seen, _)| seen.at_ms - from_ms <= QUORUM_GAP_MS)
+                contacts.next_if(|(seen, _)| seen.at_ms - last.until_ms <= QUORUM_GAP_MS)
             {
-                if seen.until_ms >= from_ms {
-                    (from_ms, witnesses) = (seen.until_ms, theirs);
+                if seen.until_ms >= last.until_ms {
+                    (last, witnesses) = (seen, theirs);
                 }
             }
+            let from_ms = last.until_ms;
             let span = match contacts.peek() {
                 Some((next, _)) => Span { from_ms, until_ms: next.at_ms, is_ongoing: false },
                 None if self.now_ms - from_ms > QUORUM_GAP_MS + READING_MS => {
@@ -207,7 +243,13 @@ impl<'j> Evidence<'j> {
                 }
                 None => break,
             };
-            if witnesses != Witnesses::Standalone {
+            if witnesses != Witnesses::Standalone && !self.may_continue(last, downs) {
+                let ends_downgrade = |run: &&Observation| {
+                    run.fact.follows_older_release() && (from_ms..=span.until_ms).contains(&run.at_ms)
+                };
+                if self.runs.values().flatten().any(ends_downgrade) {
+                    witnesses = Witnesses::Some;
+                }
                 // The start of the gap moves a little when a crashed server returns with its last contact.
                 events.push(quorum_loss(format!("quorum_lost-{}", first.at_ms), span, witnesses, downs));
             }

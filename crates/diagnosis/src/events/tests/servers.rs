@@ -13,6 +13,10 @@ struct Server {
     /// The changes of each other journal that have been copied.
     cursors: [u64; 3],
     is_cut_off: bool,
+    /// Whether it runs, or last ran, a release without a history.
+    is_older: bool,
+    /// The error of its clock.
+    ahead_ms: i64,
     contact_ms: Option<i64>,
 }
 
@@ -45,8 +49,9 @@ impl World {
 
     fn start(&mut self, id: usize) {
         let server = &mut self.servers[id - 1];
+        let (run_ms, has_older_data) = (self.now_ms + server.ahead_ms, std::mem::take(&mut server.is_older));
         (server.observer, server.contact_ms) =
-            (Some(Observer::new(id as i64, self.now_ms, self.release, false)), None);
+            (Some(Observer::new(id as i64, run_ms, self.release, has_older_data)), None);
     }
 
     fn kill(&mut self, id: usize) {
@@ -61,7 +66,7 @@ impl World {
     }
 
     fn runs(&self, id: usize) -> bool {
-        self.servers[id - 1].observer.is_some()
+        self.servers[id - 1].observer.is_some() || self.servers[id - 1].is_older
     }
 
     fn linked(&self, id: usize) -> Vec<usize> {
@@ -94,8 +99,9 @@ impl World {
         let server = &mut self.servers[id - 1];
         server.contact_ms = has_quorum.then_some(self.now_ms).or(server.contact_ms);
         let mut reading = Reading {
-            now_ms: self.now_ms,
-            contact_ms: server.contact_ms,
+            now_ms: self.now_ms + server.ahead_ms,
+            clock_offset_ms: server.ahead_ms,
+            contact_ms: server.contact_ms.map(|at_ms| at_ms + server.ahead_ms),
             leader: self.leader.filter(|_| has_quorum).map(|leader| (leader as i64, self.term)),
             connected: linked.into_iter().map(|peer| peer as i64).collect(),
             refusing,
@@ -120,7 +126,7 @@ impl World {
 
     /// Returns the events of one kind as server `id` shows them, oldest first.
     fn events(&self, id: usize, kind: Kind) -> Vec<Event> {
-        let all = timeline(&self.servers[id - 1].journal, self.now_ms);
+        let all = timeline(&self.servers[id - 1].journal, self.now_ms + self.servers[id - 1].ahead_ms);
         all.into_iter().rev().filter(|event| event.kind == kind).collect()
     }
 
@@ -186,10 +192,8 @@ fn a_lost_quorum_is_one_event_with_or_without_a_survivor() {
             let [after] = &world.events(id, Kind::QuorumLost)[..] else { panic!() };
             let summary =
                 format!("The ensemble had no quorum for 67 s; servers {down} were down or unreachable.");
-            assert_eq!(
-                (&after.summary, &after.id, after.at_ms),
-                (&summary, &during[0].id, START_MS + 10_000)
-            );
+            assert_eq!((&after.summary, after.at_ms), (&summary, START_MS + 10_000));
+            assert!(during.iter().all(|during| during.id == after.id));
             assert_eq!(world.events(id, Kind::ServerDown).len(), killed.len());
         }
     }
@@ -215,6 +219,71 @@ fn a_server_that_was_cut_off_does_not_blame_the_others_afterwards() {
             (&id_during, vec![])
         );
     }
+}
+
+#[test]
+fn an_outage_is_no_longer_than_the_time_without_a_quorum() {
+    let mut world = World::new();
+    // The others date the silence from the last answer, and notice its end late.
+    world.reading.silent = [(3, world.now_ms - 2_000)].into();
+    world.servers[2].is_cut_off = true;
+    world.run(8);
+    world.servers[2].is_cut_off = false;
+    world.run(2);
+    world.reading.silent.clear();
+    world.run(4);
+    assert_eq!(
+        world.summaries(1, Kind::ServerDown),
+        ["Server 3 was unreachable from servers 1, 2 for 8.5 s."]
+    );
+}
+
+#[test]
+fn a_wrong_clock_is_not_a_lost_quorum() {
+    for restarts in [false, true] {
+        let mut world = World::new();
+        if restarts {
+            world.stop(3);
+        }
+        world.servers[2].ahead_ms = 3_600_000;
+        if restarts {
+            world.start(3);
+        }
+        world.run(6);
+        for id in 1..=3 {
+            assert_eq!(world.events(id, Kind::QuorumLost), [], "{restarts}");
+        }
+    }
+}
+
+#[test]
+fn the_time_on_a_release_without_a_history_is_not_an_outage() {
+    for (pause, summary) in
+        [(0, "Server 3 was stopped."), (4, "Server 3 was stopped, and was down for 4.5 s.")]
+    {
+        let mut world = World::new();
+        world.stop(3);
+        world.run(pause);
+        world.servers[2].is_older = true;
+        world.run(60);
+        assert_eq!(world.summaries(1, Kind::ServerDown), [summary]);
+        world.start(3);
+        world.run(4);
+        assert_eq!(world.summaries(1, Kind::ServerDown), [summary]);
+        assert_eq!(world.events(1, Kind::Upgraded).len(), 1);
+    }
+
+    let mut world = World::new();
+    for id in 1..=3 {
+        world.stop(id);
+        world.servers[id - 1].is_older = true;
+    }
+    world.run(600);
+    world.start(1);
+    world.run(12);
+    assert_eq!(world.summaries(1, Kind::ServerDown)[0], "Server 1 was stopped.");
+    let unknown = "No server recorded a quorum for 10 minutes, but those of older releases record none.";
+    assert_eq!(world.summaries(1, Kind::QuorumLost), [unknown]);
 }
 
 #[test]

@@ -29,6 +29,7 @@ pub(super) fn read(context: &Context) -> Reading {
     let faults = server.resources.faults();
     Reading {
         now_ms,
+        clock_offset_ms: now_ms - now.get() as i64,
         // Before the first contact and after a removal, the time is at the beginning of the clock.
         contact_ms: Some(wall_ms(status.contact)).filter(|&at_ms| at_ms >= server.metrics.started_ms()),
         witnesses: match has_older_peers {

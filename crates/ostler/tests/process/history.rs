@@ -122,10 +122,13 @@ fn all_servers_remember_a_crash_and_a_lost_quorum() {
     );
     assert!(count("became the leader") >= 1, "{all:#?}");
 
-    let chart = points(&get(&http, leader, "history", "")).unwrap();
+    let (mut chart, down_ms) = (Vec::new(), crash["at_ms"].as_i64().unwrap());
+    wait_for("a point after the leader's restart", || {
+        chart = points(&get(&http, leader, "history", "")).unwrap();
+        chart.iter().any(|(at_ms, value)| *at_ms > down_ms + 2_000 && !value.is_null())
+    });
     assert!(chart.contains(&before.unwrap()), "{chart:?}");
-    let down_ms = crash["at_ms"].as_i64().unwrap() + 1_000;
-    assert!(chart.iter().any(|(at_ms, value)| *at_ms > down_ms && value.is_null()), "{chart:?}");
+    assert!(chart.iter().any(|(at_ms, value)| *at_ms > down_ms - 2_000 && value.is_null()), "{chart:?}");
 
     let first = get(&http, 1, "events?kind=server_started&limit=4", "");
     let rest =

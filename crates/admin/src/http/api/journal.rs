@@ -15,7 +15,7 @@ mod reading;
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ostler_datadir::lost_data;
 use ostler_diagnosis::events::{Journal, Observer};
@@ -109,11 +109,11 @@ impl HistoryThreads {
         let (saved, stop) = parts();
         let saver = side_task::spawn("journal", move || {
             let journal = &saved.api.journal.journal;
-            files.save(journal, true);
+            files.save_all(journal, Instant::now());
             while is_running(&stop, WORK_INTERVAL) {
-                files.save(journal, false);
+                files.save(journal, Instant::now());
             }
-            files.save(journal, true);
+            files.save_all(journal, Instant::now());
         })?;
         Ok(HistoryThreads { context: context.clone(), running, saver })
     }
@@ -129,15 +129,10 @@ impl HistoryThreads {
 }
 
 impl StoppingHistory {
-    /// Waits until the history is saved, and the announcements are delivered or have timed out.
+    /// Waits until the history is saved, and the announcement is delivered or has timed out.
     pub fn join(self) {
         self.saver.join();
-        // `Asked::wait` must not run in an async task, where a program that embeds the server may stop it.
-        let announcements = self.announcements;
-        let wait = move || announcements.into_iter().for_each(|asked| drop(asked.wait()));
-        if let Ok(thread) = std::thread::Builder::new().spawn(wait) {
-            let _ = thread.join();
-        }
+        exchange::wait_for_confirmation(self.announcements.into_iter().map(|asked| || asked.wait().is_ok()));
     }
 }
 

@@ -1,7 +1,8 @@
 //! Copies the changes of the other servers' journals.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
 
 use ostler_diagnosis::events::Update;
 use ostler_peers::{AskError, Asked};
@@ -13,8 +14,10 @@ use super::super::peer_query::{Failure, NoAnswer, PeerQuery, others, query_each,
 use super::lost_sessions;
 use crate::http::Context;
 
-/// Longest delay of a stop by a peer that does not confirm the announcement.
+/// Longest delay of a stop if no peer confirms the announcement.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest further delay once one peer has confirmed. The others can copy the announcement from it.
+const OTHERS_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A position in the journal of one run of a server.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
@@ -104,10 +107,47 @@ pub(in super::super) fn answer(cursors: &[Cursor], context: &Context) -> Changes
     Changes { cursor: Cursor { server, run_ms, changes: journal.changes() }, update }
 }
 
-/// Sends an update to all responsive peers, without waiting for them.
+/// Sends an update to all responsive peers that keep a journal, without waiting for them.
 pub(super) fn announce(update: Update, context: &Context) -> Vec<Asked> {
-    let (mut peers, silent) = (others(context), context.api.journal.exchange.lock().silent.clone());
-    peers.retain(|peer| !silent.contains_key(&peer.get()));
+    let mut peers = others(context);
+    {
+        let exchange = context.api.journal.exchange.lock();
+        peers.retain(|peer| {
+            !exchange.silent.contains_key(&peer.get()) && !exchange.older.contains(&peer.get())
+        });
+    }
     let asked = send(context, &peers, &PeerQuery::Announce(update), ANNOUNCEMENT_TIMEOUT);
     asked.into_iter().map(|(_, asked)| asked).collect()
+}
+
+/// Waits until one of `replies` has returned a confirmation, and briefly for the others, or until all have failed.
+pub(super) fn wait_for_confirmation(
+    replies: impl IntoIterator<Item = impl FnOnce() -> bool + Send + 'static>,
+) {
+    let (sender, confirmations) = channel();
+    for reply in replies {
+        let sender = sender.clone();
+        // Without a thread, the stop does not wait for this peer.
+        let _ = std::thread::Builder::new().spawn(move || reply().then(|| sender.send(())));
+    }
+    drop(sender);
+    if confirmations.recv().is_ok() {
+        let deadline = Instant::now() + OTHERS_TIMEOUT;
+        while confirmations.recv_timeout(deadline.saturating_duration_since(Instant::now())).is_ok() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stop_waits_for_one_confirmation_and_not_for_a_frozen_peer() {
+        let [(failed, failure), (confirmed, confirmation), (_frozen, silence)] = [(); 3].map(|()| channel());
+        failed.send(false).unwrap();
+        confirmed.send(true).unwrap();
+        wait_for_confirmation([failure, confirmation, silence].map(|reply| move || reply.recv() == Ok(true)));
+        assert!(confirmed.send(true).is_err(), "the confirmation was not awaited");
+        wait_for_confirmation([|| false]);
+    }
 }

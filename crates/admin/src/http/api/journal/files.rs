@@ -1,5 +1,7 @@
 //! Saves the journal (docs/reference/log-and-snapshot.md, "The history files"). No failure here stops the server.
 
+use std::fs::{self, File};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -12,6 +14,10 @@ use serde::{Deserialize, Serialize};
 const VERSION: u32 = 1;
 /// Minimum interval between synced writes of the whole journal.
 const SYNC_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum interval. If a power failure corrupts the recent file, the time of that failure is early by up to this much.
+const MAX_SYNC_INTERVAL: Duration = Duration::from_secs(600);
+/// The first byte of the session records of releases without a history.
+const OLDER_RECORDS: u8 = 1;
 /// A full journal is less than half as large.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
@@ -46,11 +52,13 @@ impl Files {
         }
     }
 
-    /// Whether a server has used the directory without keeping a history.
+    /// Whether the last server that used the directory kept no history.
     pub(super) fn has_older_data(&self) -> bool {
-        self.whole.with_file_name(session_records::FILE).exists()
-            && !self.whole.exists()
-            && !self.recent.exists()
+        let (records, mut version) = (self.whole.with_file_name(session_records::FILE), [0]);
+        let modified = |file: &Path| fs::metadata(file).and_then(|file| file.modified()).ok();
+        File::open(&records).and_then(|mut file| file.read_exact(&mut version)).is_ok()
+            && version == [OLDER_RECORDS]
+            && modified(&records) > modified(&self.whole).max(modified(&self.recent))
     }
 
     pub(super) fn load(&self, journal: &Mutex<Journal>) {
@@ -65,26 +73,39 @@ impl Files {
         }
     }
 
-    /// Writes the recent changes. Also writes the whole journal if `is_urgent` is set, or if it is due.
-    pub(super) fn save(&mut self, journal: &Mutex<Journal>, is_urgent: bool) {
+    /// Writes the recent changes, and the whole journal if it is due.
+    pub(super) fn save(&mut self, journal: &Mutex<Journal>, now: Instant) {
+        let interval = if self.save_recent(journal) { SYNC_INTERVAL } else { MAX_SYNC_INTERVAL };
+        if now.duration_since(self.attempted) >= interval {
+            self.save_all(journal, now);
+        }
+    }
+
+    /// Writes both files.
+    pub(super) fn save_all(&mut self, journal: &Mutex<Journal>, now: Instant) {
+        self.attempted = now;
+        let (mut whole, changes) = {
+            let journal = journal.lock();
+            (journal.since(0), journal.changes())
+        };
+        whole.samples.clear();
+        self.save_recent(journal);
+        if is_written(&self.whole, checked_file::replace(&self.whole, encode(whole), true)) {
+            self.saved = changes;
+        }
+    }
+
+    /// Returns whether the recent changes include an event.
+    fn save_recent(&self, journal: &Mutex<Journal>) -> bool {
         let recent = {
             let journal = journal.lock();
             let mut update = journal.since(self.saved);
             update.samples = journal.samples().collect();
             update
         };
-        if is_urgent || (recent.has_events() && self.attempted.elapsed() >= SYNC_INTERVAL) {
-            self.attempted = Instant::now();
-            let (mut whole, changes) = {
-                let journal = journal.lock();
-                (journal.since(0), journal.changes())
-            };
-            whole.samples.clear();
-            if is_written(&self.whole, checked_file::replace(&self.whole, encode(whole), true)) {
-                self.saved = changes;
-            }
-        }
+        let has_events = recent.has_events();
         is_written(&self.recent, checked_file::overwrite(&self.recent, encode(recent)));
+        has_events
     }
 }
 
@@ -109,7 +130,7 @@ fn is_written(file: &Path, result: std::io::Result<()>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::time::SystemTime;
 
     use ostler_diagnosis::events::{Observer, Reading, timeline};
     use ostler_platform::testing::Log;
@@ -134,9 +155,9 @@ mod tests {
         let (mut files, journal) = (Files::within(dir.path()), Mutex::default());
         assert_eq!(loaded(&files), (0, 0));
         start(&journal, 1);
-        files.save(&journal, true);
+        files.save_all(&journal, Instant::now());
         start(&journal, 2);
-        files.save(&journal, false);
+        files.save(&journal, Instant::now());
         assert_eq!(loaded(&files), (2, 0));
 
         let saved = fs::read(&files.whole).unwrap();
@@ -157,20 +178,43 @@ mod tests {
         fs::create_dir(&files.whole).unwrap();
         for server in [1, 2] {
             start(&journal, server);
-            files.save(&journal, true);
+            files.save_all(&journal, Instant::now());
         }
-        files.save(&journal, false);
+        files.save(&journal, Instant::now());
         assert_eq!(loaded(&files), (2, 1));
     }
 
     #[test]
-    fn session_records_without_a_history_are_from_an_older_release() {
+    fn signs_of_life_are_synced_too_but_seldom() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut files, journal, began) = (Files::within(dir.path()), Mutex::default(), Instant::now());
+        files.save_all(&journal, began);
+        start(&journal, 1);
+        for (elapsed, synced) in [(SYNC_INTERVAL, 0), (MAX_SYNC_INTERVAL, 1)] {
+            files.save(&journal, began + elapsed);
+            fs::write(&files.recent, "torn by a power failure").unwrap();
+            assert_eq!(loaded(&files), (synced, 1));
+        }
+    }
+
+    #[test]
+    fn an_older_release_is_recognized_by_session_records_that_are_newer_than_the_history() {
         let dir = tempfile::tempdir().unwrap();
         let mut files = Files::within(dir.path());
         assert!(!files.has_older_data());
-        fs::write(dir.path().join(session_records::FILE), "").unwrap();
+        let write_records = |first: u8, at: SystemTime| {
+            let records = dir.path().join(session_records::FILE);
+            fs::write(&records, [first]).unwrap();
+            File::options().write(true).open(records).unwrap().set_modified(at).unwrap();
+        };
+        write_records(OLDER_RECORDS, SystemTime::UNIX_EPOCH);
         assert!(files.has_older_data());
-        files.save(&Mutex::default(), true);
+        files.save_all(&Mutex::default(), Instant::now());
+        assert!(!files.has_older_data());
+        let later = SystemTime::now() + Duration::from_secs(3_600);
+        write_records(OLDER_RECORDS, later);
+        assert!(files.has_older_data());
+        write_records(ostler_engine::Recorder::default().save(ostler_platform::clock::now())[0], later);
         assert!(!files.has_older_data());
     }
 }

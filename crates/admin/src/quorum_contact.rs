@@ -16,9 +16,14 @@ impl MissingVoters {
         let state = server.state.read();
         let members = state.membership().by_id(&state.membership().members);
         let voters: Vec<_> =
-            members.into_iter().filter(|(_, member)| member.spec.votes()).map(|(id, _)| id).collect();
-        let missing = voters.iter().filter(|id| id.get() != server.server_id() && !connected.contains(id));
-        let ids: Vec<i64> = missing.map(|id| id.get()).collect();
+            members.into_iter().filter(|(_, member)| member.spec.votes()).map(|(id, _)| id.get()).collect();
+        MissingVoters::among(&voters, |id| {
+            id == server.server_id() || connected.iter().any(|peer| peer.get() == id)
+        })
+    }
+
+    pub(crate) fn among(voters: &[i64], is_reachable: impl Fn(i64) -> bool) -> Option<MissingVoters> {
+        let ids: Vec<i64> = voters.iter().copied().filter(|&id| !is_reachable(id)).collect();
         let is_cut_off = !ids.is_empty() && (voters.len() - ids.len()) * 2 <= voters.len();
         is_cut_off.then_some(MissingVoters { ids, voters: voters.len() })
     }

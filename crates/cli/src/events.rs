@@ -43,7 +43,7 @@ Examples:
 ///
 /// Prints the events of the last 24 hours, oldest first, with times in UTC. Any running member can answer, also without
 /// a quorum. On a server's machine, root and the owner of the data directory need no options. Other users connect to the
-/// HTTP port, and see the clients of lost sessions only as the super user or a user listed in ostler.admins.
+/// HTTP port, and see the addresses and paths of clients only as the super user or a user listed in ostler.admins.
 ///
 /// Exit status 0: success; 1: failure, with the reason on standard error.
 #[derive(Args, Clone, Debug)]

@@ -60,8 +60,8 @@ export function EventList({ events, now, isBrief = false }) {
           ${loss && html`<${Loss} loss=${loss} isBrief=${isBrief} isExplained=${!isBrief && event === newestLoss} />`}
           ${kind !== "sessions_lost" && html`<${Duration} event=${event} now=${now} />`}
           ${
-            kind === "sessions_lost" && !loss
-              ? html`<p class="remedy">The cause, the clients and their recovery need a login. <a href=${to("sessions", { show: "lost" })}>Get access</a></p>`
+            loss?.is_redacted
+              ? event === newestLoss && html`<${HowToSeeClients} />`
               : !isBrief && remedy && html`<p class="remedy"><${Prose} text=${remedy} source=${loss} /></p>`
           }
         </div>
@@ -69,6 +69,13 @@ export function EventList({ events, now, isBrief = false }) {
       </li>`;
     })}
   </ol>`;
+}
+
+function HowToSeeClients() {
+  return html`<p class="remedy">
+    For addresses and paths, run <code>sudo ostler events</code> on a server's machine, or${" "}
+    <a href=${to("sessions", { show: "lost" })}>log in</a>.
+  </p>`;
 }
 
 /** @param {{ event: EnsembleEvent, now: number }} properties */
@@ -88,8 +95,10 @@ function Loss({ loss, isBrief, isExplained }) {
   const label =
     (RECOVERY[state] ?? sentence(state.replaceAll("_", " "))) +
     (state === "recovered" && recovered_ms ? ` at ${moment(recovered_ms)}` : "");
+  const outcome = html`<p class="outcome"><span class="tag ${state}">${label}</span> <${UserText} text=${text} /></p>`;
+  if (loss.is_redacted) return outcome;
   return html`
-    <p class="outcome"><span class="tag ${state}">${label}</span> <${UserText} text=${text} /></p>
+    ${outcome}
     ${
       !isBrief &&
       znodes.length > MAX_INLINE &&

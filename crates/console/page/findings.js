@@ -1,6 +1,6 @@
 // What the servers conclude about sessions: the explanation of one, and the faults of clients.
 import { html } from "./html.js";
-import { Prose, StatusIcon } from "./parts.js";
+import { Prose, StatusIcon, UserText } from "./parts.js";
 import { to, toSession } from "./route.js";
 
 /** @import { Finding, OneSession } from "./types.d.ts" */
@@ -21,7 +21,7 @@ export function Findings({ findings = [], source, here }) {
       return html`<li key=${`${kind} ${address} ${session}`}>
         <${StatusIcon} level="warning" />
         <details open=${findings.length === 1}>
-          <summary><${Prose} text=${text} source=${source} /></summary>
+          <summary><${UserText} text=${text} /></summary>
           <p><${Prose} text=${remedy} source=${source} /></p>
         </details>
         ${link}

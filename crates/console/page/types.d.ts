@@ -160,6 +160,7 @@ export type LossEvent = {
   is_over: boolean;
   examples?: string[];
   recovery?: Recovery;
+  is_redacted?: boolean;
 };
 export type Recovery = {
   state: string;

@@ -138,9 +138,11 @@ impl Event {
 
     /// Returns the event without the addresses, paths and sessions of clients.
     pub fn without_clients(mut self) -> Event {
-        if self.loss.take().is_some() {
+        if let Some(loss) = &mut self.loss {
+            loss.redact();
+            self.summary = loss.group.summary.clone();
             self = self.advising(
-                "Log in as the super user or a user in ostler.admins to see the cause and the clients.",
+                "For addresses and paths, run `sudo ostler events` on a server's machine, or log in as an administrator.",
             );
         }
         Event { summary: self.public_summary.take().unwrap_or(self.summary), ..self }
@@ -310,11 +312,9 @@ fn burst_event(observation: &Observation, burst: &Burst, span: Span) -> Event {
 fn loss_event(loss: LossEvent) -> Event {
     let group = &loss.group;
     let level = if loss.is_mass_loss() { Level::Warning } else { Level::Info };
-    let verb = if group.sessions == 1 { "was" } else { "were" };
     let (servers, summary) = (group.servers.clone(), group.summary.clone());
     Event {
         until_ms: Some(group.until_ms),
-        public_summary: Some(format!("{} {verb} lost.", counted(group.sessions, "session"))),
         loss: Some(loss.clone()),
         ..Event::new(loss.id.clone(), Kind::SessionsLost, level, group.from_ms, servers, summary)
     }

@@ -18,6 +18,8 @@ pub const WRITES_REFUSED: &str = "writes are refused";
 pub const GROWTH_REFUSED: &str = "creates are refused";
 /// Substring that identifies a note from [`about_to_expire`].
 const ABOUT_TO_EXPIRE: &str = "about to expire";
+/// Substring that identifies a note from [`lost`].
+const WERE_LOST: &str = "sessions were lost";
 
 /// Severity of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -130,8 +132,8 @@ pub fn about_to_expire(sessions: usize) -> String {
 /// Returns the leader's note for when many sessions ended without being closed by their clients.
 pub fn lost(sessions: usize, minutes: i64) -> String {
     format!(
-        "{sessions} sessions were lost in the last {minutes} minutes; list them in the console or with \
-         `ostler session list`, and run `ostler session explain` for the cause"
+        "{sessions} {WERE_LOST} in the last {minutes} minutes; see Events in the console, or run `ostler events`, \
+         for the cause and whether the clients are back"
     )
 }
 
@@ -147,6 +149,11 @@ impl Notes {
             sessions: all("Sessions: "),
             members: all("Members: ").into_iter().next(),
         }
+    }
+
+    /// Removes the note from [`lost`].
+    pub fn remove_lost(&mut self) {
+        self.sessions.retain(|note| !note.contains(WERE_LOST));
     }
 
     /// Returns only the urgent notes, omitting warnings and reports of past session losses.
@@ -577,12 +584,15 @@ mod tests {
             ]
         );
         assert!(
-            lines[3].starts_with("400 sessions were lost in the last 10 minutes. List them"),
+            lines[3].starts_with("400 sessions were lost in the last 10 minutes. See Events"),
             "{lines:?}"
         );
         assert_eq!(report.level, Level::Critical);
         let silent = Notes { sessions: vec![lost(400, 10), about_to_expire(7)], ..Notes::default() };
         assert_eq!(silent.pressing().sessions, [about_to_expire(7)]);
+        let mut recovered = silent.clone();
+        recovered.remove_lost();
+        assert_eq!(recovered.sessions, [about_to_expire(7)]);
         let silent = Health::of(&[Server { notes: silent, ..server(1, LEADS) }], Scope::Ensemble, "");
         assert_eq!(silent.level, Level::Critical);
     }

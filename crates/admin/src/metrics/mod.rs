@@ -22,6 +22,7 @@ mod table;
 mod traffic;
 
 pub(crate) use counter_sample::{CounterSample, Rates};
+pub(crate) use notes::{MIN_LOST_SESSIONS, RECENT_MINUTES};
 pub use table::{Metrics, Sources};
 
 pub use ostler_runtime::stats::{Distribution, Metric, Number, Quantiles, Total, Value};

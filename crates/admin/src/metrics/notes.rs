@@ -11,9 +11,9 @@ use super::table::Sources;
 use crate::four_letter::Trouble;
 
 /// Time window in which expired sessions are reported, in minutes.
-const RECENT_MINUTES: i64 = 10;
+pub(crate) const RECENT_MINUTES: i64 = 10;
 /// Minimum number of expired sessions in that window for a report.
-const MIN_LOST_SESSIONS: usize = 20;
+pub(crate) const MIN_LOST_SESSIONS: usize = 20;
 /// Minimum number of recent log writes for a meaningful 99th percentile.
 const MIN_FSYNC_SAMPLES: u64 = 100;
 const DAY: i64 = 86_400;

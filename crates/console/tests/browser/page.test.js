@@ -390,9 +390,10 @@ test("an unauthorized user is prompted to log in, and a wrong password is report
   await page.getByRole("heading", { level: 1 }).waitFor();
   state.world.isLocked = true;
   await page.reload();
-  const loss = page.locator(".events li", { hasText: "4000 sessions were lost." });
-  await loss.getByRole("link", { name: "Get access" }).waitFor();
-  assert.doesNotMatch(await loss.innerText(), /Ended|Recovered/);
+  const loss = page.locator(".events li", { hasText: "4000 sessions were lost: heartbeats stopped" });
+  await loss.getByText("Partly recovered 4000 ephemeral znodes were deleted; 3988 are back.").waitFor();
+  assert.doesNotMatch(await loss.innerText(), /Ended|List the sessions/);
+  assert.equal(await page.locator(".events code", { hasText: "sudo ostler events" }).count(), 1);
   await page.getByText("No such user?").click();
   await page.getByText("the owner of its data directory can run").waitFor();
   await page.getByRole("alert").filter({ hasText: "ostler.admins" }).getByRole("button", { name: "Log in" }).click();

@@ -81,12 +81,28 @@ pub struct LossEvent {
     #[serde(flatten)]
     pub group: MassLoss,
     pub recovery: Recovery,
+    /// Whether the addresses, sessions and paths of the clients have been removed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_redacted: bool,
 }
 
 impl LossEvent {
     /// Whether it has too many sessions to be the failure of a single client.
     pub fn is_mass_loss(&self) -> bool {
         self.group.sessions >= MIN_SESSIONS
+    }
+
+    /// Leaves only the cause, the servers, the times and the counts.
+    pub(super) fn redact(&mut self) {
+        let LossEvent { group, recovery, .. } = self;
+        let reason = group.cause.clause(&group.servers);
+        group.summary = match group.sessions {
+            1 => format!("1 session was lost: {}.", singular(reason)),
+            sessions => format!("{sessions} sessions were lost: {reason}."),
+        };
+        (group.network, group.examples) = (None, Vec::new());
+        (recovery.text, recovery.znodes) = (recovery.text_without_paths.clone(), Vec::new());
+        self.is_redacted = true;
     }
 }
 
@@ -236,7 +252,7 @@ impl LossGroup {
             is_over: recovery.state == RecoveryState::Recovered,
             examples: self.examples.clone(),
         };
-        LossEvent { id: format!("sessions_lost-{:x}", self.first_zxid), group, recovery }
+        LossEvent { id: format!("sessions_lost-{:x}", self.first_zxid), group, recovery, is_redacted: false }
     }
 }
 

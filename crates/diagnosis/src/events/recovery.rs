@@ -36,6 +36,8 @@ pub struct Recovery {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovered_ms: Option<i64>,
     pub znodes: Vec<ZnodeRecovery>,
+    #[serde(skip)]
+    pub(super) text_without_paths: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -339,7 +341,27 @@ impl Progress {
             back: parent.back,
         };
         let znodes = parents.iter().map(znode).collect();
-        Recovery { state, text: sentences.join(" "), recovered_ms: self.recovered_ms, znodes }
+        let totals: Vec<String> = self.totals_text().into_iter().chain(self.clients_text(sessions)).collect();
+        let (text, text_without_paths) = (sentences.join(" "), totals.join(" "));
+        Recovery { state, text, recovered_ms: self.recovered_ms, znodes, text_without_paths }
+    }
+
+    /// Describes the ephemerals of all parents together.
+    fn totals_text(&self) -> Option<String> {
+        let (lost, back) = (self.sum(|parent| parent.lost), are_back(self.sum(|parent| parent.back)));
+        let deleted = match lost.saturating_add(self.other_ephemerals) {
+            0 => return None,
+            1 => "1 ephemeral znode was deleted".to_owned(),
+            all => format!("{all} ephemeral znodes were deleted"),
+        };
+        let is_uncertain =
+            |parent: &Parent| parent.may_be_replaced() || parent.is_too_large && parent.missing() > 0;
+        let doubt = if self.parents.iter().any(is_uncertain) { " for certain" } else { "" };
+        Some(match (lost, self.other_ephemerals) {
+            (0, _) => format!("{deleted}."),
+            (_, 0) => format!("{deleted}; {back}{doubt}."),
+            _ => format!("{deleted}; of {lost} followed by path, {back}{doubt}."),
+        })
     }
 
     fn clients_text(&self, sessions: u32) -> Option<String> {

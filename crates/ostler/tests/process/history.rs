@@ -95,6 +95,10 @@ fn all_servers_remember_a_crash_and_a_lost_quorum() {
     wait_for_event(&http, survivor, "kind=server_down", &format!("Server {other} was stopped, and is down"));
     let outage = wait_for_event(&http, survivor, "kind=quorum_lost", "are down or unreachable");
     assert_eq!((&outage["is_ongoing"], &outage["level"]), (&json!(true), &json!("critical")));
+    wait_for("the survivor's reason", || {
+        let reason = &get(&http, survivor, "overview", "")["members"][usize::from(survivor) - 1]["reason"];
+        reason.as_str().is_some_and(|reason| reason.starts_with("it has no quorum and cannot reach servers"))
+    });
 
     // One file of the history is lost too. The other servers supply its contents.
     std::fs::write(ensemble.server_dir(leader).join("data/ostler/history"), "corrupt").unwrap();
@@ -155,6 +159,13 @@ fn servers_without_http_report_their_stalls_refusals_and_details() {
     let _sockets: Vec<_> = (0..8).filter_map(|_| TcpStream::connect(ensemble.address(2)).ok()).collect();
     ensemble.signal(3, Signal::STOP);
     wait_for_event(&http, 1, "kind=server_down", "Server 3 is unreachable");
+    wait_for("a quorum warning about the frozen server", || {
+        let overview = get(&http, 1, "overview", "");
+        let problems = overview["health"]["problems"].to_string();
+        overview["members"][2]["state"] == "unreachable"
+            && problems.contains("Server 3 is down. One more failure loses the quorum.")
+            && overview["links"][1] == json!({ "from": 1, "to": 3, "connected": false })
+    });
     ensemble.signal(3, Signal::CONT);
     wait_for_event(&http, 1, "kind=stall", "Server 3 stalled");
     let refused = wait_for_event(&http, 1, "kind=connections_refused", "Too many connections (maxCnxns=5)");
@@ -209,7 +220,13 @@ fn recovery_follows_znodes_and_survives_a_restart() {
             (&json!("not_recovered"), &json!(false))
         );
         let public = get(&http, 1, "events?kind=sessions_lost", "")["events"].to_string();
-        assert!(public.contains("2 sessions were lost.") && !public.contains("/workers"), "{public}");
+        for text in [
+            "2 sessions were lost: an operator killed them.",
+            "2 ephemeral znodes were deleted; none is back.",
+        ] {
+            assert!(public.contains(text), "{public}");
+        }
+        assert!(["/workers", "127.0.0.1", "0x"].iter().all(|private| !public.contains(private)), "{public}");
         clients.push(join(&ensemble, "/workers").await);
         assert_eq!(wait("1 is back.").await["loss"]["returned"], 1);
         clients.push(join(&ensemble, "/workers").await);

@@ -14,6 +14,7 @@ const MAX_LIFETIME: Duration = Duration::from_secs(10);
 pub(super) struct Cached<T> {
     /// Minimum lifetime of a value.
     min_lifetime: Duration,
+    max_lifetime: Duration,
     entry: Mutex<Option<Entry<T>>>,
 }
 
@@ -24,7 +25,12 @@ struct Entry<T> {
 
 impl<T> Cached<T> {
     pub(super) fn new(min_lifetime: Duration) -> Cached<T> {
-        Cached { min_lifetime, entry: Mutex::new(None) }
+        Cached { min_lifetime, max_lifetime: MAX_LIFETIME.max(min_lifetime), entry: Mutex::new(None) }
+    }
+
+    /// Returns a cache for a cheap value that is slow only while a peer does not respond, when it must stay current.
+    pub(super) fn fixed(lifetime: Duration) -> Cached<T> {
+        Cached { max_lifetime: lifetime, ..Cached::new(lifetime) }
     }
 
     /// Returns the cached value, recomputing it if it has expired. Concurrent callers wait for that computation.
@@ -38,9 +44,12 @@ impl<T> Cached<T> {
         }
         let value = Arc::new(compute());
         let now = Instant::now();
-        let keep = ((now - began) * COST_FACTOR).min(MAX_LIFETIME).max(self.min_lifetime);
-        *entry = Some(Entry { until: now + keep, value: value.clone() });
+        *entry = Some(Entry { until: now + self.lifetime(now - began), value: value.clone() });
         value
+    }
+
+    fn lifetime(&self, computation: Duration) -> Duration {
+        (computation * COST_FACTOR).clamp(self.min_lifetime, self.max_lifetime)
     }
 
     /// Discards the cached value, so that a client sees its own write in the next response.
@@ -65,5 +74,12 @@ mod tests {
         assert_eq!([ask(&fresh), ask(&fresh)], [1, 1]);
         fresh.invalidate();
         assert_eq!(ask(&fresh), 2);
+    }
+
+    #[test]
+    fn a_timeout_does_not_prolong_a_fixed_lifetime() {
+        let [second, timeout] = [1, 2].map(Duration::from_secs);
+        assert_eq!(Cached::<()>::new(second).lifetime(timeout), MAX_LIFETIME);
+        assert_eq!(Cached::<()>::fixed(second).lifetime(timeout), second);
     }
 }

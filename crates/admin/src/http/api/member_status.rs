@@ -10,6 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::history::rounded;
 use crate::http::Context;
 
+/// The [progress](MemberStatus::progress) of a peer from which the leader has no recent message.
+const INACTIVE: &str = "it is unreachable";
+pub(super) const REMOVED: &str = "it has been removed from the ensemble";
+
 /// A server's status, as sent to its peers. The leading fields appear in the member entries of `overview`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
@@ -81,12 +85,15 @@ impl MemberStatus {
         Zxid(self.zxid)
     }
 
+    /// Whether this server is the leader and has no recent message from `peer`.
+    pub(super) fn reports_inactive(&self, peer: i64) -> bool {
+        self.progress.iter().any(|(id, text)| *id == peer && text == INACTIVE)
+    }
+
     /// Converts this status to the input of the health evaluation.
     pub(super) fn health_input(&self, votes: bool) -> Server {
         let service = match self.mode.as_deref() {
-            None if self.is_removed => {
-                Service::No { reason: Some("it has been removed from the ensemble".into()) }
-            }
+            None if self.is_removed => Service::No { reason: Some(REMOVED.into()) },
             None => Service::No { reason: None },
             Some("read-only") => Service::ReadOnly,
             Some(mode) => Service::Full { leads: matches!(mode, "leader" | "standalone") },
@@ -104,7 +111,7 @@ fn progress(status: &CoreStatus, context: &Context) -> Vec<(i64, String)> {
         let id = membership.id_of(membership.server_of(peer.node)?).get();
         let behind = status.last.0.saturating_sub(peer.matched.0);
         let text = match (peer.active, peer.in_snapshot) {
-            (false, _) => "it is unreachable".to_owned(),
+            (false, _) => INACTIVE.to_owned(),
             (true, true) => "it is fetching a snapshot".to_owned(),
             (true, false) => format!("it is {behind} log entries behind"),
         };

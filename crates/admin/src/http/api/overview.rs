@@ -3,18 +3,23 @@
 use std::collections::BTreeMap;
 
 use ostler_diagnosis::health::{self, Health, Name, Notes, Scope, Service};
+use ostler_peers::AskError;
 use ostler_platform::clock;
 use ostler_runtime::backups::BackupState;
 use ostler_types::Zxid;
 use serde::Serialize;
 
 use super::history::rounded;
-use super::member_status::MemberStatus;
-use super::peer_query::{PeerQuery, Replies, query_all};
+use super::member_status::{MemberStatus, REMOVED};
+use super::peer_query::{Failure, PeerQuery, others, query_each};
 use super::{ApiResponse, Call, Result};
 use crate::http::Context;
+use crate::metrics::{MIN_LOST_SESSIONS, RECENT_MINUTES};
+use crate::quorum_contact::MissingVoters;
 
 const HOUR_MS: i64 = 3_600_000;
+/// The error of a member whose query timed out.
+const NO_RESPONSE: &str = "no response; check for a frozen process, an overloaded machine or a network fault";
 
 /// A member and its current state. `ostler members --json` uses the same field names.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -149,11 +154,19 @@ fn configured(context: &Context) -> Vec<ConfiguredMember> {
 
 impl Overview {
     pub(super) fn gather(context: &Context) -> Overview {
-        let Replies { answers, no_answer } =
-            query_all(context, &PeerQuery::Account, MemberStatus::own(context));
-        let errors: BTreeMap<i64, String> =
-            no_answer.into_iter().map(|silent| (silent.server, silent.error)).collect();
+        let (mut answers, mut errors, mut late) = (Vec::new(), BTreeMap::new(), Vec::new());
+        for (id, reply) in query_each(context, &others(context), &PeerQuery::Account) {
+            match reply {
+                Ok(status) => answers.push(status),
+                Err(Failure::Ask(AskError::Late(_))) => late.push(id),
+                Err(failure) => drop(errors.insert(id, failure.to_string())),
+            }
+        }
+        errors.extend(late.iter().map(|&id| (id, NO_RESPONSE.to_owned())));
+        answers.insert(0, MemberStatus::own(context));
+        disconnect_frozen(&mut answers, &late);
         let members = configured(context);
+        let voters: Vec<i64> = members.iter().filter(|member| member.votes).map(|member| member.id).collect();
         let statuses: BTreeMap<i64, &MemberStatus> =
             answers.iter().map(|status| (status.server, status)).collect();
         let has_link = |id: i64| answers.iter().any(|status| status.connected.contains(&id));
@@ -171,7 +184,12 @@ impl Overview {
                 notes: Notes::default(),
             },
         };
-        let health_input: Vec<health::Server> = members.iter().map(health_input).collect();
+        let mut health_input: Vec<health::Server> = members.iter().map(health_input).collect();
+        if health_input.iter().any(|server| !server.notes.sessions.is_empty())
+            && has_recovered(recent_losses(context))
+        {
+            health_input.iter_mut().for_each(|server| server.notes.remove_lost());
+        }
         let newest = answers.iter().map(MemberStatus::zxid).max().unwrap_or_default();
         Overview {
             now_ms: clock::wall_ms(),
@@ -193,7 +211,9 @@ impl Overview {
                 .into_iter()
                 .map(|ConfiguredMember { id, role, address, .. }| {
                     let state = match statuses.get(&id) {
-                        Some(status) => State::from_status(status, newest),
+                        Some(status) => {
+                            State::from_status(status, newest, || why_not_serving(status, &voters, &late))
+                        }
                         None => {
                             if has_link(id) {
                                 State::Connected { reason: error(id) }
@@ -209,6 +229,39 @@ impl Overview {
     }
 }
 
+/// Removes the links of the `late` members that the leader does not hear from either. A frozen process keeps its connections.
+fn disconnect_frozen(statuses: &mut [MemberStatus], late: &[i64]) {
+    for &id in late {
+        if statuses.iter().any(|status| status.reports_inactive(id)) {
+            statuses.iter_mut().for_each(|status| status.connected.retain(|&peer| peer != id));
+        }
+    }
+}
+
+fn why_not_serving(status: &MemberStatus, voters: &[i64], late: &[i64]) -> String {
+    let is_reachable = |id| id == status.server || status.connected.contains(&id) && !late.contains(&id);
+    match MissingVoters::among(voters, is_reachable) {
+        _ if status.is_removed => REMOVED.to_owned(),
+        // The remedy is in `health`.
+        Some(missing) => missing.reason().split("; ").take(1).collect(),
+        None => health::NOT_READY.to_owned(),
+    }
+}
+
+/// Returns the size of each recent loss of sessions, and whether it has recovered.
+fn recent_losses(context: &Context) -> Vec<(usize, bool)> {
+    let since_ms = clock::wall_ms() - RECENT_MINUTES * 60_000;
+    let journal = context.api.journal.journal.lock();
+    let recent = journal.losses().filter(|loss| loss.group.until_ms >= since_ms);
+    recent.map(|loss| (loss.group.sessions, loss.group.is_over)).collect()
+}
+
+/// Whether recoveries have left too few of these lost sessions for a warning.
+fn has_recovered(losses: Vec<(usize, bool)>) -> bool {
+    let missing: usize = losses.iter().filter(|(_, is_over)| !is_over).map(|(sessions, _)| sessions).sum();
+    missing < MIN_LOST_SESSIONS && losses.iter().any(|&(_, is_over)| is_over)
+}
+
 impl Member {
     /// Returns the number of transactions that the member is behind, if it serves, or else 0.
     pub(super) fn lag(&self) -> i64 {
@@ -217,11 +270,10 @@ impl Member {
 }
 
 impl State {
-    fn from_status(status: &MemberStatus, newest: Zxid) -> State {
+    fn from_status(status: &MemberStatus, newest: Zxid, reason: impl FnOnce() -> String) -> State {
         let MemberStatus { version, up_since_ms, .. } = status.clone();
         let Some(mode) = status.mode.clone() else {
-            let reason = health::NOT_READY.to_owned();
-            return State::NotServing { reason, version, up_since_ms };
+            return State::NotServing { reason: reason(), version, up_since_ms };
         };
         State::Serving(ServingStats {
             mode,
@@ -296,6 +348,33 @@ pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_is_frozen_only_if_its_query_is_late_and_the_leader_reports_it_inactive() {
+        let progress =
+            [(2, "it is unreachable"), (3, "it is unreachable"), (4, "it is 0 log entries behind")];
+        let progress = progress.map(|(id, text)| (id, text.to_owned())).to_vec();
+        let mut statuses = [MemberStatus { connected: vec![2, 3, 4], progress, ..MemberStatus::default() }];
+        disconnect_frozen(&mut statuses, &[2, 4]);
+        assert_eq!(statuses[0].connected, [3, 4]);
+    }
+
+    #[test]
+    fn the_reason_names_a_lost_quorum_only_if_too_few_voters_are_reachable() {
+        let status = MemberStatus { server: 1, connected: vec![2], ..MemberStatus::default() };
+        assert_eq!(why_not_serving(&status, &[1, 2, 3], &[]), health::NOT_READY);
+        assert_eq!(
+            why_not_serving(&status, &[1, 2, 3], &[2]),
+            "it has no quorum and cannot reach servers 2 and 3"
+        );
+    }
+
+    #[test]
+    fn lost_sessions_are_a_problem_until_nearly_all_have_recovered() {
+        assert!(has_recovered(vec![(150, true), (1, false)]));
+        assert!(!has_recovered(vec![(150, true), (15, false), (5, false)]));
+        assert!(!has_recovered(Vec::new()), "a leader of an older release records no losses");
+    }
 
     #[test]
     fn links_are_known_from_either_end() {

@@ -17,8 +17,8 @@ use super::servers::Details;
 use super::{hot, sessions, tree};
 use crate::http::Context;
 
-/// Timeout for a peer's reply. A result that took this long is cached for several seconds.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for a peer's reply. It is below the handshake's 2 s, so that a frozen peer fails with [`AskError::Late`].
+const QUERY_TIMEOUT: Duration = Duration::from_millis(1_800);
 
 /// A query between servers. The variant names are part of the wire format. An unknown query gets the reply `null`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { SCENARIOS, history, lines, listEvents, overview, serverDetail } from "./ensemble.js";
-import { eventsOfLosses, sessionDetail, listLosses, listSessions, makeSessions } from "./sessions.js";
+import { eventsOfLosses, sessionDetail, listLosses, listSessions, makeSessions, withoutClients } from "./sessions.js";
 import { below, childOf, makeTree, znodeOf } from "./tree.js";
 
 /** @import { IncomingMessage, ServerResponse } from "node:http" */
@@ -72,7 +72,7 @@ const RESOURCES = {
   "GET events": (world, query) => {
     const page = listEvents(world, query, Date.now());
     if (!world.isLocked || world.isLoggedIn) return page;
-    const events = page.events.map(({ loss, ...event }) => (loss ? { ...event, summary: `${loss.sessions} sessions were lost.` } : event));
+    const events = page.events.map(withoutClients);
     return { ...page, events };
   },
   "GET whoami": (world) => ({

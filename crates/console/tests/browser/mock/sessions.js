@@ -174,6 +174,15 @@ export const eventsOfLosses = (losses, all) =>
       return { kind: "sessions_lost", level: "warning", at_ms: at, until_ms: at + took, servers, summary, loss: lossEvent(loss, all) };
     });
 
+/** @param {EnsembleEvent} event @returns {EnsembleEvent} */
+export function withoutClients(event) {
+  const { loss } = event;
+  if (!loss?.recovery) return event;
+  const summary = loss.summary.replace(/ from \S+/, "");
+  const recovery = { ...loss.recovery, text: `${loss.ephemerals} ephemeral znodes were deleted; ${loss.returned} are back.`, znodes: [] };
+  return { ...event, summary, loss: { ...loss, summary, network: undefined, examples: [], recovery, is_redacted: true } };
+}
+
 /**
  * @param {Loss[]} losses
  * @param {(Session & { why?: string })[]} all

@@ -339,8 +339,33 @@ fn a_storm_is_one_small_event_that_single_losses_do_not_evict() {
         "{:?}",
         events[KEPT]
     );
-    let public = events[0].clone().without_clients();
-    assert_eq!((&*public.summary, public.loss), ("1 session was lost.", None));
+}
+
+#[test]
+fn a_public_loss_has_its_cause_and_recovery_but_nothing_about_its_clients() {
+    let events = timeline(&two_incidents(), 1 << 41).into_iter().map(Event::without_clients);
+    let mut found = Vec::new();
+    for event in events {
+        let json = serde_json::to_string(&event).unwrap();
+        assert!(
+            ["10.1.", "0x", "/curator", "/workers"].iter().all(|private| !json.contains(private)),
+            "{json}"
+        );
+        let LossEvent { group, recovery, is_redacted, .. } = event.loss.unwrap();
+        assert!(is_redacted && group.summary == event.summary);
+        let lost =
+            event.summary.strip_suffix(": heartbeats stopped (client pause or network fault).").unwrap();
+        found.push((recovery.state, format!("{lost}. {}", recovery.text)));
+    }
+    let expected = [
+        (
+            Unknown,
+            "1 session was lost. It is unknown whether the client is back: no similar session has appeared.",
+        ),
+        (NotRecovered, "40 sessions were lost. 40 ephemeral znodes were deleted; none is back."),
+        (Recovered, "20 sessions were lost. 20 ephemeral znodes were deleted; 20 are back."),
+    ];
+    assert_eq!(found, expected.map(|(state, text)| (state, text.to_owned())));
 }
 
 #[test]

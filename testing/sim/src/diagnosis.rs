@@ -22,7 +22,9 @@ impl World {
             && let frame::Scan::Frame(range) = frame::scan(bytes, usize::MAX)
             && let Ok(response) = ConnectResponse::decode(&bytes[range])
             && response.read_only != Some(true)
-            && let Some(row) = self.promises.model.sessions.get(&response.session)
+            && let Some(process) = &self.servers[self.sockets[socket].server].process
+            // The model lags behind a partly applied entry.
+            && let Some(generation) = process.state.read().session(response.session).map(|row| row.generation.0)
         {
             let (place, timeout) = (
                 (socket, self.sockets[socket].client, self.sockets[socket].server),
@@ -30,7 +32,7 @@ impl World {
             );
             self.promises.diagnosis.established(
                 place,
-                (response.session, row.attached.len()),
+                (response.session, generation as usize),
                 timeout,
                 self.now,
             );

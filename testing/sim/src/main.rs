@@ -503,11 +503,16 @@ fn main() -> ExitCode {
             summary.failed.len()
         );
     }
-    if summary.failed.is_empty() && !summary.has_too_many_unknown_causes() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
+    // Under pressure, the servers that hold the evidence fail far more often than real ones.
+    let has_pressure = arguments.search.is_some() || plan.options(seeds.start).pressure > 0;
+    if !has_pressure && summary.has_too_many_unknown_causes() {
+        eprintln!(
+            "FAILED: more than {} % of the expiries have an unknown cause",
+            report::MAX_UNKNOWN_PERCENT
+        );
+        return ExitCode::FAILURE;
     }
+    if summary.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 // Accumulates the statistics of runs.

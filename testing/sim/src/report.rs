@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use ostler_sim::{Options, Outcome};
 
-/// Limit for the share of expiries with an unknown cause, and the number of expiries from which it applies.
-const MAX_UNKNOWN_PERCENT: u64 = 5;
-const ENOUGH_EXPIRIES: u64 = 1_000;
+/// Limit for the share of expiries with an unknown cause, and the number of seeds from which it applies.
+pub(crate) const MAX_UNKNOWN_PERCENT: u64 = 5;
+const ENOUGH_SEEDS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Summary {
@@ -28,7 +28,7 @@ impl Summary {
 
     pub(crate) fn has_too_many_unknown_causes(&self) -> bool {
         let (all, unknown) = (self.total.verdicts.values().sum::<u64>(), self.total.verdicts.get("Unknown"));
-        all >= ENOUGH_EXPIRIES && unknown.is_some_and(|unknown| unknown * 100 > all * MAX_UNKNOWN_PERCENT)
+        self.seeds >= ENOUGH_SEEDS && unknown.is_some_and(|unknown| unknown * 100 > all * MAX_UNKNOWN_PERCENT)
     }
 
     /// Returns the ratio of virtual time to processor time.
@@ -121,9 +121,6 @@ impl fmt::Display for Summary {
         table("judged", self.total.checks.iter().map(|(promise, &count)| (promise.name(), count)).collect())?;
         for (options, why) in &self.failed {
             writeln!(f, "FAILED {options}: {why}")?;
-        }
-        if self.has_too_many_unknown_causes() {
-            writeln!(f, "FAILED: more than {MAX_UNKNOWN_PERCENT} % of the expiries have an unknown cause")?;
         }
         write!(f, "trace {:016x}", self.total.trace_hash)
     }

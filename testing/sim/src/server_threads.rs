@@ -654,6 +654,8 @@ impl World {
             None
         };
         self.observe_output(socket, &bytes, end);
+        // The client may have read since the last write, which the server learns only from the next one.
+        let was_blocked = std::mem::replace(&mut self.sockets[socket].was_last_write_blocked, is_choked);
         if is_choked {
             self.choke(socket);
         }
@@ -675,7 +677,7 @@ impl World {
             // The connection has stayed until its client read the remaining output.
             let (decided, steady_since) =
                 self.sockets[socket].closing.expect("the server has decided to close it");
-            let is_rude = closed.end == ConnectionEnd::NotReading && self.sockets[socket].is_choked;
+            let is_rude = closed.end == ConnectionEnd::NotReading && (was_blocked || is_choked);
             // A server with a full disk refuses new sessions.
             let is_full = closed.end == ConnectionEnd::Throttled && self.servers[server].may_fail;
             if !is_rude && !is_full {

@@ -53,6 +53,7 @@ pub(crate) struct Socket {
     /// Set if the server has more to send than the window allows.
     pub(crate) is_choked: bool,
     pub(crate) was_choked: bool,
+    pub(crate) was_last_write_blocked: bool,
     /// The connection's session, once the client knows it.
     pub(crate) session: SessionId,
     /// Frontend iterations since the server installed a snapshot, if it did so after this session was established.
@@ -142,6 +143,7 @@ impl World {
             is_vanished: false,
             is_choked: false,
             was_choked: false,
+            was_last_write_blocked: false,
             session: SessionId::NONE,
             turns_since_install: None,
             blocked_until: self.cut_from(client, server),

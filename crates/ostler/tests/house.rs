@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use toml::Table;
 
 /// Deterministic crates: no clock, no randomness, no I/O, and no iteration order that depends on a random seed.
-const PURE: [&str; 8] = ["types", "wire", "tree", "recorder", "engine", "replication", "node", "sim"];
+const PURE: [&str; 9] =
+    ["types", "wire", "tree", "recorder", "engine", "replication", "node", "causes", "sim"];
 /// The deterministic part of the client. It shuffles its servers with a seed that the caller provides.
 const PURE_PART: &str = "crates/client/src/machine";
 /// Crates that the tests of any crate may use.

@@ -1,5 +1,6 @@
 //! Asks the servers why sessions have expired, as `ostler session explain` does, and passes the causes to their checker.
 
+use ostler_causes::{Circumstances, Interrupted};
 use ostler_diagnosis::{Cause, Life, Record, diagnose};
 use ostler_engine::ConnectionEnd;
 use ostler_types::SessionId;
@@ -7,8 +8,7 @@ use ostler_wire::{ConnectResponse, frame};
 
 use crate::Micros;
 use crate::network::Socket;
-use crate::promises::CheckResult;
-use crate::promises::diagnosis::{Circumstances, Interrupted};
+use crate::promises::{CheckResult, Promise, Violation};
 use crate::world::World;
 
 /// Interval, in seconds, at which the servers save their session records and all expired sessions are queried again.
@@ -108,7 +108,7 @@ impl World {
     }
 
     /// Checks the cause from each running server's record, and from all of them together. Returns the latter.
-    fn query_diagnosis(&mut self, session: SessionId) -> Result<Option<Cause>, crate::promises::Violation> {
+    fn query_diagnosis(&mut self, session: SessionId) -> Result<Option<Cause>, Violation> {
         let records = self.servers.iter().filter_map(|server| {
             let process = server.process.as_ref()?;
             let json =
@@ -124,7 +124,10 @@ impl World {
         };
         let merged = cause(records.clone());
         for cause in records.into_iter().filter_map(|record| cause(vec![record])).chain(merged) {
-            self.promises.diagnosis.reported(session, cause)?;
+            self.promises
+                .diagnosis
+                .reported(session, cause)
+                .map_err(|why| Violation::new(Promise::Diagnosis, why))?;
         }
         Ok(merged)
     }

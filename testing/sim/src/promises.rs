@@ -20,7 +20,6 @@ pub(crate) mod committed;
 pub(crate) mod connections;
 pub(crate) mod continuity;
 pub(crate) mod dates;
-pub(crate) mod diagnosis;
 pub(crate) mod durable;
 pub(crate) mod ephemerals;
 pub(crate) mod exactly_once;
@@ -214,7 +213,7 @@ pub(crate) struct Checkers {
     pub(crate) committed: committed::Committed,
     pub(crate) connections: connections::Connections,
     pub(crate) continuity: continuity::Continuity,
-    pub(crate) diagnosis: diagnosis::Diagnosis,
+    pub(crate) diagnosis: ostler_causes::Diagnosis,
     pub(crate) durable: durable::Durable,
     pub(crate) ephemerals: ephemerals::Ephemerals,
     pub(crate) exactly_once: exactly_once::ExactlyOnce,

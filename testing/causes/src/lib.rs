@@ -1,15 +1,15 @@
-//! The reported cause of an expiry is true or unknown, and never changes to another cause.
+//! The simulator's checker of diagnoses: the reported cause of an expiry is true or unknown, and never changes to another cause.
 //!
 //! The truth comes from the packets that reached a server's machine and from the injected faults, not from the servers' records.
 
 use std::collections::BTreeMap;
 
 use ostler_diagnosis::Cause;
-use ostler_engine::ConnectionEnd;
+use ostler_recorder::ConnectionEnd;
 use ostler_types::SessionId;
 
-use super::{CheckResult, violation};
-use crate::Micros;
+/// Virtual time in microseconds.
+type Micros = u64;
 
 /// Time that a healthy server needs to assess a connection and to tell the others.
 const SHARING_US: Micros = 300_000;
@@ -37,13 +37,13 @@ struct Connection {
 
 /// A connection that closed before its server had sent anything.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Interrupted {
-    pub(crate) client: usize,
-    pub(crate) server: usize,
-    pub(crate) at: Micros,
+pub struct Interrupted {
+    pub client: usize,
+    pub server: usize,
+    pub at: Micros,
     /// The server's reason, unless the client closed it.
-    pub(crate) end: Option<ConnectionEnd>,
-    pub(crate) had_disk_fault: bool,
+    pub end: Option<ConnectionEnd>,
+    pub had_disk_fault: bool,
 }
 
 /// An expired session.
@@ -58,20 +58,21 @@ struct Expiry {
 }
 
 /// The facts about an expiry that the rest of the simulator provides.
-pub(crate) struct Circumstances {
-    pub(crate) owner: usize,
-    pub(crate) generation: usize,
-    pub(crate) timeout: Micros,
+pub struct Circumstances {
+    pub owner: usize,
+    pub generation: usize,
+    pub timeout: Micros,
     /// Whether the servers are more than one, and stay members.
-    pub(crate) has_witnesses: bool,
+    pub has_witnesses: bool,
     /// Whether members are removed or lose their disks.
-    pub(crate) changes_members: bool,
+    pub changes_members: bool,
     /// The permanent delay of the scenario's disks and network.
-    pub(crate) slack: Micros,
+    pub slack: Micros,
 }
 
+/// Collects the facts of a run, and checks the reported causes against them.
 #[derive(Debug, Default)]
-pub(crate) struct Diagnosis {
+pub struct Diagnosis {
     /// By socket.
     connections: BTreeMap<usize, Connection>,
     /// The socket on which each session was last established.
@@ -82,14 +83,14 @@ pub(crate) struct Diagnosis {
     /// The periods with faults of servers or their network.
     troubles: Vec<(Micros, Micros)>,
     /// Sessions that have just expired, with their servers.
-    pub(crate) expired: Vec<(SessionId, usize)>,
+    pub expired: Vec<(SessionId, usize)>,
     expiries: BTreeMap<SessionId, Expiry>,
-    pub(crate) checks: u64,
+    pub checks: u64,
 }
 
 impl Diagnosis {
     /// Records a server's response to a handshake.
-    pub(crate) fn established(
+    pub fn established(
         &mut self,
         (socket, client, server): (usize, usize, usize),
         (session, generation): (SessionId, usize),
@@ -115,7 +116,8 @@ impl Diagnosis {
         }
     }
 
-    pub(crate) fn arrived(&mut self, socket: usize, now: Micros) {
+    /// Records that a client's bytes have reached the server's machine.
+    pub fn arrived(&mut self, socket: usize, now: Micros) {
         if let Some(connection) = self.connections.get_mut(&socket) {
             let before = std::mem::replace(&mut connection.last_arrival, now);
             if now - before >= connection.timeout * 19 / 20 {
@@ -125,11 +127,12 @@ impl Diagnosis {
     }
 
     /// Records that a server cannot send on a connection until this time.
-    pub(crate) fn congested(&mut self, socket: usize, until: Micros) {
+    pub fn congested(&mut self, socket: usize, until: Micros) {
         self.connections.entry(socket).and_modify(|connection| connection.congested_until = Some(until));
     }
 
-    pub(crate) fn client_closed(&mut self, socket: usize, has_unread_input: bool, now: Micros) {
+    /// Records that a client's close or reset has reached the server's machine.
+    pub fn client_closed(&mut self, socket: usize, has_unread_input: bool, now: Micros) {
         if let Some(connection) = self.connections.get_mut(&socket) {
             connection.client_closed.get_or_insert(now);
             if has_unread_input && now - connection.last_arrival > SHARING_US {
@@ -138,32 +141,31 @@ impl Diagnosis {
         }
     }
 
-    pub(crate) fn server_closes(
-        &mut self,
-        socket: usize,
-        end: ConnectionEnd,
-        has_disk_fault: bool,
-        now: Micros,
-    ) {
+    /// Records a server's decision to close a connection.
+    pub fn server_closes(&mut self, socket: usize, end: ConnectionEnd, has_disk_fault: bool, now: Micros) {
         if let Some(connection) = self.connections.get_mut(&socket) {
             (connection.server_closed, connection.had_disk_fault) = (Some((now, end)), has_disk_fault);
         }
     }
 
-    pub(crate) fn interrupted(&mut self, connection: Interrupted) {
+    /// Records a connection that closed during its handshake.
+    pub fn interrupted(&mut self, connection: Interrupted) {
         self.interrupted.push(connection);
     }
 
-    pub(crate) fn died(&mut self, server: usize, now: Micros) {
+    /// Records the exit of a server's process.
+    pub fn died(&mut self, server: usize, now: Micros) {
         self.deaths.push((server, now));
         self.trouble(now, now);
     }
 
-    pub(crate) fn paused(&mut self, server: usize, from: Micros, until: Micros) {
+    /// Records a pause of a server's process.
+    pub fn paused(&mut self, server: usize, from: Micros, until: Micros) {
         self.pauses.push((server, from, until));
     }
 
-    pub(crate) fn trouble(&mut self, from: Micros, until: Micros) {
+    /// Records any fault of servers or their network.
+    pub fn trouble(&mut self, from: Micros, until: Micros) {
         match self.troubles.last_mut() {
             Some((_, last)) if *last >= from => *last = until.max(*last),
             _ => self.troubles.push((from, until.max(from))),
@@ -180,7 +182,7 @@ impl Diagnosis {
     }
 
     /// Determines the true causes of an expiry. There are several if both the client and its server failed.
-    pub(crate) fn judge(&mut self, session: SessionId, facts: &Circumstances, now: Micros) {
+    pub fn judge(&mut self, session: SessionId, facts: &Circumstances, now: Micros) {
         let connection = self.sockets.remove(&session).and_then(|socket| self.connections.remove(&socket));
         // The client may never have received a response to its last handshake.
         let last =
@@ -281,12 +283,15 @@ impl Diagnosis {
     }
 
     /// The expired sessions.
-    pub(crate) fn sessions(&self) -> Vec<SessionId> {
+    pub fn sessions(&self) -> Vec<SessionId> {
         self.expiries.keys().copied().collect()
     }
 
     /// Checks a cause that is reported for an expired session.
-    pub(crate) fn reported(&mut self, session: SessionId, cause: Cause) -> CheckResult {
+    ///
+    /// # Errors
+    /// The cause is false, or differs from an earlier one.
+    pub fn reported(&mut self, session: SessionId, cause: Cause) -> Result<(), String> {
         let expiry = self.expiries.get_mut(&session).expect("the session was judged");
         self.checks += 1;
         if cause == Cause::Unknown {
@@ -294,17 +299,13 @@ impl Diagnosis {
         }
         if !expiry.true_causes.contains(&cause) {
             let Expiry { true_causes, connection, at, .. } = expiry;
-            return violation!(
-                Diagnosis,
+            return Err(format!(
                 "the expiry of {session} is reported as {cause:?}, but its true causes are {true_causes:?}: at {at}, {connection:?}"
-            );
+            ));
         }
         match expiry.reported.replace(cause) {
             Some(before) if before != cause => {
-                violation!(
-                    Diagnosis,
-                    "the cause of the expiry of {session} has changed from {before:?} to {cause:?}"
-                )
+                Err(format!("the cause of the expiry of {session} has changed from {before:?} to {cause:?}"))
             }
             _ => Ok(()),
         }

@@ -46,14 +46,19 @@ fn servers_that_remember_different_errors_do_not_agree() {
 }
 
 #[test]
-fn the_end_of_a_session_counts_all_its_ephemerals_and_names_the_first_four() {
+fn the_end_of_a_session_counts_all_its_ephemerals_and_names_the_first_ones_and_their_parents() {
     let mut state = world();
-    for path in ["/e", "/d", "/c", "/b", "/a"] {
-        write(&mut state, 1, create(path, "", 1)).unwrap();
+    write(&mut state, 1, create("/p", "", 0)).unwrap();
+    write(&mut state, 1, create("/p/persistent", "", 0)).unwrap();
+    let paths: Vec<String> =
+        ["/e".to_owned()].into_iter().chain((10..30).map(|n| format!("/p/{n}"))).collect();
+    for path in paths.iter().rev() {
+        write(&mut state, 1, create(path.clone().leak(), "", 1)).unwrap();
     }
     let Some((Outcome::SessionEnded(ended), _)) = take(&mut state, &Step::Kill { session: 1 }) else {
         panic!()
     };
-    assert_eq!(ended.ephemerals, 5);
-    assert_eq!(ended.paths, ["/a", "/b", "/c", "/d"]);
+    assert_eq!((ended.ephemerals, &ended.paths[..]), (21, &paths[..16]));
+    let parents: Vec<_> = ended.parents.iter().map(|parent| (&*parent.path, parent.deleted)).collect();
+    assert_eq!((&parents[..], ended.parents[0].children), (&[("/p", 20), ("/", 1)][..], 21));
 }

@@ -19,9 +19,8 @@ use crate::access::{AccessArgs, ServerErrors};
 use crate::auth_file::AuthFileError;
 use crate::http::{self, ApiError, NoAnswer};
 use crate::terminal;
-use crate::times::{Period, Timestamp};
+use crate::times::{DAY_MS, Period, Timestamp};
 
-const DAY_MS: i64 = 86_400_000;
 /// Maximum number of events in a response.
 const PAGE: usize = 500;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

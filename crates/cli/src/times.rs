@@ -7,7 +7,7 @@ use clap::Args;
 use time::format_description::well_known::Iso8601;
 use time::{OffsetDateTime, UtcOffset};
 
-const DAY_MS: i64 = 86_400_000;
+pub(crate) const DAY_MS: i64 = 86_400_000;
 
 /// A time in Unix milliseconds. Displayed in UTC with milliseconds, or without them as `{:#}`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

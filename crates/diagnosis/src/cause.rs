@@ -6,6 +6,7 @@ mod remarks;
 
 use serde::{Deserialize, Serialize};
 
+use crate::format::server_list;
 use crate::record::{Life, State};
 use expiry::expired;
 use live::live_session;
@@ -83,11 +84,7 @@ impl Cause {
 
     /// Returns the clause that describes why several sessions of these servers were lost.
     pub fn clause(self, servers: &[i64]) -> String {
-        let which: Vec<String> = servers.iter().map(i64::to_string).collect();
-        let server = match &which[..] {
-            [one] => format!("server {one}"),
-            all => format!("servers {}", all.join(", ")),
-        };
+        let server = server_list(servers);
         let late = "and their clients did not fail over in time";
         match self {
             Cause::ClientSilent | Cause::Silent => {

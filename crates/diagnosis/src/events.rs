@@ -30,7 +30,7 @@ use self::observation::{Fact, Observation};
 pub use self::observer::{Member, Observer, Reading};
 use self::outages::Evidence;
 pub use self::recovery::{Client, Ephemeral, Listing, Recovery, RecoveryState, ZnodeRecovery};
-use crate::format::{counted, seconds};
+use crate::format::{counted, seconds, server_list};
 
 /// The kind of an [`Event`].
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -219,7 +219,7 @@ fn shared_event(&Observation { at_ms, ref fact, .. }: &Observation) -> Option<Ev
             let parts = [("added", added), ("removed", removed), ("changed the address or role of", changed)];
             let parts = parts.into_iter().filter(|(_, servers)| !servers.is_empty());
             let parts: Vec<String> =
-                parts.map(|(verb, servers)| format!("{verb} {}", named(servers))).collect();
+                parts.map(|(verb, servers)| format!("{verb} {}", server_list(servers))).collect();
             let mut servers = [&added[..], removed, changed].concat();
             servers.sort_unstable();
             let summary = format!("A reconfiguration {}.", parts.join(" and "));
@@ -318,12 +318,6 @@ fn loss_event(loss: LossEvent) -> Event {
         loss: Some(loss.clone()),
         ..Event::new(loss.id.clone(), Kind::SessionsLost, level, group.from_ms, servers, summary)
     }
-}
-
-/// Formats `server 1` or `servers 1, 3`.
-fn named(servers: &[i64]) -> String {
-    let ids: Vec<String> = servers.iter().map(i64::to_string).collect();
-    format!("server{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
 }
 
 fn duration(ms: i64) -> String {

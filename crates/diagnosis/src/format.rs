@@ -31,6 +31,12 @@ pub fn counted(count: usize, thing: &str) -> String {
     if count == 1 { format!("1 {thing}") } else { format!("{count} {thing}s") }
 }
 
+/// Formats `server 1` or `servers 1, 3`.
+pub(crate) fn server_list(servers: &[i64]) -> String {
+    let ids: Vec<String> = servers.iter().map(i64::to_string).collect();
+    format!("server{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
+}
+
 /// Displays the first items of a list, given its total length: `/a, /b and 3 more`.
 pub struct Several<'a>(pub &'a [String], pub usize);
 

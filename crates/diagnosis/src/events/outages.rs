@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::journal::Journal;
 use super::observation::{Fact, Observation, Witnesses};
 use super::observer::QUORUM_GAP_MS;
-use super::{Event, Kind, Level, Span, named};
+use super::{Event, Kind, Level, Span};
+use crate::format::server_list;
 
 /// The open observations of a server count as ongoing for this long after its last sign of life.
 const ALIVE_MS: i64 = 10_000;
@@ -284,7 +285,7 @@ fn down(server: i64, level: Level, span: Span, summary: String) -> Event {
 /// that announces a graceful stop.
 fn unreachable(server: i64, silence: &Silence, would_announce: bool) -> Event {
     let Silence { span, is_refused, .. } = *silence;
-    let observers = named(&Vec::from_iter(silence.observers.iter().copied()));
+    let observers = server_list(&Vec::from_iter(silence.observers.iter().copied()));
     let network = "Check the server's host, and the network between the servers.";
     let (summary, remedy) = match (span.is_ongoing, is_refused) {
         (true, true) if would_announce => (
@@ -317,7 +318,7 @@ fn quorum_loss(id: String, span: Span, witnesses: Witnesses, downs: &[Event]) ->
     let reason = if servers.is_empty() {
         String::new()
     } else {
-        format!("; {} {verb} down or unreachable", named(&servers))
+        format!("; {} {verb} down or unreachable", server_list(&servers))
     };
     let (level, summary) = match (span.is_ongoing, witnesses) {
         // A quorum may exist beyond a partition.

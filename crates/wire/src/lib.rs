@@ -4,7 +4,8 @@
 //! `docs/reference/protocol.md` describes the protocol, and the modules follow it: [`jute`] primitives, [`frame`]s, the
 //! [`connect`] handshake, [`RequestHeader`] and [`ReplyHeader`], [`Request`] bodies, [`multi`], replies
 //! ([`ReplyWriter`] writes them, [`Response`] reads them), watch [`event`]s and writes [`in_doubt`]. [`keeper`] has the
-//! requests of ClickHouse Keeper, and [`put_back`] the format for restoring a subtree.
+//! requests of ClickHouse Keeper, and [`put_back`] the format for restoring a subtree. [`replay`] and [`proxy`] continue
+//! a session on another server.
 //!
 //! Decoding borrows from the frame where possible and never panics on any input. It never preallocates from a count
 //! that the peer sent: a vector grows only as its elements are decoded.
@@ -40,7 +41,9 @@ pub mod keeper;
 mod legacy;
 pub mod multi;
 mod opcode;
+pub mod proxy;
 pub mod put_back;
+pub mod replay;
 mod request;
 mod response;
 mod set_watches;

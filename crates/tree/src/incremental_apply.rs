@@ -189,6 +189,7 @@ fn multi(
     let mut undo = undo.unwrap_or_else(|| hold.state().tree.take_undo());
     if failed.is_some() {
         changes.truncate(noted);
+        hold.state().change_log.roll_back();
         hold.state().apply_progress = ApplyProgress::Undoing;
         while hold.state().tree.reverse_some(&mut undo, scaled(STEP)) {
             hold.pause();

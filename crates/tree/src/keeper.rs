@@ -250,9 +250,9 @@ impl Transaction<'_, '_> {
         let left = removal.found.len().saturating_sub(most);
         for id in removal.found.drain(left..).rev() {
             let path = self.tree.znodes.path(id);
-            let watched_parent = self.delete_quietly(&path, id);
+            let parent = self.delete_quietly(&path, id);
             // Only the parent of the whole subtree survives, so only it gets a child event.
-            if let Some(parent) = watched_parent.filter(|_| id == removal.top) {
+            if let Some(parent) = parent.filter(|_| id == removal.top) {
                 self.note_children_changed(&path, parent);
             }
         }

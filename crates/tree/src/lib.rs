@@ -11,6 +11,7 @@
 //! * `session` validates the sequence numbers of writes. `membership` tracks members and membership changes.
 //! * `incremental_apply` applies large commands in steps, so that readers are not blocked.
 //! * `snapshot` writes the state at one log index concurrently with apply, and restores it.
+//! * `change_log` and `write_pins` keep the recent past, so that a session can continue on another server.
 //! * `import` converts from and to the state of Apache ZooKeeper.
 //!
 //! ```
@@ -37,6 +38,7 @@
 //! ```
 
 pub mod acl;
+mod change_log;
 mod command;
 mod deleted_ephemerals;
 mod digest;
@@ -62,8 +64,10 @@ mod transaction;
 mod tree;
 mod view;
 mod witnessed_clock;
+mod write_pins;
 mod znodes;
 
+pub use change_log::{Author, ChangeKind, HistoryLimits, LoggedChange, LoggedTransaction};
 pub use command::{AclEntry, Command, EndCause, EndCondition, MAX_BOOT, Operation};
 pub use deleted_ephemerals::EphemeralParent;
 pub use digest::TREE_DIGEST_VERSION;

@@ -100,9 +100,15 @@ pub(crate) mod tests {
         }
 
         pub(crate) fn write(&mut self, operation: Operation<'_>) {
+            self.changes_of(operation);
+        }
+
+        pub(crate) fn changes_of(&mut self, operation: Operation<'_>) -> Vec<crate::Change> {
             self.sequence = self.sequence.next();
             let id = WriteId { session: self.session, generation: Generation(1), sequence: self.sequence };
-            self.state.apply(&Command::Write { id, auth: &[], operation }, None);
+            let mut changes = Vec::new();
+            self.state.apply(&Command::Write { id, auth: &[], operation }, Some(&mut changes));
+            changes
         }
 
         pub(crate) fn create(&mut self, path: &str) {

@@ -20,6 +20,8 @@ use crate::znodes::{Znode, ZnodeId};
 const CHECKED_PER_SAVE: usize = 2;
 /// Versions that are checked or freed in one step. This takes a fraction of a millisecond.
 const CHECKED_PER_STEP: usize = 2_048;
+/// Approximate memory of a pin without its versions, in bytes.
+const PIN_BYTES: usize = 256;
 
 /// Keeps one state of the znodes readable through [`State::view_at`] until its last clone is dropped.
 #[derive(Clone)]
@@ -72,6 +74,19 @@ impl State {
             skips_acl: self.settings.skip_acl,
             events,
         }))
+    }
+
+    /// Like [`pin`](Self::pin), for a pin that is unlikely to be read. While all such pins hold more than `limit` bytes, the oldest
+    /// is revoked.
+    pub(crate) fn expendable_pin(&mut self, limit: usize) -> Pin {
+        let pin = self.pin();
+        let pins = &mut self.tree.znodes.pins;
+        pins.handle_events();
+        let holdings = pins.live.get_mut(&pin.0.number).expect("the pin was just added");
+        holdings.is_expendable = true;
+        pins.expendable_bytes += PIN_BYTES;
+        pins.expendable_limit = limit;
+        pin
     }
 
     /// Whether [`free_old_versions`](Self::free_old_versions) has work to do.
@@ -136,6 +151,7 @@ struct Holdings {
     versions: Vec<VersionKey>,
     bytes: usize,
     is_revocable: bool,
+    is_expendable: bool,
 }
 
 /// The pins of one tree and their old versions.
@@ -143,7 +159,7 @@ struct Holdings {
 /// # Invariants
 ///
 /// * The key of each version is either in `unchecked`, or in the holdings of a pin that needs the version.
-/// * `revocable_bytes` is the sum over the holdings of the revocable pins.
+/// * `revocable_bytes` is the sum over the holdings of the revocable pins, and `expendable_bytes` likewise.
 #[derive(Default)]
 pub(crate) struct Pins {
     pub(crate) history: History,
@@ -157,6 +173,8 @@ pub(crate) struct Pins {
     unchecked: Vec<Vec<VersionKey>>,
     revocable_bytes: usize,
     limit: usize,
+    expendable_bytes: usize,
+    expendable_limit: usize,
 }
 
 impl Pins {
@@ -232,11 +250,19 @@ impl Pins {
         if holdings.is_revocable {
             self.revocable_bytes += key.bytes;
         }
+        if holdings.is_expendable {
+            self.expendable_bytes += key.bytes;
+        }
         holdings.versions.push(key);
     }
 
     fn release(&mut self, pin: PinNumber) {
-        let Some(Holdings { versions, bytes, is_revocable }) = self.live.remove(&pin) else { return };
+        let Some(Holdings { versions, bytes, is_revocable, is_expendable }) = self.live.remove(&pin) else {
+            return;
+        };
+        if is_expendable {
+            self.expendable_bytes -= PIN_BYTES + bytes;
+        }
         if is_revocable {
             self.revocable_bytes -= bytes;
         }
@@ -258,6 +284,12 @@ impl Pins {
                 Some((&pin, _)) => self.assign(key, pin),
                 None => self.history.free(key),
             }
+        }
+        while self.expendable_bytes > self.expendable_limit {
+            let oldest = self.live.iter().find(|(_, holdings)| holdings.is_expendable);
+            let (&oldest, _) = oldest.expect("the bytes are those of expendable pins");
+            self.revoked.insert(oldest);
+            self.release(oldest);
         }
         while self.revocable_bytes > self.limit {
             self.revoke_largest();

@@ -107,6 +107,7 @@ impl Transaction<'_, '_> {
                 }
                 let acl = self.tree.acls.intern(stored(acl)?);
                 self.tree.set_acl(id, acl, later(seen.wrapping_add(1), *aversion));
+                self.note(crate::ChangeKind::AclChanged, path, id);
             }
             RestoreStep::Delete { path, seen } => {
                 self.unchanged(path, *seen)?;

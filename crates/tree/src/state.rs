@@ -7,6 +7,7 @@ use ostler_types::{
 };
 
 use crate::acl;
+use crate::change_log::{Author, ChangeLog};
 use crate::command::{Command, EndCause, EndCondition, Operation};
 use crate::deleted_ephemerals::DeletedEphemerals;
 use crate::digest::{self, TREE_DIGEST_VERSION};
@@ -21,6 +22,7 @@ use crate::settings::Settings;
 use crate::transaction::{Requester, Transaction};
 use crate::tree::Tree;
 use crate::witnessed_clock::WitnessedClock;
+use crate::write_pins::WritePins;
 use crate::znodes::{Meta, Owner, PathCursor, ZnodeId};
 
 /// There are 254 slots.
@@ -45,6 +47,8 @@ pub struct State {
     pub(crate) apply_progress: ApplyProgress,
     /// Znodes that the command in progress has changed without updating their zxids.
     pub(crate) unmarked: BTreeSet<ZnodeId>,
+    pub(crate) change_log: ChangeLog,
+    pub(crate) write_pins: WritePins,
 }
 
 /// The applied log position, with its zxid and time.
@@ -104,6 +108,8 @@ impl State {
             walks: 0,
             apply_progress: ApplyProgress::default(),
             unmarked: BTreeSet::new(),
+            change_log: ChangeLog::default(),
+            write_pins: WritePins::default(),
         }
     }
 
@@ -157,6 +163,7 @@ impl State {
     }
 
     fn begin(&mut self, term: Term, index: LogIndex, time_ms: i64, witnessed_ms: Option<i64>) {
+        self.change_log.start(self.position.zxid);
         self.position.index = index;
         self.position.time_ms = time_ms;
         let is_new_term = term > self.position.term;
@@ -168,6 +175,9 @@ impl State {
         if is_new_term {
             self.set_initial_version();
         }
+        // Changes of `/zookeeper/config` outside a transaction trigger no watches.
+        self.change_log.roll_back();
+        self.change_log.expire(time_ms);
     }
 
     /// Applies one command. Failures are reported in the outcome.
@@ -368,6 +378,8 @@ impl State {
         self.sessions.remove(session);
         self.commit(zxid);
         let EndDetails { cause, last_heard_ms, owner } = details;
+        self.attribute(|| Author::SessionEnd(session, cause));
+        self.write_pins.remove(session);
         let (ephemerals, paths, parents) = deleted.summarize(&self.tree.znodes);
         Outcome::SessionEnded(SessionEnded {
             session,
@@ -434,6 +446,7 @@ impl State {
     ) -> Transaction<'s, 'c> {
         Transaction {
             tree: &mut self.tree,
+            change_log: &mut self.change_log,
             settings: &self.settings,
             zxid: self.position.zxid.next(),
             time_ms: self.position.time_ms,
@@ -461,6 +474,8 @@ impl State {
                 **record = InDoubt::new(generation);
             }
             record.push(outcome);
+            let oldest = record.outcomes().next().expect("an outcome was just added");
+            self.write_pins.acknowledge(session, oldest.zxid);
         });
     }
 
@@ -473,6 +488,7 @@ impl State {
     pub(crate) fn commit(&mut self, zxid: Zxid) {
         debug_assert_eq!(zxid, self.position.zxid.next(), "a transaction takes the next zxid (10a)");
         self.position.zxid = zxid;
+        self.change_log.commit(zxid, self.position.time_ms);
         if zxid.0 % TREE_DIGEST_INTERVAL == 0 && self.settings.digest_enabled {
             if self.tree_digests.len() == TREE_DIGEST_LIMIT {
                 self.tree_digests.pop_front();

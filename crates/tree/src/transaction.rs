@@ -13,7 +13,8 @@ use ostler_types::{
 };
 
 use crate::Settings;
-use crate::acl::{self, AclList};
+use crate::acl::{self, AclId};
+use crate::change_log::{ChangeKind, ChangeLog};
 use crate::command::{AclEntry, Operation};
 use crate::outcome::{Change, MultiResult, OpResult, QuotaExceeded, QuotaResource};
 use crate::quota::{QuotaNode, QuotaText, limits_path, stats_path};
@@ -32,6 +33,7 @@ const SPECIAL_PATHS: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", CONFIG_
 /// A transaction that changes the tree.
 pub(crate) struct Transaction<'t, 'c> {
     pub(crate) tree: &'t mut Tree,
+    pub(crate) change_log: &'t mut ChangeLog,
     pub(crate) settings: &'t Settings,
     pub(crate) zxid: Zxid,
     /// The log's clock, Unix milliseconds.
@@ -83,12 +85,12 @@ impl Transaction<'_, '_> {
         }
     }
 
-    /// Like [`delete_node`](Self::delete_node), without the parent's event. Returns the parent if there are watches.
+    /// Like [`delete_node`](Self::delete_node), without the parent's event. Returns the parent.
     pub(crate) fn delete_quietly(&mut self, path: &str, id: ZnodeId) -> Option<ZnodeId> {
         let znode = self.tree.znodes.get(id);
         let bytes = znode.data_len() as i64;
         let parent = znode.parent()?;
-        let deleted_acl = self.changes.is_some().then(|| self.tree.acl(id).clone());
+        self.note(ChangeKind::Event(EventType::NodeDeleted), path, id);
         self.tree.remove(path, id);
         let zxid = self.zxid;
         self.tree.set_meta(parent, |meta| meta.pzxid = meta.pzxid.max(zxid));
@@ -97,7 +99,6 @@ impl Transaction<'_, '_> {
             Some(QuotaNode::Stats(_)) | None => {}
         }
         self.charge(path, -1, -bytes);
-        self.note(EventType::NodeDeleted, path.into(), deleted_acl?);
         Some(parent)
     }
 
@@ -110,9 +111,7 @@ impl Transaction<'_, '_> {
             meta.mzxid = zxid;
             meta.mtime = time_ms;
         });
-        if self.changes.is_some() {
-            self.note(EventType::NodeDataChanged, CONFIG_PATH.into(), self.tree.acl(id).clone());
-        }
+        self.note(ChangeKind::Event(EventType::NodeDataChanged), CONFIG_PATH, id);
         self.tree.znodes.get(id).stat()
     }
 
@@ -192,12 +191,9 @@ impl Transaction<'_, '_> {
             None => {}
         }
         self.charge(path, 1, data.map_or(0, <[u8]>::len) as i64);
-        let path: Arc<str> = path.into();
-        if self.changes.is_some() {
-            self.note(EventType::NodeCreated, path.clone(), self.tree.acl(id).clone());
-            self.note_children_changed(&path, parent);
-        }
-        CreatedNode { path, stat }
+        self.note(ChangeKind::Event(EventType::NodeCreated), path, id);
+        self.note_children_changed(path, parent);
+        CreatedNode { path: path.into(), stat }
     }
 
     pub(crate) fn delete(
@@ -247,9 +243,7 @@ impl Transaction<'_, '_> {
         });
         let stat = self.tree.znodes.get(id).stat();
         self.charge(path, 0, growth);
-        if self.changes.is_some() {
-            self.note(EventType::NodeDataChanged, path.into(), self.tree.acl(id).clone());
-        }
+        self.note(ChangeKind::Event(EventType::NodeDataChanged), path, id);
         Ok(OpResult::DataSet(stat))
     }
 
@@ -269,6 +263,7 @@ impl Transaction<'_, '_> {
 
         let acl = self.tree.acls.intern(acl);
         self.tree.set_acl(id, acl, aversion.wrapping_add(1));
+        self.note(ChangeKind::AclChanged, path, id);
         Ok(OpResult::AclSet(self.tree.znodes.get(id).stat()))
     }
 
@@ -294,6 +289,7 @@ impl Transaction<'_, '_> {
             return results;
         };
         self.tree.roll_back();
+        self.change_log.roll_back();
         if let Some(changes) = &mut self.changes {
             changes.truncate(noted);
         }
@@ -388,11 +384,12 @@ impl Transaction<'_, '_> {
         self.tree.set_data(&stats_path, id, Some(used.format().into_bytes().into()), |_| {});
     }
 
-    fn note(&mut self, event: EventType, path: Arc<str>, acl: AclList) {
-        let acl =
-            if self.settings.skip_acl { self.tree.acls.list(crate::acl::AclId::OPEN).clone() } else { acl };
-        if let Some(changes) = &mut self.changes {
-            changes.push(Change { event, path, zxid: self.zxid, acl });
+    /// Adds a change of the znode `id` to the history, and to the events if there are watches.
+    pub(crate) fn note(&mut self, kind: ChangeKind, path: &str, id: ZnodeId) {
+        let acl = if self.settings.skip_acl { self.tree.acls.list(AclId::OPEN) } else { self.tree.acl(id) };
+        self.change_log.push(kind, path, acl);
+        if let (Some(changes), ChangeKind::Event(event)) = (&mut self.changes, kind) {
+            changes.push(Change { event, path: path.into(), zxid: self.zxid, acl: acl.clone() });
         }
     }
 
@@ -401,7 +398,7 @@ impl Transaction<'_, '_> {
             Some(slash) if slash > 0 => &child_path[..slash],
             _ => "/",
         };
-        self.note(EventType::NodeChildrenChanged, path.into(), self.tree.acl(parent).clone());
+        self.note(ChangeKind::Event(EventType::NodeChildrenChanged), path, parent);
     }
 }
 
@@ -470,6 +467,7 @@ mod tests {
         for zxid in 1..=3 {
             let mut transaction = Transaction {
                 tree: &mut tree,
+                change_log: &mut ChangeLog::default(),
                 settings: &Settings::default(),
                 zxid: Zxid(zxid),
                 time_ms: 0,

@@ -1,0 +1,411 @@
+//! The change history: the newest changes of znodes with their authors, bounded by size and age.
+//!
+//! It is derived from apply and is not replicated state. Servers may reach back differently far, and may order the changes of one
+//! recursive delete differently. A reader must therefore continue from the end of a transaction.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ostler_types::{Acl, AuthId, EventType, SessionId, Zxid};
+
+use crate::acl::AclList;
+use crate::command::EndCause;
+use crate::state::State;
+
+/// Transactions are stored and evicted in blocks of at most about this many bytes.
+const BLOCK_BYTES: usize = 64 << 10;
+/// A block is also at most this fraction of the limit.
+const BLOCKS_IN_LIMIT: usize = 16;
+/// Number of a block's newest ACLs that are searched before another is added.
+const RECENT_ACLS: usize = 4;
+
+/// The limits of the change history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryLimits {
+    /// Memory for changes, in bytes. 0 disables the history.
+    pub bytes: usize,
+    /// Age at which a change is evicted, in milliseconds of the log's time.
+    pub age_ms: i64,
+    /// Memory for the states that [precede writes of proxied sessions](State::pin_before_write), in bytes.
+    pub pinned_bytes: usize,
+}
+
+impl Default for HistoryLimits {
+    fn default() -> Self {
+        HistoryLimits { bytes: 1 << 20, age_ms: 24 * 3_600_000, pinned_bytes: 1 << 20 }
+    }
+}
+
+/// The kind of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeKind {
+    /// A change that triggers watches.
+    Event(EventType),
+    AclChanged,
+}
+
+/// The cause of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Author {
+    /// A client's request, with the identities of its connection.
+    Request(SessionId, Arc<[AuthId]>),
+    /// The end of a session deleted its ephemerals.
+    SessionEnd(SessionId, EndCause),
+    /// The ensemble deleted a container or TTL znode, or changed its membership.
+    Ensemble,
+}
+
+/// A transaction that changed znodes.
+#[derive(Clone, Copy)]
+pub struct LoggedTransaction<'l> {
+    pub zxid: Zxid,
+    /// The log's time, in Unix milliseconds.
+    pub time_ms: i64,
+    pub author: &'l Author,
+    block: &'l Block,
+    entries: &'l [Entry],
+}
+
+/// One change of a znode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LoggedChange<'l> {
+    pub kind: ChangeKind,
+    pub path: &'l str,
+    /// Only clients with READ permission in this ACL may learn of the change.
+    pub acl: &'l AclList,
+}
+
+impl<'l> LoggedTransaction<'l> {
+    /// The changes, in the order in which they trigger watches.
+    pub fn changes(self) -> impl DoubleEndedIterator<Item = LoggedChange<'l>> + ExactSizeIterator {
+        self.entries.iter().map(move |entry| LoggedChange {
+            kind: entry.kind,
+            path: &self.block.paths[entry.path_at as usize..][..entry.path_len as usize],
+            acl: &self.block.acls[entry.acl as usize],
+        })
+    }
+}
+
+struct Header {
+    zxid: Zxid,
+    time_ms: i64,
+    author: Author,
+    /// The end of the transaction's entries in its block.
+    end: u32,
+}
+
+struct Entry {
+    kind: ChangeKind,
+    path_at: u32,
+    path_len: u32,
+    acl: u32,
+}
+
+/// Consecutive transactions. Entries after the last header belong to the transaction in progress.
+#[derive(Default)]
+struct Block {
+    headers: Vec<Header>,
+    entries: Vec<Entry>,
+    paths: String,
+    acls: Vec<AclList>,
+    bytes: usize,
+}
+
+impl Block {
+    fn committed(&self) -> usize {
+        self.headers.last().map_or(0, |header| header.end as usize)
+    }
+
+    fn transaction(&self, index: usize) -> LoggedTransaction<'_> {
+        let Header { zxid, time_ms, ref author, end } = self.headers[index];
+        let start = index.checked_sub(1).map_or(0, |previous| self.headers[previous].end);
+        LoggedTransaction {
+            zxid,
+            time_ms,
+            author,
+            block: self,
+            entries: &self.entries[start as usize..end as usize],
+        }
+    }
+
+    /// Adds an entry. Returns the bytes that it takes.
+    fn push(&mut self, kind: ChangeKind, path: &str, acl: &AclList) -> usize {
+        let mut bytes = size_of::<Entry>();
+        let is_same = |known: &AclList| known.as_ptr() == acl.as_ptr();
+        let from_end = self.acls.iter().rev().take(RECENT_ACLS).position(is_same).unwrap_or_else(|| {
+            // The history may be the last owner of the list.
+            bytes += size_of::<AclList>()
+                + acl.iter().map(|entry| identity_bytes::<Acl>(&entry.id)).sum::<usize>();
+            self.acls.push(acl.clone());
+            0
+        });
+        // The event of a parent follows that of its child, and shares its path.
+        let path_at = match self.entries.last() {
+            Some(last) if self.paths[last.path_at as usize..].starts_with(path) => last.path_at,
+            _ => {
+                bytes += path.len();
+                self.paths.push_str(path);
+                (self.paths.len() - path.len()) as u32
+            }
+        };
+        let acl = (self.acls.len() - 1 - from_end) as u32;
+        self.entries.push(Entry { kind, path_at, path_len: path.len() as u32, acl });
+        self.bytes += bytes;
+        bytes
+    }
+
+    fn shrink_to_fit(&mut self) {
+        self.headers.shrink_to_fit();
+        self.entries.shrink_to_fit();
+        self.paths.shrink_to_fit();
+        self.acls.shrink_to_fit();
+    }
+
+    /// An empty block with capacity for the contents of this one, unless a large transaction has inflated those.
+    fn successor(&self) -> Block {
+        if self.bytes > 2 * BLOCK_BYTES {
+            return Block::default();
+        }
+        let with_margin = |len: usize| len + len / 8;
+        Block {
+            headers: Vec::with_capacity(with_margin(self.headers.len())),
+            entries: Vec::with_capacity(with_margin(self.entries.len())),
+            paths: String::with_capacity(with_margin(self.paths.len())),
+            ..Block::default()
+        }
+    }
+}
+
+fn identity_bytes<Holder>(identity: &AuthId) -> usize {
+    size_of::<Holder>() + identity.scheme.len() + identity.id.len()
+}
+
+/// See the module documentation.
+#[derive(Default)]
+pub(crate) struct ChangeLog {
+    pub(crate) limits: HistoryLimits,
+    sealed: VecDeque<Block>,
+    newest: Block,
+    bytes: usize,
+    /// Bytes that were ever added.
+    appended: u64,
+    /// Every change after this transaction is present. `None` until the first log entry is applied.
+    floor: Option<Zxid>,
+    /// Set while the transaction in progress is known to exceed the limit.
+    is_overflowing: bool,
+}
+
+impl ChangeLog {
+    /// Starts the history, if this is the first log entry. `zxid` is that of the state before it.
+    pub(crate) fn start(&mut self, zxid: Zxid) {
+        self.floor.get_or_insert(zxid);
+    }
+
+    /// Adds a change to the transaction in progress.
+    pub(crate) fn push(&mut self, kind: ChangeKind, path: &str, acl: &AclList) {
+        self.is_overflowing |= self.limits.bytes == 0;
+        if self.floor.is_none() || self.is_overflowing {
+            return;
+        }
+        if self.newest.bytes > BLOCK_BYTES.min(self.limits.bytes / BLOCKS_IN_LIMIT)
+            && self.newest.entries.len() == self.newest.committed()
+        {
+            self.seal();
+        }
+        let bytes = self.newest.push(kind, path, acl);
+        self.grow(bytes);
+    }
+
+    fn grow(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.appended += bytes as u64;
+        while self.bytes > self.limits.bytes {
+            if self.sealed.is_empty() {
+                self.is_overflowing = self.newest.entries.len() > self.newest.committed();
+                self.seal();
+            }
+            self.evict_oldest();
+        }
+    }
+
+    fn seal(&mut self) {
+        let successor = self.newest.successor();
+        let mut full = std::mem::replace(&mut self.newest, successor);
+        full.shrink_to_fit();
+        self.sealed.push_back(full);
+    }
+
+    fn evict_oldest(&mut self) {
+        let Some(oldest) = self.sealed.pop_front() else { return };
+        self.bytes -= oldest.bytes;
+        self.floor = oldest.headers.last().map(|header| header.zxid).or(self.floor);
+    }
+
+    /// Discards the changes of the transaction in progress. Their paths stay until the block is evicted.
+    pub(crate) fn roll_back(&mut self) {
+        self.is_overflowing = false;
+        self.newest.entries.truncate(self.newest.committed());
+    }
+
+    /// Completes the transaction in progress.
+    pub(crate) fn commit(&mut self, zxid: Zxid, time_ms: i64) {
+        if std::mem::take(&mut self.is_overflowing) {
+            self.floor = Some(zxid);
+        } else if self.newest.entries.len() > self.newest.committed() {
+            let end = self.newest.entries.len() as u32;
+            self.newest.headers.push(Header { zxid, time_ms, author: Author::Ensemble, end });
+            self.newest.bytes += size_of::<Header>();
+            self.grow(size_of::<Header>());
+        }
+    }
+
+    /// Evicts the oldest block if it has expired. No transaction may be in progress.
+    pub(crate) fn expire(&mut self, time_ms: i64) {
+        let oldest = self.sealed.front().unwrap_or(&self.newest);
+        let is_expired = |last: &Header| time_ms.saturating_sub(last.time_ms) > self.limits.age_ms;
+        if oldest.headers.last().map_or(!self.sealed.is_empty(), is_expired) {
+            if self.sealed.is_empty() {
+                self.seal();
+            }
+            self.evict_oldest();
+        }
+    }
+
+    fn set_author(&mut self, zxid: Zxid, author: impl FnOnce() -> Author) {
+        let Some((last, earlier)) =
+            self.newest.headers.split_last_mut().filter(|(last, _)| last.zxid == zxid)
+        else {
+            return;
+        };
+        last.author = author();
+        if let Author::Request(_, identities) = &last.author
+            && !earlier.last().is_some_and(
+                |previous| matches!(&previous.author, Author::Request(_, known) if Arc::ptr_eq(known, identities)),
+            )
+        {
+            let bytes = identities.iter().map(identity_bytes::<AuthId>).sum();
+            self.newest.bytes += bytes;
+            self.grow(bytes);
+        }
+    }
+}
+
+impl State {
+    pub fn history_limits(&self) -> HistoryLimits {
+        self.change_log.limits
+    }
+
+    /// Sets the limits. They are local to this server and do not affect the result of any command.
+    pub fn set_history_limits(&mut self, limits: HistoryLimits) {
+        // Offsets within a block have 32 bits.
+        self.change_log.limits = HistoryLimits { bytes: limits.bytes.min(1 << 30), ..limits };
+    }
+
+    /// The history has every change after this zxid.
+    pub fn history_floor(&self) -> Zxid {
+        self.change_log.floor.unwrap_or(self.position.zxid)
+    }
+
+    /// The memory that the history takes, in bytes.
+    pub fn history_bytes(&self) -> usize {
+        self.change_log.bytes
+    }
+
+    /// The bytes that were ever added to the history. The difference of two readings shows how far it has advanced.
+    pub fn history_appended(&self) -> u64 {
+        self.change_log.appended
+    }
+
+    /// The retained transactions after `after`, up to and including `through`, oldest first. The result is complete only if
+    /// `after` is not below [`history_floor`](Self::history_floor).
+    pub fn history(
+        &self,
+        after: Zxid,
+        through: Zxid,
+    ) -> impl DoubleEndedIterator<Item = LoggedTransaction<'_>> {
+        let ChangeLog { sealed, newest, .. } = &self.change_log;
+        sealed.iter().chain([newest]).flat_map(move |block| {
+            let count = |zxid| match (block.headers.first(), block.headers.last()) {
+                (_, Some(last)) if last.zxid <= zxid => block.headers.len(),
+                (Some(first), _) if first.zxid > zxid => 0,
+                _ => block.headers.partition_point(|header| header.zxid <= zxid),
+            };
+            (count(after)..count(through)).map(|index| block.transaction(index))
+        })
+    }
+
+    /// Records the author of the newest transaction, if that changed any znode. The default is [`Author::Ensemble`].
+    pub fn attribute(&mut self, author: impl FnOnce() -> Author) {
+        self.change_log.set_author(self.position.zxid, author);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_types::NodeKind;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::listing::tests::Writer;
+    use crate::{AclEntry, KeeperOperation, Operation};
+
+    fn listed(state: &State, after: Zxid) -> Vec<(Zxid, ChangeKind, String)> {
+        let transactions = state.history(after, state.last_zxid());
+        transactions.flat_map(|t| t.changes().map(move |c| (t.zxid, c.kind, c.path.to_owned()))).collect()
+    }
+
+    fn operation() -> impl Strategy<Value = Operation<'static>> {
+        (0..6, proptest::sample::select(&["/a", "/a/b", "/a/b/c", "/a/bb", "/é"][..])).prop_map(
+            |(kind, path)| match kind {
+                0 => Operation::Delete { path, version: -1 },
+                1 => Operation::SetData { path, data: None, version: -1 },
+                2 => Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit: 9 }),
+                _ => {
+                    let (acl, kind) = (Some(AclEntry::open()), NodeKind::Plain);
+                    Operation::Create { path, data: None, acl, flags: 0, kind, want_stat: false }
+                }
+            },
+        )
+    }
+
+    proptest! {
+        /// Many of the multis fail. The smallest limits are exceeded by a single transaction.
+        #[test]
+        fn the_history_has_exactly_the_events_after_its_floor(
+            multis in prop::collection::vec(prop::collection::vec(operation(), 1..4), 60),
+            bytes in prop_oneof![0..400_usize, 400..4_000_usize],
+        ) {
+            let (mut writer, mut events) = (Writer::new(), Vec::new());
+            writer.state.set_history_limits(HistoryLimits { bytes, ..HistoryLimits::default() });
+            for operations in multis {
+                let changes = writer.changes_of(Operation::Multi(operations));
+                events.extend(changes.iter().map(|c| (c.zxid, ChangeKind::Event(c.event), c.path.to_string())));
+                let floor = writer.state.history_floor();
+                events.retain(|&(zxid, ..)| zxid > floor);
+                prop_assert_eq!(&listed(&writer.state, Zxid::ZERO), &events);
+                prop_assert!(writer.state.history_bytes() <= bytes);
+                prop_assert!(bytes < 2_000 || changes.is_empty() || floor < writer.state.last_zxid());
+            }
+        }
+    }
+
+    #[test]
+    fn acl_changes_and_authors_are_recorded_until_they_expire() {
+        let mut writer = Writer::new();
+        writer.create("/a");
+        let created = writer.state.last_zxid();
+        writer.write(Operation::SetAcl { path: "/a", acl: Some(AclEntry::open()), version: -1 });
+        let author = Author::Request(SessionId(7), [AuthId::new("ip", "::1")].into());
+        writer.state.attribute(|| author.clone());
+        let state = &mut writer.state;
+        assert_eq!(listed(state, created), [(created.next(), ChangeKind::AclChanged, "/a".to_owned())]);
+        let authors: Vec<_> =
+            state.history(Zxid::ZERO, Zxid(i64::MAX)).rev().map(|t| t.author.clone()).collect();
+        assert_eq!(authors, [author, Author::Ensemble]);
+
+        let (term, index, expiry) =
+            (state.applied_term(), state.applied_index(), state.history_limits().age_ms);
+        state.begin_entry(term, index.next(), state.time_ms() + expiry + 1);
+        assert_eq!((state.history_floor(), state.history_bytes()), (state.last_zxid(), 0));
+    }
+}

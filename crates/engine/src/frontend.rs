@@ -8,7 +8,8 @@
 //! * [`Heartbeats`] collects client activity for the core.
 //!
 //! [`request`] dispatches requests, [`ordering`] decides when each is served, and [`publication`] turns applied writes into
-//! replies and watch events. [`pipelined_reads`] serves reads after later writes have been applied.
+//! replies and watch events. [`pipelined_reads`] serves reads after later writes have been applied. [`proxied`] and [`replay`]
+//! continue a session that has moved from another server.
 
 mod acl_entries;
 mod assessment;
@@ -32,10 +33,12 @@ mod namespaces;
 mod ordering;
 mod path_stats;
 mod pipelined_reads;
+mod proxied;
 mod publication;
 mod read;
 mod read_only;
 mod records;
+mod replay;
 mod request;
 mod set_watches;
 mod snapshots;
@@ -47,7 +50,7 @@ use std::sync::Arc;
 use ostler_recorder::Recorder;
 use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{AuthId, ErrorCode, ServerId, SessionId};
+use ostler_types::{AuthId, ErrorCode, ServerId, SessionId, Zxid};
 use ostler_wire::{Limits, frame};
 
 use crate::audit::Audit;
@@ -72,6 +75,7 @@ pub use long_reply::{CHILDREN_AT_ONCE, ReadMemory};
 pub use namespaces::{Namespaces, Traffic};
 use path_stats::PathSampler;
 pub use path_stats::PathStats;
+pub use proxied::{Authenticator, Mac, ProxySupport};
 pub use snapshots::{SnapshotName, SnapshotRead};
 pub use stats::{ConnectionInfo, FrontendStats, Gauge, WatchInfo};
 
@@ -220,6 +224,13 @@ pub struct Frontend {
 
     long_replies: long_reply::LongReplies,
 
+    /// All events up to this zxid are in the outputs of their connections.
+    published: Zxid,
+    replays: replay::Replays,
+    proxy_support: Arc<ProxySupport>,
+    /// This frontend's part of the session count in `proxy_support`.
+    counted_sessions: usize,
+
     path_sampler: PathSampler,
     buffer_pool: BufferPool,
     /// Iterations until the next [`check_invariants`](Self::check_invariants).
@@ -259,6 +270,10 @@ impl Frontend {
             installs: 0,
             next_lease_check: MonoTime::ZERO,
             long_replies: long_reply::LongReplies::default(),
+            published: Zxid::ZERO,
+            replays: replay::Replays::default(),
+            proxy_support: Arc::default(),
+            counted_sessions: 0,
             path_sampler: PathSampler::default(),
             buffer_pool: BufferPool::default(),
             checks_to_skip: 0,
@@ -333,7 +348,9 @@ impl Frontend {
             self.advance_long_replies(now);
         }
         self.resume_long_requests(now);
-        while let Some(id) = self.connections.pop_handshake_timeout(now) {
+        self.tick_replays(now);
+        while let Some(id) = self.connections.pop_handshake_timeout(self.settings.sessionless_timeout_ms, now)
+        {
             self.stats.sessionless_closed.add(1);
             self.close(id, ConnectionEnd::NoSession);
         }
@@ -356,6 +373,7 @@ impl Frontend {
         }
         let touches = if report {
             self.assess_connections(now);
+            self.proxy_support.count_sessions(&mut self.counted_sessions, self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
             self.heartbeats.take_report(&mut self.connections, self.flow.paused(), heard_through, now)
         } else {
@@ -388,7 +406,7 @@ impl Frontend {
 
     /// Returns the time at which [`tick`](Self::tick) or [`take_requests`](Self::take_requests) next has work.
     pub fn next_deadline(&self) -> MonoTime {
-        if !self.watches.is_swept() || self.has_long_reply_work() {
+        if !self.watches.is_swept() || self.has_long_reply_work() || self.replays.is_paused {
             return MonoTime::ZERO;
         }
         let report = self.heartbeats.next_report();
@@ -415,7 +433,9 @@ impl Frontend {
 
     /// Returns a connection's unsent output.
     pub fn output(&mut self, id: ConnId) -> Option<&mut Output> {
-        let Connection { output, transport, phase, .. } = self.connections.get_mut(id)?;
+        let connection = self.connections.get_mut(id)?;
+        connection.report_progress(self.published);
+        let Connection { output, transport, phase, .. } = connection;
         if let (Some(transport), Phase::Established) = (transport, phase) {
             output.translate(transport);
         }
@@ -601,6 +621,7 @@ impl Frontend {
     fn close(&mut self, id: ConnId, end: ConnectionEnd) {
         let connection = &mut self.connections[id];
         if connection.end.is_none() {
+            connection.report_closing(end, self.published);
             connection.end = Some(end);
             connection.input = Vec::new();
             connection.send_rejection(end);
@@ -615,6 +636,9 @@ impl Frontend {
     fn flush(&mut self, id: ConnId) {
         let connection = &mut self.connections[id];
         self.flow.count_unsent(connection);
+        if let (Some(resumable), Phase::Established) = (&mut connection.resumable, &connection.phase) {
+            resumable.owes_progress = true;
+        }
         if !connection.is_in_flush {
             connection.is_in_flush = true;
             self.effects.push(Effect::Flush(id));

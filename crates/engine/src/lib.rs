@@ -48,9 +48,10 @@ pub use core::{Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus
 pub use evidence::SessionEvidence;
 pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use frontend::{
-    Admission, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo, Effect, Frontend,
-    FrontendSettings, FrontendStats, Gauge, Histogram, HistogramSnapshot, LoginAnswer, LoginStep, Namespaces,
-    Output, PathStats, ReadMemory, SnapshotName, SnapshotRead, Traffic, WatchInfo, hash_secret,
+    Admission, Authenticator, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo, Effect,
+    Frontend, FrontendSettings, FrontendStats, Gauge, Histogram, HistogramSnapshot, LoginAnswer, LoginStep,
+    Mac, Namespaces, Output, PathStats, ProxySupport, ReadMemory, SnapshotName, SnapshotRead, Traffic,
+    WatchInfo, hash_secret,
 };
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;

@@ -17,7 +17,7 @@ use hashbrown::{HashMap, HashSet};
 use ostler_recorder::{Ended, Recorder};
 use ostler_tree::incremental_apply::StateLock as _;
 use ostler_tree::{
-    Change, Command, EndCause, EndCondition, Moment, Outcome, QuotaExceeded, SecretChange, Session,
+    Author, Change, Command, EndCause, EndCondition, Moment, Outcome, QuotaExceeded, SecretChange, Session,
     SessionEnded, State, Verdict, Void, incremental_apply,
 };
 use ostler_types::threshold::scaled;
@@ -52,6 +52,8 @@ const CHECKPOINTS: usize = 256;
 const FREE_VERSIONS_MS: Millis = Millis(20);
 /// The same while a step leaves versions unchecked.
 const FREE_VERSIONS_BACKLOG_MS: Millis = Millis(1);
+/// Interval of [`State::age_write_pins`].
+const AGE_WRITE_PINS_MS: Millis = Millis(1_000);
 
 /// Configuration of the replica.
 #[derive(Clone, Debug)]
@@ -197,6 +199,7 @@ pub struct Replica {
     pin_before: HashSet<WriteId, FixedState>,
     free_versions_at: MonoTime,
     has_versions_backlog: bool,
+    age_write_pins_at: MonoTime,
     /// Handshakes that wait for the lane to open.
     early: VecDeque<(FrontendId, Handshake)>,
     changes: Vec<Change>,
@@ -250,6 +253,7 @@ impl Replica {
             pin_before: HashSet::default(),
             free_versions_at: MonoTime::ZERO,
             has_versions_backlog: false,
+            age_write_pins_at: MonoTime::ZERO,
             early: VecDeque::new(),
             changes: Vec::new(),
             published,
@@ -557,6 +561,12 @@ impl Replica {
 
     /// Frees the old versions of znodes that no pin needs any more, a few at a time.
     pub(crate) fn free_old_versions(&mut self, now: MonoTime) {
+        if now >= self.age_write_pins_at {
+            self.age_write_pins_at = now + AGE_WRITE_PINS_MS;
+            if self.state.read().has_write_pins() {
+                self.state.write().age_write_pins();
+            }
+        }
         if now >= self.free_versions_at {
             let has_work = self.state.read().has_old_versions_to_free();
             self.has_versions_backlog = has_work && self.state.write().free_old_versions();
@@ -628,8 +638,16 @@ impl Replica {
                 (*id, auth, *xid, *any_id, *introduction, request)
             }
         };
+        let author = || Author::Request(id.session, auth.clone());
         if let LoggedRequest::RestoreSubtree(begin) = request {
-            return Ok(self.restore_subtree(guard, id, auth, xid, begin));
+            let outcome = self.restore_subtree(guard, id, auth, xid, begin);
+            if matches!(outcome, Outcome::Write(Verdict::Applied { .. })) {
+                guard.state.attribute(author);
+            }
+            return Ok(outcome);
+        }
+        if xid.is_some_and(ostler_wire::proxy::is_after_read) {
+            guard.state.pin_before_write(id.session);
         }
         let is_long = guard.work_of(command) > scaled(SLICE);
         let to_operation = || request.to_operation(any_id);
@@ -637,6 +655,9 @@ impl Replica {
         let operation = operation.ok_or(CommandError::Malformed("operation kind"))?;
         let outcome =
             incremental_apply::apply(guard, &Command::Write { id, auth, operation }, &mut self.changes);
+        if matches!(outcome, Outcome::Write(Verdict::Applied { .. })) {
+            guard.state.attribute(author);
+        }
         if let (Some(xid), Outcome::Write(Verdict::Applied { zxid, result, .. })) = (xid, &outcome) {
             guard.state.remember(id, reply::outcome(xid, *zxid, result));
         }
@@ -907,6 +928,7 @@ impl Replica {
         let shared = self.state.clone();
         let mut current = shared.write();
         let old = std::mem::replace(&mut *current, state);
+        current.set_history_limits(old.history_limits());
         self.find_slot(&current);
         self.publish(&current, woken);
         drop(current);

@@ -9,9 +9,10 @@ mod paths;
 use std::fmt;
 
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use ostler_types::threshold::scaled;
 use ostler_types::{AddWatchMode, EventType, WatcherKind};
+use ostler_wire::proxy::WatchModes;
 use slab::Slab;
 use smallvec::SmallVec;
 
@@ -42,6 +43,20 @@ impl Modes {
     /// The modes that match events of the child table.
     const CHILD_TABLE: Modes = Modes(2 | 4);
     const ALL: Modes = Modes(15);
+
+    /// The modes that `event` triggers on its own path.
+    fn triggered_by(event: EventType) -> Modes {
+        match event {
+            EventType::NodeCreated | EventType::NodeDataChanged => Modes::DATA_TABLE,
+            // Child watchers are notified of the deletion too. A connection with both kinds gets one event.
+            EventType::NodeDeleted => Modes::DATA_TABLE | Modes::CHILD_TABLE,
+            EventType::NodeChildrenChanged => Modes::CHILD_TABLE,
+        }
+    }
+
+    fn consumed_by(event: EventType) -> Modes {
+        Modes(WatchModes::consumed_by(event).0)
+    }
 
     fn intersects(self, other: Modes) -> bool {
         self.0 & other.0 != 0
@@ -93,13 +108,24 @@ impl From<AddWatchMode> for Modes {
 
 /// Returns the modes that a checkWatches or removeWatches of this kind refers to.
 fn modes_of(kind: WatcherKind) -> Modes {
-    match kind {
-        WatcherKind::Children => Modes::CHILD,
-        WatcherKind::Data => Modes::DATA,
-        WatcherKind::Any => Modes::ALL,
-        WatcherKind::Persistent => Modes::PERSISTENT,
-        WatcherKind::PersistentRecursive => Modes::RECURSIVE,
+    Modes(WatchModes::from(kind).0)
+}
+
+/// The two types have the same bits.
+impl From<Modes> for WatchModes {
+    fn from(modes: Modes) -> WatchModes {
+        WatchModes(modes.0)
     }
+}
+
+/// The ancestors of a path, nearest first.
+fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+    let parents = std::iter::successors(Some(path), |path| match path.rfind('/')? {
+        _ if path.len() == 1 => None,
+        0 => Some("/"),
+        slash => Some(&path[..slash]),
+    });
+    parents.skip(1)
 }
 
 /// The connections that watch a path. The common case of a single connection needs no hash table.
@@ -149,6 +175,8 @@ pub struct WatchTable {
     by_connection: HashMap<ConnId, WatcherId, FixedState>,
     /// Closed connections whose watches are not all removed yet.
     closed: Vec<WatcherId>,
+    /// Connections whose watches only [`trigger_for`](Self::trigger_for) triggers.
+    suspended: HashSet<ConnId, FixedState>,
     /// Number of (connection, path) pairs with a recursive mode. If 0, the ancestors of a path need not be checked.
     recursive: usize,
     /// Number of (connection, path) pairs in each of ZooKeeper's two tables. A persistent watch is in both.
@@ -201,6 +229,7 @@ impl WatchTable {
     /// Removes a connection. If it has very many watches, [`sweep`](Self::sweep) removes the rest later. A new
     /// connection with the same id inherits none of them.
     pub fn remove_connection(&mut self, connection: ConnId) {
+        self.suspended.remove(&connection);
         if let Some(watcher) = self.by_connection.remove(&connection) {
             self.watchers[watcher as usize].is_closed = true;
             self.closed.push(watcher);
@@ -230,12 +259,7 @@ impl WatchTable {
     /// Appends to `notified` the connections to which `event` on `path` must be sent, each once, and uses
     /// up their one-shot watches.
     pub fn trigger(&mut self, event: EventType, path: &str, notified: &mut Vec<ConnId>) {
-        let (table, one_shot) = match event {
-            EventType::NodeCreated | EventType::NodeDataChanged => (Modes::DATA_TABLE, Modes::DATA),
-            // Child watchers are notified of the deletion too. A connection with both kinds gets one event.
-            EventType::NodeDeleted => (Modes::DATA_TABLE | Modes::CHILD_TABLE, Modes::DATA | Modes::CHILD),
-            EventType::NodeChildrenChanged => (Modes::CHILD_TABLE, Modes::CHILD),
-        };
+        let (table, one_shot) = (Modes::triggered_by(event), Modes::consumed_by(event));
         let start = notified.len();
         let mut hit: SmallVec<[WatcherId; 8]> = SmallVec::new();
         if let Some(path) = self.paths.find(path) {
@@ -246,9 +270,7 @@ impl WatchTable {
         }
         if self.recursive > 0 && event != EventType::NodeChildrenChanged {
             let exact = notified.len();
-            let mut ancestor = path;
-            while let Some(slash) = ancestor.rfind('/').filter(|_| ancestor.len() > 1) {
-                ancestor = if slash == 0 { "/" } else { &ancestor[..slash] };
+            for ancestor in ancestors(path) {
                 if let Some(path) = self.paths.find(ancestor) {
                     hit.clear();
                     self.collect(path, Modes::RECURSIVE, &mut hit, notified);
@@ -268,6 +290,40 @@ impl WatchTable {
         }
     }
 
+    /// The connections whose one-shot watches [`trigger`](Self::trigger) would consume.
+    pub(crate) fn consumers(&self, event: EventType, path: &str) -> Vec<ConnId> {
+        let mut connections = Vec::new();
+        if let Some(path) = self.paths.find(path) {
+            self.collect(path, Modes::consumed_by(event), &mut SmallVec::new(), &mut connections);
+        }
+        connections
+    }
+
+    /// Exempts the present and future watches of a connection from [`trigger`](Self::trigger), or ends that.
+    pub(crate) fn set_suspended(&mut self, connection: ConnId, is_suspended: bool) {
+        if is_suspended {
+            self.suspended.insert(connection);
+        } else {
+            self.suspended.remove(&connection);
+        }
+    }
+
+    /// Triggers the watches of one connection. Returns `None` if it gets no event, and otherwise whether a one-shot watch was consumed.
+    pub(crate) fn trigger_for(&mut self, connection: ConnId, event: EventType, path: &str) -> Option<bool> {
+        let watcher = *self.by_connection.get(&connection)?;
+        let held = |path, modes| {
+            let id = self.paths.find(path)?;
+            self.hold(id, watcher).filter(|hold| hold.modes.intersects(modes)).map(|hold| (id, hold.modes))
+        };
+        if let Some((id, modes)) = held(path, Modes::triggered_by(event)) {
+            self.take(id, watcher, Modes::consumed_by(event));
+            return Some(modes.intersects(Modes::consumed_by(event)));
+        }
+        let may_be_below = self.recursive > 0 && event != EventType::NodeChildrenChanged;
+        (may_be_below && ancestors(path).any(|ancestor| held(ancestor, Modes::RECURSIVE).is_some()))
+            .then_some(false)
+    }
+
     /// Collects the connections that have any of `modes` on a path.
     fn collect(
         &self,
@@ -278,7 +334,10 @@ impl WatchTable {
     ) {
         let mut visit = |id: WatcherId, hold: &Hold| {
             let watcher = &self.watchers[id as usize];
-            if hold.modes.intersects(modes) && !watcher.is_closed {
+            if hold.modes.intersects(modes)
+                && !watcher.is_closed
+                && !self.suspended.contains(&watcher.connection)
+            {
                 watchers.push(id);
                 connections.push(watcher.connection);
             }
@@ -336,12 +395,7 @@ impl WatchTable {
     /// ancestor.
     pub fn watchers_of<'p>(&self, path: &'p str) -> Vec<(ConnId, &'p str, Modes)> {
         let mut all = Vec::new();
-        let above = std::iter::successors(Some(path), |path| match path.rfind('/')? {
-            _ if path.len() == 1 => None,
-            0 => Some("/"),
-            slash => Some(&path[..slash]),
-        });
-        for watched in above {
+        for watched in [path].into_iter().chain(ancestors(path)) {
             let Some(id) = self.paths.find(watched) else { continue };
             let modes = if watched == path { Modes::ALL } else { Modes::RECURSIVE };
             let mut visit = |watcher: WatcherId, hold: &Hold| {

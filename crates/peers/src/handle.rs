@@ -33,10 +33,16 @@ pub struct Peers {
     commands: UnboundedSender<Command>,
     pub(crate) links: Arc<Links>,
     addresses: Vec<SocketAddr>,
+    secrets: crate::SharedSecrets,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Peers {
+    /// The secrets that this server shares with the others.
+    pub fn secrets(&self) -> crate::SharedSecrets {
+        self.secrets.clone()
+    }
+
     /// Starts the transport on these listeners. Dialing begins with [`Peers::set_targets`].
     ///
     /// `on_event` runs on the thread that serves all connections and blocks them until it returns. No lock is held, so
@@ -57,6 +63,7 @@ impl Peers {
     ) -> io::Result<Peers> {
         check(&myself.members);
         let trust = Trust::new(settings.secrets.clone(), settings.versions)?;
+        let secrets = trust.shared.clone();
         let is_open = !trust.is_required() && settings.tls.as_ref().is_none_or(|tls| !tls.is_closed);
         let tls_handshaker = TlsHandshaker::start(settings.tls.clone())?;
         listeners.iter().try_for_each(|listener| listener.set_nonblocking(true))?;
@@ -99,7 +106,7 @@ impl Peers {
                  write everything; they agree on one as soon as all members are connected at once"
             );
         }
-        Ok(Peers { commands, links, addresses, thread: Some(thread) })
+        Ok(Peers { commands, links, addresses, secrets, thread: Some(thread) })
     }
 
     /// Returns the listen addresses, with the ports that the system chose.

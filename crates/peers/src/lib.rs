@@ -64,4 +64,4 @@ pub use secret::{SECRET_FILE, Secret, SecretError};
 pub use settings::PeerSettings;
 pub use shared::{Answering, QUESTIONS, TRANSFERS};
 pub use tls::PeerTls;
-pub use trust::Secrets;
+pub use trust::{Secrets, SharedSecrets};

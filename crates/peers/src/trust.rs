@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -31,12 +32,32 @@ pub struct Secrets {
     pub directory: Option<PathBuf>,
 }
 
+/// The secrets that this server shares with its peers, for use by other threads.
+#[derive(Clone, Default)]
+pub struct SharedSecrets(Arc<RwLock<Vec<Secret>>>);
+
+impl SharedSecrets {
+    /// Returns the HMAC-SHA-256 of `message` under each secret, the preferred one first. The message must start with a label that no
+    /// other use of the secrets has.
+    pub fn authenticate(&self, message: &[u8]) -> Vec<[u8; 32]> {
+        let secrets = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let mac = |secret: &Secret| ring::hmac::sign(secret.key(), message).as_ref().try_into();
+        secrets.iter().map(|secret| mac(secret).expect("SHA-256 has 32 bytes")).collect()
+    }
+
+    fn set(&self, configured: &[Secret], agreed: Option<&Secret>) {
+        let secrets = configured.iter().chain(agreed).cloned().collect();
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = secrets;
+    }
+}
+
 /// The authentication state of this server.
 pub(crate) struct Trust {
     supports_proofs: bool,
     configured: Vec<Secret>,
     directory: Option<PathBuf>,
     known: RefCell<TrustState>,
+    pub shared: SharedSecrets,
     /// Notified when a new secret becomes available.
     pub changed: Notify,
 }
@@ -64,8 +85,10 @@ impl Trust {
         let Secrets { configured, directory } = if supports_proofs { secrets } else { Secrets::default() };
         let agreed = directory.as_deref().map(Secret::load).transpose()?.flatten();
         let is_stored = agreed.is_some();
+        let shared = SharedSecrets::default();
+        shared.set(&configured, agreed.as_ref());
         let known = RefCell::new(TrustState { agreed, is_stored, unconfirmed: VecDeque::new() });
-        Ok(Trust { supports_proofs, configured, directory, known, changed: Notify::new() })
+        Ok(Trust { supports_proofs, configured, directory, known, shared, changed: Notify::new() })
     }
 
     /// Returns whether this server supports proofs. False when it emulates an older release.
@@ -142,6 +165,7 @@ impl Trust {
     pub(crate) fn agree_on(&self, secret: Secret) {
         let mut known = self.known.borrow_mut();
         known.unconfirmed.clear();
+        self.shared.set(&self.configured, Some(&secret));
         known.agreed = Some(secret);
         known.is_stored = false;
         tracing::info!("other servers must now authenticate with the ensemble's secret");

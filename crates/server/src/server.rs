@@ -268,7 +268,9 @@ impl Server {
             data;
         let addresses = ports.addresses;
         let worker_count = workers::count(&config);
-        let shared = Shared::new(&config, state, core.clone(), worker_count, access);
+        let proxy_support =
+            settings::proxy_support(identity, peers.as_ref().map(|(peers, _)| peers.secrets()));
+        let shared = Shared::new(&config, state, core.clone(), worker_count, access, proxy_support);
         let memory = MemoryWatch::new(config.memory_limit, shared.state.clone(), shared.resources.clone());
         if let Some((peers, roster)) = &peers {
             roster.set_state(shared.state.clone());

@@ -17,6 +17,7 @@ use super::flow_control::ConnectionFlow;
 use super::heartbeats::Activity;
 use super::login::Login;
 use super::long_reply::LongRequest;
+use super::proxied::Resumable;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
 pub use ostler_recorder::ConnectionEnd;
@@ -357,6 +358,10 @@ pub(super) struct Connection {
     pub(super) is_linearizable: bool,
     /// Whether the client has requested that the outcomes of its writes be retained (5d).
     pub(super) retains_outcomes: bool,
+    /// Set if the connection gets progress notices.
+    pub(super) resumable: Option<Box<Resumable>>,
+    /// Set by a proxy's status request, and cleared when that extends the handshake deadline.
+    pub(super) has_requested_status: bool,
     /// Whether the connection is read-only. Its session is then either local to this connection, or a replicated
     /// session that only a quorum can keep alive.
     pub(super) is_read_only: bool,
@@ -405,6 +410,8 @@ impl Connection {
             last_write_zxid: Zxid::ZERO,
             is_linearizable: false,
             retains_outcomes: false,
+            resumable: None,
+            has_requested_status: false,
             is_read_only: false,
             is_keeper: false,
             is_fresh_client: false,
@@ -467,7 +474,7 @@ impl Connection {
         NumberedWrite {
             id: self.newest_write(),
             auth: &self.encoded_auth,
-            xid: (self.retains_outcomes && in_doubt::is_remembered(op)).then_some(xid),
+            xid: ((self.retains_outcomes || self.is_proxied()) && in_doubt::is_remembered(op)).then_some(xid),
             any_id: false,
             introduction: None,
         }

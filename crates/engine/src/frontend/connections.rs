@@ -52,6 +52,11 @@ impl Connections {
         self.table.len()
     }
 
+    /// Number of connections that serve a replicated session.
+    pub(super) fn sessions(&self) -> usize {
+        self.sessions.len()
+    }
+
     pub(super) fn contains(&self, id: ConnId) -> bool {
         self.table.contains(id.0 as usize)
     }
@@ -115,12 +120,16 @@ impl Connections {
         self.handshake_deadlines.front().map(|&(deadline, _)| deadline)
     }
 
-    /// Returns the next connection that has not sent its first frame in time.
-    pub(super) fn pop_handshake_timeout(&mut self, now: MonoTime) -> Option<ConnId> {
+    /// Returns the next connection that has not sent its first frame in time. A status request extends its deadline by `timeout_ms`.
+    pub(super) fn pop_handshake_timeout(&mut self, timeout_ms: Millis, now: MonoTime) -> Option<ConnId> {
         while let Some((_, token)) = self.handshake_deadlines.pop_front_if(|(deadline, _)| *deadline <= now) {
-            if self.by_token(token).is_some_and(|connection| connection.phase.is_sessionless()) {
+            let Some(connection) = self.by_token_mut(token).filter(|c| c.phase.is_sessionless()) else {
+                continue;
+            };
+            if !std::mem::take(&mut connection.has_requested_status) {
                 return Some(token.id);
             }
+            self.handshake_deadlines.push_back((now + timeout_ms, token));
         }
         None
     }

@@ -3,6 +3,7 @@
 use ostler_tree::{NextSecret, SecretChange, Session, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid};
+use ostler_wire::proxy::{Hello, STATUS_REQUEST};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, keeper};
 use sha2::Digest as _;
 use subtle::ConstantTimeEq as _;
@@ -46,6 +47,10 @@ impl Frontend {
             }
             self.take_four_letter_word(id, rest.to_vec());
             return Some(rest.len());
+        }
+        if rest.starts_with(STATUS_REQUEST) {
+            self.answer_status(id, state, now);
+            return Some(STATUS_REQUEST.len());
         }
         match keeper::Handshake::scan(rest) {
             keeper::Handshake::Other => {}
@@ -115,6 +120,11 @@ impl Frontend {
                 return;
             }
             return self.close(id, ConnectionEnd::LeaseOver);
+        }
+        if let Some(Err(end)) =
+            Hello::find(payload).map(|hello| self.accept_hello(id, hello, request.session))
+        {
+            return self.close(id, end);
         }
         let connecting = |secret| Connecting {
             received: now,
@@ -271,6 +281,7 @@ impl Frontend {
             connecting.offered.filter(|offered| {
                 matches!(next, Some(NextSecret::Offered { newest, .. }) if newest == hash_secret(offered))
             });
+        let start = connection.output.bytes().len();
         ConnectResponse {
             protocol_version: connection.protocol_version(),
             timeout_ms: timeout_ms as i32,
@@ -280,6 +291,7 @@ impl Frontend {
         }
         .encode(connection.output.bytes());
         connection.output.skip_translation();
+        self.welcome_proxy(id, start);
         self.connections.bind_session(id);
         // `cons` shows the handshake as an operation, as in ZooKeeper.
         self.answered(id, OpCode::CreateSession, Xid(0), zxid, connecting.received, now);

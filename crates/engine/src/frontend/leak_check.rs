@@ -35,6 +35,10 @@ impl Frontend {
             installs: _,
             next_lease_check: _,
             long_replies,
+            published: _,
+            replays,
+            proxy_support: _,
+            counted_sessions: _,
             // These two have limits of their own.
             path_sampler: _,
             buffer_pool: _,
@@ -53,6 +57,7 @@ impl Frontend {
             ("effects", effects.len()),
             ("connections to be notified", notified.len()),
             ("long replies", long_replies.len()),
+            ("replays", count(|connection| connection.replay().is_some()) + usize::from(replays.is_paused)),
             ("connections with a partial long read", count(|connection| connection.arriving_read.is_some())),
             ("connections with unread requests", count(|connection| !connection.input.is_empty())),
             (

@@ -58,6 +58,7 @@ impl Frontend {
     pub(super) fn take_login(&mut self, id: ConnId, xid: Xid, token: &[u8], now: MonoTime) {
         let Some(sasl) = &self.settings.auth.sasl else {
             // This is ZooKeeper's reply when SASL is not configured. The client gets no user.
+            self.report_login(id, None);
             return self.answer_login_token(id, xid, None, None, now);
         };
         let (connection, draw) = (&mut self.connections[id], &mut self.settings.generate_secret);
@@ -95,11 +96,8 @@ impl Frontend {
         match step {
             Step::Continue(token) => self.answer_login_token(id, xid, None, Some(&token), now),
             Step::Done { token, user } => {
-                let sasl = self.settings.auth.sasl.as_ref();
-                let is_super = sasl.is_some_and(|sasl| sasl.super_users.contains(&user));
-                let mut ids = vec![AuthId::new("sasl", user)];
-                ids.extend(is_super.then(|| AuthId::new("super", "")));
-                if self.add_identities(id, ids) {
+                if self.login_identities(&user).is_some_and(|ids| self.add_identities(id, ids)) {
+                    self.report_login(id, Some(&user));
                     self.answer_login_token(id, xid, None, token.as_deref(), now);
                 } else {
                     self.audit_login(id, "the connection has too many identities");
@@ -108,6 +106,17 @@ impl Frontend {
             }
             Step::Failed(failure) => self.fail_login(id, xid, failure, now),
         }
+    }
+
+    /// The identities of a user who has logged in, if this server accepts logins.
+    pub(super) fn login_identities(&self, user: &str) -> Option<Vec<AuthId>> {
+        let is_super = self.settings.auth.sasl.as_ref()?.super_users.iter().any(|name| name == user);
+        Some(
+            [AuthId::new("sasl", user)]
+                .into_iter()
+                .chain(is_super.then(|| AuthId::new("super", "")))
+                .collect(),
+        )
     }
 
     /// Whether the client has an identity of a required scheme, or none is required.

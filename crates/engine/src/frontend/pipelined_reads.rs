@@ -58,7 +58,20 @@ impl Frontend {
         let Some(view) = state.view_at(pin) else { return self.close(id, ConnectionEnd::SnapshotInstalled) };
         let read = self.flow.pop_pipelined(&mut self.connections[id]).expect("a read is due");
         let Deferred { xid, received, kind } = read.request;
-        let cx = RequestContext { id, xid, received, state, view, now };
+        self.serve_from_pin(RequestContext { id, xid, received, state, view, now }, pin, kind);
+        if read.estimate.may_watch {
+            self.watching_changed();
+        }
+    }
+
+    /// Serves a read at the position of its connection's replay. It needs no barrier, for the same reason as a pipelined read.
+    pub(super) fn serve_replayed_read(&mut self, cx: RequestContext<'_>, pin: &Pin, kind: DeferredKind) {
+        let Some(view) = cx.state.view_at(pin) else { return self.close(cx.id, ConnectionEnd::ReadTooLarge) };
+        self.connections[cx.id].barrier.use_passed(false);
+        self.serve_from_pin(RequestContext { view, ..cx }, pin, kind);
+    }
+
+    fn serve_from_pin(&mut self, cx: RequestContext<'_>, pin: &Pin, kind: DeferredKind) {
         match kind {
             DeferredKind::Keeper(op, body) => {
                 self.serve_pinned_reads(cx, pin, (op.nearest(), op.code(), true), &body);
@@ -73,10 +86,7 @@ impl Frontend {
                 Ok(request) => self.serve_read(cx, &request),
                 Err(_) => self.answer_refused(cx, &DeferredKind::Refused(op, ErrorCode::MarshallingError)),
             },
-            _ => unreachable!("only reads are pipelined"),
-        }
-        if read.estimate.may_watch {
-            self.watching_changed();
+            _ => unreachable!("only reads are served from a pin"),
         }
     }
 

@@ -1,8 +1,10 @@
 //! Turns the replica's publications into replies and watch events, preserving their order (invariants 7 and 7a).
 
+use ostler_tree::acl::AclList;
 use ostler_tree::{Change, EndCause, OpResult, State, Verdict};
 use ostler_types::time::MonoTime;
-use ostler_types::{ErrorCode, Perms, SessionId, WriteId, Xid, Zxid};
+use ostler_types::{ErrorCode, EventType, Perms, SessionId, WriteId, Xid, Zxid};
+use ostler_wire::proxy::{Notice, WatchModes};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
 use super::connection::{ConnectionEnd, InFlight, Pause, Phase};
@@ -23,6 +25,7 @@ impl Frontend {
                 self.handle_published(item, publication.zxid, state, now);
             }
         }
+        self.published = state.last_zxid();
     }
 
     fn handle_published(&mut self, item: Published, zxid: Zxid, state: &State, now: MonoTime) {
@@ -103,6 +106,11 @@ impl Frontend {
 
     /// Sends an event to every connection that watches and may read the znode.
     fn notify(&mut self, change: &Change, state: &State, now: MonoTime) {
+        if self.replays.has_connections && !change.acl.allows(Perms::READ, &[]) {
+            for id in self.watches.consumers(change.event, &change.path) {
+                self.report_withheld(id, (change.event, &change.path), &change.acl, state);
+            }
+        }
         let mut notified = std::mem::take(&mut self.notified);
         self.watches.trigger(change.event, &change.path, &mut notified);
         if !notified.is_empty() {
@@ -110,25 +118,60 @@ impl Frontend {
             self.watching_changed();
         }
         for id in notified.drain(..) {
-            let Some(connection) = self.connections.get_mut(id) else { continue };
-            // The one-shot watch is used up even if the event is withheld, as in ZooKeeper.
-            let may_read = state.settings().skip_acl || change.acl.allows(Perms::READ, &connection.auth);
-            if connection.end.is_some() || !may_read {
-                continue;
-            }
-            let zxid = if connection.arriving_watches.is_some() { CATCH_UP_ZXID } else { change.zxid };
-            event::encode(connection.output.bytes(), zxid, change.event, &change.path);
-            connection.stats.sent += 1;
-            self.stats.sent.add(1);
-            self.stats
-                .record_frame(connection.output.len().saturating_sub(connection.flow.counted_output()), now);
-            if self.has_too_many_events(id) {
-                self.close(id, ConnectionEnd::NotReading);
-            } else {
-                self.flush(id);
-            }
+            self.send_event(id, (change.zxid, change.event, &change.path), &change.acl, state, now);
         }
         self.notified = notified;
+    }
+
+    /// Tells a proxy that an event consumes a one-shot watch, if its client will not get that event.
+    pub(super) fn report_withheld(
+        &mut self,
+        id: ConnId,
+        (event, path): (EventType, &str),
+        acl: &AclList,
+        state: &State,
+    ) {
+        if let Some(connection) = self.connections.get_mut(id).filter(|connection| connection.is_proxied())
+            && !state.settings().skip_acl
+            && !acl.allows(Perms::READ, &connection.auth)
+        {
+            connection.notify_proxy(&Notice::Unwatched {
+                modes: WatchModes::consumed_by(event),
+                path: path.into(),
+            });
+            self.flush(id);
+        }
+    }
+
+    /// Sends the event of a triggered watch, if `acl` lets the connection read the znode.
+    pub(super) fn send_event(
+        &mut self,
+        id: ConnId,
+        (zxid, event, path): (Zxid, EventType, &str),
+        acl: &AclList,
+        state: &State,
+        now: MonoTime,
+    ) {
+        let Some(connection) = self.connections.get_mut(id).filter(|connection| connection.end.is_none())
+        else {
+            return;
+        };
+        // The one-shot watch is used up even if the event is withheld, as in ZooKeeper.
+        let may_read = state.settings().skip_acl || acl.allows(Perms::READ, &connection.auth);
+        if !may_read {
+            return;
+        }
+        let zxid = if connection.arriving_watches.is_some() { CATCH_UP_ZXID } else { zxid };
+        event::encode(connection.output.bytes(), zxid, event, path);
+        connection.stats.sent += 1;
+        self.stats.sent.add(1);
+        self.stats
+            .record_frame(connection.output.len().saturating_sub(connection.flow.counted_output()), now);
+        if self.has_too_many_events(id) {
+            self.close(id, ConnectionEnd::NotReading);
+        } else {
+            self.flush(id);
+        }
     }
 
     /// Whether a connection must be closed because of its backlog of events. Unlike replies, events cannot be delayed.

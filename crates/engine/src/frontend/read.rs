@@ -3,9 +3,10 @@
 
 use ostler_tree::{View, ZnodeKey};
 use ostler_types::{Acl, AuthId, ErrorCode, Perms, Stat};
+use ostler_wire::proxy::Notice;
 use ostler_wire::{ReplyWriter, Request};
 
-use super::records::{is_record, record_read};
+use super::records::{VirtualZnode, is_record, record_read};
 use super::request::RequestContext;
 use super::set_watches::CATCH_UP_ZXID;
 use super::{ConnectionEnd, Frontend, RESOURCES_EXHAUSTED};
@@ -22,6 +23,9 @@ impl Frontend {
         let read = match self.try_read(&cx, request) {
             // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
             Err(ErrorCode::NoNode) if let Some(target) = record_read(request) => {
+                if let (Request::GetData { .. }, (VirtualZnode::Replay(step), false)) = (request, target) {
+                    return self.serve_replay(cx, step);
+                }
                 if let Some(read) = self.snapshot_read(id, request, target) {
                     return self.fetch_snapshot(cx, read);
                 }
@@ -126,6 +130,8 @@ impl Frontend {
                 if !self.watches.remove(id, path, *kind) {
                     return Err(ErrorCode::NoWatcher);
                 }
+                self.connections[id]
+                    .notify_proxy(&Notice::Unwatched { modes: (*kind).into(), path: path.clone() });
                 self.watching_changed();
             }
             _ => unreachable!("only reads are served from the tree"),
@@ -133,7 +139,7 @@ impl Frontend {
         // Clients restore their watches in batches, and a later batch may be rejected. If this reply had a zxid, the
         // retry would claim a state that the client has not seen for those watches, and their events would be lost.
         let is_batch = matches!(request, Request::SetWatches(_) | Request::SetWatches2 { .. });
-        if is_batch && self.may_refuse_watches() {
+        if is_batch && (self.may_refuse_watches() || self.connections[id].replay().is_some()) {
             ReplyWriter::begin(self.connections[id].output.bytes(), xid, CATCH_UP_ZXID, None);
             return Ok(());
         }
@@ -174,6 +180,11 @@ impl Frontend {
             return self.close(id, ConnectionEnd::Throttled);
         }
         self.watches.add(id, path, modes);
+        let connection = &mut self.connections[id];
+        // At the start of a replay, the proxy sets the watches that it knows already.
+        if connection.is_proxied() && connection.replay().is_none_or(|replay| replay.pin.is_some()) {
+            connection.notify_proxy(&Notice::Watched { modes: modes.into(), path: path.into() });
+        }
         self.watching_changed();
     }
 }

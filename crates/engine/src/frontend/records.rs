@@ -6,7 +6,8 @@ use ostler_recorder::{Part, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid};
 use ostler_wire::multi::WriteOp;
-use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, put_back};
+use ostler_wire::replay::ReplayStep;
+use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, proxy, put_back};
 
 use super::Frontend;
 use super::connection::Connection;
@@ -33,6 +34,7 @@ pub(super) enum VirtualZnode {
     SessionsFrom(Part),
     /// The outcomes of the session's own writes.
     Writes,
+    Replay(ReplayStep),
     Snapshots,
     Snapshot(SnapshotRead),
     /// The znode that the super user writes to restore a subtree.
@@ -61,7 +63,7 @@ fn virtual_znode(path: &str) -> Option<VirtualZnode> {
             .map(VirtualZnode::Session)
             .or_else(|| Part::parse(name).map(VirtualZnode::SessionsFrom)),
         Some((SNAPSHOTS, name)) => SnapshotRead::parse(name).map(VirtualZnode::Snapshot),
-        _ => None,
+        _ => ReplayStep::parse(path).map(VirtualZnode::Replay),
     };
     Some(virtual_znode.unwrap_or(VirtualZnode::Missing))
 }
@@ -157,7 +159,9 @@ impl Frontend {
     ) -> Result<(), ErrorCode> {
         let RequestContext { id, xid, state, now, .. } = cx;
         if virtual_znode == VirtualZnode::Writes && matches!(request, Request::GetData { watch: false, .. }) {
-            return self.read_in_doubt(id, xid, state);
+            self.reply_in_doubt(id, xid, state)?;
+            self.connections[id].retains_outcomes = true;
+            return Ok(());
         }
         if !self.may_read_records(id) {
             return Err(ErrorCode::NoAuth);
@@ -181,7 +185,10 @@ impl Frontend {
                 recorder.describe(session, state, now).ok_or(ErrorCode::NoNode)?
             }
             VirtualZnode::RestoreSubtree if can_restore_subtree(state) => Vec::new(),
-            VirtualZnode::RestoreSubtree | VirtualZnode::Writes | VirtualZnode::Missing => {
+            VirtualZnode::RestoreSubtree
+            | VirtualZnode::Writes
+            | VirtualZnode::Replay(_)
+            | VirtualZnode::Missing => {
                 return Err(ErrorCode::NoNode);
             }
         };
@@ -209,18 +216,16 @@ impl Frontend {
         Ok(())
     }
 
-    /// Sends a client the outcomes of its session's newest writes, and retains the outcomes of this connection's writes
-    /// from now on (5d). Every client may read its own.
+    /// Sends a client the outcomes of its session's newest writes (5d). Every client may read its own.
     ///
     /// Writes of older connections cannot be applied any more, because this connection's attach has been applied.
-    fn read_in_doubt(&mut self, id: ConnId, xid: Xid, state: &State) -> Result<(), ErrorCode> {
+    pub(super) fn reply_in_doubt(&mut self, id: ConnId, xid: Xid, state: &State) -> Result<(), ErrorCode> {
         let connection = &mut self.connections[id];
         let row = state.session(connection.session).filter(|_| connection.has_replicated_session());
         let row = row.filter(|row| row.generation == connection.generation).ok_or(ErrorCode::NoNode)?;
-        connection.retains_outcomes = true;
         let record = row.in_doubt.as_deref();
         let writes = record.into_iter().flat_map(|record| record.outcomes()).map(|outcome| WriteEnd {
-            xid: outcome.xid,
+            xid: proxy::unmarked(outcome.xid),
             zxid: outcome.zxid,
             error: outcome.error,
             reply: outcome.reply.as_deref(),

@@ -263,6 +263,12 @@ impl Frontend {
             Kind::Close if self.wait_for_reads(cx, op, body) => {}
             Kind::Close => self.submit_close(cx),
             Kind::Write => self.submit_write(cx, op, body),
+            Kind::Read
+                if let Some(pin) = self.connections[id].replay_pin()
+                    && !Request::path_of(op, body).is_some_and(|path| super::records::is_record(&path)) =>
+            {
+                self.serve_replayed_read(cx, &pin, waiting());
+            }
             Kind::Read if self.wait_for_barrier(cx, op == OpCode::Sync, waiting) => {}
             _ if op == OpCode::MultiRead => {
                 self.serve_reads(cx, (op, op.code(), false), body, waiting);

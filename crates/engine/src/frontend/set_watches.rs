@@ -140,6 +140,8 @@ impl Frontend {
     /// Sets one watch, or sends the event that it has missed since `since`.
     fn restore_watch(&mut self, id: ConnId, list: WatchList, path: &str, since: Zxid, state: &State) {
         let missed = match list {
+            // The replay sends the exact events.
+            _ if self.connections[id].replay().is_some() => None,
             WatchList::Data => match state.lookup(path) {
                 None => Some(EventType::NodeDeleted),
                 Some(znode) => (znode.stat().mzxid > since).then_some(EventType::NodeDataChanged),

@@ -19,6 +19,7 @@ impl Replica {
             pin_before,
             free_versions_at: _,
             has_versions_backlog: _,
+            age_write_pins_at: _,
             early,
             changes,
             published,

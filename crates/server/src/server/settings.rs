@@ -1,13 +1,16 @@
 //! Converts the configuration into the settings of the `engine` components.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ostler_config::ServerConfig;
 use ostler_engine::{
     AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm, ExpirySettings,
-    FrontendSettings, RecorderSettings, ReplicaSettings,
+    FrontendSettings, ProxySupport, RecorderSettings, ReplicaSettings,
 };
+use ostler_peers::SharedSecrets;
 use ostler_runtime::limits::memory::Sizes;
+use ostler_storage::Identity;
 use ostler_tree::{Member, Settings};
 use ostler_types::time::Millis;
 use ostler_types::{NodeId, ServerId};
@@ -57,6 +60,15 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
             secret
         }),
     }
+}
+
+pub(super) fn proxy_support(identity: Identity, secrets: Option<SharedSecrets>) -> Arc<ProxySupport> {
+    // The cluster id seeds the log's checksums, so clients get only a hash of it.
+    let hash = ostler_engine::hash_secret(&u128::from(identity.cluster_id).to_be_bytes());
+    let ensemble = u64::from_be_bytes(*hash.first_chunk().expect("a hash has 32 bytes")) | 1;
+    let authenticator =
+        secrets.map(|secrets| Box::new(move |message: &[u8]| secrets.authenticate(message)) as _);
+    ProxySupport::new(ensemble, authenticator)
 }
 
 pub(super) fn auth_settings(config: &ostler_config::AuthConfig) -> AuthSettings {

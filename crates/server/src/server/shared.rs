@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use ostler_config::ServerConfig;
-use ostler_engine::{Audit, Lease, ReadMemory, Recorder, SaslSettings, SharedState};
+use ostler_engine::{Audit, Lease, ProxySupport, ReadMemory, Recorder, SaslSettings, SharedState};
 use ostler_platform::clock;
 use ostler_platform::tls::CertificateExpiry;
 use ostler_runtime::audit::AuditLog;
 use ostler_runtime::combiner::CoreSender;
 use ostler_runtime::limits::admission::ResourceLimits;
 use ostler_runtime::limits::memory::Sizes;
-use ostler_tree::State;
+use ostler_tree::{HistoryLimits, State};
 use ostler_types::time::Millis;
 use parking_lot::RwLock;
 
@@ -32,6 +32,7 @@ pub(super) struct Shared {
     pub(super) lease: Arc<Lease>,
     pub(super) read_memory: Arc<ReadMemory>,
     pub(super) recorder: Arc<Recorder>,
+    pub(super) proxy_support: Arc<ProxySupport>,
     pub(super) access: Access,
     pub(super) core: CoreSender,
 }
@@ -39,13 +40,19 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn new(
         config: &ServerConfig,
-        state: State,
+        mut state: State,
         core: CoreSender,
         workers: usize,
         access: Access,
+        proxy_support: Arc<ProxySupport>,
     ) -> Shared {
         let places = descriptors::for_clients(config, workers);
-        let Sizes { long_reads, pinned, .. } = Sizes::new(config);
+        let Sizes { long_reads, pinned, history, write_pins, .. } = Sizes::new(config);
+        state.set_history_limits(HistoryLimits {
+            bytes: history,
+            pinned_bytes: write_pins,
+            ..HistoryLimits::default()
+        });
         Shared {
             state: Arc::new(RwLock::new(state)),
             resources: Arc::new(
@@ -56,6 +63,7 @@ impl Shared {
             lease: Arc::new(Lease::new(Millis::from_duration(config.elections.longest_election()))),
             read_memory: ReadMemory::new(long_reads, pinned),
             recorder: Arc::new(Recorder::new(settings::recorder_settings(config))),
+            proxy_support,
             access,
             core,
         }

@@ -57,13 +57,16 @@ impl Workers {
             let (state, inbox, counts) = (shared.state.clone(), Arc::<Inbox>::default(), Arc::default());
             inboxes.push(inbox.clone());
             stats.push(Arc::clone(&counts));
+            let proxy_support = shared.proxy_support.clone();
             let (worker, handle) = Worker::new(
                 id,
                 (shared.core.clone(), log.clone()),
                 question_sender.clone(),
                 (archive.clone(), login_sender.clone()),
                 handshakes.clone(),
-                move |now| Frontend::new(id, settings, state, inbox, counts, now),
+                move |now| {
+                    Frontend::new(id, settings, state, inbox, counts, now).with_proxy_support(proxy_support)
+                },
             )?;
             workers.push(worker);
             handles.push(handle);

@@ -17,6 +17,10 @@ pub struct Sizes {
     pub long_reads: usize,
     /// Old versions of znodes that change while long replies are sent.
     pub pinned: usize,
+    /// The change history.
+    pub history: usize,
+    /// Old versions of znodes for reads that proxied sessions may have to repeat.
+    pub write_pins: usize,
     /// Large replies over HTTP, and as much again for large requests.
     pub bodies: usize,
     /// Messages queued for one peer.
@@ -82,6 +86,8 @@ impl Sizes {
             held: part(32, MIB, 256 * MIB),
             long_reads: part(16, MIB, 256 * MIB),
             pinned: part(16, MIB, 128 * MIB),
+            history: part(64, 256 * KIB, 16 * MIB),
+            write_pins: part(64, 256 * KIB, 64 * MIB),
             bodies: part(16, MIB, 64 * MIB),
             // Must hold all messages in flight, or they would be dropped.
             queue: part(16, 4 * MIB, 64 * MIB),

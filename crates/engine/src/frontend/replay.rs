@@ -1,0 +1,252 @@
+//! Continues a session's events from the change history (protocol, "Replay"; decision 19).
+//!
+//! During a replay the connection has a position in the past. Its watches are exempt from live events, and each step triggers them
+//! for the transactions that it passes. Reads are served from the pin at that position, so they set their watches there too.
+
+use ostler_tree::{ChangeKind, Pin, State};
+use ostler_types::threshold::scaled;
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ErrorCode, Stat, Zxid};
+use ostler_wire::proxy::PROXY_XID;
+use ostler_wire::replay::ReplayStep;
+use ostler_wire::{OpCode, ReplyWriter, frame, jute, keeper};
+
+use super::Frontend;
+use super::connection::{Connection, ConnectionEnd, DeferredKind};
+use super::flow_control::OUTPUT_HIGH_WATER;
+use super::request::RequestContext;
+use crate::ConnId;
+
+/// Number of changes that a frontend replays in one iteration, which takes about a millisecond. A transaction is never split.
+const CHANGES_PER_ITERATION: usize = 16_384;
+/// Idle connections with watches get a progress notice after the history has advanced by this fraction of its limit.
+const NOTICES_PER_HISTORY: usize = 8;
+/// They also get one at this interval if the history has advanced by this many bytes, which keeps their replays short.
+const PERIODIC_NOTICE: (Millis, u64) = (Millis(1_000), 256 << 10);
+
+/// A replay in progress.
+#[derive(Debug)]
+pub(super) struct Replay {
+    /// The connection has all events up to this transaction, and no later one.
+    pub(super) position: Zxid,
+    /// The state at that position, if reads are served there.
+    pub(super) pin: Option<Pin>,
+}
+
+/// The replays of one frontend.
+#[derive(Debug, Default)]
+pub(super) struct Replays {
+    /// Number of changes that were replayed in this iteration.
+    replayed: usize,
+    /// Set if a replay waits for the next iteration.
+    pub(super) is_paused: bool,
+    /// Set if a connection may receive progress notices.
+    pub(super) has_connections: bool,
+    /// The time and [`State::history_appended`] at the last notice to idle connections.
+    last_notice: (MonoTime, u64),
+}
+
+impl Connection {
+    pub(super) fn replay(&self) -> Option<&Replay> {
+        self.resumable.as_ref()?.replay.as_ref()
+    }
+
+    fn replay_mut(&mut self) -> Result<&mut Replay, ErrorCode> {
+        self.resumable.as_mut().and_then(|resumable| resumable.replay.as_mut()).ok_or(ErrorCode::BadArguments)
+    }
+
+    /// The pin from which this connection's reads must be served.
+    #[inline]
+    pub(super) fn replay_pin(&self) -> Option<Pin> {
+        self.replay()?.pin.clone()
+    }
+}
+
+impl Frontend {
+    /// Serves one step, or defers it if it needs more than this iteration.
+    pub(super) fn serve_replay(&mut self, cx: RequestContext<'_>, step: ReplayStep) {
+        let RequestContext { id, xid, state, .. } = cx;
+        match self.try_replay(cx, step) {
+            Ok(true) => {}
+            Ok(false) if self.connections[id].end.is_some() => return,
+            Ok(false) => {
+                let mut request = Vec::new();
+                step.encode(xid, &mut request);
+                let body = request.split_off(frame::LENGTH_BYTES + ostler_wire::RequestHeader::BYTES);
+                return self.block_read(cx, DeferredKind::Request(OpCode::GetData, body.into()));
+            }
+            Err(error) => self.connections[id].reply_error(xid, Zxid::ZERO, error),
+        }
+        let zxid = self.connections[id].replay().map_or(state.last_zxid(), |replay| replay.position);
+        self.answered(id, OpCode::GetData, xid, zxid, cx.received, cx.now);
+    }
+
+    /// Returns whether the step is complete and its reply is in the output.
+    fn try_replay(&mut self, cx: RequestContext<'_>, step: ReplayStep) -> Result<bool, ErrorCode> {
+        let RequestContext { id, xid, state, .. } = cx;
+        let connection = &mut self.connections[id];
+        let is_proxied = connection.is_proxied();
+        let is_allowed = match step {
+            // The client of a proxy must not disturb the proxy's own replay.
+            _ if is_proxied => xid == PROXY_XID,
+            ReplayStep::Progress | ReplayStep::From(_) | ReplayStep::End => {
+                connection.has_replicated_session()
+            }
+            ReplayStep::Writes | ReplayStep::Before(_) | ReplayStep::Write(_) => false,
+        };
+        if !is_allowed {
+            return Err(ErrorCode::Unimplemented);
+        }
+        connection.resumable.get_or_insert_default();
+        self.replays.has_connections = true;
+        match step {
+            ReplayStep::Progress => {}
+            ReplayStep::Writes => return self.reply_in_doubt(id, xid, state).map(|()| true),
+            ReplayStep::From(position) => self.begin_replay(id, position, state)?,
+            ReplayStep::Before(write) => {
+                let pin = state.pin_before(connection.session, write).ok_or(ErrorCode::NoNode)?;
+                if connection.replay_mut()?.position > pin.zxid() || state.view_at(pin).is_none() {
+                    return Err(ErrorCode::NoNode);
+                }
+                if !self.advance_replay(cx, pin.zxid())? {
+                    return Ok(false);
+                }
+                self.connections[id].replay_mut()?.pin = Some(pin.clone());
+            }
+            ReplayStep::Write(write) => {
+                let reply = self.recorded_reply(cx, write)?;
+                let is_done = self.advance_replay(cx, write)?;
+                if is_done {
+                    self.connections[id].output.bytes().extend(reply);
+                }
+                return Ok(is_done);
+            }
+            // Watches that were set during a partially applied command would get only some of its events.
+            ReplayStep::End if !state.is_settled() => return Ok(false),
+            ReplayStep::End => {
+                if !self.advance_replay(cx, state.last_zxid())? {
+                    return Ok(false);
+                }
+                self.connections[id].resumable.get_or_insert_default().replay = None;
+                self.watches.set_suspended(id, false);
+            }
+        }
+        let connection = &mut self.connections[id];
+        let zxid = connection.replay().map_or(state.last_zxid(), |replay| replay.position);
+        ReplyWriter::begin(connection.output.bytes(), xid, zxid, None)
+            .data_and_stat(Some(&[]), &Stat::default());
+        Ok(true)
+    }
+
+    fn begin_replay(&mut self, id: ConnId, position: Zxid, state: &State) -> Result<(), ErrorCode> {
+        let connection = &mut self.connections[id];
+        if position > state.last_zxid() || connection.replay().is_some() || self.watches.paths_of(id) > 0 {
+            return Err(ErrorCode::BadArguments);
+        }
+        // A client falls back on an ordinary setWatches. A proxy may have no watches, and then needs no history.
+        if position < state.history_floor() && !connection.is_proxied() {
+            return Err(ErrorCode::NoNode);
+        }
+        connection.resumable.get_or_insert_default().replay = Some(Replay { position, pin: None });
+        self.watches.set_suspended(id, true);
+        Ok(())
+    }
+
+    /// Sends the events up to `through`. Returns whether it got that far.
+    fn advance_replay(&mut self, cx: RequestContext<'_>, through: Zxid) -> Result<bool, ErrorCode> {
+        let RequestContext { id, state, now, .. } = cx;
+        let replay = self.connections[id].replay_mut()?;
+        replay.pin = None;
+        let position = replay.position;
+        if position < through && self.watches.paths_of(id) > 0 && position < state.history_floor() {
+            if self.connections[id].is_proxied() {
+                return Err(ErrorCode::NoNode);
+            }
+            // The client's watches are set, and only a new connection can restore them in another way.
+            self.close(id, ConnectionEnd::Throttled);
+            return Ok(false);
+        }
+        for transaction in state.history(position, through) {
+            if self.watches.paths_of(id) == 0 {
+                break;
+            }
+            if self.replays.replayed >= scaled(CHANGES_PER_ITERATION)
+                || self.connections[id].output.len() > OUTPUT_HIGH_WATER
+            {
+                self.replays.is_paused = true;
+                return Ok(false);
+            }
+            self.replays.replayed += transaction.changes().len();
+            for change in transaction.changes() {
+                if let ChangeKind::Event(event) = change.kind
+                    && let Some(is_consumed) = self.watches.trigger_for(id, event, change.path)
+                {
+                    if is_consumed {
+                        self.report_withheld(id, (event, change.path), change.acl, state);
+                    }
+                    self.watching_changed();
+                    self.send_event(id, (transaction.zxid, event, change.path), change.acl, state, now);
+                }
+            }
+            self.connections[id].replay_mut()?.position = transaction.zxid;
+        }
+        self.connections[id].replay_mut()?.position = position.max(through);
+        Ok(self.connections[id].end.is_none())
+    }
+
+    /// Returns the frame that answered the session's write with this zxid, if the in-doubt record has all of it.
+    fn recorded_reply(&self, cx: RequestContext<'_>, write: Zxid) -> Result<Vec<u8>, ErrorCode> {
+        let connection = &self.connections[cx.id];
+        let record = cx.state.session(connection.session).and_then(|row| row.in_doubt.as_deref());
+        let outcome = record.and_then(|record| record.outcomes().find(|outcome| outcome.zxid == write));
+        let (error, body) = outcome
+            .and_then(|outcome| Some((outcome.error, outcome.reply.as_deref()?)))
+            .ok_or(ErrorCode::NoNode)?;
+        let code = ErrorCode::from_code(error)
+            .filter(|_| connection.has_keepers_codes())
+            .map_or(error, keeper::error_code);
+        // A failed multi has its codes in the body, which is recorded as ZooKeeper's clients expect it.
+        if !body.is_empty() && code != error {
+            return Err(ErrorCode::NoNode);
+        }
+        // The write's own error would be indistinguishable from that of this request, so its reply is nested.
+        let mut nested = Vec::new();
+        jute::Writer::new(&mut nested).int(if body.is_empty() { code } else { 0 });
+        nested.extend_from_slice(body);
+        let mut reply = Vec::new();
+        ReplyWriter::begin(&mut reply, cx.xid, write, None).data_and_stat(Some(&nested), &Stat::default());
+        Ok(reply)
+    }
+
+    /// Continues paused replays, and keeps the positions of idle connections within the history.
+    pub(super) fn tick_replays(&mut self, now: MonoTime) {
+        self.replays.replayed = 0;
+        if std::mem::take(&mut self.replays.is_paused) {
+            self.wake_blocked_reads();
+            self.resume(now);
+        }
+        if !self.replays.has_connections || !self.heartbeats.is_report_due(now) {
+            return;
+        }
+        let state = self.state.clone();
+        let state = state.read();
+        let ((at, appended), (interval, bytes)) = (self.replays.last_notice, PERIODIC_NOTICE);
+        let advance = state.history_appended().abs_diff(appended);
+        if advance <= (state.history_limits().bytes / NOTICES_PER_HISTORY) as u64
+            && (advance < bytes || now.since(at) < interval)
+        {
+            return;
+        }
+        self.replays.last_notice = (now, state.history_appended());
+        self.drain_inbox(&state, now);
+        let resumable = self.connections.iter().filter(|connection| connection.resumable.is_some());
+        let resumable: Vec<_> = resumable.map(|connection| connection.token.id).collect();
+        self.replays.has_connections = !resumable.is_empty();
+        for id in resumable {
+            if self.watches.paths_of(id) > 0 && self.connections[id].output.len() == 0 {
+                self.flush(id);
+            }
+        }
+        self.run_ready(&state, now);
+    }
+}

@@ -14,8 +14,8 @@ use toml::Table;
 /// Deterministic crates: no clock, no randomness, no I/O, and no iteration order that depends on a random seed.
 const PURE: [&str; 9] =
     ["types", "wire", "tree", "recorder", "engine", "replication", "node", "causes", "sim"];
-/// The deterministic part of the client. It shuffles its servers with a seed that the caller provides.
-const PURE_PART: &str = "crates/client/src/machine";
+/// The deterministic parts of the client and the proxy. They choose servers with a seed that the caller provides.
+const PURE_PARTS: [&str; 2] = ["crates/client/src/machine", "crates/proxy/src/machine"];
 /// Crates that the tests of any crate may use.
 const FOR_TESTS: [&str; 2] = ["client", "testkit"];
 /// Crates that have code for the simulator and for tests behind the feature `simulation`.
@@ -329,7 +329,7 @@ fn pure_crates_have_no_clock_no_randomness_and_no_seeded_map() {
     ];
     let mut checked = 0;
     let directories = PURE.iter().map(|name| crate_directory(name).join("src"));
-    for directory in directories.chain([root().join(PURE_PART)]) {
+    for directory in directories.chain(PURE_PARTS.map(|part| root().join(part))) {
         for path in files(&directory, "rs") {
             if MAY_ACT.contains(&shown(&path).as_ref()) {
                 continue;

@@ -53,6 +53,15 @@ pub struct WriteEnd<'a> {
 }
 
 impl<'a> WritesInDoubt<'a> {
+    /// The applied writes of the connection with this generation, or `None` if the record cannot tell.
+    ///
+    /// The record must be read on a later connection. Otherwise it belongs to another history of the session, such as a restored
+    /// copy. If it has writes of a later connection, another client has used the session and replaced the outcomes.
+    pub fn of_generation(&self, generation: Generation) -> Option<&[WriteEnd<'a>]> {
+        let writes = if self.written_in == generation { &self.writes[..] } else { &[] };
+        (self.generation > generation && self.written_in <= generation).then_some(writes)
+    }
+
     /// Appends the encoded record to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut writer = Writer::new(out);

@@ -81,17 +81,12 @@ impl Doubt {
     }
 
     fn end(&self, op: OpCode, record: Option<&WritesInDoubt<'_>>) -> End {
-        // The record must be of a later connection than the write; otherwise it belongs to another history of the
-        // session, perhaps a restored copy. If it remembers writes of a later connection, another client is using this
-        // session.
-        let Some(record) = record
-            .filter(|record| record.generation > self.generation && record.written_in <= self.generation)
-        else {
+        let Some(writes) = record.and_then(|record| record.of_generation(self.generation)) else {
             return End::Unknown;
         };
         // The server may still remember an older write with this xid.
         let is_it = |end: &&WriteEnd<'_>| end.xid == self.xid && end.zxid > self.seen;
-        match record.writes.iter().filter(|_| record.written_in == self.generation).find(is_it) {
+        match writes.iter().find(is_it) {
             Some(end) => End::AppliedOrRejected(end.zxid, answer(op, end)),
             None => End::NothingDone,
         }

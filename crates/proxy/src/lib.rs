@@ -1,0 +1,3 @@
+//! `ostler proxy`: a client connection that outlives its server (`docs/manual/proxy.md`).
+
+pub mod machine;

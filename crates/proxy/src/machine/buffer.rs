@@ -1,0 +1,58 @@
+//! A queue of bytes.
+
+/// An empty buffer keeps at most this capacity, so that an idle session takes little memory.
+const KEPT_BYTES: usize = 1 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Buffer {
+    bytes: Vec<u8>,
+    consumed: usize,
+}
+
+impl Buffer {
+    pub(super) fn as_slice(&self) -> &[u8] {
+        &self.bytes[self.consumed..]
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bytes.len() - self.consumed
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub(super) fn capacity(&self) -> usize {
+        self.bytes.capacity()
+    }
+
+    /// Returns the vector to append to.
+    pub(super) fn tail(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
+    }
+
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    /// Removes the first `count` bytes.
+    pub(super) fn consume(&mut self, count: usize) {
+        self.consumed += count;
+        if self.is_empty() {
+            self.clear();
+        } else if self.consumed > self.len().max(KEPT_BYTES) {
+            // With this threshold, each byte is moved at most once on average.
+            self.bytes.drain(..self.consumed);
+            self.consumed = 0;
+            self.bytes.shrink_to(4 * self.bytes.len().max(KEPT_BYTES));
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        if self.bytes.capacity() > KEPT_BYTES {
+            self.bytes = Vec::new();
+        }
+        self.bytes.clear();
+        self.consumed = 0;
+    }
+}

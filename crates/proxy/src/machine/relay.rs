@@ -1,0 +1,294 @@
+//! The state and interface of one client connection.
+
+use std::collections::VecDeque;
+
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ServerId, SessionId, Zxid};
+use ostler_wire::keeper::Transport;
+use ostler_wire::proxy::{MoveReason, Traits};
+
+use super::CloseReason;
+use super::buffer::Buffer;
+use super::handshake::Greeting;
+use super::link::{Link, Move, Phase};
+use super::requests::Requests;
+use super::watches::Watches;
+
+/// One side is not read while this many bytes wait to be written to the other.
+pub(super) const HIGH_WATER: usize = 1 << 20;
+/// Largest request that is kept until its reply, and most bytes of a server that are held back until its progress notice. Beyond
+/// this, data passes through, and the loss of the server meanwhile closes the client's connection.
+pub(super) const MAX_HELD_BYTES: usize = 8 << 20;
+/// Time within which a client must send its handshake, as on a server.
+const GREETING_TIMEOUT: Millis = Millis(10_000);
+
+#[derive(Clone, Copy, Debug)]
+pub struct RelayOptions {
+    /// Whether a client that watches `/zookeeper/config` gets it without the servers' client addresses.
+    pub hides_servers: bool,
+}
+
+impl Default for RelayOptions {
+    fn default() -> Self {
+        RelayOptions { hides_servers: true }
+    }
+}
+
+/// An occurrence for the log and the metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A server has answered the client's handshake. The session cannot move if `server` is `None`.
+    Established { session: SessionId, server: Option<ServerId> },
+    /// The session is served again, after `pause`. `reads` and `writes` count the requests that a replay has answered.
+    Moved { from: ServerId, to: ServerId, reason: MoveReason, pause: Millis, reads: usize, writes: usize },
+}
+
+/// A session that can move.
+pub(super) struct Session {
+    pub(super) id: SessionId,
+    pub(super) password: Box<[u8]>,
+    /// The timeout that the client was told.
+    pub(super) timeout: Millis,
+    pub(super) ensemble: u64,
+    /// The server that last served the session.
+    pub(super) server: ServerId,
+}
+
+/// The progress of a client's SASL login.
+pub(super) enum Login {
+    /// No exchange is in progress. The ticket is empty if there is no user.
+    Complete(Box<[u8]>),
+    Incomplete,
+}
+
+/// One client connection, and the server connections that carry its session in turn.
+///
+/// After any call, the caller must:
+///
+/// 1. close its server connection unless [`has_server`](Self::has_server);
+/// 2. open one and call [`connecting`](Self::connecting) if [`wants_server`](Self::wants_server);
+/// 3. write [`to_server`](Self::to_server) and [`to_client`](Self::to_client);
+/// 4. close both connections after that if there is a [`close_reason`](Self::close_reason);
+/// 5. call [`tick`](Self::tick) at the [`deadline`](Self::deadline), after it has read all available input.
+pub struct Relay {
+    pub(super) options: RelayOptions,
+    pub(super) greeting: Option<Greeting>,
+    /// The encoding that a ClickHouse client has selected. It ends here.
+    pub(super) transport: Option<Box<Transport>>,
+    /// Input from the client in ZooKeeper's encoding that is not queued yet.
+    pub(super) input: Buffer,
+    pub(super) output: Buffer,
+    pub(super) client_heard: MonoTime,
+    pub(super) opened: MonoTime,
+
+    pub(super) session: Option<Session>,
+    pub(super) requests: Requests,
+    pub(super) watches: Watches,
+    pub(super) traits: Traits,
+    pub(super) login: Login,
+    /// The client has all events up to this zxid, and has seen no later one.
+    pub(super) position: Zxid,
+
+    pub(super) link: Link,
+    /// Set from the loss of a server until the next one serves the session.
+    pub(super) moving: Option<Move>,
+    /// Set if the session is to move when the client next sends something.
+    pub(super) is_rebalancing: bool,
+    pub(super) attempts: super::link::Attempts,
+
+    pub(super) events: VecDeque<Event>,
+    pub(super) close_reason: Option<CloseReason>,
+    /// The server's name for the reason why it closed the connection.
+    pub(super) server_reason: Option<String>,
+}
+
+impl Relay {
+    pub fn new(options: RelayOptions, now: MonoTime) -> Relay {
+        Relay {
+            options,
+            greeting: None,
+            transport: None,
+            input: Buffer::default(),
+            output: Buffer::default(),
+            client_heard: now,
+            opened: now,
+            session: None,
+            requests: Requests::default(),
+            watches: Watches::default(),
+            traits: Traits::default(),
+            login: Login::Complete(Box::default()),
+            position: Zxid::ZERO,
+            link: Link::new(Phase::Down, now),
+            moving: None,
+            is_rebalancing: false,
+            attempts: Default::default(),
+            events: VecDeque::new(),
+            close_reason: None,
+            server_reason: None,
+        }
+    }
+
+    /// Whether the client's socket should be read.
+    pub fn reads_client(&self) -> bool {
+        let undecoded = self.transport.as_ref().map_or(0, |transport| transport.kept());
+        self.close_reason.is_none() && self.takes_input() && undecoded < 2 * HIGH_WATER
+    }
+
+    /// Handles bytes from the client.
+    pub fn client_sent(&mut self, bytes: &[u8], now: MonoTime) {
+        if self.close_reason.is_some() {
+            return;
+        }
+        self.client_heard = now;
+        match &mut self.transport {
+            Some(transport) => transport.push(bytes),
+            None => self.input.push(bytes),
+        }
+        if self.greeting.is_none() {
+            self.read_greeting();
+        }
+        if std::mem::take(&mut self.is_rebalancing) {
+            self.begin_draining(now);
+        }
+        self.advance(now);
+    }
+
+    /// Handles the end of the client's input. The sender of a four-letter word still gets its response.
+    pub fn client_closed(&mut self, now: MonoTime) {
+        if !self.is_four_letter_word() {
+            self.send_remaining_requests(now);
+            self.close(CloseReason::ClientClosed);
+        }
+    }
+
+    /// Whether the client has sent a four-letter word. The end of its input should then be passed on too.
+    pub fn is_four_letter_word(&self) -> bool {
+        matches!(self.greeting, Some(Greeting::Word))
+    }
+
+    /// The bytes to write to the client.
+    pub fn to_client(&self) -> &[u8] {
+        self.output.as_slice()
+    }
+
+    pub fn wrote_to_client(&mut self, count: usize, now: MonoTime) {
+        if !self.reads_server() {
+            // The server's silence means nothing while its socket is not read.
+            self.link.heard = now;
+        }
+        self.output.consume(count);
+    }
+
+    /// Whether the server's socket should be read.
+    pub fn reads_server(&self) -> bool {
+        self.output.len() < HIGH_WATER
+    }
+
+    /// Handles bytes from the server.
+    pub fn server_sent(&mut self, bytes: &[u8], now: MonoTime) {
+        if self.has_server() && self.close_reason.is_none() {
+            (self.link.heard, self.link.waiting_since) = (now, now);
+            self.link.input.push(bytes);
+            self.read_server(now);
+            self.advance(now);
+        }
+    }
+
+    /// The bytes to write to the server.
+    pub fn to_server(&self) -> &[u8] {
+        self.link.output.as_slice()
+    }
+
+    pub fn wrote_to_server(&mut self, count: usize, now: MonoTime) {
+        let was_full = self.link.output.len() >= HIGH_WATER;
+        self.link.output.consume(count);
+        if was_full {
+            self.advance(now);
+        }
+    }
+
+    /// The session, if it can move.
+    pub fn session(&self) -> Option<SessionId> {
+        self.session.as_ref().map(|session| session.id)
+    }
+
+    /// The server that has accepted the current connection, if it is one between which sessions can move.
+    pub fn server(&self) -> Option<ServerId> {
+        self.link.welcome.map(|welcome| welcome.server)
+    }
+
+    /// Whether the server has requests to answer.
+    pub fn is_waiting(&self) -> bool {
+        self.requests.is_waiting()
+    }
+
+    pub fn next_event(&mut self) -> Option<Event> {
+        self.events.pop_front()
+    }
+
+    pub fn close_reason(&self) -> Option<CloseReason> {
+        self.close_reason
+    }
+
+    /// The server's own reason, if it closed the connection on purpose.
+    pub fn server_reason(&self) -> Option<&str> {
+        self.server_reason.as_deref()
+    }
+
+    /// Ends the relay. The first reason is kept.
+    pub fn close(&mut self, reason: CloseReason) {
+        self.close_reason.get_or_insert(reason);
+    }
+
+    /// Approximate memory that depends on the client's behaviour, in bytes.
+    pub fn memory(&self) -> usize {
+        let buffers = [&self.input, &self.output, &self.link.input, &self.link.output];
+        buffers.into_iter().map(Buffer::capacity).sum::<usize>()
+            + self.transport.as_ref().map_or(0, |transport| transport.kept())
+            + self.requests.memory()
+            + self.watches.bytes()
+    }
+
+    /// The next time at which [`tick`](Self::tick) has work, or [`wants_server`](Self::wants_server) becomes true.
+    pub fn deadline(&self) -> MonoTime {
+        match self.greeting {
+            _ if self.close_reason.is_some() => MonoTime::MAX,
+            None => self.opened + GREETING_TIMEOUT,
+            Some(_) => self.link_deadline(),
+        }
+    }
+
+    pub fn tick(&mut self, now: MonoTime) {
+        match self.greeting {
+            _ if now < self.deadline() => {}
+            None => self.close(CloseReason::BadRequest),
+            Some(_) => {
+                self.tick_link(now);
+                self.advance(now);
+            }
+        }
+    }
+
+    /// Passes on as much of the client's input as the state of the server connection allows.
+    pub(super) fn advance(&mut self, now: MonoTime) {
+        while self.close_reason.is_none() {
+            self.take_requests(now);
+            self.send_requests(now);
+            let takes_input = self.takes_input();
+            match self.transport.as_mut().filter(|_| takes_input).map(|transport| transport.next_frames()) {
+                Some(Ok(Some(frames))) => self.input.push(&frames),
+                Some(Err(_)) => self.close(CloseReason::BadRequest),
+                Some(Ok(None)) | None => break,
+            }
+        }
+        self.finish_draining(now);
+    }
+
+    /// Appends frames for the client. The last may be incomplete, if its length and xid are present.
+    pub(super) fn emit(&mut self, frames: &[u8]) {
+        match &mut self.transport {
+            Some(transport) => transport.send(frames, self.output.tail()),
+            None => self.output.push(frames),
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! The server's frames: held back until a progress notice, and then passed on with the client's xids.
+
+use ostler_types::time::MonoTime;
+use ostler_types::{Xid, Zxid};
+use ostler_wire::frame::{self, LENGTH_BYTES};
+use ostler_wire::proxy::{MoveReason, NOTICE_XID, Notice, PROXY_XID, WatchModes};
+use ostler_wire::{ReplyHeader, WatchEvent};
+
+use super::link::Phase;
+use super::relay::{Login, MAX_HELD_BYTES};
+use super::requests::append;
+use super::{CloseReason, Relay, config_znode};
+
+/// Length and header of a reply.
+const HEAD_BYTES: usize = LENGTH_BYTES + ReplyHeader::BYTES;
+
+/// Returns the header and total length of the frame that starts `bytes`, which may be incomplete.
+fn head(bytes: &[u8]) -> Result<Option<(ReplyHeader, usize)>, CloseReason> {
+    let Some((length, rest)) = bytes.split_first_chunk() else { return Ok(None) };
+    let len = usize::try_from(i32::from_be_bytes(*length)).ok().filter(|&len| len >= ReplyHeader::BYTES);
+    let len = LENGTH_BYTES + len.ok_or(CloseReason::BadReply)?;
+    Ok(ReplyHeader::decode(rest).ok().map(|(header, _)| (header, len)))
+}
+
+impl Relay {
+    pub(super) fn read_server(&mut self, now: MonoTime) {
+        if matches!(self.link.phase, Phase::Handshake) {
+            if self.is_four_letter_word() {
+                self.link.phase = Phase::Plain;
+                self.input.consume(std::mem::take(&mut self.link.request_left));
+            } else {
+                self.read_handshake(now);
+            }
+        }
+        if matches!(self.link.phase, Phase::Down | Phase::Handshake) || self.close_reason.is_some() {
+            return;
+        }
+        let mut input = std::mem::take(&mut self.link.input);
+        self.output.tail().reserve(input.len().min(64 << 10));
+        let result = match self.link.phase {
+            Phase::Plain => self.pass_plain(input.as_slice()),
+            _ => self.pass_frames(input.as_slice(), now),
+        };
+        match result {
+            Err(reason) => self.close(reason),
+            Ok(taken) if self.has_server() => {
+                input.consume(taken);
+                self.link.input = input;
+            }
+            Ok(_) => {}
+        }
+    }
+
+    /// Returns the number of bytes consumed. ClickHouse's encoding needs each frame's head in one piece.
+    fn pass_plain(&mut self, input: &[u8]) -> Result<usize, CloseReason> {
+        let mut taken = if self.transport.is_none() { input.len() } else { self.link.reply_left };
+        while let Some((_, len)) = input.get(taken..).map_or(Ok(None), head)? {
+            taken += len;
+        }
+        self.link.reply_left = taken.saturating_sub(input.len());
+        let taken = taken.min(input.len());
+        self.emit(&input[..taken]);
+        Ok(taken)
+    }
+
+    /// Returns the number of bytes consumed.
+    fn pass_frames(&mut self, input: &[u8], now: MonoTime) -> Result<usize, CloseReason> {
+        let mut taken = self.link.reply_left.min(input.len());
+        self.link.reply_left -= taken;
+        self.emit(&input[..taken]);
+        let mut scanned = taken.max(self.link.scanned);
+        while let Some((header, len)) = head(&input[scanned..])? {
+            let Some(frame) = input[scanned..].get(..len) else { break };
+            scanned += len;
+            if header.xid != NOTICE_XID {
+                continue;
+            }
+            match Notice::decode(header, &frame[HEAD_BYTES..]).map_err(|_| CloseReason::BadReply)? {
+                Notice::Progress { .. } => self.handle_frames(&input[taken..scanned], now)?,
+                Notice::Closing { reason } => {
+                    self.handle_closing(&reason, &input[taken..scanned - len], now)?
+                }
+                _ => continue,
+            }
+            taken = scanned;
+            if !self.has_server() || self.close_reason.is_some() {
+                return Ok(taken);
+            }
+        }
+        if self.link.is_torn || input.len() - taken > MAX_HELD_BYTES {
+            self.link.is_torn = true;
+            self.handle_frames(&input[taken..scanned], now)?;
+            scanned += self.begin_long_reply(&input[scanned..], now)?;
+            taken = scanned;
+        }
+        self.link.scanned = if self.has_server() { scanned - taken } else { 0 };
+        Ok(taken)
+    }
+
+    /// Passes on the start of an incomplete reply, if it is too long to keep. Returns the number of bytes consumed.
+    fn begin_long_reply(&mut self, start: &[u8], now: MonoTime) -> Result<usize, CloseReason> {
+        match head(start)? {
+            Some((header, len))
+                if len > MAX_HELD_BYTES && self.requests.oldest().is_some_and(|r| r.xid == header.xid) =>
+            {
+                self.link.reply_left = len - start.len();
+                self.handle_reply(header, start, now)?;
+                Ok(start.len())
+            }
+            _ => Ok(0),
+        }
+    }
+
+    /// Handles the server's announcement of a close. `frames` are those since its last progress notice.
+    fn handle_closing(&mut self, reason: &str, frames: &[u8], now: MonoTime) -> Result<(), CloseReason> {
+        let moves = match reason {
+            "shutdown" => MoveReason::ServerStopped,
+            "lease_over" | "snapshot_installed" => MoveReason::ServerNotServing,
+            "moved" if now < self.attempts.stale_attach_until => MoveReason::ConnectionLost,
+            _ => {
+                self.handle_frames(frames, now)?;
+                self.server_reason = Some(reason.to_owned());
+                return Err(match reason {
+                    "session_closed" => CloseReason::SessionClosed,
+                    "session_expired" | "session_killed" | "session_replaced" => CloseReason::SessionEnded,
+                    _ => CloseReason::ServerClosed,
+                });
+            }
+        };
+        self.lose_server(moves, now);
+        Ok(())
+    }
+
+    /// Handles complete frames, until one of them ends the server connection.
+    fn handle_frames(&mut self, mut frames: &[u8], now: MonoTime) -> Result<(), CloseReason> {
+        while let frame::Scan::Frame(payload) = frame::scan(frames, usize::MAX)
+            && self.has_server()
+            && self.close_reason.is_none()
+        {
+            let (frame, rest) = frames.split_at(payload.end);
+            frames = rest;
+            let (header, body) = ReplyHeader::decode(&frame[payload]).map_err(|_| CloseReason::BadReply)?;
+            match header.xid {
+                NOTICE_XID => {
+                    self.handle_notice(Notice::decode(header, body).map_err(|_| CloseReason::BadReply)?)
+                }
+                PROXY_XID => self.handle_resume_reply(header, body, now)?,
+                Xid::NOTIFICATION => {
+                    let event = WatchEvent::decode(body).map_err(|_| CloseReason::BadReply)?;
+                    self.watches.remove(&event.path, WatchModes::consumed_by(event.kind));
+                    self.advance_position(header.zxid);
+                    self.emit(frame);
+                }
+                _ => self.handle_reply(header, frame, now)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn handle_notice(&mut self, notice: Notice<'_>) {
+        match notice {
+            Notice::Progress { zxid, traits } => {
+                (self.traits, self.link.is_torn) = (traits, false);
+                // Before its replay has started, a new server reports its own state.
+                if self.link.is_serving() {
+                    self.advance_position(zxid);
+                }
+            }
+            Notice::Watched { modes, path } => self.watches.add(&path, modes),
+            Notice::Unwatched { modes, path } => self.watches.remove(&path, modes),
+            Notice::LoggedIn { ticket } => self.login = Login::Complete(ticket.into()),
+            Notice::Closing { .. } => {}
+        }
+    }
+
+    /// Passes on the reply to a client's request. `frame` may be only its start.
+    fn handle_reply(&mut self, header: ReplyHeader, frame: &[u8], now: MonoTime) -> Result<(), CloseReason> {
+        let Some(request) = self.requests.oldest().filter(|request| request.xid == header.xid) else {
+            let xid = self
+                .requests
+                .overtaking_answered(header.xid, header.err == 0)
+                .ok_or(CloseReason::BadReply)?;
+            self.advance_position(header.zxid);
+            self.emit_reply(frame, xid);
+            return Ok(());
+        };
+        if !self.accept_replayed_read(header.zxid) {
+            self.refused(CloseReason::HistoryUnavailable, now);
+            return Ok(());
+        }
+        let is_edited = request.tracks_members && self.options.hides_servers && header.err == 0;
+        let edited = is_edited
+            .then(|| config_znode::without_client_addresses(header.xid, header.zxid, &frame[HEAD_BYTES..]));
+        self.answer_oldest(edited.flatten().as_deref().unwrap_or(frame), header.zxid);
+        Ok(())
+    }
+
+    /// Passes on the reply to the oldest request in flight.
+    pub(super) fn answer_oldest(&mut self, frame: &[u8], zxid: Zxid) {
+        let Some(request) = self.requests.oldest() else { return };
+        self.requests.answered(zxid);
+        self.attempts.without_reply = 0;
+        self.advance_position(zxid);
+        self.emit_reply(frame, request.client_xid);
+    }
+
+    fn emit_reply(&mut self, frame: &[u8], xid: Xid) {
+        if self.transport.is_none() {
+            return append(self.output.tail(), frame, xid);
+        }
+        let mut renumbered = Vec::with_capacity(frame.len());
+        append(&mut renumbered, frame, xid);
+        self.emit(&renumbered);
+    }
+
+    pub(super) fn advance_position(&mut self, zxid: Zxid) {
+        self.position = self.position.max(zxid);
+    }
+}

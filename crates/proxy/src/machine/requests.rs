@@ -1,0 +1,411 @@
+//! The client's requests: kept until they are answered, and renumbered for the record of writes in doubt.
+
+use std::collections::VecDeque;
+
+use ostler_types::time::MonoTime;
+use ostler_types::{Generation, Xid, Zxid};
+use ostler_wire::frame::{self, LENGTH_BYTES};
+use ostler_wire::keeper::KeeperOp;
+use ostler_wire::{OpCode, Request, RequestHeader, in_doubt, proxy};
+
+use super::buffer::Buffer;
+use super::link::Phase;
+use super::relay::{HIGH_WATER, Login, MAX_HELD_BYTES};
+use super::{CloseReason, Relay, config_znode};
+
+/// Length, xid and opcode.
+const HEAD_BYTES: usize = LENGTH_BYTES + RequestHeader::BYTES;
+/// The client is not read while this many of its requests are unanswered.
+const MAX_REQUESTS: usize = 4_096;
+/// Total length of the auth requests that are kept for the next server. A server accepts 16 KiB of identities.
+const MAX_IDENTITY_BYTES: usize = 64 << 10;
+/// The xid with which SASL tokens are sent.
+const SASL_XID: Xid = Xid(-5);
+/// The subtree of virtual znodes, whose contents no pin covers and whose writes have no ordinary outcome.
+const VIRTUAL: &[u8] = b"/zookeeper/ostler";
+
+/// The way in which a request is recovered after the loss of its reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Recovery {
+    /// It is sent again, if necessary for the state before the next write.
+    Repeat,
+    /// The record of writes in doubt has its outcome.
+    Record,
+    Impossible,
+}
+
+/// A request that is answered in order.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pending {
+    pub(super) client_xid: Xid,
+    /// The xid with which it was last sent.
+    pub(super) xid: Xid,
+    /// The length of its frame, or 0 if that was too long to keep.
+    pub(super) len: usize,
+    pub(super) recovery: Recovery,
+    /// Set if it cannot be repeated for an earlier state, so that later writes must wait for its reply.
+    blocks_writes: bool,
+    pub(super) tracks_members: bool,
+}
+
+impl Pending {
+    fn new(header: RequestHeader, body: &[u8], len: usize, max_frame: usize) -> Pending {
+        use OpCode::*;
+        let keeper = KeeperOp::from_code(header.op);
+        let op = keeper.map(KeeperOp::nearest).or(OpCode::from_code(header.op));
+        let is_virtual = body.get(LENGTH_BYTES..).is_some_and(|path| path.starts_with(VIRTUAL));
+        let (recovery, is_pinnable) = match op {
+            Some(Reconfig) => (Recovery::Impossible, false),
+            Some(op) if in_doubt::is_remembered(op) && is_virtual => (Recovery::Impossible, false),
+            Some(op) if in_doubt::is_remembered(op) => (Recovery::Record, true),
+            Some(Exists | GetData | GetAcl | GetChildren | GetChildren2 | MultiRead) => {
+                (Recovery::Repeat, !is_virtual)
+            }
+            Some(Sync | AddWatch | CheckWatches | RemoveWatches) => (Recovery::Repeat, !is_virtual),
+            _ => (Recovery::Repeat, false),
+        };
+        Pending {
+            client_xid: header.xid,
+            xid: header.xid,
+            len,
+            recovery,
+            blocks_writes: !is_pinnable || len - LENGTH_BYTES > max_frame,
+            tracks_members: op == Some(GetData) && config_znode::is_tracking(body),
+        }
+    }
+}
+
+/// A ping or authentication request, whose reply may overtake others.
+pub(super) struct Overtaking {
+    pub(super) client_xid: Xid,
+    /// The frame, with the xid that its operation has towards servers.
+    frame: Box<[u8]>,
+    xid: Xid,
+    is_sent: bool,
+    /// Whether an earlier server may have seen it.
+    was_sent: bool,
+}
+
+/// # Invariants
+///
+/// * `frames` holds the frames of `in_order`. The first `sent` of them are sent on the current connection, and take `sent_bytes`.
+/// * The first `in_doubt` requests were sent on an earlier connection. The writes among them were sent under `written_in`.
+#[derive(Default)]
+pub(super) struct Requests {
+    in_order: VecDeque<Pending>,
+    frames: Buffer,
+    sent: usize,
+    sent_bytes: usize,
+    in_doubt: usize,
+    /// Numbers of sent requests with [`Recovery::Record`], and with `blocks_writes`.
+    writes: usize,
+    blockers: usize,
+    pub(super) written_in: Generation,
+    /// The largest zxid of a reply in order. Every unanswered write has a larger one.
+    pub(super) answered_through: Zxid,
+    last_number: i32,
+    overtaking: VecDeque<Overtaking>,
+    /// The auth requests that have succeeded, each once, oldest first.
+    identities: Vec<Box<[u8]>>,
+    identity_bytes: usize,
+}
+
+impl Requests {
+    /// Number of requests in order that are in flight.
+    pub(super) fn sent(&self) -> usize {
+        self.sent
+    }
+
+    /// Whether any request is in flight.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.sent > 0 || self.overtaking.front().is_some_and(|request| request.is_sent)
+    }
+
+    pub(super) fn knows_identities(&self) -> bool {
+        self.identity_bytes <= MAX_IDENTITY_BYTES
+    }
+
+    pub(super) fn are_repeatable(&self) -> bool {
+        self.blockers == 0
+            || self.in_order.range(..self.sent).all(|r| r.recovery != Recovery::Impossible && r.len > 0)
+    }
+
+    pub(super) fn in_doubt(&self) -> impl Iterator<Item = &Pending> {
+        self.in_order.range(..self.in_doubt)
+    }
+
+    /// The oldest request in flight.
+    pub(super) fn oldest(&self) -> Option<Pending> {
+        self.in_order.front().copied().filter(|_| self.sent > 0)
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        let overtaking = self.overtaking.iter().map(|request| size_of::<Overtaking>() + request.frame.len());
+        self.frames.capacity()
+            + self.in_order.capacity() * size_of::<Pending>()
+            + overtaking.sum::<usize>()
+            + self.identity_bytes
+    }
+
+    fn is_full(&self) -> bool {
+        // Overtaking requests are answered at once, so a working client has few.
+        self.in_order.len() >= MAX_REQUESTS
+            || self.frames.len() >= MAX_HELD_BYTES
+            || self.overtaking.len() >= 16
+    }
+
+    pub(super) fn disconnected(&mut self) {
+        self.in_doubt = self.in_doubt.max(self.sent);
+        (self.sent, self.sent_bytes, self.writes, self.blockers) = (0, 0, 0, 0);
+        for request in &mut self.overtaking {
+            request.was_sent |= std::mem::take(&mut request.is_sent);
+        }
+    }
+
+    /// Records that the remaining requests in doubt had no effect.
+    pub(super) fn resolved(&mut self) {
+        self.in_doubt = 0;
+    }
+
+    /// Sends the credentials that earlier servers have seen. Returns the number of replies with [`proxy::PROXY_XID`].
+    pub(super) fn send_identities(&mut self, out: &mut Vec<u8>) -> usize {
+        self.identities.iter().for_each(|frame| append(out, frame, proxy::PROXY_XID));
+        // They go first, so that the sent requests stay a prefix.
+        self.overtaking
+            .make_contiguous()
+            .sort_by_key(|request| !(request.was_sent && request.xid == Xid::AUTH));
+        for request in
+            self.overtaking.iter_mut().filter(|request| request.was_sent && request.xid == Xid::AUTH)
+        {
+            out.extend_from_slice(&request.frame);
+            request.is_sent = true;
+        }
+        self.identities.len()
+    }
+
+    /// Counts the next request as sent with `xid`, and returns its frame.
+    pub(super) fn mark_sent(&mut self, xid: Xid) -> &[u8] {
+        let request = &mut self.in_order[self.sent];
+        request.xid = xid;
+        self.writes += usize::from(request.recovery == Recovery::Record);
+        self.blockers += usize::from(request.blocks_writes);
+        self.sent += 1;
+        self.sent_bytes += request.len;
+        &self.frames.as_slice()[self.sent_bytes - request.len..self.sent_bytes]
+    }
+
+    /// Returns the xid for the next request.
+    fn next_xid(&mut self, keeps_xids: bool) -> Xid {
+        let Pending { client_xid, recovery, .. } = self.in_order[self.sent];
+        // A client that recovers its own writes looks for its own xids in the record.
+        let xid = if keeps_xids && client_xid.0 >= 0 && client_xid.unanswered() >= self.writes {
+            client_xid
+        } else {
+            self.last_number = self.last_number % (Xid::MOST_TELLING - 1) + 1;
+            Xid::telling(self.last_number, self.writes)
+        };
+        let follows_read = self.sent > 0 && self.in_order[self.sent - 1].recovery == Recovery::Repeat;
+        if recovery == Recovery::Record && follows_read { proxy::after_read(xid) } else { xid }
+    }
+
+    fn may_send(&self, request: &Pending) -> bool {
+        request.recovery == Recovery::Repeat || self.blockers == 0 && self.writes < Xid::MOST_UNANSWERED
+    }
+
+    /// Removes the oldest request in flight, whose reply has `zxid`.
+    pub(super) fn answered(&mut self, zxid: Zxid) {
+        let request = self.in_order.pop_front().expect("a request is in flight");
+        self.sent -= 1;
+        self.in_doubt = self.in_doubt.saturating_sub(1);
+        self.sent_bytes -= request.len;
+        self.frames.consume(request.len);
+        self.writes -= usize::from(request.recovery == Recovery::Record);
+        self.blockers -= usize::from(request.blocks_writes);
+        self.answered_through = self.answered_through.max(zxid);
+        if self.in_order.is_empty() {
+            self.in_order.shrink_to(16);
+        }
+    }
+
+    /// Removes the overtaking request that a reply belongs to, and returns its client's xid.
+    pub(super) fn overtaking_answered(&mut self, xid: Xid, is_success: bool) -> Option<Xid> {
+        let index = self.overtaking.iter().position(|request| request.is_sent && request.xid == xid)?;
+        let Overtaking { client_xid, frame, .. } = self.overtaking.remove(index)?;
+        if xid == Xid::AUTH && is_success && self.knows_identities() {
+            self.identities.retain(|known| *known != frame);
+            self.identities.push(frame);
+            self.identity_bytes = self.identities.iter().map(|frame| frame.len()).sum();
+        }
+        Some(client_xid)
+    }
+}
+
+/// Appends a frame, or its start, with another xid.
+pub(super) fn append(out: &mut Vec<u8>, frame: &[u8], xid: Xid) {
+    let start = out.len();
+    out.extend_from_slice(frame);
+    out[start + LENGTH_BYTES..][..size_of::<i32>()].copy_from_slice(&xid.0.to_be_bytes());
+}
+
+impl Relay {
+    /// Whether there is capacity for more input.
+    pub(super) fn takes_input(&self) -> bool {
+        let awaits_rest = self.link.request_left == 0
+            && self.session.is_some()
+            && matches!(frame::scan(self.input.as_slice(), MAX_HELD_BYTES), frame::Scan::NeedMore(_));
+        !self.requests.is_full() && (awaits_rest || self.input.len() < HIGH_WATER)
+    }
+
+    /// Moves complete requests from the input into the queues.
+    pub(super) fn take_requests(&mut self, now: MonoTime) {
+        let mut input = std::mem::take(&mut self.input);
+        let mut taken = 0;
+        while let Some(len) = self.take_request(&input.as_slice()[taken..], now) {
+            taken += len;
+        }
+        input.consume(taken);
+        self.input = input;
+    }
+
+    /// Returns the number of bytes consumed, or `None` if no progress is possible.
+    fn take_request(&mut self, input: &[u8], now: MonoTime) -> Option<usize> {
+        if input.is_empty() || self.close_reason.is_some() {
+            return None;
+        }
+        if self.is_four_letter_word() && matches!(self.link.phase, Phase::Handshake) {
+            // The word stays in the input until a server responds, in case another one has to be tried.
+            let unsent = &input[self.link.request_left..];
+            self.link.output.push(unsent);
+            self.link.request_left += unsent.len();
+            return None;
+        }
+        if matches!(self.link.phase, Phase::Plain) || self.link.request_left > 0 {
+            let len = if matches!(self.link.phase, Phase::Plain) {
+                input.len()
+            } else {
+                self.link.request_left.min(input.len())
+            };
+            if self.link.output.len() >= HIGH_WATER {
+                return None;
+            }
+            self.link.output.push(&input[..len]);
+            self.link.request_left = self.link.request_left.saturating_sub(len);
+            return Some(len);
+        }
+        if self.session.is_none() || self.requests.is_full() {
+            return None;
+        }
+        let max_frame =
+            self.link.welcome.map_or(frame::DEFAULT_MAX_BUFFER, |welcome| welcome.max_frame as usize);
+        match frame::scan(input, MAX_HELD_BYTES) {
+            frame::Scan::NeedMore(_) => None,
+            frame::Scan::Frame(payload)
+                if let Ok((header, body)) = RequestHeader::decode(&input[payload.clone()]) =>
+            {
+                self.queue_request(header, body, &input[..payload.end], max_frame);
+                Some(payload.end)
+            }
+            frame::Scan::TooLong { len } => self.begin_long_request(input.first_chunk()?, len, now),
+            frame::Scan::Frame(_) | frame::Scan::Negative(_) => {
+                self.send_remaining_requests(now);
+                self.close(CloseReason::BadRequest);
+                None
+            }
+        }
+    }
+
+    fn queue_request(&mut self, header: RequestHeader, body: &[u8], frame: &[u8], max_frame: usize) {
+        let overtaking = match OpCode::from_code(header.op) {
+            // A server rejects an oversized frame in order, whatever its operation.
+            _ if frame.len() - LENGTH_BYTES > max_frame => None,
+            Some(OpCode::Ping) => Some((Xid::PING, Xid::PING)),
+            Some(OpCode::Auth) => Some((Xid::AUTH, header.xid)),
+            Some(OpCode::Sasl) => Some((SASL_XID, header.xid)),
+            _ => None,
+        };
+        let requests = &mut self.requests;
+        if let Some((xid, client_xid)) = overtaking {
+            let mut renumbered = Vec::with_capacity(frame.len());
+            append(&mut renumbered, frame, xid);
+            let frame = renumbered.into();
+            requests.overtaking.push_back(Overtaking {
+                client_xid,
+                frame,
+                xid,
+                is_sent: false,
+                was_sent: false,
+            });
+        } else {
+            requests.in_order.push_back(Pending::new(header, body, frame.len(), max_frame));
+            requests.frames.push(frame);
+        }
+    }
+
+    /// Sends the head of a request that is too long to keep, once all earlier requests are answered.
+    fn begin_long_request(&mut self, head: &[u8; HEAD_BYTES], len: usize, now: MonoTime) -> Option<usize> {
+        self.send_requests(now);
+        if !matches!(self.link.phase, Phase::Serving) || !self.requests.in_order.is_empty() {
+            return None;
+        }
+        let (header, _) = RequestHeader::decode(&head[LENGTH_BYTES..]).ok()?;
+        self.requests
+            .in_order
+            .push_back(Pending { len: 0, ..Pending::new(header, &[], LENGTH_BYTES + len, 0) });
+        let xid = self.requests.next_xid(self.traits.queries_outcomes);
+        self.requests.mark_sent(xid);
+        append(self.link.output.tail(), head, xid);
+        self.link.request_left = len - RequestHeader::BYTES;
+        Some(HEAD_BYTES)
+    }
+
+    /// Sends the queued requests that may be sent now.
+    pub(super) fn send_requests(&mut self, now: MonoTime) {
+        self.send_while(now, |relay, request| {
+            relay.link.output.len() < HIGH_WATER && relay.requests.may_send(request)
+        });
+    }
+
+    /// Sends all queued requests of a client that has gone, as they would have reached its server without a proxy.
+    pub(super) fn send_remaining_requests(&mut self, now: MonoTime) {
+        if self.link.is_serving() && self.close_reason.is_none() {
+            self.link.phase = Phase::Serving;
+            // Beyond this count, the record would drop outcomes that a client with its own xids may still query.
+            self.send_while(now, |relay, _| relay.requests.writes < Xid::MOST_UNANSWERED);
+        }
+    }
+
+    /// Closes the session of a client whose process has exited, after [`client_closed`](Self::client_closed). Returns whether the
+    /// request is in the output. It has no effect if another connection has taken the session over.
+    pub fn close_session(&mut self) -> bool {
+        let can_close = self.link.is_serving() && self.link.request_left == 0;
+        if can_close {
+            Request::CloseSession.encode(proxy::PROXY_XID, self.link.output.tail());
+        }
+        can_close
+    }
+
+    fn send_while(&mut self, now: MonoTime, may_send: impl Fn(&Relay, &Pending) -> bool) {
+        let (Phase::Serving, Some(welcome), 0) =
+            (&self.link.phase, self.link.welcome, self.link.request_left)
+        else {
+            return;
+        };
+        if !self.requests.is_waiting() {
+            self.link.waiting_since = now;
+        }
+        for request in self.requests.overtaking.iter_mut().filter(|request| !request.is_sent) {
+            self.link.output.push(&request.frame);
+            request.is_sent = true;
+            if request.xid == SASL_XID {
+                self.login = Login::Incomplete;
+            }
+        }
+        let unsent_bytes = self.requests.frames.len() - self.requests.sent_bytes;
+        self.link.output.tail().reserve(unsent_bytes.min(64 << 10));
+        while self.requests.in_order.get(self.requests.sent).is_some_and(|request| may_send(self, request)) {
+            self.requests.written_in = welcome.generation;
+            let xid = self.requests.next_xid(self.traits.queries_outcomes);
+            append(self.link.output.tail(), self.requests.mark_sent(xid), xid);
+        }
+    }
+}

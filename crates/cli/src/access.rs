@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
+pub use ostler_client::ConnectString;
 use ostler_client::connection::{self, Client, ConnectError, ConnectOptions, Event};
 use ostler_client::sasl::JaasFileError;
 use ostler_client::tls::{Tls, TlsError, TlsSettings};
@@ -135,6 +136,11 @@ impl Access {
     /// Returns the TLS settings, if any. Used by load generators, which open their own sockets.
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
+    }
+
+    /// Returns the files and options of TLS, if any. Used by the proxy, which reloads the files.
+    pub fn tls_settings(&self) -> Option<&TlsSettings> {
+        self.tls_settings.as_deref()
     }
 
     /// Returns the same TLS settings for a connection to an HTTP port.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use ostler_server::config::{ListenAddress, ServerId};
-use ostler_server::logging::{LogFormat, LogLevels};
+use ostler_server::logging::{self, AlreadyLogging, LogFormat, LogLevels};
 
 use crate::server_forms;
 
@@ -18,6 +18,8 @@ Examples:
   ostler serve /etc/zookeeper/zoo.cfg  serve with a ZooKeeper configuration
   ostler serve zoo.cfg --print-config  print the effective settings and exit
   ostler dev --servers 3               run a local three-server ensemble
+  ostler proxy zk1,zk2,zk3             keep local clients connected when their
+                                       server fails
   ostler check /var/lib/zookeeper      verify the data of a stopped server
   ostler recover DATADIR --new-cluster recover from one surviving disk
   ostler import-zookeeper /var/lib/zookeeper --into /var/lib/ostler
@@ -82,6 +84,7 @@ pub(crate) enum Command {
     /// Benchmark any ZooKeeper-compatible server.
     Bench(Box<ostler_bench::BenchArgs>),
     Dev(ostler_cli::dev::DevArgs),
+    Proxy(Box<crate::proxy::ProxyArgs>),
     /// Start a new cluster from one server's data after most disks are lost.
     ///
     /// The server must be stopped. Reports the directory's contents and the possible data loss, asks for confirmation,
@@ -174,12 +177,18 @@ pub(crate) struct ServeOptions {
     /// Print the effective settings and notes as JSON, and exit.
     #[arg(long)]
     pub(crate) print_config: bool,
+    #[command(flatten)]
+    pub(crate) log: LogOptions,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct LogOptions {
     /// Format of the log on standard error.
     #[arg(long, value_name = "FORMAT", value_enum, default_value = "text")]
     log_format: Format,
     /// Log level: off, error, warn, info, debug or trace; per module as in info,ostler_server=debug.
     #[arg(long, value_name = "LEVELS", env = "OSTLER_LOG", default_value = "info")]
-    pub(crate) log_level: LogLevels,
+    log_level: LogLevels,
 }
 
 #[derive(Args, Debug)]
@@ -268,16 +277,17 @@ impl Arguments {
     }
 }
 
-impl ServeOptions {
-    pub(crate) fn log_format(&self) -> LogFormat {
-        match self.log_format {
+impl LogOptions {
+    pub(crate) fn start(&self) -> Result<(), AlreadyLogging> {
+        let format = match self.log_format {
             Format::Text => LogFormat::Text,
             Format::Json => LogFormat::Json,
-        }
+        };
+        logging::start(format, &self.log_level)
     }
 }
 
-fn listen_address(text: &str) -> Result<ListenAddress, &'static str> {
+pub(crate) fn listen_address(text: &str) -> Result<ListenAddress, &'static str> {
     // In zoo.cfg a bare port means all interfaces. The command line requires an explicit host.
     let address = ListenAddress::parse(text).filter(|_| text.contains(':'));
     address.ok_or("expected HOST:PORT, [IPV6]:PORT or *:PORT, with a port from 0 to 65535")

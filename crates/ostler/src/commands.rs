@@ -42,6 +42,7 @@ pub(crate) fn run(arguments: Arguments) -> ExitCode {
         Some(Command::Snapshot(command)) => snapshots::run(command),
         Some(Command::Bench(bench)) => ostler_bench::run(&bench),
         Some(Command::Dev(dev)) => ostler_cli::dev::run(&dev),
+        Some(Command::Proxy(proxy)) => crate::proxy::run(&proxy).into(),
         Some(Command::Config(config)) => ostler_cli::membership::config(&config),
         Some(Command::Reconfig(reconfig)) => ostler_cli::membership::reconfig(&reconfig),
         Some(Command::Session(session)) => ostler_cli::session::run(&session),
@@ -80,7 +81,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
             re_exec(variable, value);
         }
     }
-    if let Err(error) = logging::start(options.log_format(), &options.log_level) {
+    if let Err(error) = options.log.start() {
         eprintln!("ostler: {error}");
         return Exit::Failure;
     }

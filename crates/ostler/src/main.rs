@@ -13,6 +13,7 @@ macro_rules! eprintln {
 mod arguments;
 mod commands;
 mod manual;
+mod proxy;
 mod server_forms;
 mod snapshots;
 

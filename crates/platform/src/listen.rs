@@ -46,15 +46,19 @@ pub enum PortUse {
     Admin,
     /// The quorum port.
     Servers,
+    /// The client port of `ostler proxy`.
+    Proxy,
+    /// The HTTP port of `ostler proxy`.
+    ProxyHttp,
 }
 
 impl PortUse {
     fn purpose(self) -> &'static str {
         match self {
-            PortUse::Clients => "",
+            PortUse::Clients | PortUse::Proxy => "",
             PortUse::Linearizable => " for linearizable reads",
             PortUse::Secure => " for TLS",
-            PortUse::Metrics => " for metrics",
+            PortUse::Metrics | PortUse::ProxyHttp => " for metrics",
             PortUse::Admin => " for admin HTTP",
             PortUse::Servers => " for other servers",
         }
@@ -69,6 +73,8 @@ impl PortUse {
             PortUse::Metrics => ("metricsProvider.httpPort", "metricsProvider.httpHost"),
             PortUse::Admin => ("admin.serverPort", "admin.serverAddress"),
             PortUse::Servers => ("this server's server.N line", "this server's server.N line"),
+            PortUse::Proxy => ("--listen", "--listen"),
+            PortUse::ProxyHttp => ("--http", "--http"),
         }
     }
 }
@@ -89,7 +95,11 @@ fn remedy(port_use: PortUse, error: &Error) -> String {
             format!("ports below 1024 need privileges: choose another with {port}")
         }
         _ => {
-            let everywhere = if let PortUse::Servers = port_use { "0.0.0.0" } else { "none" };
+            let everywhere = match port_use {
+                PortUse::Servers => "0.0.0.0",
+                PortUse::Proxy | PortUse::ProxyHttp => "*",
+                _ => "none",
+            };
             format!("{address} must name an address of this machine, or {everywhere} for every interface")
         }
     }

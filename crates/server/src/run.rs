@@ -64,7 +64,7 @@ pub fn run(loaded: Loaded) -> Result<(), StartError> {
 
 /// Keeps keys and passwords out of core dumps. An operator who needs a dump can raise the limit of the running process
 /// (`prlimit --core`).
-fn forbid_core_dumps() {
+pub fn forbid_core_dumps() {
     let maximum = getrlimit(Resource::Core).maximum;
     if let Err(error) = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum }) {
         tracing::warn!(%error, "failed to disable core dumps, which could contain keys and passwords; run \

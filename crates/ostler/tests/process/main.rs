@@ -39,6 +39,7 @@ mod reports;
 mod s3;
 mod server;
 mod server_ids;
+mod session_proxy;
 mod session_records;
 mod session_search;
 mod shell;

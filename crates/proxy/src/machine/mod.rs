@@ -16,7 +16,9 @@ mod relay;
 mod replies;
 mod requests;
 mod resume;
+mod servers;
 mod watches;
 
 pub use close_reason::CloseReason;
 pub use relay::{Event, Relay, RelayOptions};
+pub use servers::{Health, MonitorAction, Name, Server, ServerKey, Servers};

@@ -1,0 +1,146 @@
+//! `ostler proxy`: its arguments, and the process around [`Proxy`].
+
+use std::io::Write as _;
+
+use clap::Args;
+use ostler_cli::access::{AccessArgs, ConnectString};
+use ostler_proxy::machine::{Name, RelayOptions};
+use ostler_proxy::{Proxy, Settings, StartError};
+use ostler_server::config::ListenAddress;
+use ostler_server::logging;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+
+use crate::arguments::{LogOptions, listen_address};
+use crate::commands::Exit;
+
+const EXAMPLES: &str = "\
+Examples:
+  ostler proxy zk1:2181,zk2:2181,zk3:2181
+      then use 127.0.0.1:2181 as the application's connection string
+  ostler proxy --listen 127.0.0.1:2182 --http '*:7001' zk1,zk2,zk3
+      another port, with /livez, /readyz and /metrics
+  ostler proxy --client-configuration client.properties zk1:2281,zk2:2281
+      TLS towards the servers
+
+Manual: docs/manual/proxy.md";
+
+/// Run a proxy with which clients survive the loss of their server.
+///
+/// Runs beside an application, on its host or in its pod. When a server is killed, stopped, cut off or removed, the proxy continues
+/// the session on another server. The client keeps its connection, watches and requests in flight, and sees only a slow reply. If
+/// the proxy cannot continue a session exactly, it closes the client's connection and logs the reason.
+#[derive(Args, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub(crate) struct ProxyArgs {
+    /// Servers, as HOST:PORT separated by commas. The other members of their ensemble are discovered.
+    #[arg(value_name = "SERVERS", env = "OSTLER_PROXY_SERVERS", value_parser = servers)]
+    connect: Servers,
+    /// Address for clients.
+    ///
+    /// Every program that reaches it has the proxy's IP address and certificate towards the servers. Port 0 selects a free port.
+    #[arg(long, value_name = "ADDRESS", env = "OSTLER_PROXY_LISTEN", default_value = "127.0.0.1:2181", value_parser = listen_address)]
+    listen: ListenAddress,
+    /// Serve /livez, /readyz and /metrics at this address.
+    #[arg(long, value_name = "ADDRESS", env = "OSTLER_PROXY_HTTP", value_parser = listen_address)]
+    http: Option<ListenAddress>,
+    /// Use only the listed servers, and not the ensemble's other members.
+    #[arg(long)]
+    no_discovery: bool,
+    /// Do not move sessions to servers that have fewer.
+    #[arg(long)]
+    no_rebalance: bool,
+    /// Show the servers' client addresses to clients that watch /zookeeper/config.
+    ///
+    /// By default they are removed, because Curator would connect to them and bypass the proxy.
+    #[arg(long)]
+    expose_servers: bool,
+    /// Limit for the buffers and watches of all clients, in MiB. Above it, the connection that holds the most is closed.
+    #[arg(long, value_name = "MIB", default_value = "256", value_parser = clap::value_parser!(u32).range(1..))]
+    max_memory: u32,
+    /// Shut down when standard input is closed.
+    #[arg(long)]
+    stop_on_eof: bool,
+    #[command(flatten)]
+    access: AccessArgs,
+    #[command(flatten)]
+    log: LogOptions,
+}
+
+#[derive(Clone, Debug)]
+struct Servers(Vec<Name>);
+
+fn servers(text: &str) -> Result<Servers, String> {
+    if let Some((_, chroot)) = text.split_once('/').filter(|(_, chroot)| !chroot.trim().is_empty()) {
+        return Err(format!(
+            "the proxy takes no chroot; add it to the application's connection string: 127.0.0.1:2181/{chroot}"
+        ));
+    }
+    let parsed = text.parse::<ConnectString>().map_err(|error| error.to_string())?;
+    Ok(Servers(
+        parsed.servers.into_iter().map(|server| Name { host: server.host, port: server.port }).collect(),
+    ))
+}
+
+pub(crate) fn run(args: &ProxyArgs) -> Exit {
+    if let Err(error) = args.log.start() {
+        eprintln!("ostler: {error}");
+        return Exit::Failure;
+    }
+    let result = serve(args);
+    logging::finish();
+    match result {
+        Ok(()) => Exit::Success,
+        Err(error) => {
+            eprintln!("ostler: {error}");
+            if matches!(error, StartError::Tls(_) | StartError::OwnAddress(_)) {
+                Exit::Usage
+            } else {
+                Exit::Failure
+            }
+        }
+    }
+}
+
+fn serve(args: &ProxyArgs) -> Result<(), StartError> {
+    let mut signals = Signals::new([SIGTERM, SIGINT])?;
+    let access = args.access.get();
+    if access.logs_in() {
+        tracing::warn!(
+            "the SASL login in --client-configuration is not used: clients log in themselves, through the proxy"
+        );
+    }
+    // The proxy holds its clients' passwords.
+    ostler_server::forbid_core_dumps();
+    let proxy = Proxy::open(Settings {
+        listen: args.listen.clone(),
+        servers: args.connect.0.clone(),
+        follows_members: !args.no_discovery,
+        rebalances: !args.no_rebalance,
+        tls: access.tls_settings().cloned(),
+        http: args.http.clone(),
+        max_memory: (args.max_memory as usize).saturating_mul(1 << 20),
+        relay: RelayOptions { hides_servers: !args.expose_servers },
+    })?;
+    let stopper = proxy.stopper();
+    std::thread::Builder::new().name("ostler-signals".to_owned()).spawn(move || {
+        for signal in signals.forever() {
+            tracing::info!(signal, "stopping: finishing requests in flight; sessions stay open");
+            stopper.stop();
+        }
+    })?;
+    if args.stop_on_eof {
+        ostler_server::stop_when_input_ends();
+    }
+    let servers: Vec<String> = args.connect.0.iter().map(ToString::to_string).collect();
+    let http = proxy.http_address().map(|address| format!("  metrics:  http://{address}/metrics\n"));
+    // The proxy also works if its standard output is closed.
+    let _ = write!(
+        std::io::stdout(),
+        "Ostler proxy is listening on {}\n  servers:  {}\n{}  stop:     Ctrl-C or SIGTERM\n",
+        proxy.address(),
+        servers.join(","),
+        http.unwrap_or_default()
+    );
+    Ok(proxy.run()?)
+}

@@ -1,0 +1,106 @@
+//! A session has the same identities after a move, and the proxy adds none.
+
+use std::fs;
+
+use ostler_client::connection::{Client, ConnectOptions, Error};
+use ostler_client::{Tcp, Transport as _};
+use ostler_types::{Acl, CreateMode, ErrorCode, Perms};
+
+use super::lost_replies::LossyLink;
+use super::{SessionProxy, server_of, three_servers};
+use crate::member_servers::Ensemble;
+use crate::server::{Server, block_on, run, wait_for};
+
+async fn create_private(client: &Client) {
+    client
+        .create("/private", b"", &[Acl::new(Perms::ALL, "auth", "")], CreateMode::Persistent)
+        .await
+        .unwrap();
+}
+
+#[test]
+fn addauth_is_repeated_for_its_own_session_only() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), "");
+    let link = LossyLink::start(server.address);
+    let proxy = SessionProxy::ready(&[link.address], &[]);
+    block_on(async {
+        let ((owner, _), (other, _)) = (proxy.connect().await, proxy.connect().await);
+        owner.add_auth("digest", b"ann:secret").await.unwrap();
+        create_private(&owner).await;
+        link.cut();
+        owner.get_data("/private", false).await.unwrap();
+        assert!(matches!(other.get_data("/private", false).await, Err(Error::Server(ErrorCode::NoAuth))));
+        assert!(matches!(other.add_auth("unknown", b"").await, Err(Error::Server(ErrorCode::AuthFailed))));
+        other.ended().await;
+    });
+    wait_for("the count", || proxy.closes("server_closed") == 1);
+}
+
+#[test]
+fn a_sasl_login_survives_the_loss_of_its_server() {
+    let dir = tempfile::tempdir().unwrap();
+    let (users, secret) = (dir.path().join("users"), dir.path().join("secret"));
+    fs::write(&users, r#"Server { DigestLoginModule required user_ann="hers"; };"#).unwrap();
+    fs::write(&secret, "s".repeat(32)).unwrap();
+    let (mut ensemble, addresses) = three_servers(&format!(
+        "ostler.jaasFile={}\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
+         sessionRequireClientSASLAuth=true\nquorum.secretFile={}\n",
+        users.display(),
+        secret.display()
+    ));
+    let proxy = SessionProxy::ready(&addresses, &[]);
+    block_on(async {
+        let login = ostler_client::sasl::Login::password("ann", "hers").over(Tcp);
+        let stream = login.connect(&proxy.process.address.into()).await.unwrap();
+        let (client, _) = Client::over(stream, &ConnectOptions::default()).await.unwrap();
+        create_private(&client).await;
+        ensemble.kill(server_of(&client, &ensemble, &[1, 2, 3]));
+        client.get_data("/private", false).await.unwrap();
+    });
+}
+
+#[test]
+fn a_plaintext_client_moves_between_tls_ports_with_the_proxys_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let tls = dir.path().join("tls").to_str().unwrap().to_owned();
+    assert!(run(&["tls", "create", "zk", "--dir", &tls]).status.success());
+    let mut ensemble = Ensemble::new(3);
+    for id in 1..=3 {
+        let settings = format!(
+            "secureClientPort={}\nssl.keyStore.location={tls}/servers/zk/keys.pem\nssl.trustStore.location={tls}/servers/zk/trust.pem\n",
+            ensemble.spare_address(id).port()
+        );
+        ensemble.configure(id, &[1, 2, 3].map(|id| (id, "participant")), &settings);
+        ensemble.start(id);
+    }
+    let configuration = format!("{tls}/clients/client/client.properties");
+    let addresses = [1, 2, 3].map(|id| ensemble.spare_address(id));
+    let proxy =
+        SessionProxy::ready(&addresses, &["--no-discovery", "--client-configuration", &configuration]);
+    block_on(async {
+        let (client, _) = proxy.connect().await;
+        create_private(&client).await;
+        client.set_data("/private", &[7; 900_000], -1).await.unwrap();
+        ensemble.kill(server_of(&client, &ensemble, &[1, 2, 3]));
+        assert!(client.get_data("/private", false).await.unwrap().0 == Some(vec![7; 900_000]));
+        assert_eq!(client.get_acl("/private").await.unwrap().0[0].id.scheme, "x509");
+    });
+}
+
+#[test]
+fn a_watcher_of_the_membership_gets_no_addresses_that_bypass_the_proxy() {
+    let (_ensemble, addresses) = three_servers("");
+    let proxy = SessionProxy::ready(&addresses, &[]);
+    block_on(async {
+        let (client, _) = proxy.connect().await;
+        for (watch, addresses) in [(false, 3), (true, 0)] {
+            let (data, stat) = client.get_data("/zookeeper/config", watch).await.unwrap();
+            let text = String::from_utf8(data.unwrap()).unwrap();
+            assert_eq!(
+                (text.lines().count(), text.matches(';').count(), stat.data_length),
+                (4, addresses, text.len() as i32)
+            );
+        }
+    });
+}

@@ -1,0 +1,177 @@
+//! Requests are executed, and their replies and events are lost with the connection.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use ostler_client::connection::{Client, Error};
+use ostler_types::{AddWatchMode, ErrorCode, EventType};
+use ostler_wire::{Request, Response};
+
+use super::{SessionProxy, create};
+use crate::server::{Server, block_on, wait_for};
+
+/// A TCP relay in front of a server that can discard the server's output, and then close all connections.
+pub(super) struct LossyLink {
+    pub(super) address: SocketAddr,
+    is_discarding: Arc<AtomicBool>,
+    sockets: Arc<Mutex<Vec<TcpStream>>>,
+}
+
+impl LossyLink {
+    pub(super) fn start(server: SocketAddr) -> LossyLink {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let link = LossyLink {
+            address: listener.local_addr().unwrap(),
+            is_discarding: Arc::default(),
+            sockets: Arc::default(),
+        };
+        let (is_discarding, sockets) = (link.is_discarding.clone(), link.sockets.clone());
+        std::thread::spawn(move || {
+            for near in listener.incoming().flatten() {
+                let Ok(far) = TcpStream::connect(server) else { continue };
+                let copy = |socket: &TcpStream| socket.try_clone().unwrap();
+                sockets.lock().unwrap().extend([copy(&near), copy(&far)]);
+                for (mut from, mut to, is_lossy) in [(copy(&near), copy(&far), false), (far, near, true)] {
+                    let is_discarding = is_discarding.clone();
+                    std::thread::spawn(move || {
+                        let mut chunk = vec![0; 64 << 10];
+                        while let Ok(count @ 1..) = from.read(&mut chunk)
+                            && (is_lossy && is_discarding.load(Ordering::SeqCst)
+                                || to.write_all(&chunk[..count]).is_ok())
+                        {}
+                        let _ = to.shutdown(Shutdown::Write);
+                    });
+                }
+            }
+        });
+        link
+    }
+
+    fn discard(&self) {
+        self.is_discarding.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn cut(&self) {
+        let mut sockets = self.sockets.lock().unwrap();
+        sockets.drain(..).for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
+        self.is_discarding.store(false, Ordering::SeqCst);
+    }
+}
+
+async fn wait_for_version(client: &Client, path: &str, version: i32) {
+    while client.exists(path, false).await.unwrap().is_none_or(|stat| stat.version < version) {}
+}
+
+fn set<'a>(path: &'a str, data: &'a [u8]) -> Request<'a> {
+    Request::SetData { path: path.into(), data: Some(data), version: -1 }
+}
+
+#[test]
+fn lost_reads_show_the_state_at_their_place_and_their_watches_fire() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), "");
+    let link = LossyLink::start(server.address);
+    let proxy = SessionProxy::ready(&[link.address], &[]);
+    block_on(async {
+        let (other, (client, mut events)) = (server.client().await, proxy.connect().await);
+        for path in ["/a", "/tree"] {
+            create(&client, path).await;
+        }
+        client.add_watch("/tree", AddWatchMode::PersistentRecursive).await.unwrap();
+        assert!(matches!(client.exists("/brief", true).await, Ok(None)));
+
+        link.discard();
+        for path in ["/brief", "/tree/x"] {
+            create(&other, path).await;
+            other.delete(path, -1).await.unwrap();
+        }
+        let get = |watch| Request::GetData { path: "/a".into(), watch };
+        let mut pending = Vec::new();
+        for request in
+            [get(true), set("/a", b"one"), set("/none", b""), get(false), set("/a", b"two"), get(true)]
+        {
+            pending.push(client.start(&request).await);
+        }
+        wait_for_version(&other, "/a", 2).await;
+        link.cut();
+
+        let mut seen = Vec::new();
+        for reply in pending {
+            seen.push(match reply.await.map(|reply| reply.response) {
+                Ok(Response::DataAndStat { data, .. }) => {
+                    format!("get {}", String::from_utf8(data.unwrap()).unwrap())
+                }
+                Ok(Response::Stat { stat }) => format!("set {}", stat.version),
+                other => format!("{other:?}"),
+            });
+        }
+        assert_eq!(seen, ["get ", "set 1", "Err(Server(NoNode))", "get one", "set 2", "get two"]);
+        other.set_data("/a", b"", -1).await.unwrap();
+        client.sync("/").await.unwrap();
+        use EventType::*;
+        let expected = [
+            (NodeCreated, "/brief"),
+            (NodeCreated, "/tree/x"),
+            (NodeDeleted, "/tree/x"),
+            (NodeDataChanged, "/a"),
+            (NodeDataChanged, "/a"),
+        ];
+        let events: Vec<_> =
+            std::iter::from_fn(|| events.try_recv().ok()).map(|event| (event.kind, event.path)).collect();
+        assert_eq!(events, expected.map(|(kind, path)| (kind, path.to_owned())));
+    });
+    assert_eq!(
+        ["read", "write"].map(|kind| proxy.metric(&format!("replayed_total{{kind=\"{kind}\"}}"))),
+        [2, 3]
+    );
+}
+
+#[test]
+fn the_connection_is_closed_if_a_rejected_write_precedes_an_applied_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), "");
+    let link = LossyLink::start(server.address);
+    let proxy = SessionProxy::ready(&[link.address], &[]);
+    block_on(async {
+        let other = server.client().await;
+        create(&other, "/a").await;
+        let mut client =
+            ostler_client::connection::raw::RawConnection::connect(proxy.process.address).await.unwrap();
+        super::bad_input::open_session(&mut client).await;
+        link.discard();
+        // The first body cannot be decoded, so it gets no transaction.
+        client.send_request(ostler_types::Xid(1), 5, b"\0").await.unwrap();
+        let mut frame = Vec::new();
+        set("/a", b"").encode(ostler_types::Xid(2), &mut frame);
+        client.send(&frame).await.unwrap();
+        wait_for_version(&other, "/a", 1).await;
+        link.cut();
+        assert!(matches!(client.read_frame().await, Ok(None) | Err(_)));
+        assert_eq!(other.exists("/a", false).await.unwrap().unwrap().version, 1);
+    });
+    wait_for("the count", || proxy.closes("outcome_unknown") == 1);
+    proxy.process.wait_for_log("the order of the unanswered writes cannot be reproduced");
+}
+
+#[test]
+fn data_beyond_the_limit_for_holding_passes_through_and_the_session_can_move_afterwards() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), "jute.maxbuffer=12000000");
+    let link = LossyLink::start(server.address);
+    let proxy = SessionProxy::ready(&[link.address], &[]);
+    block_on(async {
+        let (client, _) = proxy.connect().await;
+        create(&client, "/a").await;
+        let data: Vec<u8> = (0..10_000_000_u32).map(|index| (index % 251) as u8).collect();
+        let (write, refused) =
+            (client.start(&set("/a", &data)).await, client.start(&set("/a", &[0; 13 << 20])).await);
+        assert!(client.get_data("/a", false).await.unwrap().0 == Some(data) && write.await.is_ok());
+        assert!(matches!(refused.await, Err(Error::Server(ErrorCode::BadArguments))));
+        client.sync("/").await.unwrap();
+        link.cut();
+        assert_eq!(client.exists("/a", false).await.unwrap().unwrap().version, 1);
+    });
+    wait_for("the buffers to be freed", || proxy.metric("memory_bytes") < 10_000);
+}

@@ -1,0 +1,289 @@
+//! The sockets of one client, and the transfer of bytes between them and its [`Relay`].
+
+use std::net::SocketAddr;
+
+use mio::event::Event as Readiness;
+use ostler_platform::log_rate_limit::{self, Line};
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ServerId, SessionId};
+use ostler_wire::proxy::MoveReason;
+
+use super::event_loop::{Context, Source};
+use super::socket::{Input, Socket};
+use crate::machine::{CloseReason, Event, Relay, ServerKey};
+
+/// Time for the last output of a closing connection, and for its peers to close theirs. Closing a socket with unread input would
+/// reset it, which can destroy that output.
+const LINGER: Millis = Millis(2_000);
+/// Interval at which each session considers a move to a server with fewer sessions.
+const BALANCE_INTERVAL: Millis = Millis(3_000);
+
+pub(super) struct Client {
+    /// Index in the event loop's table.
+    index: usize,
+    peer: SocketAddr,
+    pub(super) relay: Relay,
+    /// `None` after the client has closed its connection.
+    socket: Option<Socket>,
+    /// Set if the sender of a four-letter word has closed its side.
+    has_input_ended: bool,
+    server: Option<(ServerKey, Socket)>,
+    /// The addresses that have failed in the current round of attempts.
+    tried: Vec<ServerKey>,
+    /// Set after a round in which no server accepted the proxy's extension of the handshake.
+    omits_hello: bool,
+    session: Option<SessionId>,
+    balance_at: MonoTime,
+    is_rebalancing: bool,
+    /// Set once the relay has ended.
+    drop_at: Option<MonoTime>,
+    /// This client's part of the total memory.
+    pub(super) memory: usize,
+    /// Whether the client is in the event loop's ready queue.
+    pub(super) is_queued: bool,
+}
+
+impl Client {
+    pub(super) fn new(
+        index: usize,
+        (socket, peer): (Socket, SocketAddr),
+        cx: &Context,
+        now: MonoTime,
+    ) -> Client {
+        Client {
+            index,
+            peer,
+            relay: Relay::new(cx.settings.relay, now),
+            socket: Some(socket),
+            has_input_ended: false,
+            server: None,
+            tried: Vec::new(),
+            omits_hello: false,
+            session: None,
+            balance_at: now + BALANCE_INTERVAL,
+            is_rebalancing: false,
+            drop_at: None,
+            memory: 0,
+            is_queued: false,
+        }
+    }
+
+    pub(super) fn note(&mut self, source: Source, event: &Readiness) {
+        let server = self.server.as_mut().map(|(_, socket)| socket);
+        let socket = if matches!(source, Source::Client(_)) { self.socket.as_mut() } else { server };
+        socket.into_iter().for_each(|socket| socket.note(event));
+    }
+
+    pub(super) fn deadline(&self) -> MonoTime {
+        self.drop_at.unwrap_or_else(|| self.relay.deadline())
+    }
+
+    /// Whether input is waiting that [`serve`](Self::serve) would take.
+    pub(super) fn has_input(&self, cx: &Context) -> bool {
+        let is_closing = self.drop_at.is_some();
+        let reads_client = is_closing || self.relay.reads_client() && !cx.is_stopping;
+        reads_client && self.socket.as_ref().is_some_and(Socket::is_readable)
+            || (is_closing || self.relay.reads_server())
+                && self.server.as_ref().is_some_and(|(_, socket)| socket.is_readable())
+    }
+
+    /// Whether both connections are closed, or their time is up.
+    pub(super) fn is_finished(&self, now: MonoTime) -> bool {
+        self.drop_at.is_some_and(|at| now >= at || self.socket.is_none() && self.server.is_none())
+    }
+
+    /// Leaves the server if it is among the `failed` ones. Returns whether it was.
+    pub(super) fn leave_if_failed(
+        &mut self,
+        failed: &[(ServerKey, Option<ServerId>, MoveReason)],
+        now: MonoTime,
+    ) -> bool {
+        let Some((used, _)) = self.server else { return false };
+        // Behind a load balancer, the monitor of an address may have reached another server than this session.
+        let is_own =
+            |id: Option<ServerId>| self.relay.server().zip(id).is_none_or(|(own, failed)| own == failed);
+        let reason =
+            failed.iter().find(|&&(key, id, _)| key == used && is_own(id)).map(|&(.., reason)| reason);
+        reason.inspect(|&reason| self.relay.leave_server(reason, now)).is_some()
+    }
+
+    /// Reads once from each socket, and writes all that they take.
+    pub(super) fn serve(&mut self, cx: &mut Context, now: MonoTime) {
+        if self.drop_at.is_none() {
+            self.read_server(cx, now);
+            self.read_client(cx, now);
+            if !self.has_input(cx) {
+                self.relay.tick(now);
+            }
+            if cx.is_stopping && !self.relay.is_waiting() {
+                self.relay.close(CloseReason::ProxyStopped);
+            }
+            self.update_server(cx, now);
+            self.report(cx, now);
+        } else {
+            self.discard_input(cx);
+        }
+        self.write(now);
+    }
+
+    fn read_server(&mut self, cx: &mut Context, now: MonoTime) {
+        let Some((_, socket)) = self.server.as_mut().filter(|_| self.relay.reads_server()) else { return };
+        match socket.read(&mut cx.scratch) {
+            Input::Bytes(count) => self.relay.server_sent(&cx.scratch[..count], now),
+            Input::Blocked => {}
+            Input::Ended(error) => {
+                tracing::debug!(client = %self.peer, error = error.map(display), "the server connection has ended");
+                self.relay.server_closed(now);
+                self.disconnect(cx);
+            }
+        }
+    }
+
+    fn read_client(&mut self, cx: &mut Context, now: MonoTime) {
+        let Some(socket) = self.socket.as_mut().filter(|_| self.relay.reads_client() && !cx.is_stopping)
+        else {
+            return;
+        };
+        match socket.read(&mut cx.scratch) {
+            Input::Bytes(count) => {
+                if now >= self.balance_at && cx.settings.rebalances {
+                    self.balance_at = now + BALANCE_INTERVAL;
+                    self.is_rebalancing =
+                        self.relay.server().is_some_and(|server| cx.servers.should_rebalance(server, now));
+                    if self.is_rebalancing {
+                        self.relay.rebalance();
+                    }
+                }
+                self.relay.client_sent(&cx.scratch[..count], now);
+            }
+            Input::Blocked => {}
+            Input::Ended(None) if self.relay.is_four_letter_word() => self.has_input_ended = true,
+            Input::Ended(_) => {
+                self.socket = None;
+                self.relay.client_closed(now);
+                self.relay.close(CloseReason::ClientClosed);
+            }
+        }
+    }
+
+    fn discard_input(&mut self, cx: &mut Context) {
+        let mut has_ended = |socket: &mut Socket| matches!(socket.read(&mut cx.scratch), Input::Ended(_));
+        self.has_input_ended |= self.socket.as_mut().is_some_and(&mut has_ended);
+        if self.server.as_mut().is_some_and(|(_, socket)| has_ended(socket)) {
+            self.disconnect(cx);
+        }
+    }
+
+    /// Closes the server connection that the relay has given up, and opens the next.
+    fn update_server(&mut self, cx: &mut Context, now: MonoTime) {
+        if !self.relay.has_server() {
+            self.disconnect(cx);
+        }
+        while self.relay.wants_server(now) {
+            let Some(key) = cx.servers.acquire(&self.tried, std::mem::take(&mut self.is_rebalancing)) else {
+                self.end_round(cx, now);
+                continue;
+            };
+            let ensemble = (!self.omits_hello).then(|| cx.servers.ensemble().unwrap_or(0));
+            self.relay.connecting(ensemble, now);
+            match cx.connect(key, Source::Server(self.index)) {
+                Ok(socket) => self.server = Some((key, socket)),
+                Err(error) => {
+                    if let Some(text) =
+                        log_rate_limit::due(Line::warning("cannot open a connection to a server"))
+                    {
+                        tracing::warn!(server = cx.servers.get(key).map(|server| display(server.address)), %error, "{text}");
+                    }
+                    self.relay.server_closed(now);
+                    self.tried.push(key);
+                    cx.servers.release(key);
+                }
+            }
+        }
+    }
+
+    /// Handles the failure of all servers. ClickHouse Keeper rejects the proxy's handshake, and gets a second chance without it.
+    fn end_round(&mut self, cx: &Context, now: MonoTime) {
+        let may_be_keeper =
+            cx.servers.ensemble().is_none() && self.relay.session().is_none() && !self.tried.is_empty();
+        self.tried.clear();
+        if !may_be_keeper || std::mem::replace(&mut self.omits_hello, true) {
+            self.relay.no_server(now);
+        }
+    }
+
+    /// Closes the server connection.
+    pub(super) fn disconnect(&mut self, cx: &mut Context) {
+        if let Some((key, _)) = self.server.take() {
+            cx.servers.release(key);
+            self.tried.push(key);
+        }
+    }
+
+    fn write(&mut self, now: MonoTime) {
+        if let Some((_, socket)) = &mut self.server {
+            // A write may release further requests.
+            while let count @ 1.. = socket.write(self.relay.to_server()) {
+                self.relay.wrote_to_server(count, now);
+            }
+            if (self.drop_at.is_some() || self.has_input_ended) && self.relay.to_server().is_empty() {
+                socket.shut_down();
+            }
+        }
+        if let Some(socket) = &mut self.socket {
+            self.relay.wrote_to_client(socket.write(self.relay.to_client()), now);
+            if self.drop_at.is_some() && self.relay.to_client().is_empty() {
+                socket.shut_down();
+                self.socket.take_if(|_| self.has_input_ended);
+            }
+        }
+    }
+
+    /// Logs and counts the relay's events and its end.
+    pub(super) fn report(&mut self, cx: &Context, now: MonoTime) {
+        let (client, metrics) = (self.peer, &cx.metrics);
+        while let Some(event) = self.relay.next_event() {
+            self.tried.clear();
+            let session = self.session.map(display);
+            match event {
+                Event::Established { session, server: Some(server) } => {
+                    self.session = Some(session);
+                    tracing::debug!(%client, %session, %server, "session established");
+                }
+                Event::Established { session, server: None } => {
+                    self.session = Some(session);
+                    let line = Line::warning(
+                        "relaying a session that cannot move: its server is read-only, or does not support the proxy",
+                    );
+                    if let Some(text) = log_rate_limit::due(line) {
+                        tracing::warn!(%client, %session, "{text}");
+                    }
+                }
+                Event::Moved { from, to, reason, pause, reads, writes } => {
+                    let reason = reason.name();
+                    metrics.moves.with_label_values(&[reason]).inc();
+                    metrics.pauses.observe(pause.to_duration().as_secs_f64());
+                    metrics.replayed.with_label_values(&["read"]).inc_by(reads as u64);
+                    metrics.replayed.with_label_values(&["write"]).inc_by(writes as u64);
+                    if let Some(text) = log_rate_limit::due(Line::event("session moved")) {
+                        tracing::info!(%client, session, %from, %to, reason, pause_ms = pause.get(), reads, writes, "{text}");
+                    }
+                }
+            }
+        }
+        let Some(close) = self.relay.close_reason().filter(|_| self.drop_at.is_none()) else { return };
+        self.drop_at = Some(now + LINGER);
+        let (session, reason, server_reason) =
+            (self.session.map(display), close.name(), self.relay.server_reason());
+        metrics.closes.with_label_values(&[reason]).inc();
+        if close.is_expected() || close == CloseReason::ProxyStopped {
+            tracing::debug!(%client, session, reason, "connection closed");
+        } else if let Some(text) = log_rate_limit::due(Line::event(close.description())) {
+            tracing::warn!(%client, session, reason, server_reason, "closing a client's connection: {text}");
+        }
+    }
+}
+
+fn display<T: std::fmt::Display>(value: T) -> tracing::field::DisplayValue<T> {
+    tracing::field::display(value)
+}

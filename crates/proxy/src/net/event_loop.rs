@@ -1,0 +1,316 @@
+//! The thread that serves all connections.
+
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use mio::net::TcpListener;
+use mio::{Events, Interest, Poll, Registry, Token};
+use ostler_platform::log_rate_limit::{self, Line};
+use ostler_platform::{clock, random};
+use ostler_tls::rustls::ClientConfig;
+use ostler_types::time::{Millis, MonoTime};
+use slab::Slab;
+
+use super::client::Client;
+use super::lookup::Lookups;
+use super::monitors::Monitors;
+use super::socket::Socket;
+use crate::Settings;
+use crate::machine::{CloseReason, Health, ServerKey, Servers};
+use crate::metrics::Metrics;
+
+/// Interval of the monitors' work and of the gauges.
+const HOUSEKEEPING: Millis = Millis(50);
+/// Minimum interval between two passes over the clients' timers.
+const TIMER_RESOLUTION: Millis = Millis(5);
+/// A longer gap between two housekeepings means that the proxy itself was paused.
+const STALL: Millis = Millis(300);
+/// After the start, clients wait at most this long for the first polls, which show whose ensemble it is.
+const STARTUP: Millis = Millis(1_000);
+/// After a request to stop, requests in flight get this long.
+const STOP_TIMEOUT: Millis = Millis(1_000);
+const READ_BYTES: usize = 64 << 10;
+const ACCEPTS_PER_ITERATION: usize = 64;
+const EVENTS_PER_ITERATION: usize = 1_024;
+
+/// The owner of a readiness event.
+#[derive(Clone, Copy)]
+pub(super) enum Source {
+    Waker,
+    Listener,
+    Monitor(ServerKey),
+    /// The client's own connection, by its index.
+    Client(usize),
+    /// That client's server connection.
+    Server(usize),
+}
+
+impl Source {
+    pub(super) fn token(self) -> Token {
+        Token(match self {
+            Source::Waker => 0,
+            Source::Listener => 4,
+            Source::Monitor(ServerKey(key)) => key << 2 | 1,
+            Source::Client(index) => index << 2 | 2,
+            Source::Server(index) => index << 2 | 3,
+        })
+    }
+
+    fn of(Token(token): Token) -> Source {
+        match (token & 3, token >> 2) {
+            (0, 0) => Source::Waker,
+            (0, _) => Source::Listener,
+            (1, key) => Source::Monitor(ServerKey(key)),
+            (2, index) => Source::Client(index),
+            (_, index) => Source::Server(index),
+        }
+    }
+}
+
+/// The state that clients and monitors share.
+pub(super) struct Context {
+    pub(super) settings: Settings,
+    pub(super) servers: Servers,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) scratch: Box<[u8]>,
+    pub(super) is_stopping: bool,
+    registry: Registry,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Context {
+    pub(super) fn connect(&self, key: ServerKey, source: Source) -> io::Result<Socket> {
+        let server = self.servers.get(key).ok_or(ErrorKind::NotFound)?;
+        Socket::connect(
+            (&server.name.host, server.address),
+            self.tls.as_ref(),
+            &self.registry,
+            source.token(),
+        )
+    }
+}
+
+pub(super) struct EventLoop {
+    poll: Poll,
+    listeners: Vec<TcpListener>,
+    /// Set while connections may be waiting. After a failure, the next attempt is at this time.
+    accept_at: Option<MonoTime>,
+    /// Set until the first polls are answered, with the time at which clients are served regardless.
+    starting_until: Option<MonoTime>,
+    cx: Context,
+    clients: Slab<Client>,
+    /// Clients with work to do.
+    ready: VecDeque<usize>,
+    memory: usize,
+    monitors: Monitors,
+    lookups: Lookups,
+    /// The earliest deadline of any client, or earlier.
+    next_timer: MonoTime,
+    last_housekeeping: MonoTime,
+}
+
+impl EventLoop {
+    pub(super) fn new(
+        settings: Settings,
+        (poll, listeners): (Poll, Vec<std::net::TcpListener>),
+        lookups: Lookups,
+        tls: Option<Arc<ClientConfig>>,
+        metrics: Arc<Metrics>,
+    ) -> io::Result<EventLoop> {
+        let mut listeners: Vec<_> = listeners.into_iter().map(TcpListener::from_std).collect();
+        for listener in &mut listeners {
+            poll.registry().register(listener, Source::Listener.token(), Interest::READABLE)?;
+        }
+        let servers = Servers::new(settings.servers.clone(), settings.follows_members, random::random_id());
+        let (registry, scratch) = (poll.registry().try_clone()?, vec![0; READ_BYTES].into());
+        Ok(EventLoop {
+            poll,
+            listeners,
+            accept_at: None,
+            starting_until: Some(clock::now() + STARTUP),
+            cx: Context { settings, servers, metrics, scratch, is_stopping: false, registry, tls },
+            clients: Slab::new(),
+            ready: VecDeque::new(),
+            memory: 0,
+            monitors: Monitors::default(),
+            lookups,
+            next_timer: MonoTime::MAX,
+            last_housekeeping: MonoTime::ZERO,
+        })
+    }
+
+    pub(super) fn run(&mut self, is_stop_requested: &AtomicBool) -> io::Result<()> {
+        let mut events = Events::with_capacity(EVENTS_PER_ITERATION);
+        let (mut now, mut stop_at) = (clock::now(), MonoTime::MAX);
+        while now < stop_at && !(self.cx.is_stopping && self.clients.is_empty()) {
+            match self.poll.poll(&mut events, Some(self.timeout(now))) {
+                // The process may have been stopped, and must read its sockets before it judges any timeout.
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                result => result?,
+            }
+            now = clock::now();
+            let is_woken = self.dispatch(&events, now);
+            if is_woken && is_stop_requested.load(Ordering::Relaxed) && !self.cx.is_stopping {
+                (self.cx.is_stopping, stop_at) = (true, now + STOP_TIMEOUT);
+                self.listeners.clear();
+                self.enqueue_where(|_| true);
+            }
+            self.accept(now);
+            // Timeouts are judged only when all pending events are known.
+            if events.iter().count() < EVENTS_PER_ITERATION || now.since(self.last_housekeeping) > STALL {
+                if is_woken || now >= self.last_housekeeping + HOUSEKEEPING {
+                    self.keep_house(now);
+                }
+                if now >= self.next_timer {
+                    self.enqueue_due(now);
+                }
+            }
+            for _ in 0..self.ready.len() {
+                self.serve_next(now);
+            }
+        }
+        Ok(())
+    }
+
+    fn timeout(&self, now: MonoTime) -> Duration {
+        let accept_at = self.accept_at.filter(|_| self.starting_until.is_none()).unwrap_or(MonoTime::MAX);
+        let deadline = (self.last_housekeeping + HOUSEKEEPING).min(self.next_timer).min(accept_at);
+        if self.ready.is_empty() { deadline.since(now).to_duration() } else { Duration::ZERO }
+    }
+
+    /// Returns whether another thread has woken the loop.
+    fn dispatch(&mut self, events: &Events, now: MonoTime) -> bool {
+        let mut is_woken = false;
+        for event in events {
+            match Source::of(event.token()) {
+                Source::Waker => is_woken = true,
+                Source::Listener => self.accept_at = Some(self.accept_at.unwrap_or(now)),
+                Source::Monitor(key) => self.monitors.handle(key, event, &mut self.cx, now),
+                source @ (Source::Client(index) | Source::Server(index)) => {
+                    if let Some(client) = self.clients.get_mut(index) {
+                        client.note(source, event);
+                        enqueue(&mut self.ready, index, client);
+                    }
+                }
+            }
+        }
+        is_woken
+    }
+
+    fn accept(&mut self, now: MonoTime) {
+        if self.starting_until.is_some() || self.accept_at.take_if(|at| now >= *at).is_none() {
+            return;
+        }
+        for listener in &self.listeners {
+            for count in 1..=ACCEPTS_PER_ITERATION {
+                let entry = self.clients.vacant_entry();
+                let index = entry.key();
+                let register = |(stream, peer)| {
+                    Ok((Socket::accepted(stream, &self.cx.registry, Source::Client(index).token())?, peer))
+                };
+                match listener.accept().and_then(register) {
+                    Ok(accepted) => enqueue(
+                        &mut self.ready,
+                        index,
+                        entry.insert(Client::new(index, accepted, &self.cx, now)),
+                    ),
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                    Err(error)
+                        if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
+                    Err(error) => {
+                        let line = Line::warning(
+                            "cannot accept a client, retrying; each takes two file descriptors (ulimit -n)",
+                        );
+                        if let Some(text) = log_rate_limit::due(line) {
+                            tracing::warn!(%error, "{text}");
+                        }
+                        self.accept_at = Some(now + HOUSEKEEPING);
+                        break;
+                    }
+                }
+                if count == ACCEPTS_PER_ITERATION {
+                    self.accept_at = Some(now);
+                }
+            }
+        }
+    }
+
+    fn keep_house(&mut self, now: MonoTime) {
+        let cx = &mut self.cx;
+        if now.since(std::mem::replace(&mut self.last_housekeeping, now)) > STALL {
+            cx.servers.resumed(now);
+        }
+        if let Some(tls) = self.lookups.poll(&mut cx.servers, now) {
+            cx.tls = Some(tls);
+        }
+        self.monitors.tick(cx, now);
+        let is_known =
+            self.lookups.is_idle() && cx.servers.iter().all(|(_, server)| server.health != Health::Unknown);
+        self.starting_until.take_if(|until| is_known || now >= *until);
+        let is_ready = cx.servers.is_ready() && !cx.is_stopping && self.starting_until.is_none();
+        cx.metrics.is_ready.store(is_ready, Ordering::Relaxed);
+        cx.metrics.alive_at.store(now.get(), Ordering::Relaxed);
+        cx.metrics.clients.set(self.clients.len() as i64);
+        cx.metrics.memory.set(self.memory as i64);
+        let failed = cx.servers.failed();
+        if !failed.is_empty() {
+            self.enqueue_where(|client| client.leave_if_failed(&failed, now));
+        }
+    }
+
+    fn enqueue_due(&mut self, now: MonoTime) {
+        let mut next = MonoTime::MAX;
+        self.enqueue_where(|client| {
+            let deadline = client.deadline();
+            next = next.min(if deadline > now { deadline } else { MonoTime::MAX });
+            deadline <= now
+        });
+        self.next_timer = next.max(now + TIMER_RESOLUTION);
+    }
+
+    fn enqueue_where(&mut self, mut has_work: impl FnMut(&mut Client) -> bool) {
+        for (index, client) in &mut self.clients {
+            if has_work(client) {
+                enqueue(&mut self.ready, index, client);
+            }
+        }
+    }
+
+    fn serve_next(&mut self, now: MonoTime) {
+        let Some(index) = self.ready.pop_front() else { return };
+        let Some(client) = self.clients.get_mut(index) else { return };
+        client.is_queued = false;
+        client.serve(&mut self.cx, now);
+        if client.is_finished(now) {
+            return self.remove(index);
+        }
+        if client.has_input(&self.cx) {
+            enqueue(&mut self.ready, index, client);
+        }
+        self.next_timer = self.next_timer.min(client.deadline().max(now + TIMER_RESOLUTION));
+        let memory = client.relay.memory();
+        self.memory = self.memory + memory - std::mem::replace(&mut client.memory, memory);
+        while self.memory > self.cx.settings.max_memory
+            && let Some((largest, client)) = self.clients.iter_mut().max_by_key(|(_, client)| client.memory)
+        {
+            client.relay.close(CloseReason::MemoryLimit);
+            client.report(&self.cx, now);
+            self.remove(largest);
+        }
+    }
+
+    fn remove(&mut self, index: usize) {
+        let mut client = self.clients.remove(index);
+        client.disconnect(&mut self.cx);
+        self.memory -= client.memory;
+    }
+}
+
+fn enqueue(ready: &mut VecDeque<usize>, index: usize, client: &mut Client) {
+    if !std::mem::replace(&mut client.is_queued, true) {
+        ready.push_back(index);
+    }
+}

@@ -1,0 +1,115 @@
+//! The sockets on which the servers are polled, and the log of their health.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use mio::event::Event;
+use ostler_types::time::MonoTime;
+use ostler_wire::proxy::STATUS_REQUEST;
+
+use super::event_loop::{Context, Source};
+use super::socket::{Input, Socket};
+use crate::machine::{Health, MonitorAction, Server, ServerKey};
+
+#[derive(Default)]
+struct Monitor {
+    socket: Option<Socket>,
+    unsent: &'static [u8],
+    /// The cause of the last failure.
+    error: Option<io::Error>,
+    logged: Option<Health>,
+}
+
+#[derive(Default)]
+pub(super) struct Monitors(BTreeMap<ServerKey, Monitor>);
+
+impl Monitors {
+    pub(super) fn tick(&mut self, cx: &mut Context, now: MonoTime) {
+        for (key, action) in cx.servers.tick(now) {
+            if action == MonitorAction::Close {
+                self.0.remove(&key);
+                continue;
+            }
+            let monitor = self.0.entry(key).or_default();
+            monitor.unsent = STATUS_REQUEST;
+            if action == MonitorAction::Open {
+                monitor.socket = None;
+                match cx.connect(key, Source::Monitor(key)) {
+                    Ok(socket) => monitor.socket = Some(socket),
+                    Err(error) => monitor.fail(key, Some(error), cx, now),
+                }
+            }
+            monitor.serve(key, cx, now);
+        }
+        for (key, server) in cx.servers.iter() {
+            let monitor = self.0.entry(key).or_default();
+            if monitor.logged.replace(server.health) != Some(server.health) {
+                log_health(server, monitor.error.as_ref());
+            }
+        }
+        for health in Health::ALL {
+            let count = cx.servers.iter().filter(|(_, server)| server.health == health).count();
+            cx.metrics.servers.with_label_values(&[health.name()]).set(count as i64);
+        }
+    }
+
+    pub(super) fn handle(&mut self, key: ServerKey, event: &Event, cx: &mut Context, now: MonoTime) {
+        if let Some(monitor) = self.0.get_mut(&key) {
+            monitor.socket.iter_mut().for_each(|socket| socket.note(event));
+            monitor.serve(key, cx, now);
+        }
+    }
+}
+
+impl Monitor {
+    fn serve(&mut self, key: ServerKey, cx: &mut Context, now: MonoTime) {
+        // A status is answered by the next poll, so a server cannot keep this loop busy for longer than one frame.
+        while let Some(socket) = &mut self.socket {
+            self.unsent = &self.unsent[socket.write(self.unsent)..];
+            match socket.read(&mut cx.scratch) {
+                Input::Bytes(count) if cx.servers.monitor_received(key, &cx.scratch[..count], now) => {}
+                Input::Bytes(_) => self.fail(key, None, cx, now),
+                Input::Ended(error) => self.fail(key, error, cx, now),
+                // The read may have advanced a TLS handshake.
+                Input::Blocked => return self.unsent = &self.unsent[socket.write(self.unsent)..],
+            }
+        }
+    }
+
+    fn fail(&mut self, key: ServerKey, error: Option<io::Error>, cx: &mut Context, now: MonoTime) {
+        let is_tls_failure = error.as_ref().is_some_and(|error| error.kind() == io::ErrorKind::InvalidData);
+        let was_connected = self.socket.take().is_some_and(|socket| socket.is_connected) && !is_tls_failure;
+        self.error = error;
+        cx.servers.monitor_closed(key, was_connected, now);
+    }
+}
+
+fn log_health(server: &Server, error: Option<&io::Error>) {
+    let (name, address, id) = (&server.name, server.address, server.id().map(|id| id.get()));
+    match server.health {
+        Health::Unknown => {}
+        Health::Serving => tracing::info!(server = %name, %address, id, "the server is serving"),
+        Health::NotServing => {
+            tracing::info!(server = %name, %address, id, "the server has no contact with a quorum")
+        }
+        Health::Silent => tracing::warn!(server = %name, %address, id, "the server does not respond"),
+        Health::Unreachable => {
+            let error = error.map_or("it closed the connection".to_owned(), ToString::to_string);
+            tracing::info!(server = %name, %address, id, error, "the server is unreachable");
+        }
+        Health::Unsupported if id.is_some() => {
+            tracing::info!(server = %name, %address, id, "the server is not ready")
+        }
+        Health::Unsupported => tracing::warn!(
+            server = %name,
+            %address,
+            "the server closes the connection without a status: it is starting, requires TLS (see --client-configuration), or is \
+             ZooKeeper, ClickHouse Keeper or an older Ostler, whose sessions are relayed but cannot move"
+        ),
+        Health::Foreign => tracing::warn!(
+            server = %name,
+            %address,
+            "the server belongs to another ensemble than the other listed servers and is not used; remedy: remove it from the list"
+        ),
+    }
+}

@@ -1,0 +1,23 @@
+//! The settings of a proxy.
+
+use ostler_platform::address::ListenAddress;
+use ostler_tls::TlsSettings;
+
+use crate::machine::{Name, RelayOptions};
+
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub listen: ListenAddress,
+    pub servers: Vec<Name>,
+    /// Whether other members of the servers' ensemble are used too.
+    pub follows_members: bool,
+    /// Whether sessions move from servers with more than their share.
+    pub rebalances: bool,
+    /// TLS towards the servers.
+    pub tls: Option<TlsSettings>,
+    /// The address for `/livez`, `/readyz` and `/metrics`.
+    pub http: Option<ListenAddress>,
+    /// Limit for the buffers and watches of all clients, in bytes.
+    pub max_memory: usize,
+    pub relay: RelayOptions,
+}

@@ -55,6 +55,12 @@ pub(crate) struct ProxyArgs {
     /// By default they are removed, because Curator would connect to them and bypass the proxy.
     #[arg(long)]
     expose_servers: bool,
+    /// Close the session of a local process as soon as it exits, if it runs one of these programs, such as java (Linux only).
+    ///
+    /// Its locks and ephemeral znodes are then free at once, whatever its session timeout. Do not list a program that resumes its
+    /// session after a restart, or that relays the connections of others.
+    #[arg(long, value_name = "PROGRAM,...", value_delimiter = ',', value_parser = program)]
+    close_on_exit: Vec<String>,
     /// Limit for the buffers and watches of all clients, in MiB. Above it, the connection that holds the most is closed.
     #[arg(long, value_name = "MIB", default_value = "256", value_parser = clap::value_parser!(u32).range(1..))]
     max_memory: u32,
@@ -80,6 +86,13 @@ fn servers(text: &str) -> Result<Servers, String> {
     Ok(Servers(
         parsed.servers.into_iter().map(|server| Name { host: server.host, port: server.port }).collect(),
     ))
+}
+
+fn program(name: &str) -> Result<String, &'static str> {
+    let is_name = !name.is_empty() && !name.contains(['/', ':']);
+    is_name
+        .then(|| name.to_owned())
+        .ok_or("expected the name of a program without its directory, as `ps -o comm` shows it")
 }
 
 pub(crate) fn run(args: &ProxyArgs) -> Exit {
@@ -120,6 +133,7 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
         tls: access.tls_settings().cloned(),
         http: args.http.clone(),
         max_memory: (args.max_memory as usize).saturating_mul(1 << 20),
+        close_on_exit: args.close_on_exit.clone(),
         relay: RelayOptions { hides_servers: !args.expose_servers },
     })?;
     let stopper = proxy.stopper();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use ostler_wire::proxy::MoveReason;
 use prometheus::core::Collector;
 use prometheus::{
-    Histogram, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
+    Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
 };
 
 use crate::machine::CloseReason;
@@ -23,6 +23,7 @@ pub(crate) struct Metrics {
     pub(crate) pauses: Histogram,
     pub(crate) replayed: IntCounterVec,
     pub(crate) closes: IntCounterVec,
+    pub(crate) exits: IntCounter,
     pub(crate) is_ready: AtomicBool,
     /// The monotonic time of the event loop's last housekeeping, in milliseconds.
     pub(crate) alive_at: AtomicU64,
@@ -73,6 +74,10 @@ impl Metrics {
                 "Closed client connections.",
                 "reason",
                 &mut CloseReason::ALL.iter().map(|reason| reason.name()),
+            ),
+            exits: add(
+                &registry,
+                IntCounter::new("exits_total", "Sessions closed because their process had exited."),
             ),
             is_ready: AtomicBool::new(false),
             alive_at: AtomicU64::new(0),

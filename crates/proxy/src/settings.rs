@@ -19,5 +19,7 @@ pub struct Settings {
     pub http: Option<ListenAddress>,
     /// Limit for the buffers and watches of all clients, in bytes.
     pub max_memory: usize,
+    /// The programs whose sessions are closed when their process exits.
+    pub close_on_exit: Vec<String>,
     pub relay: RelayOptions,
 }

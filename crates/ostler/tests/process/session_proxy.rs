@@ -1,6 +1,7 @@
 //! `ostler proxy`, with a client that never reconnects: any error shows that it has noticed something.
 
 mod bad_input;
+mod exits;
 mod identities;
 mod lost_replies;
 mod outages;

@@ -1,14 +1,18 @@
 //! The sockets of one client, and the transfer of bytes between them and its [`Relay`].
 
 use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, OwnedFd};
 
+use mio::Interest;
 use mio::event::Event as Readiness;
+use mio::unix::SourceFd;
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ServerId, SessionId};
 use ostler_wire::proxy::MoveReason;
 
 use super::event_loop::{Context, Source};
+use super::owner::{Answer, Query};
 use super::socket::{Input, Socket};
 use crate::machine::{CloseReason, Event, Relay, ServerKey};
 
@@ -17,6 +21,21 @@ use crate::machine::{CloseReason, Event, Relay, ServerKey};
 const LINGER: Millis = Millis(2_000);
 /// Interval at which each session considers a move to a server with fewer sessions.
 const BALANCE_INTERVAL: Millis = Millis(3_000);
+
+/// The knowledge about a client's process, for `--close-on-exit`.
+enum Process {
+    NotSearched,
+    /// The handshake waits for the result.
+    Searching(Query),
+    /// The descriptor is registered for the exit. After the client has closed its connection, the server connection stays open for
+    /// [`LINGER`], because the kernel closes a process's sockets before it reports the exit.
+    Running {
+        _pidfd: OwnedFd,
+    },
+    Exited,
+    /// The session ends only as it would without the proxy.
+    Unknown,
+}
 
 pub(super) struct Client {
     /// Index in the event loop's table.
@@ -33,6 +52,7 @@ pub(super) struct Client {
     /// Set after a round in which no server accepted the proxy's extension of the handshake.
     omits_hello: bool,
     session: Option<SessionId>,
+    process: Process,
     balance_at: MonoTime,
     is_rebalancing: bool,
     /// Set once the relay has ended.
@@ -60,6 +80,7 @@ impl Client {
             tried: Vec::new(),
             omits_hello: false,
             session: None,
+            process: Process::NotSearched,
             balance_at: now + BALANCE_INTERVAL,
             is_rebalancing: false,
             drop_at: None,
@@ -69,9 +90,73 @@ impl Client {
     }
 
     pub(super) fn note(&mut self, source: Source, event: &Readiness) {
-        let server = self.server.as_mut().map(|(_, socket)| socket);
-        let socket = if matches!(source, Source::Client(_)) { self.socket.as_mut() } else { server };
-        socket.into_iter().for_each(|socket| socket.note(event));
+        match (source, &mut self.socket, &mut self.server) {
+            (Source::Client(_), Some(socket), _) | (Source::Server(_), _, Some((_, socket))) => {
+                socket.note(event)
+            }
+            (Source::Process(_), ..) if matches!(self.process, Process::Running { .. }) => {
+                self.process = Process::Exited
+            }
+            _ => {}
+        }
+    }
+
+    /// Starts the search for the client's process, if sessions are to end with their processes. Returns whether it is in progress.
+    fn search_process(&mut self, cx: &Context) -> bool {
+        if matches!(self.process, Process::NotSearched) {
+            self.process = Process::Unknown;
+            if let Some(owners) = cx.owners.as_ref().filter(|_| !self.relay.is_four_letter_word())
+                && let Some(Ok(local)) = self.socket.as_ref().map(Socket::local_address)
+            {
+                let query = Query { index: self.index, peer: self.peer, local };
+                owners.ask(query);
+                self.process = Process::Searching(query);
+            }
+        }
+        matches!(self.process, Process::Searching(_))
+    }
+
+    pub(super) fn owner_found(&mut self, query: Query, answer: Answer, cx: &Context) {
+        if !matches!(self.process, Process::Searching(own) if own == query) {
+            return;
+        }
+        let watch = |pidfd: OwnedFd| {
+            let token = Source::Process(self.index).token();
+            cx.registry
+                .register(&mut SourceFd(&pidfd.as_raw_fd()), token, Interest::READABLE)
+                .map_err(|error| error.to_string())?;
+            Ok(Process::Running { _pidfd: pidfd })
+        };
+        self.process = answer.and_then(watch).unwrap_or_else(|cause| {
+            if let Some(text) = log_rate_limit::due(Line::warning(
+                "cannot identify a client's process, so its session ends only by its timeout",
+            )) {
+                tracing::warn!(client = %self.peer, cause, "{text}");
+            }
+            Process::Unknown
+        });
+    }
+
+    /// Closes the session if the client's process has exited and its connection has closed with it.
+    fn handle_exit(&mut self, cx: &Context) {
+        match (&self.process, &self.socket) {
+            // A child process has inherited the connection.
+            (Process::Exited, Some(socket)) if !socket.is_hung_up() => self.process = Process::Unknown,
+            (Process::Exited, None) => {
+                self.process = Process::Unknown;
+                let is_open =
+                    self.relay.close_reason() == Some(CloseReason::ClientClosed) && self.server.is_some();
+                if is_open && self.relay.close_session() {
+                    cx.metrics.exits.inc();
+                    if let Some(text) =
+                        log_rate_limit::due(Line::event("closing the session of a process that has exited"))
+                    {
+                        tracing::info!(client = %self.peer, session = self.session.map(display), "{text}");
+                    }
+                }
+            }
+            _ => {}
+        }
     }
 
     pub(super) fn deadline(&self) -> MonoTime {
@@ -123,6 +208,7 @@ impl Client {
         } else {
             self.discard_input(cx);
         }
+        self.handle_exit(cx);
         self.write(now);
     }
 
@@ -179,7 +265,7 @@ impl Client {
         if !self.relay.has_server() {
             self.disconnect(cx);
         }
-        while self.relay.wants_server(now) {
+        while self.relay.wants_server(now) && !self.search_process(cx) {
             let Some(key) = cx.servers.acquire(&self.tried, std::mem::take(&mut self.is_rebalancing)) else {
                 self.end_round(cx, now);
                 continue;
@@ -226,7 +312,12 @@ impl Client {
             while let count @ 1.. = socket.write(self.relay.to_server()) {
                 self.relay.wrote_to_server(count, now);
             }
-            if (self.drop_at.is_some() || self.has_input_ended) && self.relay.to_server().is_empty() {
+            let awaits_exit = matches!(self.process, Process::Running { .. })
+                && self.relay.close_reason() == Some(CloseReason::ClientClosed);
+            if (self.drop_at.is_some() || self.has_input_ended)
+                && !awaits_exit
+                && self.relay.to_server().is_empty()
+            {
                 socket.shut_down();
             }
         }

@@ -17,6 +17,7 @@ use slab::Slab;
 use super::client::Client;
 use super::lookup::Lookups;
 use super::monitors::Monitors;
+use super::owner::Owners;
 use super::socket::Socket;
 use crate::Settings;
 use crate::machine::{CloseReason, Health, ServerKey, Servers};
@@ -46,26 +47,32 @@ pub(super) enum Source {
     Client(usize),
     /// That client's server connection.
     Server(usize),
+    /// That client's process.
+    Process(usize),
 }
 
 impl Source {
+    /// The low three bits are the kind.
     pub(super) fn token(self) -> Token {
-        Token(match self {
-            Source::Waker => 0,
-            Source::Listener => 4,
-            Source::Monitor(ServerKey(key)) => key << 2 | 1,
-            Source::Client(index) => index << 2 | 2,
-            Source::Server(index) => index << 2 | 3,
-        })
+        let (kind, number) = match self {
+            Source::Waker => (0, 0),
+            Source::Listener => (1, 0),
+            Source::Monitor(ServerKey(key)) => (2, key),
+            Source::Client(index) => (3, index),
+            Source::Server(index) => (4, index),
+            Source::Process(index) => (5, index),
+        };
+        Token(number << 3 | kind)
     }
 
     fn of(Token(token): Token) -> Source {
-        match (token & 3, token >> 2) {
-            (0, 0) => Source::Waker,
-            (0, _) => Source::Listener,
-            (1, key) => Source::Monitor(ServerKey(key)),
-            (2, index) => Source::Client(index),
-            (_, index) => Source::Server(index),
+        match (token & 7, token >> 3) {
+            (0, _) => Source::Waker,
+            (1, _) => Source::Listener,
+            (2, key) => Source::Monitor(ServerKey(key)),
+            (3, index) => Source::Client(index),
+            (4, index) => Source::Server(index),
+            (_, index) => Source::Process(index),
         }
     }
 }
@@ -77,7 +84,9 @@ pub(super) struct Context {
     pub(super) metrics: Arc<Metrics>,
     pub(super) scratch: Box<[u8]>,
     pub(super) is_stopping: bool,
-    registry: Registry,
+    /// Set with `--close-on-exit`.
+    pub(super) owners: Option<Owners>,
+    pub(super) registry: Registry,
     tls: Option<Arc<ClientConfig>>,
 }
 
@@ -116,7 +125,7 @@ impl EventLoop {
     pub(super) fn new(
         settings: Settings,
         (poll, listeners): (Poll, Vec<std::net::TcpListener>),
-        lookups: Lookups,
+        (lookups, owners): (Lookups, Option<Owners>),
         tls: Option<Arc<ClientConfig>>,
         metrics: Arc<Metrics>,
     ) -> io::Result<EventLoop> {
@@ -131,7 +140,7 @@ impl EventLoop {
             listeners,
             accept_at: None,
             starting_until: Some(clock::now() + STARTUP),
-            cx: Context { settings, servers, metrics, scratch, is_stopping: false, registry, tls },
+            cx: Context { settings, servers, metrics, scratch, is_stopping: false, owners, registry, tls },
             clients: Slab::new(),
             ready: VecDeque::new(),
             memory: 0,
@@ -189,7 +198,7 @@ impl EventLoop {
                 Source::Waker => is_woken = true,
                 Source::Listener => self.accept_at = Some(self.accept_at.unwrap_or(now)),
                 Source::Monitor(key) => self.monitors.handle(key, event, &mut self.cx, now),
-                source @ (Source::Client(index) | Source::Server(index)) => {
+                source @ (Source::Client(index) | Source::Server(index) | Source::Process(index)) => {
                     if let Some(client) = self.clients.get_mut(index) {
                         client.note(source, event);
                         enqueue(&mut self.ready, index, client);
@@ -247,6 +256,12 @@ impl EventLoop {
             cx.tls = Some(tls);
         }
         self.monitors.tick(cx, now);
+        for (query, answer) in cx.owners.iter().flat_map(|owners| owners.answers.try_iter()) {
+            if let Some(client) = self.clients.get_mut(query.index) {
+                client.owner_found(query, answer, cx);
+                enqueue(&mut self.ready, query.index, client);
+            }
+        }
         let is_known =
             self.lookups.is_idle() && cx.servers.iter().all(|(_, server)| server.health != Health::Unknown);
         self.starting_until.take_if(|until| is_known || now >= *until);

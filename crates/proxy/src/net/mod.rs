@@ -5,6 +5,7 @@ mod event_loop;
 mod http;
 mod lookup;
 mod monitors;
+mod owner;
 mod socket;
 
 use std::io;
@@ -99,9 +100,16 @@ impl Proxy {
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), Source::Waker.token())?);
         let lookups = lookup::Lookups::new(waker.clone(), reloader, own)?;
+        let programs = Some(settings.close_on_exit.clone()).filter(|programs| !programs.is_empty());
+        let owners = programs.map(|programs| owner::Owners::start(programs, waker.clone())).transpose()?;
         let stopper = Stopper { is_requested: Arc::default(), waker };
-        let event_loop =
-            EventLoop::new(settings, (poll, listeners), lookups, tls.map(|tls| tls.config), metrics)?;
+        let event_loop = EventLoop::new(
+            settings,
+            (poll, listeners),
+            (lookups, owners),
+            tls.map(|tls| tls.config),
+            metrics,
+        )?;
         Ok(Proxy { event_loop, address, http_address, stopper })
     }
 

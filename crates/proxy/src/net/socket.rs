@@ -83,6 +83,15 @@ impl Socket {
         self.is_readable
     }
 
+    /// Whether the peer has closed the connection. Input may still be unread.
+    pub(super) fn is_hung_up(&self) -> bool {
+        self.may_have_ended
+    }
+
+    pub(super) fn local_address(&self) -> io::Result<SocketAddr> {
+        self.stream.local_addr()
+    }
+
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> Input {
         if !self.is_readable {
             return Input::Blocked;

@@ -8,6 +8,7 @@ mod args;
 mod output;
 mod plan;
 mod ports;
+mod proxy;
 mod server;
 mod supervisor;
 
@@ -57,6 +58,8 @@ enum DevError {
     Start(io::Error),
     #[error("server {id} failed to start ({status}); see {}", log.display())]
     StartFailed { id: u8, status: ExitStatus, log: PathBuf },
+    #[error("the proxy failed to start: {0}")]
+    ProxyFailed(String),
     #[error("all servers have exited")]
     AllExited,
     #[error("cannot install signal handlers: {0}")]

@@ -34,6 +34,9 @@ pub struct DevArgs {
     /// Setting to add to every server's configuration file, such as tickTime=500; repeatable
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub settings: Vec<Setting>,
+    /// Also run `ostler proxy`, whose clients do not notice the loss of a server [default: any free port]
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "0")]
+    pub proxy: Option<u16>,
     /// Do not restart servers that exit (by default they restart after one second)
     #[arg(long)]
     pub no_restart: bool,

@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 use serde_json::{Value, json};
 
 use super::plan::{Member, Plan};
+use super::proxy::ProxyProcess;
 use crate::tls::quoted;
 
 /// Number of log lines shown for a server that fails to start.
@@ -30,13 +31,14 @@ pub(super) enum ExitAction {
 
 impl Output {
     /// Reports that all servers are ready. `pids` is in member order.
-    pub(super) fn serving(self, plan: &Plan, pids: &[u32], removed: bool) {
+    pub(super) fn serving(self, plan: &Plan, (pids, proxy): (&[u32], Option<&ProxyProcess>), removed: bool) {
         if self.json {
             let servers = plan.members.iter().zip(pids).map(|(member, pid)| describe(plan, member, *pid));
             print_json(&json!({
                 "connection_string": plan.connection_string(),
                 "client_configuration": plan.client_configuration(),
                 "dir": plan.dir,
+                "proxy": proxy.map(|proxy| json!({ "address": proxy.address, "pid": proxy.pid(), "log_file": proxy.log })),
                 "servers": servers.collect::<Vec<_>>(),
             }));
             return;
@@ -70,6 +72,14 @@ impl Output {
                 quoted(&file.to_string_lossy())
             ),
         };
+        if let Some(proxy @ ProxyProcess { address, log, .. }) = proxy {
+            text += &format!(
+                "  proxy:    {address} (pid {}); its clients survive the loss of a server\n  try:      ostler shell {address}, and kill -9 \
+                 the servers one at a time;\n            {} shows the session's moves\n",
+                proxy.pid(),
+                log.display()
+            );
+        }
         text += "  stop:     Ctrl-C\n";
         print(&text);
     }

@@ -10,6 +10,7 @@ use signal_hook::iterator::Signals;
 use super::args::DevArgs;
 use super::output::{self, ExitAction, Output};
 use super::plan::Plan;
+use super::proxy::ProxyProcess;
 use super::server::{Event, ServerProcess};
 use super::{DevError, Result};
 use crate::access::Access;
@@ -28,6 +29,7 @@ pub(super) struct Supervisor {
     access: Access,
     program: PathBuf,
     restart: bool,
+    proxy_port: Option<u16>,
     /// Whether the directory is removed on exit.
     removed: bool,
     output: Output,
@@ -86,6 +88,7 @@ impl Supervisor {
             plan,
             program,
             restart: !args.no_restart,
+            proxy_port: args.proxy,
             removed,
             output: Output { json: args.json },
             logs: args.logs,
@@ -102,7 +105,11 @@ impl Supervisor {
         if self.wait_until_all_serve()? {
             let pids: Vec<_> =
                 self.slots.iter().filter_map(|slot| Some(slot.server.as_ref()?.pid())).collect();
-            self.output.serving(&self.plan, &pids, self.removed);
+            let proxy = self
+                .proxy_port
+                .map(|port| ProxyProcess::start(&self.program, &self.plan, port))
+                .transpose()?;
+            self.output.serving(&self.plan, (&pids, proxy.as_ref()), self.removed);
             self.supervise()?;
         }
         self.stop();

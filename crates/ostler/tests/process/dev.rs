@@ -189,3 +189,25 @@ fn every_server_gets_a_configuration_of_the_same_ensemble() {
     }
     drop(dev);
 }
+
+#[test]
+fn a_client_of_the_proxy_survives_the_loss_of_every_server_in_turn() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut dev = Dev::start(dir.path(), &["--servers", "3", "--proxy", "0"]);
+    let all = dev.news();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let options = ConnectOptions { session_timeout: WAIT_TIMEOUT, ..ConnectOptions::default() };
+    let (client, _events) =
+        runtime.block_on(Client::connect(all["proxy"]["address"].as_str().unwrap(), &options)).unwrap();
+    for server in all["servers"].as_array().unwrap() {
+        kill_process(pid(server), Signal::KILL).unwrap();
+        let path = format!("/{}", server["id"]);
+        runtime.block_on(client.create(&path, b"", &open_acl(), CreateMode::Ephemeral)).unwrap();
+        while dev.news()["event"] != "serving" {}
+    }
+
+    dev.signal(Signal::TERM);
+    assert_eq!(dev.child.wait().unwrap().code(), Some(0));
+    let log = std::fs::read_to_string(all["proxy"]["log_file"].as_str().unwrap()).unwrap();
+    assert!(log.contains("moved"), "{log}");
+}

@@ -17,6 +17,7 @@ contents:
   - {src: ostler, dst: /usr/bin/ostler, file_info: {mode: 0755}}
   - {src: may-start, dst: /usr/lib/ostler/may-start, file_info: {mode: 0755}}
   - {src: ostler.service, dst: /usr/lib/systemd/system/ostler.service, file_info: {mode: 0644}}
+  - {src: ostler-proxy.service, dst: /usr/lib/systemd/system/ostler-proxy.service, file_info: {mode: 0644}}
   - {src: man-gz/*.gz, dst: /usr/share/man/man1/}
   - {src: completions/ostler.bash, dst: /usr/share/bash-completion/completions/ostler}
   - {src: completions/ostler.fish, dst: /usr/share/fish/vendor_completions.d/ostler.fish}

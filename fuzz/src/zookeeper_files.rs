@@ -104,8 +104,8 @@ fn written(state: &State) -> Vec<u8> {
     let sessions: Vec<_> = state.sessions().map(|(id, row)| (id, row.timeout_ms.cast_signed())).collect();
     let lists = state.acl_lists().map(|(id, list)| (id.into(), &list[..]));
     let mut writer = SnapshotWriter::new(&mut out, &sessions, lists).expect("a vector takes everything");
-    let shown =
-        state.for_each_stored_znode(|znode| writer.znode(znode.path, znode.data, znode.acl.into(), &znode.stat));
+    let shown = state
+        .for_each_stored_znode(|znode| writer.znode(znode.path, znode.data, znode.acl.into(), &znode.stat));
     shown.expect("a vector takes everything");
     let digest = TreeDigest { zxid: state.last_zxid(), digest: state.tree_digest() };
     writer.finish(digest).expect("a vector takes everything");

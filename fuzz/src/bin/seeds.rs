@@ -49,6 +49,8 @@ fn golden_exchanges(seeds: &mut Seeds, dir: &Path) -> io::Result<()> {
         let name = stem(&file);
         let (mut sent, mut got, mut steps, mut commands) = (vec![64], vec![64], vec![], vec![]);
         let mut sequence = 0;
+        // The two handshakes.
+        let mut proxied = vec![0, 1, 1];
         for line in fs::read_to_string(&file)?.lines() {
             // `A> chunks  # remark`; what is masked is zeros.
             let line = line.split("  #").next().unwrap_or_default();
@@ -68,16 +70,29 @@ fn golden_exchanges(seeds: &mut Seeds, dir: &Path) -> io::Result<()> {
                         steps.push(known.map_or(op as u8, |at| at as u8));
                         chunk(&mut steps, body);
                         sequence += 1;
+                        if sequence > 1 {
+                            proxied.push(2);
+                            chunk(&mut proxied, &bytes);
+                        }
                         chunk(&mut commands, &write_command(sequence, op, body));
                     }
                 }
-                [_, b'<'] => got.extend_from_slice(&bytes_of(chunks)),
+                [_, b'<'] => {
+                    let bytes = bytes_of(chunks);
+                    got.extend_from_slice(&bytes);
+                    if let Some(reply) = bytes.get(8..).filter(|_| sequence > 1) {
+                        // Every eighth request is pending during a move.
+                        proxied.extend_from_slice(if sequence % 8 == 0 { &[7, 1, 2, 6] } else { &[6] });
+                        chunk(&mut proxied, reply);
+                    }
+                }
                 _ => {}
             }
         }
         seeds.add("client_codec", &format!("{name}-sent"), &sent)?;
         seeds.add("client_codec", &format!("{name}-got"), &got)?;
         seeds.add("frontend", &name, &steps)?;
+        seeds.add("proxy", &name, &proxied)?;
         let mut entry = vec![2];
         chunk(&mut entry, &[&[5, 0][..], &commands].concat());
         seeds.add("commands", &name, &entry)?;

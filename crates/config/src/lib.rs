@@ -35,10 +35,11 @@ mod word;
 pub use membership_files::MembershipFiles;
 pub use model::{
     AUDIT_FILE_LEAST, AdminConfig, AdminTls, AuditConfig, AuditFormat, AuthConfig, BackupConfig,
-    CleanerConfig, ClientTls, ConnectionThrottle, DataConfig, DigestAlgorithm, DigestAuth, ElectionTiming,
-    EnsembleConfig, ExpiryConfig, HiddenPassword, ListenConfig, Loaded, MemoryLimit, MetricsConfig,
-    NameCheck, NameChecks, PrometheusEndpoint, QuorumLogins, QuorumSecurity, RecordsConfig, RequestLimits,
-    SaslConfig, ServerConfig, SessionConfig, SessionTimeouts, SuperDigest, TreeRules,
+    ChangeHistoryConfig, CleanerConfig, ClientTls, ConnectionThrottle, DataConfig, DigestAlgorithm,
+    DigestAuth, ElectionTiming, EnsembleConfig, ExpiryConfig, HiddenPassword, ListenConfig, Loaded,
+    MemoryLimit, MetricsConfig, NameCheck, NameChecks, PrometheusEndpoint, QuorumLogins, QuorumSecurity,
+    RecordsConfig, RequestLimits, SaslConfig, ServerConfig, SessionConfig, SessionTimeouts, SuperDigest,
+    TreeRules,
 };
 pub use ostler_platform::address::ListenAddress;
 pub use ostler_types::ServerId;

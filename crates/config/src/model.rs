@@ -188,6 +188,8 @@ pub struct DataConfig {
     pub purge_interval: Option<Duration>,
     /// `fsync.warningthresholdms`: an fsync slower than this is logged as a warning.
     pub fsync_warning: Duration,
+    /// Limits of the change history.
+    pub change_history: ChangeHistoryConfig,
 }
 
 /// Session timeouts, expiry and records.
@@ -213,6 +215,16 @@ pub struct RecordsConfig {
     pub ended: usize,
     /// `ostler.endedSessionsKeptHours`: retention period of these records.
     pub ended_for: Duration,
+}
+
+/// Limits of the change history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChangeHistoryConfig {
+    /// `ostler.changeHistorySize`. 0 disables the history, and `None` selects a share of the memory limit.
+    pub bytes: Option<usize>,
+    /// `ostler.changeHistoryHours`.
+    pub age: Duration,
 }
 
 /// Session expiry settings. Only the leader's values apply.

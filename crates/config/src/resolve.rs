@@ -287,6 +287,7 @@ fn data(reader: &mut Reader) -> Option<DataConfig> {
     let retain = reader.at_least("autopurge.snapRetainCount", retain, 3);
     let purge_interval = reader.hours("autopurge.purgeInterval");
     let fsync_warning = millis(reader.system_number("fsync.warningthresholdms", NOT_NEGATIVE));
+    let change_history = change_history(reader);
     Some(DataConfig {
         data_dir: data_dir?,
         data_log_dir: data_log_dir?,
@@ -300,6 +301,7 @@ fn data(reader: &mut Reader) -> Option<DataConfig> {
         purge_retain: positive(retain),
         purge_interval: (!purge_interval.is_zero()).then_some(purge_interval),
         fsync_warning,
+        change_history,
     })
 }
 
@@ -459,6 +461,25 @@ fn memory_limit(reader: &mut Reader) -> MemoryLimit {
             MemoryLimit::Found
         }
     }
+}
+
+fn change_history(reader: &mut Reader) -> ChangeHistoryConfig {
+    /// The history stores offsets in 32 bits.
+    const MOST: u64 = 1 << 30;
+    let name = "ostler.changeHistorySize";
+    let bytes = reader.text(name).and_then(|text| {
+        let bytes = java::size(&text).filter(|&bytes| bytes <= MOST);
+        if bytes.is_none() {
+            reader.invalid(
+                name,
+                &text,
+                "a number of bytes, or with a unit, as in 64M; at most 1G, or 0 for no history",
+            );
+        }
+        bytes.map(|bytes| bytes as usize)
+    });
+    let hours = reader.number("ostler.changeHistoryHours", 1..=8_760);
+    ChangeHistoryConfig { bytes, age: Duration::from_secs(3_600 * hours as u64) }
 }
 
 fn peer_versions(reader: &mut Reader) -> Option<RangeInclusive<u16>> {

@@ -180,6 +180,7 @@ fn data_settings(data: &DataConfig) -> Vec<(&'static str, Value)> {
         purge_retain,
         purge_interval,
         fsync_warning,
+        change_history,
     } = data;
     vec![
         ("dataDir", json!(data_dir)),
@@ -194,6 +195,8 @@ fn data_settings(data: &DataConfig) -> Vec<(&'static str, Value)> {
         ("autopurge.snapRetainCount", json!(purge_retain)),
         ("autopurge.purgeInterval", hours(purge_interval.unwrap_or_default())),
         ("fsync.warningthresholdms", millis(*fsync_warning)),
+        ("ostler.changeHistorySize", json!(change_history.bytes)),
+        ("ostler.changeHistoryHours", json!(change_history.age.as_secs() / 3_600)),
     ]
 }
 

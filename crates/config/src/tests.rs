@@ -430,6 +430,18 @@ fn values_are_read_as_zookeeper_reads_them() {
 }
 
 #[test]
+fn the_size_of_the_change_history_has_units_and_a_maximum() {
+    let bytes = |line: &str| with(line).config.data.change_history.bytes;
+    assert_eq!(bytes(""), None);
+    assert_eq!(bytes("ostler.changeHistorySize=0"), Some(0));
+    assert_eq!(bytes("ostler.changeHistorySize=64M"), Some(64 << 20));
+    for wrong in ["2G", "-1", "much"] {
+        let told = complaint(&format!("dataDir=/d\nclientPort=1\nostler.changeHistorySize={wrong}"));
+        assert!(told.contains("at most 1G"), "{told}");
+    }
+}
+
+#[test]
 fn the_memory_limit_has_units_and_a_least_value() {
     let limit = |line: &str| with(line).config.memory_limit;
     assert_eq!(limit(""), MemoryLimit::Found);

@@ -72,6 +72,19 @@ pub(super) const SETTINGS: &[Setting] = &[
     )
     .alias(&["memoryLimit"]),
     honoured(
+        "ostler.changeHistorySize",
+        "(1/64 of the memory limit, from 256K to 16M)",
+        "bytes",
+        "Sets the memory for the [change history](../manual/operations.md#change-history), up to `1G`. Accepts a \
+         unit. 0 disables the history.",
+    ),
+    honoured(
+        "ostler.changeHistoryHours",
+        "24",
+        "hours",
+        "Sets the age at which changes leave the change history, from 1 to 8760.",
+    ),
+    honoured(
         "quorum.secretFile",
         "(none)",
         "path",

@@ -50,8 +50,8 @@ impl Shared {
         let Sizes { long_reads, pinned, history, write_pins, .. } = Sizes::new(config);
         state.set_history_limits(HistoryLimits {
             bytes: history,
+            age_ms: config.data.change_history.age.as_millis() as i64,
             pinned_bytes: write_pins,
-            ..HistoryLimits::default()
         });
         Shared {
             state: Arc::new(RwLock::new(state)),

@@ -72,7 +72,8 @@ fn limit(config: &ServerConfig) -> Option<u64> {
 
 impl Sizes {
     pub fn new(config: &ServerConfig) -> Sizes {
-        Sizes::within(limit(config))
+        let sizes = Sizes::within(limit(config));
+        Sizes { history: config.data.change_history.bytes.unwrap_or(sizes.history), ..sizes }
     }
 
     fn within(limit: Option<u64>) -> Sizes {

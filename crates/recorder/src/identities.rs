@@ -63,6 +63,15 @@ impl IdentityTable {
     }
 }
 
+/// The part of an identity that whoAmI shows (protocol, "Other operations in brief").
+pub fn display_name<'i>(scheme: &str, id: &'i str) -> &'i str {
+    match scheme {
+        "digest" => id.split(':').next().unwrap_or_default(),
+        "ip" | "x509" | "sasl" => id,
+        _ => "",
+    }
+}
+
 /// Sanitizes a client-chosen user name, so that it cannot imitate another identity, start a new line or control a
 /// terminal.
 fn sanitize(user: &str) -> String {

@@ -5,8 +5,11 @@
 //! differ between servers ([decision 8](../../docs/internals/decisions/0008-flight-recorder.md)). It records changes
 //! and never requests, so one lock for all threads is enough. Lock order: the state's lock first, then the recorder's.
 //!
+//! `changes` answers queries of the state's change history.
+//!
 //! Times are Unix milliseconds by this server's wall clock. The ends of sessions have the log's time.
 
+mod changes;
 mod connection;
 mod connection_end;
 mod ended;
@@ -27,12 +30,14 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Generation, ServerId, SessionId};
 use parking_lot::Mutex;
 
+pub use changes::{CHANGE_PAGE_BYTES, ChangeQueryError};
 use connection::{Connection, ConnectionHistory};
 pub use connection::{ENDS, SERVER_ENDED, end_index};
 pub use connection_end::ConnectionEnd;
 pub use ended::Ended;
 pub use evidence::{Evidence, Finding};
 use identities::IdentityTable;
+pub use identities::display_name;
 pub use notes::LargePacket;
 use notes::Notes;
 pub use report::Part;

@@ -541,7 +541,7 @@ fn nonzero(value: u32) -> Option<u32> {
     (value > 0).then_some(value)
 }
 
-fn cause_name(cause: Option<EndCause>) -> &'static str {
+pub(crate) fn cause_name(cause: Option<EndCause>) -> &'static str {
     match cause {
         Some(EndCause::Closed) => "closed",
         Some(EndCause::Expired) => "expired",

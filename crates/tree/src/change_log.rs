@@ -78,11 +78,17 @@ pub struct LoggedChange<'l> {
 impl<'l> LoggedTransaction<'l> {
     /// The changes, in the order in which they trigger watches.
     pub fn changes(self) -> impl DoubleEndedIterator<Item = LoggedChange<'l>> + ExactSizeIterator {
-        self.entries.iter().map(move |entry| LoggedChange {
+        (0..self.entries.len()).map(move |index| self.change(index))
+    }
+
+    /// The change at `index` of [`changes`](Self::changes), in constant time.
+    pub fn change(self, index: usize) -> LoggedChange<'l> {
+        let entry = &self.entries[index];
+        LoggedChange {
             kind: entry.kind,
             path: &self.block.paths[entry.path_at as usize..][..entry.path_len as usize],
             acl: &self.block.acls[entry.acl as usize],
-        })
+        }
     }
 }
 
@@ -304,6 +310,11 @@ impl State {
     /// The history has every change after this zxid.
     pub fn history_floor(&self) -> Zxid {
         self.change_log.floor.unwrap_or(self.position.zxid)
+    }
+
+    /// The time of the oldest transaction in the history, in Unix milliseconds.
+    pub fn history_oldest_ms(&self) -> Option<i64> {
+        self.history(self.history_floor(), self.position.zxid).next().map(|oldest| oldest.time_ms)
     }
 
     /// The memory that the history takes, in bytes.

@@ -5,7 +5,7 @@
 //! [`connect`] handshake, [`RequestHeader`] and [`ReplyHeader`], [`Request`] bodies, [`multi`], replies
 //! ([`ReplyWriter`] writes them, [`Response`] reads them), watch [`event`]s and writes [`in_doubt`]. [`keeper`] has the
 //! requests of ClickHouse Keeper, and [`put_back`] the format for restoring a subtree. [`replay`] and [`proxy`] continue
-//! a session on another server.
+//! a session on another server. [`changes`] queries the change history.
 //!
 //! Decoding borrows from the frame where possible and never panics on any input. It never preallocates from a count
 //! that the peer sent: a vector grows only as its elements are decoded.
@@ -31,6 +31,7 @@
 //! assert_eq!(out.len(), 4 + 16 + (4 + 5) + 68);
 //! ```
 
+pub mod changes;
 pub mod connect;
 pub mod event;
 pub mod frame;

@@ -1,6 +1,7 @@
 //! Serves reads from this server's tree. The caller holds the state's read lock, so the read, its watch and the
 //! position of its reply in the output are consistent.
 
+use ostler_recorder::display_name;
 use ostler_tree::{View, ZnodeKey};
 use ostler_types::{Acl, AuthId, ErrorCode, Perms, Stat};
 use ostler_wire::proxy::Notice;
@@ -199,13 +200,4 @@ fn lookup(view: &View<'_>, path: &str, wanted: Perms, auth: &[AuthId]) -> Result
 pub(super) fn read_acl(view: &View<'_>, path: &str, auth: &[AuthId]) -> Result<(Vec<Acl>, Stat), ErrorCode> {
     let znode = lookup(view, path, Perms::READ | Perms::ADMIN, auth)?;
     Ok((view.acl_shown_to(znode, auth), view.stat(znode)))
-}
-
-/// The part of an identity that whoAmI shows (protocol, "Other operations in brief").
-fn display_name<'i>(scheme: &str, id: &'i str) -> &'i str {
-    match scheme {
-        "digest" => id.split(':').next().unwrap_or_default(),
-        "ip" | "x509" | "sasl" => id,
-        _ => "",
-    }
 }

@@ -1,10 +1,11 @@
-//! The virtual subtree `/zookeeper/ostler`. Clients read session records there (protocol, "Session records"). The
-//! super user also reads this server's snapshots and requests subtree restores. None of it is stored in the tree, so it
+//! The virtual subtree `/zookeeper/ostler`. Clients read session records (protocol, "Session records") and the change history
+//! there. The super user also reads this server's snapshots and requests subtree restores. None of it is stored in the tree, so it
 //! appears in no list of children, count, digest or snapshot, and it cannot be watched.
 
-use ostler_recorder::{Part, parse_session};
+use ostler_recorder::{ChangeQueryError, Part, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid};
+use ostler_wire::changes::{self, ChangeQuery};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, proxy, put_back};
@@ -35,6 +36,8 @@ pub(super) enum VirtualZnode {
     /// The outcomes of the session's own writes.
     Writes,
     Replay(ReplayStep),
+    /// A page of the change history.
+    Changes,
     Snapshots,
     Snapshot(SnapshotRead),
     /// The znode that the super user writes to restore a subtree.
@@ -63,6 +66,7 @@ fn virtual_znode(path: &str) -> Option<VirtualZnode> {
             .map(VirtualZnode::Session)
             .or_else(|| Part::parse(name).map(VirtualZnode::SessionsFrom)),
         Some((SNAPSHOTS, name)) => SnapshotRead::parse(name).map(VirtualZnode::Snapshot),
+        _ if path.starts_with(changes::PREFIX) => Some(VirtualZnode::Changes),
         _ => ReplayStep::parse(path).map(VirtualZnode::Replay),
     };
     Some(virtual_znode.unwrap_or(VirtualZnode::Missing))
@@ -163,6 +167,9 @@ impl Frontend {
             self.connections[id].retains_outcomes = true;
             return Ok(());
         }
+        if let (VirtualZnode::Changes, Request::GetData { path, watch: false }) = (virtual_znode, request) {
+            return self.reply_changes(cx, path);
+        }
         if !self.may_read_records(id) {
             return Err(ErrorCode::NoAuth);
         }
@@ -188,6 +195,7 @@ impl Frontend {
             VirtualZnode::RestoreSubtree
             | VirtualZnode::Writes
             | VirtualZnode::Replay(_)
+            | VirtualZnode::Changes
             | VirtualZnode::Missing => {
                 return Err(ErrorCode::NoNode);
             }
@@ -213,6 +221,22 @@ impl Frontend {
             Request::GetAcl { .. } => reply.acl_and_stat(&admins, &stat),
             _ => reply.stat(&stat),
         }
+        Ok(())
+    }
+
+    /// Sends a page of the change history. Every client may ask, and gets the changes that their ACLs allow it to read.
+    fn reply_changes(&mut self, cx: RequestContext<'_>, path: &str) -> Result<(), ErrorCode> {
+        let query = ChangeQuery::parse(path).ok_or(ErrorCode::BadArguments)?;
+        // A read that precedes a write of its session must not show that write.
+        let (connection, zxid) = (&mut self.connections[cx.id], cx.view.zxid());
+        let data = match self.settings.recorder.change_page(cx.state, zxid, &query, &connection.auth) {
+            Ok(page) => page.encode(),
+            Err(ChangeQueryError::Disabled) => return Err(ErrorCode::Unimplemented),
+            Err(ChangeQueryError::ForeignCursor) => return Err(ErrorCode::BadVersion),
+        };
+        // With its zxid in the Stat, a repeated read cannot pass for one of an earlier state.
+        let stat = Stat { mzxid: zxid, data_length: data.len() as i32, ..Stat::default() };
+        ReplyWriter::begin(connection.output.bytes(), cx.xid, zxid, None).data_and_stat(Some(&data), &stat);
         Ok(())
     }
 

@@ -51,6 +51,7 @@
 #![warn(missing_docs)]
 
 mod address;
+mod changes;
 mod client;
 mod error;
 mod listing;
@@ -78,6 +79,7 @@ pub mod core {
 }
 
 pub use address::{AddressError, Chroot, ConnectString, DEFAULT_PORT, ServerAddress, Servers};
+pub use changes::{ChangeStream, HistoryError, RecentChanges};
 pub use client::{Client, Pending};
 pub use error::{AttemptError, ConnectError, Error, Invalid, Outcome, RequestName, Responsible};
 pub use listing::Child;
@@ -92,6 +94,7 @@ pub use ostler_types::{
     Acl, AddWatchMode, AuthId, CreateMode, ErrorCode, EventType, PathError, Perms, SessionId, Stat,
     WatcherKind, Xid, Zxid, open_acl,
 };
+pub use ostler_wire::changes::{Author, Change, ChangeKind, ChangeScope, Transaction};
 pub use ostler_wire::keeper::Feature;
 pub use ostler_wire::{OpCode, Request, Response};
 pub use state::{Credentials, EndCause, SessionEnd, SessionInfo, State, Status};

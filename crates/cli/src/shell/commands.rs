@@ -3,6 +3,7 @@
 
 mod add_auth;
 mod add_watch;
+mod changes;
 mod close;
 mod config;
 mod connect;
@@ -79,6 +80,7 @@ commands! {
     "import" import::Import,
     "diff" diff::Diff,
     "watch" watch::Watch,
+    "changes" changes::Changes,
     "getAllChildrenNumber" get_all_children_number::GetAllChildrenNumber,
     "getEphemerals" get_ephemerals::GetEphemerals,
     "sync" sync::Sync,

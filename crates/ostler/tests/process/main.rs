@@ -3,6 +3,7 @@
 mod admin;
 mod backup;
 mod bench;
+mod changes;
 mod client_operations;
 mod client_sessions;
 mod content;

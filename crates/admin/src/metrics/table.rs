@@ -507,6 +507,7 @@ impl Metrics {
             rows.push(Metric::gauge("ostler_memory_limit_bytes", limit_help, limit));
             rows.push(Metric::gauge("ostler_memory_used_bytes", used_help, used));
         }
+        rows.extend(self.change_history());
         rows.extend(certificate);
         rows.extend(self.sources.set_aside.as_ref().map(|aside| {
             let help = "Time at which unusable data of this server was set aside, Unix seconds";
@@ -514,6 +515,24 @@ impl Metrics {
         }));
         rows.extend(self.sources.backups.iter().flat_map(|backups| super::backups::rows(backups)));
         rows
+    }
+
+    fn change_history(&self) -> [Metric; 2] {
+        let state = self.sources.state.read();
+        let age_ms =
+            state.history_oldest_ms().map_or(0, |oldest| clock::wall_ms().saturating_sub(oldest).max(0));
+        [
+            Metric::gauge(
+                "ostler_change_history_bytes",
+                "Size of the change history, bytes",
+                state.history_bytes() as u64,
+            ),
+            Metric::gauge(
+                "ostler_change_history_seconds",
+                "Age of the oldest change in the change history, seconds",
+                age_ms / 1_000,
+            ),
+        ]
     }
 
     /// Returns ZooKeeper's quota metrics: sums over the quotas below each top-level znode. As in ZooKeeper, -1 (no

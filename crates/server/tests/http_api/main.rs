@@ -1,5 +1,6 @@
 //! Tests `/api/v1` over HTTP, as the console and other programs use it.
 
+mod changes;
 mod ensemble;
 mod sessions;
 mod support;

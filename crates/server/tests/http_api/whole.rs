@@ -73,6 +73,7 @@ fn the_documentation_shows_what_servers_answer() {
         ("sessions?state=all", "sessions"),
         ("losses", "losses"),
         ("znode?path=/app", "znode"),
+        ("znode/changes?path=/app", "znode/changes"),
         ("znode/children?path=/", "znode/children"),
         ("znode/watchers?path=/app", "znode/watchers"),
         ("znode/subtree?path=/app", "znode/subtree"),

@@ -96,6 +96,7 @@ static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("znode", Method::PUT, Need::Znodes, tree::changes::set),
     ("znode", Method::DELETE, Need::Znodes, tree::changes::delete),
     ("znode/acl", Method::PUT, Need::Znodes, tree::changes::set_acl),
+    ("znode/changes", Method::GET, Need::Znodes, tree::change_history::get),
     ("znode/children", Method::GET, Need::Znodes, tree::children::get),
     ("znode/data", Method::GET, Need::Znodes, tree::znode::download),
     ("znode/subtree", Method::GET, Need::Znodes, tree::subtree::get),
@@ -142,7 +143,10 @@ async fn serve(handler: Handler, context: Arc<Context>, caller: Caller, mut requ
         }
         handler(&call, &caller, context)
     };
-    context.run_blocking(work).await.map_or_else(|error| error.response(), |ApiResponse(response)| response)
+    match context.run_blocking(work).await {
+        Ok(ApiResponse(response)) => tree::change_history::wait(response, &context).await,
+        Err(error) => error.response(),
+    }
 }
 
 /// Connects the API to the peer links, so that this server can query its peers and answer their queries.
@@ -180,6 +184,8 @@ pub struct Api {
     /// Limits the API to half of the blocking queries, so that requests waiting for unreachable servers do not delay
     /// metrics and health checks.
     permits: Arc<Semaphore>,
+    /// Limits the requests that wait for changes.
+    followers: Semaphore,
     sampler: Sampler,
     journal: journal::SharedJournal,
     logins: Logins,
@@ -204,6 +210,7 @@ impl Default for Api {
         let seconds = Duration::from_secs;
         Api {
             permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES / 2)),
+            followers: Semaphore::new(tree::change_history::MAX_FOLLOWERS),
             sampler: Sampler::default(),
             journal: journal::SharedJournal::default(),
             logins: Logins::default(),

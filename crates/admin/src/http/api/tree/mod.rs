@@ -1,5 +1,6 @@
 //! Znode resources. Reads use this server's local state, and writes go through a client session.
 
+pub(super) mod change_history;
 pub(super) mod changes;
 pub(super) mod children;
 pub(super) mod search;

@@ -262,6 +262,24 @@ export type Members = {
   why_not?: string;
 };
 
+export type Author = {
+  kind: "client" | "session_end" | "ensemble";
+  session?: string;
+  identities?: { scheme: string; id: string }[];
+  cause?: string;
+};
+
+export type ChangePage = {
+  path: string;
+  server: number;
+  changes: { zxid: string; time_ms: number; kind: string; path: string; author: Author }[];
+  has_more: boolean;
+  next?: string;
+  floor: string;
+  oldest_ms?: number;
+  last_zxid: string;
+};
+
 export type WhoAmI = {
   server?: number;
   identities: { scheme: string; id: string }[];

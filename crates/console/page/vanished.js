@@ -31,7 +31,7 @@ export function Vanished({ path }) {
     ${detail && html`<p class="explanation"><${Explanation} session=${detail} /></p>`}
     ${data && owner && data.total > 1 && html`<p>${all(data.total)} match this path.</p>`}
     ${data && !owner && data.total > 0 && html`<p>Possibly: ${all(data.total)} had ephemeral znodes below or beside it.</p>`}
-    ${data?.total === 0 && html`<p class="note">No record of an ended session has this path. Deletions by clients are not recorded.</p>`}
+    ${data?.total === 0 && html`<p class="note">No record of an ended session has this path.</p>`}
     <${PartialResults} list=${data?.no_answer} />
   </section>`;
 }

@@ -4,6 +4,7 @@ import { address, useResource } from "./api.js";
 import { Create, Delete, Edit, EditAcl, PERMISSIONS, parentOf } from "./changes.js";
 import { Data } from "./data.js";
 import { bytes, count, duration, plural } from "./format.js";
+import { History } from "./history.js";
 import { html } from "./html.js";
 import { Copy, PartialResults, Prose, Timestamp, UserText, ErrorMessage, Loading } from "./parts.js";
 import { to, toSession, toZnode } from "./route.js";
@@ -60,6 +61,7 @@ export function Znode({ path, changed }) {
         </div>
       `
     }
+    ${(znode || error?.code === "no_node") && html`<${History} path=${path} revision=${`${znode?.stat?.mzxid}-${znode?.stat?.aversion}`} />`}
     ${dialog?.name === "edit" && html`<${Edit} ...${properties} />`} ${dialog?.name === "create" && html`<${Create} ...${properties} done=${leave} />`}
     ${dialog?.name === "delete" && html`<${Delete} ...${properties} done=${leave} />`}
     ${dialog?.name === "acl" && html`<${EditAcl} ...${properties} />`}

@@ -174,6 +174,19 @@ test("a server's page has its resources, replication, events and settings", asyn
   assert.deepEqual(errors, []);
 });
 
+test("a znode's recent changes show their authors as text, also after its deletion", async () => {
+  const { page } = await open({ at: "#/tree?path=/app/config", expectErrors: true });
+  const rows = page.locator(".history li");
+  await rows.filter({ hasText: "digest:<img src=x onerror=alert(1)>" }).waitFor();
+  assert.equal(await rows.count(), 10);
+  assert.equal(await page.locator(".history img, .history script").count(), 0);
+  await page.getByRole("button", { name: "Show more" }).click();
+  await page.getByText("No older changes that you may read. The history of server 1 starts after zxid 0x300000010").waitFor();
+  assert.equal(await rows.count(), 20);
+  await visit(page, "#/tree?path=/gone");
+  await rows.filter({ hasText: "Deleted by the end of session 0x10000003a0b0002 (expired)" }).waitFor();
+});
+
 test("a vanished znode leads to the session that deleted it, and its path stays text", async () => {
   const { page } = await open({ at: "#/sessions", expectErrors: true });
   await page.getByRole("list", { name: "Findings" }).getByText("two clients appear to use it").waitFor();

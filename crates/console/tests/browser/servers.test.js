@@ -157,6 +157,10 @@ test("a znode whose name is a script is created, shown, changed and deleted", { 
   await page.getByRole("button", { name: "Delete…" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete", exact: true }).click();
   await page.getByRole("treeitem", { name: "<script>alert(1)" }).waitFor({ state: "detached" });
+  await page.goto(new URL(`#/tree?${new URLSearchParams({ path: "/<script>alert(1)" })}`, page.url()).href);
+  await page.locator(".history li", { hasText: /Deleted\s+by session 0x/ }).waitFor();
+  assert.deepEqual(await page.locator(".history li b").allInnerTexts(), ["Deleted", "Data changed", "Created"]);
+  await picture("deleted");
   assert.deepEqual(errors, []);
 });
 

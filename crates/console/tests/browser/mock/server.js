@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { SCENARIOS, history, lines, listEvents, overview, serverDetail } from "./ensemble.js";
 import { eventsOfLosses, sessionDetail, listLosses, listSessions, makeSessions, withoutClients } from "./sessions.js";
-import { below, childOf, makeTree, znodeOf } from "./tree.js";
+import { below, childOf, makeChanges, makeTree, znodeOf } from "./tree.js";
 
 /** @import { IncomingMessage, ServerResponse } from "node:http" */
 /** @import { Hot } from "../../../page/types.d.ts" */
@@ -111,6 +111,14 @@ const RESOURCES = {
     const rest = after ? all.filter(({ name }) => name > after) : all;
     const shown = rest.slice(0, limit);
     return { path, total: all.length, children: shown.map(childOf), next: rest.length > limit ? shown.at(-1)?.name : undefined };
+  },
+  "GET znode/changes": (world, query) => {
+    const path = query.get("path") ?? "/";
+    const now = Date.now();
+    const changes = makeChanges(path, Boolean(world.tree.find(path)), now);
+    const limit = Number(query.get("limit") ?? 100);
+    const reach = { floor: "0x300000010", oldest_ms: now - 7_200_000, last_zxid: "0x300000500" };
+    return { path, server: 1, changes: changes.slice(0, limit), has_more: changes.length > limit, ...reach };
   },
   "GET znode/watchers": (world, query) => {
     const { path } = nodeOf(query, world);

@@ -136,3 +136,28 @@ export function below(path, node) {
   const deeper = [...node.children.values()].flatMap((child) => below(`${path === "/" ? "" : path}/${child.name}`, child));
   return [{ path, node }, ...deeper];
 }
+
+/**
+ * Returns the changes of a znode, newest first.
+ * @param {string} path
+ * @param {boolean} exists
+ * @param {number} now
+ */
+export function makeChanges(path, exists, now) {
+  const session = "0x10000003a0b0002";
+  const client = (/** @type {string} */ user) => ({
+    kind: "client",
+    session,
+    identities: [
+      { scheme: "ip", id: "10.1.7.4" },
+      { scheme: "digest", id: user },
+    ],
+  });
+  const changes = [
+    ...(exists ? [] : [{ kind: "deleted", author: { kind: "session_end", session, cause: "expired" } }]),
+    { kind: "acl_changed", author: client("alice") },
+    ...(path === "/app/config" ? STRANGE.concat(STRANGE) : []).map((user) => ({ kind: "data_changed", author: client(user) })),
+    { kind: "created", author: client("alice") },
+  ];
+  return changes.map((change, at) => ({ ...change, path, zxid: `0x${(0x300000400 - at).toString(16)}`, time_ms: now - 60_000 * (at + 1) }));
+}

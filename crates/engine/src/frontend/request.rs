@@ -167,8 +167,9 @@ impl Frontend {
             Kind::Ping => {
                 let connection = &mut self.connections[id];
                 // The inbox is drained, so this connection has all events up to the state's zxid. The exception is
-                // events that its watches have missed while a setWatches is deferred.
-                let zxid = if connection.awaits_watches() { Zxid::ZERO } else { state.last_zxid() };
+                // events that its watches have missed while a setWatches is deferred, or that a replay has yet to send.
+                let is_behind = connection.awaits_watches() || connection.replay().is_some();
+                let zxid = if is_behind { Zxid::ZERO } else { state.last_zxid() };
                 ReplyWriter::begin(connection.output.bytes(), Xid::PING, zxid, None);
                 self.answered(id, op, Xid::PING, zxid, now, now);
             }

@@ -16,10 +16,10 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use crate::read_only::{START, answer, connect, frontend_on, with_session};
 
 /// Calls `turn` with the state in every pause between steps.
-struct Between<'l, F> {
-    lock: &'l RwLock<State>,
-    held: Option<RwLockWriteGuard<'l, State>>,
-    turn: F,
+pub struct Between<'l, F> {
+    pub lock: &'l RwLock<State>,
+    pub held: Option<RwLockWriteGuard<'l, State>>,
+    pub turn: F,
 }
 
 impl<F: FnMut()> StateLock for Between<'_, F> {

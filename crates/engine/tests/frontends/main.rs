@@ -20,6 +20,7 @@ mod pipelined_reads;
 mod read_only;
 mod reconfig;
 mod records;
+mod replay;
 mod replies;
 mod restart_detection;
 mod restore_subtree;

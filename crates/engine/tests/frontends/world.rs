@@ -190,6 +190,7 @@ pub struct World {
     pub state: SharedState,
     pub core: Core,
     pub frontends: Vec<Frontend>,
+    pub inboxes: Vec<Arc<Inbox>>,
     pub stats: Vec<Arc<FrontendStats>>,
     /// Frontends whose thread does not run.
     pub asleep: Vec<bool>,
@@ -275,7 +276,7 @@ impl World {
             recorder,
             audit: Some(audited.clone()),
         };
-        let replica = Replica::new(settings, state.clone(), inboxes);
+        let replica = Replica::new(settings, state.clone(), inboxes.clone());
         let alone = Nodes { voters: vec![NodeId(1)], learners: vec![] };
         let replicator =
             Replicator::new(ConsensusSettings::new(NodeId(1)), Recovered::default(), &alone).unwrap();
@@ -301,6 +302,7 @@ impl World {
             core,
             asleep: vec![false; frontends.len()],
             frontends,
+            inboxes,
             stats: all_stats,
             sockets: vec![],
             hold_disk: false,

@@ -35,9 +35,9 @@
 //! [pinned](Client::pin) handle, which does not switch to the successor.
 //!
 //! **Watches** are futures ([`OneshotWatch`]) and streams ([`Watcher`]). Dropping either removes the watch. A future
-//! never misses its event, even across reconnects and sessions. A stream can miss events while the client is
-//! disconnected, because ZooKeeper does not replay them. It then yields [`Watched::Missed`]; read the znodes again to
-//! resynchronize without a gap.
+//! never misses its event, even across reconnects and sessions. Nor does the stream of
+//! [`Client::add_resumable_watch`], if the server can replay the events; ZooKeeper cannot. Where there may be a gap, a
+//! stream yields [`Watched::Missed`]; read the znodes again to resynchronize.
 //!
 //! **Ordering.** Requests are sent, executed and answered in the order of the method calls.
 //!

@@ -680,7 +680,8 @@ impl Client {
         })
     }
 
-    /// Sets a persistent watch. The znode need not exist.
+    /// Sets a persistent watch. The znode need not exist. The stream yields [`Watched::Missed`](crate::Watched::Missed)
+    /// after every reconnect; [`add_resumable_watch`](Self::add_resumable_watch) avoids that.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -698,12 +699,35 @@ impl Client {
     /// # Ok(()) });
     /// ```
     pub fn add_watch(&self, path: &str, mode: AddWatchMode) -> Pending<Watcher> {
+        self.add_persistent_watch(path, mode, false)
+    }
+
+    /// Sets a persistent watch that continues after a reconnect with exactly the events that it has missed. The stream
+    /// yields [`Watched::Missed`](crate::Watched::Missed) only if the server cannot replay them, or if its buffer overflows.
+    ///
+    /// ```
+    /// # ostler_doctest::trouble(async |client, trouble| {
+    /// use ostler_client::{AddWatchMode, Watched};
+    ///
+    /// let mut changes = client.add_resumable_watch("/app", AddWatchMode::Persistent).await?;
+    /// # trouble.lose_next_answer();
+    /// // The connection is lost before the event arrives.
+    /// client.create("/app", b"", ostler_client::CreateMode::Persistent).await?;
+    /// assert!(matches!(changes.next().await, Some(Watched::Event(event)) if event.path == "/app"));
+    /// # Ok(()) });
+    /// ```
+    pub fn add_resumable_watch(&self, path: &str, mode: AddWatchMode) -> Pending<Watcher> {
+        self.add_persistent_watch(path, mode, true)
+    }
+
+    fn add_persistent_watch(&self, path: &str, mode: AddWatchMode, is_resumable: bool) -> Pending<Watcher> {
         let path = path!(self, path);
         let kind = match mode {
             AddWatchMode::Persistent => WatchKind::Persistent,
             AddWatchMode::PersistentRecursive => WatchKind::PersistentRecursive,
         };
-        let (sender, receiver) = self.new_watch();
+        let (mut sender, receiver) = self.new_watch();
+        sender.is_resumable = is_resumable;
         let watcher = receiver.id();
         let effect = Effect::Watch { watcher, kind, path: path.clone() };
         let request = Request::AddWatch { path: path.into(), mode };

@@ -56,9 +56,9 @@ pub struct WatchedEvent {
 pub enum Watched {
     /// An event.
     Event(WatchedEvent),
-    /// Events may have been missed: the client was disconnected (ZooKeeper does not replay events for persistent
-    /// watches), the session was replaced, or the event buffer overflowed. The watch is active, so reading the znodes
-    /// now and processing later events leaves no gap.
+    /// Events may have been missed: the client has reconnected, or the event buffer overflowed. A
+    /// [resumable](crate::Client::add_resumable_watch) watch reports a reconnect only if the server cannot replay the
+    /// events. The watch is active, so reading the znodes now and processing later events leaves no gap.
     Missed,
 }
 
@@ -111,6 +111,7 @@ pub(crate) struct WatchSender {
     deliveries: mpsc::UnboundedSender<Delivery>,
     backlog: Arc<Backlog>,
     max_unread: usize,
+    pub(crate) is_resumable: bool,
 }
 
 impl WatchSender {
@@ -162,7 +163,8 @@ pub(crate) fn channel(
     // Bounded by `max_unread`, and beyond that by the number of reconnects.
     let (sender, deliveries) = mpsc::unbounded_channel();
     let backlog = Arc::new(Backlog::default());
-    let sender = WatchSender { deliveries: sender, backlog: backlog.clone(), max_unread };
+    let sender =
+        WatchSender { deliveries: sender, backlog: backlog.clone(), max_unread, is_resumable: false };
     (sender, WatchReceiver { id, deliveries, backlog, commands, chroot, ended: None, is_over: false })
 }
 

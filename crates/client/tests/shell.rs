@@ -338,6 +338,9 @@ async fn a_watch_that_has_fired_leaves_nothing_behind() {
     let serving = tokio::spawn(async move {
         let mut peer = Peer::accept(&listener).await;
         peer.greet(10_000).await;
+        // This server has no progress notices.
+        let (xid, _) = peer.op().await;
+        peer.send(|out| drop(ReplyWriter::begin(out, xid, Zxid(1), Some(ErrorCode::NoNode)))).await;
         let (xid, op) = peer.op().await;
         assert_eq!(op, OpCode::Exists);
         peer.send(|out| ReplyWriter::begin(out, xid, Zxid(1), None).stat(&Stat::default())).await;

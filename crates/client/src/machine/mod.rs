@@ -82,6 +82,7 @@ mod connecting;
 mod features;
 mod in_doubt;
 mod read_ordering;
+mod replay;
 mod requests;
 mod rotation;
 mod serving;
@@ -112,6 +113,7 @@ use ostler_connection::frames::FrameBuffer;
 use auth_required::AUTH_REQUIRED;
 use carry_over::CarryOver;
 use connecting::Handshaking;
+use replay::Position;
 use requests::Request;
 use rotation::Rotation;
 use serving::Serving;
@@ -302,6 +304,7 @@ pub struct Machine<T> {
     queue: VecDeque<Request<T>>,
     identities: Vec<Identity<T>>,
     watches: Watches,
+    position: Position,
     /// Number of requests without an answer that set a watch.
     setting_watches: usize,
     carry_over: CarryOver,
@@ -357,6 +360,7 @@ impl<T: Caller> Machine<T> {
             queue: VecDeque::new(),
             identities: Vec::new(),
             watches: Watches::default(),
+            position: Position::default(),
             setting_watches: 0,
             carry_over: CarryOver::default(),
             closing: None,
@@ -597,10 +601,6 @@ impl<T: Caller> Machine<T> {
     pub fn received(&mut self, now: Duration, bytes: &[u8]) {
         self.now = self.now.max(now);
         let attempt = self.attempts;
-        if let Phase::Serving(serving) = &mut self.phase {
-            // A partial reply also shows that the server is alive.
-            serving.last_received = self.now;
-        }
         if self.has_connection() {
             self.input.compact();
             self.input.bytes.extend_from_slice(bytes);
@@ -617,6 +617,12 @@ impl<T: Caller> Machine<T> {
                     std::mem::swap(&mut self.input, &mut input);
                 }
             }
+        }
+        if let Phase::Serving(serving) = &mut self.phase
+            && !self.input.is_empty()
+        {
+            // A partial reply also shows that the server is alive.
+            serving.last_received = self.now;
         }
         self.pump();
         self.tick(now);

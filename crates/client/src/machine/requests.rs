@@ -35,6 +35,11 @@ pub trait Caller {
     fn is_gone(&self) -> bool {
         false
     }
+
+    /// Whether the persistent watch that this request sets is [resumable](crate::Client::add_resumable_watch).
+    fn wants_resumable_watch(&self) -> bool {
+        false
+    }
 }
 
 /// A request to send.

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use ostler_types::{ErrorCode, WatcherKind, Xid, Zxid};
 use ostler_wire::multi::OpResult;
+use ostler_wire::proxy::NOTICE_XID;
+use ostler_wire::replay::ReplayStep;
 use ostler_wire::{DecodeError, OpCode, ReplyHeader, Request as Frame, Response};
 
 use super::auth_required::AUTH_REQUIRED;
@@ -13,6 +15,7 @@ use super::connecting::listing_timeout;
 use super::features::Features;
 use super::in_doubt::{DeliveryState, Doubt, OutcomeRecord};
 use super::read_ordering::{self, Overtaken};
+use super::replay::Progress;
 use super::requests::{self, Effect, MAX_SENDS, Reply, Request};
 use super::watches::{Batch, WatchKind};
 use super::{Action, Caller, Machine, Phase};
@@ -39,6 +42,7 @@ pub(super) enum Purpose<T> {
     /// Reads the server's feature flags.
     Features,
     Identity(usize),
+    Replay(ReplayStep),
     SetWatches(Batch),
     RemoveWatch,
     Ephemeral(String, Step),
@@ -87,6 +91,7 @@ pub(super) struct Serving<T> {
     pub(super) exchange: Exchange<InFlight<T>>,
     pub(super) outcome_record: OutcomeRecord,
     pub(super) features: Features,
+    pub(super) progress: Progress,
     last_sent: Duration,
     pub(super) last_received: Duration,
     /// When a heartbeat was sent, if nothing has been received since.
@@ -143,6 +148,7 @@ impl<T: Caller> Machine<T> {
             exchange: if self.config.exactly_once { exchange.telling() } else { exchange },
             outcome_record: OutcomeRecord::None,
             features: Features::Unknown,
+            progress: Progress::default(),
             last_sent: self.now,
             last_received: self.now,
             unanswered_ping: None,
@@ -156,9 +162,8 @@ impl<T: Caller> Machine<T> {
         for identity in 0..self.identities.len() {
             self.send_identity(identity);
         }
-        for batch in self.watches.to_arm(self.config.max_watches_bytes) {
-            self.set_watches(batch);
-        }
+        // The missed events precede all replies, including the recovered ones of writes.
+        self.restore_watches();
         self.query_write_outcomes(is_read_only);
         self.create_ephemerals();
         self.publish();
@@ -203,7 +208,9 @@ impl<T: Caller> Machine<T> {
         self.output[at..][XID_AT].copy_from_slice(&xid.0.to_be_bytes());
     }
 
-    fn set_watches(&mut self, batch: Batch) {
+    pub(super) fn set_watches(&mut self, batch: Batch) {
+        let Phase::Serving(serving) = &mut self.phase else { return };
+        serving.progress.restoring += 1;
         let (op, frame) = batch.request();
         self.send(op, &frame, Purpose::SetWatches(batch));
     }
@@ -252,6 +259,9 @@ impl<T: Caller> Machine<T> {
             let (close_sent, outcome_record) = (serving.close_sent, serving.outcome_record);
             if self.next_must_wait() || self.must_detect_features() {
                 return;
+            }
+            if self.request_notices() {
+                continue;
             }
             let Some(mut request) = self.queue.pop_front() else {
                 if self.closing.is_some() && !close_sent {
@@ -371,7 +381,13 @@ impl<T: Caller> Machine<T> {
     /// Handles a frame from the server.
     pub(super) fn serve(&mut self, payload: &[u8]) {
         let Phase::Serving(serving) = &mut self.phase else { return };
-        serving.unanswered_ping = None;
+        // A notice does not show that the server hears this client, so it postpones no timeout.
+        if let Ok((header, body)) = ReplyHeader::decode(payload)
+            && header.xid == NOTICE_XID
+        {
+            return self.handle_notice(header, body);
+        }
+        (serving.last_received, serving.unanswered_ping) = (self.now, None);
         match serving.exchange.receive(payload) {
             Err(error) => {
                 if let Some(oldest) = serving.exchange.oldest() {
@@ -379,19 +395,14 @@ impl<T: Caller> Machine<T> {
                 }
                 self.lose(LossCause::Protocol(error));
             }
-            Ok(Incoming::Event { zxid, event }) => {
-                for watcher in self.watches.fire(event.kind, &event.path) {
-                    let path = event.path.clone().into_owned();
-                    let is_last = !self.watches.has(watcher);
-                    self.actions.push_back(Action::Event { watcher, zxid, kind: event.kind, path, is_last });
-                }
-            }
+            Ok(Incoming::Event { zxid, event }) => self.handle_event(zxid, event),
             Ok(Incoming::Reply { tag, op, header, body }) => self.reply(tag, op, header, body),
         }
     }
 
     /// Handles a reply, unless it shows an older state than the program has seen.
     fn reply(&mut self, in_flight: InFlight<T>, op: OpCode, header: ReplyHeader, body: &[u8]) {
+        self.release_events();
         if header.err == AUTH_REQUIRED.code() {
             return self.auth_required(in_flight);
         }
@@ -399,7 +410,9 @@ impl<T: Caller> Machine<T> {
         let Phase::Serving(serving) = &mut self.phase else { return };
         self.last_zxid_seen = serving.exchange.last_zxid_seen();
         let shows_state = !matches!(op, OpCode::Ping | OpCode::Auth | OpCode::Sasl);
-        let is_old = header.zxid.0 > 0 && header.zxid < seen;
+        // The reply that starts a replay has the position in the past as its zxid.
+        let is_past = matches!(in_flight.purpose, Purpose::Replay(ReplayStep::From(_)));
+        let is_old = header.zxid.0 > 0 && header.zxid < seen && !is_past;
         // A lagging server may also report that a znode does not exist.
         let is_stale = shows_state && is_old && (header.err == 0 || requests::is_read(op));
         self.note_contact(&in_flight, header.err != 0, is_stale);
@@ -418,6 +431,9 @@ impl<T: Caller> Machine<T> {
             };
             let InFlight { purpose, then, .. } = in_flight;
             self.replied(purpose, result);
+            if shows_state {
+                self.reach(header.zxid);
+            }
             for mut request in then {
                 if let DeliveryState::Answered(answer) = std::mem::take(&mut request.delivery) {
                     self.replied_to_user(request, *answer);
@@ -434,11 +450,10 @@ impl<T: Caller> Machine<T> {
         let Phase::Serving(serving) = &mut self.phase else { return };
         // A connection is not healthy while the server rejects, or may still reject, a setup request.
         let is_refusal = is_error && !matches!(in_flight.purpose, Purpose::User(_));
-        let may_refuse = |in_flight: &InFlight<T>| {
-            matches!(
-                in_flight.purpose,
-                Purpose::Identity(_) | Purpose::SetWatches(_) | Purpose::Ephemeral(..)
-            )
+        let may_refuse = |in_flight: &InFlight<T>| match in_flight.purpose {
+            Purpose::Identity(_) | Purpose::SetWatches(_) | Purpose::Ephemeral(..) => true,
+            Purpose::Replay(_) => serving.progress.is_replaying,
+            _ => false,
         };
         if !(serving.is_healthy || is_stale || is_refusal)
             && self.carry_over.open() == 0
@@ -468,6 +483,7 @@ impl<T: Caller> Machine<T> {
             | Purpose::OutcomeRecord
             | Purpose::Features
             | Purpose::Identity(_)
+            | Purpose::Replay(_)
             | Purpose::SetWatches(_)
             | Purpose::RemoveWatch
             | Purpose::Ephemeral(..) => true,
@@ -502,14 +518,16 @@ impl<T: Caller> Machine<T> {
                 }
                 Err(error) => self.refused(&error),
             },
-            Purpose::SetWatches(batch) => match result {
-                Ok(_) => {
-                    for watcher in self.watches.armed(&batch.watches) {
-                        self.actions.push_back(Action::Missed { watcher });
-                    }
+            Purpose::Replay(step) => self.handle_replay_step(step, result),
+            Purpose::SetWatches(batch) => {
+                if let Phase::Serving(serving) = &mut self.phase {
+                    serving.progress.restoring -= 1;
                 }
-                Err(error) => self.watches_refused(batch, &error),
-            },
+                match result {
+                    Ok(_) => self.watches_restored(&batch),
+                    Err(error) => self.watches_refused(batch, &error),
+                }
+            }
             Purpose::Ephemeral(path, step) => self.handle_recreate_reply(path, &step, result),
             Purpose::Close => {
                 if let Phase::Serving(serving) = &mut self.phase {
@@ -545,6 +563,14 @@ impl<T: Caller> Machine<T> {
         self.complete_succession();
     }
 
+    fn watches_restored(&mut self, batch: &Batch) {
+        for watcher in self.watches.armed(&batch.watches) {
+            if !(self.is_replaying() && self.watches.is_resumable(watcher)) {
+                self.actions.push_back(Action::Missed { watcher });
+            }
+        }
+    }
+
     /// Handles a server's refusal to set watches again.
     fn watches_refused(&mut self, batch: Batch, error: &Error) {
         match error {
@@ -558,6 +584,9 @@ impl<T: Caller> Machine<T> {
                     | ErrorCode::Unimplemented,
                 ..
             } => {
+                if self.is_replaying() {
+                    return self.abandon_replay(error);
+                }
                 // A single watch may be the cause, so each half is tried alone.
                 match batch.halves() {
                     Ok(halves) => halves.into_iter().for_each(|half| self.set_watches(half)),
@@ -573,7 +602,7 @@ impl<T: Caller> Machine<T> {
     }
 
     /// Disconnects from a server that temporarily rejects a connection setup request.
-    fn refused(&mut self, error: &Error) {
+    pub(super) fn refused(&mut self, error: &Error) {
         let code = match error {
             Error::Server { code, .. } => code.code(),
             Error::ServerCode { code, .. } => *code,
@@ -604,7 +633,12 @@ impl<T: Caller> Machine<T> {
 
     fn apply_effect(&mut self, request: &Request<T>, result: &Result<Reply, Error>) {
         match (&request.effect, result) {
-            (Effect::Watch { watcher, kind, path }, Ok(_)) => self.watches.set(*watcher, *kind, path),
+            (Effect::Watch { watcher, kind, path }, Ok(_)) => {
+                self.watches.set(*watcher, *kind, path);
+                if request.caller.wants_resumable_watch() {
+                    self.watches.make_resumable(*watcher);
+                }
+            }
             // The watch waits for the znode to be created.
             (Effect::Watch { watcher, path, .. }, Err(Error::Server { code: ErrorCode::NoNode, .. }))
                 if request.op == OpCode::Exists =>
@@ -705,7 +739,7 @@ impl<T: Caller> Machine<T> {
         if !is_healthy {
             self.rotation.failed();
         }
-        self.watches.disarm(self.last_zxid_seen);
+        self.suspend_watches();
         let phase = std::mem::replace(&mut self.phase, Phase::Waiting { until: self.now });
         if let Phase::Serving(serving) = phase {
             self.drain(*serving, &cause);

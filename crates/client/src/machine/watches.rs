@@ -112,7 +112,15 @@ impl Batch {
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     by_path: [BTreeMap<String, Watch>; 5],
-    by_watcher: BTreeMap<WatcherId, (WatchKind, String)>,
+    by_watcher: BTreeMap<WatcherId, Watcher>,
+}
+
+#[derive(Debug)]
+struct Watcher {
+    kind: WatchKind,
+    path: String,
+    /// Whether a reconnect is not reported if the server replays the events.
+    is_resumable: bool,
 }
 
 impl Watches {
@@ -122,7 +130,19 @@ impl Watches {
         watch.watchers.push(watcher);
         // If the watch is still waiting to be set again, it stays in its batch: the earlier watchers may have missed
         // something.
-        self.by_watcher.insert(watcher, (kind, path.to_owned()));
+        self.by_watcher.insert(watcher, Watcher { kind, path: path.to_owned(), is_resumable: false });
+    }
+
+    pub(super) fn make_resumable(&mut self, watcher: WatcherId) {
+        self.by_watcher.entry(watcher).and_modify(|watcher| watcher.is_resumable = true);
+    }
+
+    pub(super) fn is_resumable(&self, watcher: WatcherId) -> bool {
+        self.by_watcher.get(&watcher).is_some_and(|watcher| watcher.is_resumable)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_watcher.is_empty()
     }
 
     /// The watchers that an event concerns, each once. Watches that fire once are removed.
@@ -165,7 +185,7 @@ impl Watches {
 
     /// Removes a watcher. Returns its watch if this was the last watcher and the server must remove the watch too.
     pub(super) fn forget(&mut self, watcher: WatcherId) -> Option<(WatcherKind, String)> {
-        let (kind, path) = self.by_watcher.remove(&watcher)?;
+        let Watcher { kind, path, .. } = self.by_watcher.remove(&watcher)?;
         let watches = &mut self.by_path[kind as usize];
         let watch = watches.get_mut(&path)?;
         watch.watchers.retain(|&other| other != watcher);
@@ -228,8 +248,8 @@ impl Watches {
         batches
     }
 
-    /// Records that the server has restored a batch. Returns the watchers that may have missed events: the server
-    /// replays events only for one-shot watches.
+    /// Records that the server has restored a batch. Returns the watchers of persistent watches, for which setWatches
+    /// reports no missed events.
     pub(super) fn armed(&mut self, batch: &[(WatchKind, String)]) -> Vec<WatcherId> {
         let mut missed = Vec::new();
         for (kind, path) in batch {

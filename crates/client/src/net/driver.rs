@@ -29,13 +29,14 @@ use ostler_connection::LossCause;
 pub(crate) struct Call {
     reply: Option<oneshot::Sender<Result<Reply, Error>>>,
     queued: Arc<AtomicUsize>,
+    wants_resumable_watch: bool,
 }
 
 impl Call {
     /// Counts a new caller as queued.
     pub(crate) fn new(reply: oneshot::Sender<Result<Reply, Error>>, queued: &Arc<AtomicUsize>) -> Self {
         queued.fetch_add(1, Ordering::Relaxed);
-        Call { reply: Some(reply), queued: queued.clone() }
+        Call { reply: Some(reply), queued: queued.clone(), wants_resumable_watch: false }
     }
 
     pub(crate) fn answer(mut self, result: Result<Reply, Error>) {
@@ -49,6 +50,10 @@ impl Call {
 impl Caller for Call {
     fn is_gone(&self) -> bool {
         self.reply.as_ref().is_none_or(oneshot::Sender::is_closed)
+    }
+
+    fn wants_resumable_watch(&self) -> bool {
+        self.wants_resumable_watch
     }
 }
 
@@ -194,7 +199,9 @@ impl Driver {
 
     fn command(&mut self, now: Duration, command: Command) {
         match command {
-            Command::Submit { submission, needs, watch } => {
+            Command::Submit { mut submission, needs, watch } => {
+                submission.caller.wants_resumable_watch =
+                    watch.as_ref().is_some_and(|(_, sender)| sender.is_resumable);
                 self.io.watchers.extend(watch);
                 self.machine.submit_with_needs(now, submission, needs);
             }

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use ostler_client::{
     AddWatchMode, Backoff, Client, CreateMode, EndCause, Error, ErrorCode, EventType, Options, Outcome,
-    Recreated, State, Succession, Watched,
+    Recreated, State, Succession, Version, Watched,
 };
 
+use crate::gate::Gate;
 use crate::member_servers::Ensemble;
 use crate::server::block_on;
 
@@ -108,6 +109,53 @@ fn a_session_outlives_its_servers() {
             }
         }
         assert_eq!(missed, 6, "every gap is reported");
+        client.close().await.unwrap();
+    });
+}
+
+#[test]
+fn a_resumable_watch_gets_every_event_once_while_its_servers_are_killed() {
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(&[1, 2, 3], "");
+    block_on(async {
+        let (client, gate) = Gate::connect(&addresses(&ensemble, &[1, 2, 3]), Options::new()).await;
+        create(&client, "/t").await;
+        let mut all = client.add_resumable_watch("/t", AddWatchMode::PersistentRecursive).await.unwrap();
+        for round in 0..3 {
+            let path = format!("/t/n{round}");
+            let (_, created) = client.exists_and_watch(&path).await.unwrap();
+            let server = client.status().borrow().server.clone().unwrap().port;
+            let killed = (1..=3).find(|&id| ensemble.address(id).port() == server).unwrap();
+            gate.close();
+            ensemble.kill(killed);
+            let writer = Client::connect(&addresses(&ensemble, &[1, 2, 3])).await.unwrap();
+            writer.create(&path, b"", CreateMode::Persistent).await.unwrap();
+            writer
+                .multi()
+                .set_data(&path, b"x", Version::Any)
+                .delete(&path, Version::Any)
+                .commit()
+                .await
+                .unwrap();
+            writer.close().await.unwrap();
+            gate.open();
+            client.set_data("/t", b"", Version::Any).await.unwrap();
+
+            assert_eq!(created.await.unwrap().kind, EventType::NodeCreated);
+            for expected in [
+                (EventType::NodeCreated, &*path),
+                (EventType::NodeDataChanged, &path),
+                (EventType::NodeDeleted, &path),
+                (EventType::NodeDataChanged, "/t"),
+            ] {
+                let Some(Watched::Event(event)) = all.next().await else { panic!("a gap in round {round}") };
+                assert_eq!((event.kind, &*event.path), expected);
+            }
+            ensemble.start(killed);
+            while !ensemble.mode(killed).is_some_and(|mode| MODES.contains(&mode.as_str())) {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        }
         client.close().await.unwrap();
     });
 }

@@ -17,6 +17,7 @@ mod ensemble_disk_full;
 mod ensemble_disks;
 mod ensemble_failover;
 mod exactly_once;
+mod gate;
 mod history;
 mod kill;
 mod linearizable;

@@ -6,5 +6,6 @@ mod logins;
 mod model;
 mod promises;
 mod read_ordering;
+mod replay;
 mod scripts;
 mod successions;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use ostler_types::{AddWatchMode, ErrorCode, EventType, SessionId, Stat, Xid, Zxid};
 use ostler_wire::frame::{Scan, scan};
+use ostler_wire::proxy::{Notice, Traits};
+use ostler_wire::replay::ReplayStep;
 use ostler_wire::{
     ConnectRequest, ConnectResponse, Limits, OpCode, ReplyWriter, Request, RequestHeader, event,
 };
@@ -16,7 +18,11 @@ use crate::machine::{Action, Backoff, Caller, Config, Effect, Machine, Retry, Su
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Id(pub(super) usize);
 
-impl Caller for Id {}
+impl Caller for Id {
+    fn wants_resumable_watch(&self) -> bool {
+        self.0.is_multiple_of(2)
+    }
+}
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(9);
 
@@ -59,6 +65,7 @@ pub(super) struct Change {
     pub(super) data: Vec<u8>,
     /// The step of the test in which it happened.
     pub(super) step: usize,
+    kind: EventType,
 }
 
 /// The servers' side of one connection.
@@ -74,6 +81,20 @@ struct Connection {
     generation: u64,
     /// Whether the outcome of its writes is remembered.
     is_remembered: bool,
+    /// Whether it gets progress notices.
+    has_notices: bool,
+    owes_notice: bool,
+    /// The position of the replay in progress.
+    replay: Option<Zxid>,
+}
+
+impl Connection {
+    fn notify(&mut self, Change { zxid, kind, path, .. }: &Change) {
+        if self.once.remove(path) | self.persistent.contains(path) {
+            event::encode(&mut self.to_client, *zxid, *kind, path);
+            self.owes_notice = true;
+        }
+    }
 }
 
 /// The server's record of a session's writes, as docs/reference/protocol.md describes it.
@@ -112,6 +133,10 @@ pub(super) struct World {
     /// Whether the servers remember the outcome of writes.
     pub(super) remembers: bool,
     outcome_record: BTreeMap<SessionId, OutcomeRecord>,
+    /// Number of transactions that the servers can replay; `None` if they lack the feature.
+    pub(super) history: Option<i64>,
+    /// Number of replays that began before the history.
+    pub(super) refused_replays: usize,
     /// Paths of ephemerals and their owners.
     pub(super) ephemerals: BTreeMap<String, SessionId>,
     pub(super) changes: Vec<Change>,
@@ -150,13 +175,12 @@ impl World {
         self.zxid += 1;
         let zxid = Zxid(self.zxid);
         let existed = self.nodes.insert(path.to_owned(), (data.to_vec(), zxid)).is_some();
-        self.changes.push(Change { zxid, path: path.to_owned(), data: data.to_vec(), step: self.step });
         let kind = if existed { EventType::NodeDataChanged } else { EventType::NodeCreated };
-        if let Some(connection) = &mut self.connection
-            && (connection.once.remove(path) | connection.persistent.contains(path))
-        {
-            event::encode(&mut connection.to_client, zxid, kind, path);
+        let change = Change { zxid, path: path.to_owned(), data: data.to_vec(), step: self.step, kind };
+        if let Some(connection) = self.connection.as_mut().filter(|connection| connection.replay.is_none()) {
+            connection.notify(&change);
         }
+        self.changes.push(change);
         zxid
     }
 
@@ -177,6 +201,10 @@ impl World {
     /// Up to `count` bytes for the client. The flag is `true` if there are none left and the connection is closed.
     pub(super) fn say(&mut self, count: usize) -> (Vec<u8>, bool) {
         let Some(connection) = &mut self.connection else { return (Vec::new(), false) };
+        if connection.has_notices && !connection.is_closed && std::mem::take(&mut connection.owes_notice) {
+            let zxid = connection.replay.unwrap_or(Zxid(self.zxid));
+            Notice::Progress { zxid, traits: Traits::default() }.encode(&mut connection.to_client);
+        }
         let rest = connection.to_client.split_off(count.min(connection.to_client.len()));
         let said = std::mem::replace(&mut connection.to_client, rest);
         let is_over = said.is_empty() && connection.is_closed;
@@ -184,6 +212,26 @@ impl World {
             self.connection = None;
         }
         (said, is_over)
+    }
+
+    fn replay_step(&mut self, connection: &mut Connection, step: ReplayStep) -> Result<(), ErrorCode> {
+        let history = self.history.ok_or(ErrorCode::NoNode)?;
+        connection.has_notices = true;
+        match step {
+            ReplayStep::Progress => {}
+            ReplayStep::From(position) if position.0 < self.zxid - history => {
+                self.refused_replays += 1;
+                return Err(ErrorCode::NoNode);
+            }
+            ReplayStep::From(position) => connection.replay = Some(position),
+            ReplayStep::End => {
+                let position = connection.replay.take().ok_or(ErrorCode::BadArguments)?;
+                let missed = self.changes.iter().filter(|change| change.zxid > position);
+                missed.for_each(|change| connection.notify(change));
+            }
+            other => panic!("unexpected {other:?}"),
+        }
+        Ok(())
     }
 
     fn serve(&mut self, payload: &[u8]) {
@@ -235,6 +283,7 @@ impl World {
         self.connection = Some(connection);
         let zxid = write.map_or(Zxid(self.zxid), |(path, data)| self.write(&path, &data));
         let mut connection = self.connection.take().unwrap();
+        connection.owes_notice = true;
         let out = &mut connection.to_client;
         let reply_at = out.len();
         let stat = |nodes: &BTreeMap<String, (Vec<u8>, Zxid)>, path: &str| {
@@ -253,6 +302,14 @@ impl World {
                     connection.is_remembered = true;
                 } else {
                     drop(ReplyWriter::begin(out, header.xid, zxid, Some(ErrorCode::NoNode)));
+                }
+            }
+            Request::GetData { path, .. } if let Some(step) = ReplayStep::parse(&path) => {
+                let error = self.replay_step(&mut connection, step).err();
+                let zxid = if error.is_some() { Zxid::ZERO } else { connection.replay.unwrap_or(zxid) };
+                let mut reply = ReplyWriter::begin(&mut connection.to_client, header.xid, zxid, error);
+                if error.is_none() {
+                    reply.data_and_stat(Some(&[]), &Stat::default());
                 }
             }
             Request::Exists { path, watch } => {
@@ -290,7 +347,11 @@ impl World {
                     _ => unreachable!(),
                 };
                 let since = once.relative_zxid;
-                for path in &once.data {
+                let is_replay = connection.replay.is_some();
+                if is_replay {
+                    connection.once.extend(once.data.iter().chain(&once.exist).map(ToString::to_string));
+                }
+                for path in once.data.iter().filter(|_| !is_replay) {
                     match self.nodes.get(&**path) {
                         None => event::encode(out, Zxid(-1), EventType::NodeDeleted, path),
                         Some((_, mzxid)) if *mzxid > since => {
@@ -299,14 +360,14 @@ impl World {
                         Some(_) => drop(connection.once.insert(path.to_string())),
                     }
                 }
-                for path in &once.exist {
+                for path in once.exist.iter().filter(|_| !is_replay) {
                     match self.nodes.get(&**path) {
                         Some(_) => event::encode(out, Zxid(-1), EventType::NodeCreated, path),
                         None => drop(connection.once.insert(path.to_string())),
                     }
                 }
                 connection.persistent.extend(stay.iter().map(ToString::to_string));
-                drop(ReplyWriter::begin(out, header.xid, zxid, None));
+                drop(ReplyWriter::begin(out, header.xid, if is_replay { Zxid(-1) } else { zxid }, None));
             }
             Request::Create(create) => {
                 if self.ephemerals.contains_key(&*create.path) {

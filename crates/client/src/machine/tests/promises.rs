@@ -11,7 +11,8 @@ use proptest::prelude::*;
 
 use super::model::{Bench, Id, config, submission};
 use crate::error::{Error, Outcome};
-use crate::machine::{Action, Config, Effect, Ephemeral, WatchKind, WatcherId};
+use crate::machine::requests::MAX_SENDS;
+use crate::machine::{Action, Caller, Config, Effect, Ephemeral, WatchKind, WatcherId};
 use crate::state::State;
 
 #[derive(Clone, Debug)]
@@ -261,6 +262,12 @@ impl Judge {
                 assert_eq!(!watch.events.is_empty(), changed, "{watch:?}");
                 continue;
             }
+            let is_replayed = bench.world.history.is_some() && bench.world.refused_replays == 0;
+            if is_replayed && self.losses < MAX_SENDS as usize {
+                let events = watch.events.iter().map(|(zxid, _)| *zxid);
+                assert!(events.eq(changes.clone().map(|change| change.zxid)), "{watch:?}");
+                assert!(watch.missed.is_empty() || !watch.request.wants_resumable_watch(), "{watch:?}");
+            }
             let mut seen = BTreeSet::new();
             // If a server notices a change while it sets a one-shot watch again, the event has no zxid and goes to all
             // watchers of the znode.
@@ -285,11 +292,13 @@ proptest! {
     fn guarantees_hold_under_faults(
         seed in 0u64..1_000,
         (exactly_once, remembers) in any::<(bool, bool)>(),
+        history in prop_oneof![Just(None), Just(Some(2)), Just(Some(1_000))],
         is_cut in any::<Option<bool>>(),
         ops in vec(op(), 1..120),
     ) {
         let mut bench = Bench::new(Config { exactly_once, ..config(seed) });
         bench.world.remembers = remembers;
+        bench.world.history = history;
         let mut judge = Judge::default();
         judge.look(&mut bench);
         for op in &ops {

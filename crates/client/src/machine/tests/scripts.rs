@@ -141,6 +141,11 @@ impl Script {
         self.receive(&out);
     }
 
+    /// Answers the connection's first request, that for progress notices, as a server without them does.
+    fn refuse_notices(&mut self) {
+        self.reply(1, 5, Some(ErrorCode::NoNode), |_| {});
+    }
+
     pub(super) fn lose(&mut self) {
         self.0.machine.connection_ended(self.0.now, LossCause::ClosedByServer);
         self.0.perform();
@@ -269,11 +274,12 @@ fn a_watch_that_is_dropped_while_another_request_sets_it_stays() {
     script.connect();
     script.submit(watch(0, 0));
     script.sent();
-    script.reply(1, 5, None, stat);
+    script.refuse_notices();
+    script.reply(2, 5, None, stat);
     script.submit(watch(1, 1));
     script.0.machine.forget_watcher(script.0.now, WatcherId(0));
     assert_eq!(script.ops(), [OpCode::Exists]);
-    script.reply(2, 5, None, stat);
+    script.reply(3, 5, None, stat);
     script.0.machine.forget_watcher(script.0.now, WatcherId(1));
     assert_eq!(script.ops(), [OpCode::RemoveWatches]);
 }
@@ -386,27 +392,29 @@ fn identities_come_first_then_watches_in_batches_then_the_rest() {
     let add = Request::AddWatch { path: "/p".into(), mode: AddWatchMode::Persistent };
     script.submit(submission(Id(3), &add, effect));
     script.sent();
-    script.reply(1, 5, None, stat);
+    script.refuse_notices();
     script.reply(2, 5, None, stat);
-    script.reply(3, 5, None, |writer| writer.int(0));
+    script.reply(3, 5, None, stat);
+    script.reply(4, 5, None, |writer| writer.int(0));
     script.lose();
     script.submit(write(4));
     script.connect();
     assert_eq!(
         script.ops(),
-        [OpCode::Auth, OpCode::SetWatches, OpCode::SetWatches2, OpCode::SetData].to_vec()
+        [OpCode::Auth, OpCode::GetData, OpCode::SetWatches, OpCode::SetWatches2, OpCode::SetData].to_vec()
     );
     // Persistent watches may have missed events, the others have not.
     script.0.actions.clear();
-    script.reply(1, 9, None, |_| {});
-    assert!(!script.0.actions.iter().any(|action| matches!(action, Action::Missed { .. })));
+    script.refuse_notices();
     script.reply(2, 9, None, |_| {});
+    assert!(!script.0.actions.iter().any(|action| matches!(action, Action::Missed { .. })));
+    script.reply(3, 9, None, |_| {});
     assert!(matches!(script.0.actions[..], [Action::Missed { watcher: WatcherId(3) }]));
 }
 
 /// Sets these watches, one after the other.
 fn watching(script: &mut Script, watches: &[(u64, WatchKind, &'static str)]) {
-    for (&(id, kind, path), xid) in watches.iter().zip(1..) {
+    for (&(id, kind, path), xid) in watches.iter().zip(2..) {
         let effect = Effect::Watch { watcher: WatcherId(id), kind, path: path.to_owned() };
         let request = match kind.is_one_shot() {
             true => Request::Exists { path: path.into(), watch: true },
@@ -414,6 +422,9 @@ fn watching(script: &mut Script, watches: &[(u64, WatchKind, &'static str)]) {
         };
         script.submit(submission(Id(id as usize), &request, effect));
         script.sent();
+        if xid == 2 {
+            script.refuse_notices();
+        }
         match kind.is_one_shot() {
             true => script.reply(xid, 5, None, stat),
             false => script.reply(xid, 5, None, |writer| writer.int(0)),
@@ -439,8 +450,9 @@ fn watches_that_a_server_would_not_set_now_are_set_on_the_next_connection() {
     let mut longest = Duration::ZERO;
     for code in [ErrorCode::ThrottledOp, ErrorCode::SessionMoved, ErrorCode::SessionExpired].repeat(10) {
         script.connect();
-        assert_eq!(script.ops(), [OpCode::SetWatches2]);
-        script.reply(1, 5, Some(code), |_| {});
+        assert_eq!(script.ops(), [OpCode::GetData, OpCode::SetWatches2]);
+        script.refuse_notices();
+        script.reply(2, 5, Some(code), |_| {});
         assert_eq!((ended_watches(&mut script), script.state()), (vec![], State::Disconnected));
         assert!(matches!(script.0.machine.status.lost, Some(LossCause::Refused(of)) if of == code.code()));
         longest = longest.max(script.0.machine.deadline().unwrap() - script.0.now);
@@ -448,8 +460,9 @@ fn watches_that_a_server_would_not_set_now_are_set_on_the_next_connection() {
     // The client must not flood a throttled server.
     assert!(longest > Duration::from_secs(1), "{longest:?}");
     script.connect();
-    assert_eq!(script.ops(), [OpCode::SetWatches2]);
-    script.reply(1, 6, None, |_| {});
+    assert_eq!(script.ops(), [OpCode::GetData, OpCode::SetWatches2]);
+    script.refuse_notices();
+    script.reply(2, 6, None, |_| {});
     assert!(matches!(script.0.actions[..], [.., Action::Missed { watcher: WatcherId(2) }]));
 }
 
@@ -461,16 +474,17 @@ fn only_the_refused_watch_ends() {
     watching(&mut script, &watches);
     script.lose();
     script.connect();
-    assert_eq!(script.ops(), [OpCode::SetWatches2]);
+    assert_eq!(script.ops(), [OpCode::GetData, OpCode::SetWatches2]);
+    script.refuse_notices();
     // This server does not know persistent watches.
-    script.reply(1, 5, Some(ErrorCode::Unimplemented), |_| {});
+    script.reply(2, 5, Some(ErrorCode::Unimplemented), |_| {});
     assert_eq!(script.ops(), [OpCode::SetWatches, OpCode::SetWatches2]);
-    script.reply(2, 5, None, |_| {});
-    script.reply(3, 5, Some(ErrorCode::Unimplemented), |_| {});
+    script.reply(3, 5, None, |_| {});
+    script.reply(4, 5, Some(ErrorCode::Unimplemented), |_| {});
     assert_eq!(script.ops(), [OpCode::SetWatches, OpCode::SetWatches2]);
-    script.reply(4, 5, None, |_| {});
+    script.reply(5, 5, None, |_| {});
     assert_eq!(ended_watches(&mut script), []);
-    script.reply(5, 5, Some(ErrorCode::Unimplemented), |_| {});
+    script.reply(6, 5, Some(ErrorCode::Unimplemented), |_| {});
     assert_eq!((ended_watches(&mut script), script.state()), (vec![3], State::Connected));
 }
 
@@ -529,7 +543,8 @@ fn expired_at_the_server_and_for_good() {
     let effect = Effect::Watch { watcher: WatcherId(1), kind: WatchKind::Data, path: "/a".to_owned() };
     script.submit(submission(Id(0), &Request::Exists { path: "/a".into(), watch: true }, effect));
     script.sent();
-    script.reply(1, 5, None, stat);
+    script.refuse_notices();
+    script.reply(2, 5, None, stat);
     script.lose();
     script.submit(read(1));
     script.submit(write(2));

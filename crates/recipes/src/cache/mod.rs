@@ -41,8 +41,9 @@ const MAX_READS_IN_FLIGHT: usize = 256;
 /// # Ok(()) });
 /// ```
 ///
-/// Rapid changes may be coalesced: the cache tracks the current state, not the history. After a connection loss the
-/// subtree is read again and only the differences are returned. Znodes that this client may not read are omitted.
+/// Rapid changes may be coalesced: the cache tracks the current state, not the history. After a connection loss it
+/// reads the znodes that have changed. If the server cannot replay the events, the whole subtree is read again and only
+/// the differences are returned. Znodes that this client may not read are omitted.
 ///
 /// The cache uses persistent watches and requires ZooKeeper 3.6 or newer.
 #[derive(Debug)]
@@ -128,7 +129,7 @@ impl Cache {
             _ => AddWatchMode::PersistentRecursive,
         };
         // Set before anything is read, so that there is no gap.
-        let watcher = retried(|| client.add_watch(path, mode)).await?;
+        let watcher = retried(|| client.add_resumable_watch(path, mode)).await?;
         Ok(Cache {
             client: client.clone(),
             watcher,

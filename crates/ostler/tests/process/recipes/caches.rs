@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_core::Stream;
-use ostler_client::{Client, CreateMode, Version};
+use ostler_client::{Client, CreateMode, Metrics, OpCode, Version};
 use ostler_recipes::{Cache, Change, Error};
 use tokio::sync::watch;
 
 use super::{connect, options, server};
+use crate::gate::Gate;
 use crate::server::{WAIT_TIMEOUT, block_on};
 
 /// Everything at and below `path`, read one by one.
@@ -83,6 +86,58 @@ fn a_cache_follows_its_tree_also_while_the_server_is_away() {
         writer.delete("/app/a/b/c", Version::Any).await.unwrap();
         known.send(Some(tree(&writer, "/app").await)).unwrap();
         tokio::time::timeout(WAIT_TIMEOUT, follows).await.unwrap().unwrap();
+    });
+}
+
+/// Counts the answered requests of a client.
+#[derive(Clone, Default)]
+struct Requests(Arc<AtomicUsize>);
+
+impl Metrics for Requests {
+    fn request(&self, _: OpCode, _: Duration, _: Result<(), &ostler_client::Error>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn after_a_reconnect_a_cache_reads_only_what_has_changed() {
+    let mut server = server();
+    block_on(async {
+        let writer = connect(&server, options()).await;
+        for number in 0..100 {
+            writer.ensure_path(&format!("/app/n{number}")).await.unwrap();
+        }
+        let requests = Requests::default();
+        let address = server.address(1).to_string();
+        let (reader, gate) = Gate::connect(&address, options().metrics(requests.clone())).await;
+        let mut cache = Cache::tree(&reader, "/app").await.unwrap();
+        cache.completed().await.unwrap();
+        assert!(requests.0.swap(0, Ordering::Relaxed) > 100);
+
+        // The restarted server derives its history from the log.
+        gate.close();
+        server.kill(1);
+        server.start(1);
+        writer.set_data("/app/n1", b"new", Version::Any).await.unwrap();
+        writer.delete("/app/n2", Version::Any).await.unwrap();
+        writer.create("/app/n3/new", b"", CreateMode::Persistent).await.unwrap();
+        gate.open();
+        let mut changed = Vec::new();
+        for _ in 0..3 {
+            changed.push(match cache.next().await.unwrap() {
+                Change::Added(node) => format!("added {}", node.path),
+                Change::Updated { now, .. } => format!("updated {}", now.path),
+                Change::Removed(node) => format!("removed {}", node.path),
+                Change::Complete => "complete".to_owned(),
+            });
+        }
+        changed.sort();
+        assert_eq!(changed, ["added /app/n3/new", "removed /app/n2", "updated /app/n1"]);
+        // Any other read would be answered before this one.
+        reader.exists("/app").await.unwrap();
+        assert_eq!(requests.0.load(Ordering::Relaxed), 3);
+        let copy = cache.nodes().map(|node| (node.path.clone(), node.data.clone()));
+        assert_eq!(copy.collect::<BTreeMap<_, _>>(), tree(&writer, "/app").await);
     });
 }
 

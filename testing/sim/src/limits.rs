@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use ostler_engine::{ExpirySettings, RecorderSettings};
+use ostler_tree::HistoryLimits;
 use ostler_types::threshold;
 
 use crate::server::SESSION_TIMEOUT_MS;
@@ -20,6 +21,7 @@ pub(crate) struct ServerLimits {
     pub(crate) snap_bytes: Option<u64>,
     pub(crate) expiry: ExpirySettings,
     pub(crate) recorder: RecorderSettings,
+    pub(crate) history: HistoryLimits,
 }
 
 impl ServerLimits {
@@ -32,6 +34,7 @@ impl ServerLimits {
             snap_bytes: None,
             expiry: ExpirySettings::default(),
             recorder: RecorderSettings::default(),
+            history: HistoryLimits::default(),
         };
         if !options.is_tight {
             return usual;
@@ -54,6 +57,7 @@ impl ServerLimits {
                 ended_ms: random.pick(&[5_000, 3_600_000]),
                 ..usual.recorder
             },
+            history: HistoryLimits { bytes: random.pick(&[2 << 10, usual.history.bytes]), ..usual.history },
             ..usual
         }
     }

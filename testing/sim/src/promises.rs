@@ -342,13 +342,10 @@ impl Checkers {
                 return self.client_answers.answered(client, &asked, &answer, overtakes, applied, model);
             }
             Note::Watches { id, wait, path, since } => {
-                let connections = self.client_losses.connections(client);
-                self.client_watches.set((client, id), wait, path, since, connections);
+                self.client_watches.set((client, id), wait, path, since)
             }
             Note::Event { id, event } => return self.client_watches.event(client, id, event, model),
-            Note::Missed { id } => {
-                return self.client_watches.missed(client, id, self.client_losses.connections(client));
-            }
+            Note::Missed { id } => return self.client_watches.missed(client, id),
             Note::CaughtUp { id, zxid } => self.client_watches.caught_up(client, id, zxid),
             Note::Unwatched { id } => self.client_watches.unset(client, id),
             Note::WatchEnded { id, end } => {

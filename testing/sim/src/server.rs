@@ -380,6 +380,7 @@ impl Server {
         let compared = state.applied_index().0;
         let now = self.clock.now(at);
         let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
+        state.write().set_history_limits(self.bounds.history);
         let lease = Arc::new(Lease::new(self.lease_ms));
         let recorder = Arc::new(Recorder::new(self.bounds.recorder));
         if let Some((_, saved)) = self.saved_records.as_ref().filter(|(node, _)| *node == self.node) {

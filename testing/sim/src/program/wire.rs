@@ -2,9 +2,11 @@
 
 use std::collections::VecDeque;
 
-use ostler_types::{SessionId, Xid};
+use ostler_types::{ErrorCode, SessionId, Xid};
 use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::multi::WriteOp;
+use ostler_wire::proxy::NOTICE_XID;
+use ostler_wire::replay::ReplayStep;
 use ostler_wire::{ConnectRequest, ConnectResponse, Limits, OpCode, ReplyHeader, Request, RequestHeader};
 
 use super::Note;
@@ -24,6 +26,20 @@ pub(super) struct Wire {
     session: SessionId,
     /// Requests without a reply, and when they were sent.
     sent: VecDeque<(Xid, Micros)>,
+    watches: Restoration,
+}
+
+/// The restoration of the watches on a connection.
+#[derive(Debug, Default)]
+struct Restoration {
+    is_read_only: bool,
+    /// The request that enables progress notices or starts a replay.
+    first_step: Option<(Xid, ReplayStep)>,
+    has_begun: bool,
+    /// The last setWatches or end of a replay, until it is answered.
+    last_request: Option<Xid>,
+    /// Set once a progress notice has followed that reply.
+    has_position: bool,
 }
 
 const LIMITS: Limits = Limits { max_field_bytes: usize::MAX };
@@ -36,17 +52,21 @@ impl World {
         let mut lines = Vec::new();
         process.system.end_turn(|number, line| {
             let (output, frames) = (std::mem::take(&mut line.output), std::mem::take(&mut line.frames));
-            lines.push((number, line.server, output, frames, line.is_dropped));
+            lines.push((number, line.server, output, frames, line.is_dropped, line.input.is_empty()));
         });
         let mut wires = std::mem::take(&mut process.wires);
-        for (line, server, output, frames, is_dropped) in lines {
+        for (line, server, output, frames, is_dropped, has_read_all) in lines {
             let wire = wires.entry(line).or_insert_with(|| Wire {
                 socket: self.connect(client, server),
                 input: Vec::new(),
                 asked: Some((SessionId::NONE, self.now)),
                 session: SessionId::NONE,
                 sent: VecDeque::new(),
+                watches: Restoration::default(),
             });
+            if has_read_all && !is_dropped && std::mem::take(&mut wire.watches.has_position) {
+                self.promises.client_watches.has_position(client);
+            }
             let is_unchecked = self.options.plant == Some(Plant::UncheckedFence);
             let output = if is_unchecked { unchecked(&frames) } else { output };
             for frame in frames {
@@ -82,6 +102,7 @@ impl World {
             self.promises.session_ends.asked(wire.session);
         }
         self.outcome.requests += 1;
+        self.restoration_sent(client, &mut wire.watches, header, body)?;
         match RequestTag::of(header.op, body) {
             Some(mark) => {
                 let applied = self.promises.exactly_once.transaction(mark);
@@ -89,6 +110,58 @@ impl World {
             }
             None => Ok(()),
         }
+    }
+
+    fn restoration_sent(
+        &mut self,
+        client: usize,
+        watches: &mut Restoration,
+        header: RequestHeader,
+        body: &[u8],
+    ) -> CheckResult {
+        let checker = &mut self.promises.client_watches;
+        match OpCode::from_code(header.op).and_then(|op| Request::decode(op, body, LIMITS).ok()) {
+            Some(Request::GetData { path, .. }) => match ReplayStep::parse(&path) {
+                Some(ReplayStep::End) => watches.last_request = Some(header.xid),
+                Some(step) => {
+                    watches.first_step = Some((header.xid, step));
+                    if let ReplayStep::From(position) = step {
+                        watches.has_begun = true;
+                        checker.replays_from(client, position);
+                    }
+                }
+                None => {}
+            },
+            Some(Request::SetWatches(_) | Request::SetWatches2 { .. }) => {
+                watches.last_request = Some(header.xid);
+                if !std::mem::replace(&mut watches.has_begun, true) {
+                    return checker.restores_without_replay(client);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn restoration_received(&mut self, wire: &mut Wire, header: ReplyHeader) -> CheckResult {
+        let watches = &mut wire.watches;
+        // A throttled setWatches ends the connection.
+        watches.last_request.take_if(|xid| *xid == header.xid && header.err != ErrorCode::ThrottledOp.code());
+        watches.has_position |= header.xid == NOTICE_XID && watches.last_request.is_none();
+        let Some((_, step)) = watches.first_step.take_if(|(xid, _)| *xid == header.xid && header.err != 0)
+        else {
+            return Ok(());
+        };
+        let socket = &self.sockets[wire.socket];
+        let server = &self.servers[socket.server];
+        let process = server.process.as_ref().filter(|_| server.incarnation == socket.incarnation);
+        let floor = process.map(|process| process.state.read().history_floor());
+        self.promises.client_watches.step_refused(
+            socket.client,
+            (step, header.err),
+            watches.is_read_only,
+            floor,
+        )
     }
 
     /// Handles the acceptance of a program's connection.
@@ -131,6 +204,7 @@ impl World {
                 return checkers.expiry.reported_expired(asked, is_over);
             }
             wire.session = answer.session;
+            wire.watches.is_read_only = answer.read_only == Some(true);
             self.sockets[wire.socket].session = answer.session;
             checkers.client_expiry.heard(answer.session, at);
             self.outcome.connections += 1;
@@ -145,7 +219,7 @@ impl World {
             checkers.client_expiry.heard(wire.session, at);
             self.outcome.answers += 1;
         }
-        Ok(())
+        self.restoration_received(wire, header)
     }
 
     pub(crate) fn program_has_session_on(&self, program: usize, socket: usize) -> bool {

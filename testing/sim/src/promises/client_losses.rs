@@ -10,7 +10,7 @@ use crate::Micros;
 use crate::program::ProgramRequest;
 
 /// Maximum number of connections on which a request is sent.
-const MOST_SENDS: u64 = 8;
+pub(super) const MOST_SENDS: u64 = 8;
 
 /// The state of a client's connection, as the client reports it. Requests fail in the same iteration in which the
 /// connection ends.
@@ -18,10 +18,6 @@ const MOST_SENDS: u64 = 8;
 struct Connection {
     /// Whether the client queries the outcomes of writes in doubt.
     asks: bool,
-    /// Number of connections established.
-    connections: u64,
-    /// Whether the client is connected.
-    is_there: bool,
     /// Number of connections lost.
     losses: u64,
     /// Whether the client is disconnected after a loss.
@@ -46,8 +42,6 @@ impl ClientLosses {
     pub(crate) fn begins(&mut self, client: usize, asks: bool) {
         let connection = Connection {
             asks,
-            connections: 0,
-            is_there: false,
             losses: 0,
             is_lost: false,
             lost: None,
@@ -70,9 +64,6 @@ impl ClientLosses {
         // A client stays disconnected until it reports another state. It reports `Disconnected` again after each failed
         // attempt.
         let was_lost = std::mem::replace(&mut connection.is_lost, state == State::Disconnected);
-        let is_there = matches!(state, State::Connected | State::ConnectedReadOnly);
-        let was_there = std::mem::replace(&mut connection.is_there, is_there);
-        connection.connections += u64::from(is_there && !was_there);
         match state {
             State::Connecting | State::Connected | State::ConnectedReadOnly => {}
             State::Disconnected if was_lost => {}
@@ -84,11 +75,6 @@ impl ClientLosses {
                 (connection.lost, connection.ended) = (Some(now), Some(now));
             }
         }
-    }
-
-    /// Returns the number of connections that a client has had.
-    pub(crate) fn connections(&self, client: usize) -> u64 {
-        self.connections.get(&client).map_or(0, |connection| connection.connections)
     }
 
     /// Returns whether a client has reported its final state.

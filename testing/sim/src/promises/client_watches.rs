@@ -1,12 +1,14 @@
 //! A one-shot watch of the Rust client fires for the first change after the state that its user has seen, across losses
-//! of connections and sessions, and before a later state is visible. A persistent watch reports every change once and
-//! in order, or reports that events may be missing (`docs/manual/client.md`, "Watches").
+//! of connections and sessions, and before a later state is visible. A resumable watch reports every change once and
+//! in order. It reports that events may be missing only if a server could not replay them (`docs/manual/client.md`, "Watches").
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ostler_client::WatchedEvent;
-use ostler_types::EventType;
+use ostler_types::{ErrorCode, EventType, Zxid};
+use ostler_wire::replay::ReplayStep;
 
+use super::client_losses::MOST_SENDS;
 use super::model::{Change, Model, VisibleChange};
 use super::{CheckResult, violation};
 use crate::program::{ROOT, Wait};
@@ -29,15 +31,28 @@ struct Watch {
     path: String,
     /// Last change in the state that its user has seen.
     since: i64,
-    /// The client's connection count when the watch was set, plus one for each report of missed events.
-    connections: u64,
+    /// Number of its client's gaps when the watch was set, and of its reports of missed events.
+    earlier_gaps: u64,
+    missed: u64,
     stream: Stream,
+}
+
+/// The replays of a client, as its connections show them.
+#[derive(Debug, Default)]
+struct Replays {
+    /// Number of connections on which the watches were restored without a replay.
+    gaps: u64,
+    /// Set from a server's refusal until the client has read a progress notice that covers all its watches.
+    lacks_position: bool,
+    /// The position of the last replay, and the number of requests for it.
+    last: (Zxid, u64),
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct ClientWatches {
     /// By client and the client's id for the watch.
     watches: BTreeMap<(usize, u64), Watch>,
+    replays: BTreeMap<usize, Replays>,
     /// Reads of clients since their watches were last checked.
     read: Vec<(usize, String, i64)>,
     pub(crate) checks: u64,
@@ -121,17 +136,63 @@ impl Watch {
 }
 
 impl ClientWatches {
-    /// Records a watch, and the number of connections that its client has had.
-    pub(crate) fn set(
+    pub(crate) fn set(&mut self, watch: (usize, u64), wait: Wait, path: String, since: i64) {
+        let (earlier_gaps, stream) = (self.gaps(watch.0), Stream::default());
+        self.watches.insert(watch, Watch { wait, path, since, earlier_gaps, missed: 0, stream });
+    }
+
+    fn gaps(&self, client: usize) -> u64 {
+        self.replays.get(&client).map_or(0, |replays| replays.gaps)
+    }
+
+    /// Records that a client requests a replay.
+    pub(crate) fn replays_from(&mut self, client: usize, position: Zxid) {
+        let Replays { last, lacks_position, .. } = self.replays.entry(client).or_default();
+        *last = (position, if last.0 == position { last.1 + 1 } else { 1 });
+        *lacks_position |= last.1 >= MOST_SENDS;
+    }
+
+    /// Checks that a client which restores its watches without a replay has a reason.
+    pub(crate) fn restores_without_replay(&mut self, client: usize) -> CheckResult {
+        let replays = self.replays.entry(client).or_default();
+        replays.gaps += 1;
+        if !replays.lacks_position {
+            return violation!(
+                ClientWatches,
+                "client {client} restores its watches without requesting a replay"
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks a server's refusal of a step. `floor` is the start of its history now, unless its process has ended.
+    pub(crate) fn step_refused(
         &mut self,
-        watch: (usize, u64),
-        wait: Wait,
-        path: String,
-        since: i64,
-        connections: u64,
-    ) {
-        let stream = Stream::default();
-        self.watches.insert(watch, Watch { wait, path, since, connections, stream });
+        client: usize,
+        (step, error): (ReplayStep, i32),
+        is_read_only: bool,
+        floor: Option<Zxid>,
+    ) -> CheckResult {
+        let replays = self.replays.entry(client).or_default();
+        replays.lacks_position = true;
+        let mut has_reason = is_read_only;
+        if let ReplayStep::From(position) = step {
+            replays.gaps += 1;
+            has_reason |= error == ErrorCode::NoNode.code() && floor.is_none_or(|floor| position < floor);
+        }
+        if !has_reason {
+            return violation!(
+                ClientWatches,
+                "client {client} gets error {error} for {step} from a server whose history starts at {floor:?}"
+            );
+        }
+        Ok(())
+    }
+
+    /// Records that a client has read a progress notice that covers all its watches.
+    pub(crate) fn has_position(&mut self, client: usize) {
+        let replays = self.replays.entry(client).or_default();
+        (replays.lacks_position, replays.last) = Default::default();
     }
 
     /// Removes a watch that has ended or was dropped.
@@ -142,20 +203,22 @@ impl ClientWatches {
     /// Removes the watches of a client that restarts.
     pub(crate) fn forget(&mut self, client: usize) {
         self.watches.retain(|&(of, _), _| of != client);
+        self.replays.remove(&client);
     }
 
-    /// Checks a report of missed events, which is allowed once for each connection on which the watch was set again.
-    /// The program may receive it after later reconnects.
-    pub(crate) fn missed(&mut self, client: usize, id: u64, connections: u64) -> CheckResult {
+    /// Checks a report of missed events, which is allowed once for each connection on which the watch was set again
+    /// without a replay. The program may receive it after later reconnects.
+    pub(crate) fn missed(&mut self, client: usize, id: u64) -> CheckResult {
+        let gaps = self.gaps(client);
         let Some(watch) = self.watches.get_mut(&(client, id)) else { return Ok(()) };
-        if watch.connections >= connections {
+        if watch.earlier_gaps + watch.missed >= gaps {
             return violation!(
                 ClientWatches,
-                "client {client} reports missed events below {} without having been disconnected",
+                "client {client} reports missed events below {} although every replay has succeeded",
                 watch.path
             );
         }
-        watch.connections += 1;
+        watch.missed += 1;
         watch.stream.complete_since = None;
         watch.stream.due.clear();
         Ok(())
@@ -177,9 +240,16 @@ impl ClientWatches {
         model: &Model,
     ) -> CheckResult {
         self.checks += 1;
+        let gaps = self.gaps(client);
         let Some(watch) = self.watches.get_mut(&(client, id)) else {
             return violation!(ClientWatches, "client {client} gets {event:?} for an unknown watch");
         };
+        if event.zxid.is_none() && gaps == watch.earlier_gaps {
+            return violation!(
+                ClientWatches,
+                "client {client} gets {event:?} although every replay has succeeded"
+            );
+        }
         // The path including the chroot.
         let change = (event.kind, format!("{ROOT}{}", event.path));
         if watch.wait == Wait::Below {

@@ -81,7 +81,7 @@ pub(super) async fn watch_all(client: Client, program_log: ProgramLog) {
     while is_wanted(&client, &program_log).await {
         let set = {
             let _busy = program_log.busy();
-            client.add_watch(NAMES, AddWatchMode::PersistentRecursive).await
+            client.add_resumable_watch(NAMES, AddWatchMode::PersistentRecursive).await
         };
         let Ok(mut watcher) = set else {
             tokio::time::sleep(PAUSE).await;

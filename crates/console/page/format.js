@@ -126,6 +126,7 @@ const CAUSES = {
   disconnected: { label: "disconnected", side: "client" },
   closed_by_client: { label: "closed by its client", side: "other" },
   killed_by_operator: { label: "killed by an operator", side: "other" },
+  rebalanced: { label: "not resumed after rebalancing", side: "other" },
   client_silent: { label: "heartbeats stopped", side: "client" },
   client_gone: { label: "client disconnected", side: "client" },
   client_late: { label: "client reconnected too late", side: "client" },

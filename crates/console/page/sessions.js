@@ -159,6 +159,7 @@ function Row({ session: it, isLive }) {
     <td class="client">
       <span class="code">${it.peer ?? "–"}</span>${" "}
       ${it.identities && html`<small><${UserText} text=${it.identities} /></small>`}
+      ${it.is_proxied && html` <span class="tag">proxied</span>`}
       ${it.trouble && html` <span class="tag partial">${causeLabel(it.trouble)}</span>`}
       ${it.matched_path && html`<small class="code path">${it.is_possible_match && "possibly "}<${UserText} text=${it.matched_path} /></small>`}
     </td>

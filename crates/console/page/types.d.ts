@@ -106,6 +106,7 @@ export type Session = {
   timeout_ms: number;
   peer?: string;
   identities?: string;
+  is_proxied?: boolean;
   opened_ms?: number;
   cause?: string;
   ended_ms?: number;
@@ -134,7 +135,15 @@ export type Life = {
     ephemerals?: number;
     ephemeral_paths?: string[];
   };
-  connections: { server: number; peer: string; identities?: string; opened_ms: number; closed_ms?: number; heard_ms?: number }[];
+  connections: {
+    server: number;
+    peer: string;
+    identities?: string;
+    is_proxied?: boolean;
+    opened_ms: number;
+    closed_ms?: number;
+    heard_ms?: number;
+  }[];
 };
 export type OneSession = {
   ephemerals?: number;

@@ -51,6 +51,8 @@ pub enum Cause {
     ReplyTooLarge,
     /// The session is live, and two clients keep taking it from each other.
     Contested,
+    /// An operator closed the connection to balance the servers, and the client did not resume its session.
+    Rebalanced,
 }
 
 impl Cause {
@@ -62,6 +64,7 @@ impl Cause {
             Some("peer_closed" | "socket_error") => Cause::ClientGone,
             Some("shutdown" | "server_ended") => Cause::ServerStopped,
             Some("lease_over" | "snapshot_installed") => Cause::ServerCutOff,
+            Some("rebalanced") => Cause::Rebalanced,
             Some(end) if client_error(end).is_some() => Cause::ClientMisbehaved,
             Some(_) => Cause::Unknown,
         }
@@ -78,6 +81,7 @@ impl Cause {
             "server_cut_off" => Cause::ServerCutOff,
             "server_overloaded" => Cause::ServerOverloaded,
             "server_unreachable" => Cause::ServerUnreachable,
+            "rebalanced" => Cause::Rebalanced,
             _ => Cause::Unknown,
         }
     }
@@ -100,6 +104,9 @@ impl Cause {
             Cause::ServerCutOff => format!("{server} lost contact with the quorum or fell behind, {late}"),
             Cause::ServerUnreachable => format!("{server} became unreachable, {late}"),
             Cause::ServerOverloaded => format!("{server} ran out of disk space or memory, {late}"),
+            Cause::Rebalanced => {
+                "an operator closed their connections to balance the servers, and their clients did not resume them".to_owned()
+            }
             Cause::KilledByOperator => "an operator killed them".to_owned(),
             Cause::ClosedByClient => "their clients closed them".to_owned(),
             Cause::ReplacedByRestart => "their client processes restarted".to_owned(),

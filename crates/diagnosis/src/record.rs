@@ -179,6 +179,13 @@ pub struct Connection {
     pub peer: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identities: Option<String>,
+    /// Whether the peer is `ostler proxy`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_proxied: bool,
+    /// The reason why the proxy moved the session to this connection: `connection_lost`, `server_stopped`, `server_silent`,
+    /// `server_not_serving` or `rebalanced`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub move_reason: Option<String>,
     pub timeout_ms: u32,
     pub opened_ms: i64,
     /// Time of the last contact with the client, or slightly earlier. Set only while the connection is open.
@@ -298,8 +305,24 @@ impl Life {
                 evidence.requested_timeout_ms.or(life.notes.requested_timeout_ms);
         }
         life.connections = connections.into_values().collect();
+        life.attribute_moves();
         life.stalls.sort_by_key(|stall| stall.until_ms);
         Some(life)
+    }
+
+    /// Marks the connections that a proxy closed in order to move the session. Their servers saw only a close by the peer.
+    fn attribute_moves(&mut self) {
+        for at in 1..self.connections.len() {
+            let Ok([left, next]) = self.connections.get_disjoint_mut([at - 1, at]) else { continue };
+            let is_deliberate = next.move_reason.as_ref().is_some_and(|reason| reason != "connection_lost");
+            let is_by_proxy = matches!(left.end.as_deref(), Some("peer_closed" | "socket_error" | "moved"));
+            if is_deliberate && is_by_proxy && left.attach.wrapping_add(1) == next.attach {
+                left.end = Some("proxy_moved".to_owned());
+                if left.finding.as_deref() == Some("client_gone") {
+                    left.finding = Some("unknown".to_owned());
+                }
+            }
+        }
     }
 
     /// Returns the entry for `server`, if that server responded.
@@ -333,6 +356,9 @@ pub struct Listed {
     pub peer: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identities: Option<String>,
+    /// Whether the client uses `ostler proxy`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_proxied: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub opened_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -22,7 +22,7 @@ pub struct Event {
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
     Opened,
-    /// The client reconnected.
+    /// The client reconnected, or its proxy moved the session.
     Attached,
     /// A heartbeat arrived late.
     Late,
@@ -59,19 +59,21 @@ fn of_connection(connection: &Connection) -> Vec<Event> {
     let event = |at_ms, kind, text| Event { at_ms, kind, server: Some(*server), text };
     let user = connection.identities.as_ref().map(|user| format!(" as {user}")).unwrap_or_default();
     let timeout = seconds((*timeout_ms).into());
-    let (kind, verb) = match attach {
-        1 => (EventKind::Opened, "opened on"),
-        _ => (EventKind::Attached, "attached to"),
+    let proxy = if connection.is_proxied { "the proxy at " } else { "" };
+    let by = format!("server {server} by {proxy}{peer}{user}");
+    let (kind, opened) = match (attach, &connection.move_reason) {
+        (_, Some(reason)) => (EventKind::Attached, format!("moved to {by}: {}", describe_move(reason))),
+        (1, None) => (EventKind::Opened, format!("opened on {by}, timeout {timeout}")),
+        (_, None) => (EventKind::Attached, format!("attached to {by}, timeout {timeout}")),
     };
-    let opened = format!("{verb} server {server} by {peer}{user}, timeout {timeout}");
     let mut events = vec![event(*opened_ms, kind, opened)];
     if let Some(late) = &connection.late_heartbeats {
         let (times, longest) = (late.times, seconds(late.longest_ms.into()));
         let text = format!("heartbeats resumed after {longest}; late heartbeats on this connection: {times}");
         events.push(event(late.longest_until_ms, EventKind::Late, text));
     }
-    // A connection that closed with its session needs no event of its own.
-    let end = connection.end.as_ref().filter(|end| !end.starts_with("session_"));
+    // A connection that closed with its session, or for a proxy's move, needs no event of its own.
+    let end = connection.end.as_ref().filter(|end| !end.starts_with("session_") && *end != "proxy_moved");
     if let (Some(closed_ms), Some(end)) = (connection.closed_ms, end) {
         events.push(event(closed_ms, EventKind::Disconnected, disconnected(connection, end)));
     }
@@ -83,6 +85,8 @@ fn disconnected(connection: &Connection, end: &str) -> String {
     let silent = seconds(silent_ms.unwrap_or(0).into());
     let mut text = if end == "server_ended" {
         format!("last record of the connection to server {server}, which later exited unexpectedly")
+    } else if end == "rebalanced" {
+        format!("connection to server {server} closed by an operator to balance the servers")
     } else {
         format!("connection to server {server} lost: {}; last contact {silent} earlier", describe_end(end))
     };
@@ -118,6 +122,18 @@ fn ended(end: &End) -> String {
         text.push_str(&format!("; ephemerals deleted: {paths}"));
     }
     text
+}
+
+/// Describes a [`Connection::move_reason`].
+fn describe_move(reason: &str) -> &str {
+    match reason {
+        "connection_lost" => "the previous connection was lost",
+        "server_stopped" => "the previous server was stopped",
+        "server_silent" => "the previous server did not respond",
+        "server_not_serving" => "the previous server had no quorum, or was removed",
+        "rebalanced" => "the previous server had more than its share of the sessions",
+        other => other,
+    }
 }
 
 /// Describes a [`Connection::end`] code.

@@ -94,6 +94,8 @@ pub struct CommandBuffer {
     count: u32,
     /// The writes before which the replica must pin the state. This is local to the server and not logged.
     pub(crate) pin_before: Vec<WriteId>,
+    /// Requests for the frontends that hold these connections. They are not logged either.
+    pub(crate) disconnects: Vec<crate::frontend::Disconnect>,
 }
 
 impl CommandBuffer {

@@ -19,6 +19,7 @@ mod blocked_reads;
 mod budget;
 mod connection;
 mod connections;
+mod disconnects;
 mod flow_control;
 mod growth;
 mod handshake;
@@ -66,6 +67,7 @@ use budget::Budget;
 use connection::{BufferPool, Connection, Pause, Phase};
 pub use connection::{ClosedConnection, ConnectionEnd, Output};
 use connections::Connections;
+pub use disconnects::Disconnect;
 use flow_control::{FlowControl, Ready};
 pub use handshake::hash_secret;
 use heartbeats::Heartbeats;
@@ -216,6 +218,8 @@ pub struct Frontend {
     watch_budget: Budget,
     effects: Vec<Effect>,
     notified: Vec<ConnId>,
+    /// Connections that an operator wants closed, with the deadlines for their outstanding requests.
+    disconnects: Vec<(ConnToken, MonoTime)>,
 
     /// Number of snapshots from the leader that have replaced the state. Each one closed all connections.
     installs: u64,
@@ -267,6 +271,7 @@ impl Frontend {
             watch_budget: Budget::default(),
             effects: Vec::new(),
             notified: Vec::new(),
+            disconnects: Vec::new(),
             installs: 0,
             next_lease_check: MonoTime::ZERO,
             long_replies: long_reply::LongReplies::default(),
@@ -349,10 +354,12 @@ impl Frontend {
         }
         self.resume_long_requests(now);
         self.tick_replays(now);
+        self.advance_disconnects(now);
         while let Some(id) = self.connections.pop_handshake_timeout(self.settings.sessionless_timeout_ms, now)
         {
-            self.stats.sessionless_closed.add(1);
-            self.close(id, ConnectionEnd::NoSession);
+            let end = self.connections[id].end_unless_polling(ConnectionEnd::NoSession);
+            self.stats.sessionless_closed.add((end == ConnectionEnd::NoSession).into());
+            self.close(id, end);
         }
     }
 
@@ -375,6 +382,7 @@ impl Frontend {
             self.assess_connections(now);
             self.proxy_support.count_sessions(&mut self.counted_sessions, self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
+            self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder);
             self.heartbeats.take_report(&mut self.connections, self.flow.paused(), heard_through, now)
         } else {
             Vec::new()
@@ -490,7 +498,7 @@ impl Frontend {
     /// Removes a connection whose socket is closed or about to be. `end` is the reason, unless the frontend has already
     /// set one.
     pub fn remove(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) -> Option<ClosedConnection> {
-        self.connections.get(id)?;
+        let end = self.connections.get(id)?.end_unless_polling(end);
         self.assess_removed(id, end, now);
         self.path_sampler.connection_closed(id);
         let mut connection = self.flow.remove(&mut self.connections, id);
@@ -580,18 +588,23 @@ impl Frontend {
     pub fn begin_shutdown(&mut self) {
         self.flow.clear_capacity_queue(&mut self.connections);
         for id in self.connection_ids() {
-            self.pause(id, Pause::Shutdown);
-            self.connections[id].input = Vec::new();
-            self.flow.release_input(&mut self.connections[id]);
-            self.close_if_stopped(id);
+            self.stop_reading(id, ConnectionEnd::Shutdown);
         }
     }
 
-    /// During shutdown, closes a connection that has no outstanding requests.
+    /// Takes no more requests from a connection, and closes it with `end` once the outstanding ones are answered.
+    fn stop_reading(&mut self, id: ConnId, end: ConnectionEnd) {
+        self.pause(id, Pause::Closing(end));
+        self.connections[id].input = Vec::new();
+        self.flow.release_input(&mut self.connections[id]);
+        self.close_if_stopped(id);
+    }
+
+    /// Closes a connection that is no longer read and has no outstanding requests.
     fn close_if_stopped(&mut self, id: ConnId) {
         let connection = &self.connections[id];
-        if connection.flow.paused() == Some(Pause::Shutdown) && connection.flow.outstanding() == 0 {
-            self.close(id, ConnectionEnd::Shutdown);
+        if let (Some(Pause::Closing(end)), 0) = (connection.flow.paused(), connection.flow.outstanding()) {
+            self.close(id, end);
         }
     }
 
@@ -861,7 +874,7 @@ impl Frontend {
     /// Processes a connection's buffered input and resumes reading, unless the connection must stay paused.
     fn resume_input(&mut self, id: ConnId, state: &State, now: MonoTime) {
         let connection = &self.connections[id];
-        if connection.end.is_some() || connection.flow.paused() == Some(Pause::Shutdown) {
+        if connection.end.is_some() || matches!(connection.flow.paused(), Some(Pause::Closing(_))) {
             return;
         }
         let was_paused = connection.flow.paused().is_some();

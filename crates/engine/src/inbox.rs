@@ -9,6 +9,7 @@ use ostler_types::{Generation, SessionId, WriteId, Zxid};
 use parking_lot::Mutex;
 
 use crate::ConnToken;
+use crate::frontend::Disconnect;
 use crate::packed::PackedChanges;
 
 /// One event. The changes of a command precede its reply.
@@ -67,6 +68,8 @@ pub enum Published {
         /// The session's generation.
         generation: Generation,
     },
+    /// An operator wants the session's connection closed.
+    Disconnect(Disconnect),
     /// A session has ended.
     SessionEnded {
         session: SessionId,

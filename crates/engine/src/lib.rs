@@ -56,8 +56,8 @@ pub use frontend::{
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
 pub use ostler_recorder::{
-    CHANGE_PAGE_BYTES, ChangeQueryError, Evidence, Finding, LargePacket, ListedSession, Recorder,
-    RecorderSettings, parse_session,
+    CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, Evidence, Finding, LargePacket, ListedSession,
+    Recorder, RecorderSettings, parse_session,
 };
 pub use peer::{
     EVIDENCE_VERSION, FrameError, LARGE_REMOVALS_VERSION, PeerFrame, Report, TIME_REPORT_VERSION,

@@ -327,6 +327,11 @@ impl Replica {
             return;
         }
         self.pin_before.extend(commands.pin_before.drain(..));
+        for disconnect in commands.disconnects.drain(..) {
+            if let Some(&(_, holder)) = self.attached.get(&disconnect.session) {
+                self.published[holder.0 as usize].push(Published::Disconnect(disconnect));
+            }
+        }
         if !commands.is_empty() {
             if self.is_snapshot_behind() {
                 self.held_back.push_back(commands.take_bytes());

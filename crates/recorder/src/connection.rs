@@ -8,6 +8,7 @@ use ostler_types::time::Millis;
 
 use super::{clamp, identities::IdentityId};
 use crate::ConnectionEnd;
+use crate::clients::ClientKind;
 use crate::evidence::Finding;
 
 /// Number of connections kept per session: the first and the most recent ones.
@@ -38,7 +39,25 @@ pub struct Connection {
     pub(super) identity: IdentityId,
     /// Index in [`ENDS`] plus one, or 0 while the connection is open.
     pub(super) end: u8,
-    pub(super) finding: Finding,
+    pub(super) marks: Marks,
+}
+
+/// A [`Finding`] in the low four bits, and a [`ClientKind`] in the high four.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Marks(u8);
+
+impl Marks {
+    pub(super) fn new(finding: Finding, client: ClientKind) -> Marks {
+        Marks(finding as u8 | client.code() << 4)
+    }
+
+    pub(super) fn finding(self) -> Finding {
+        Finding::from_code(self.0 & 0xf)
+    }
+
+    pub(super) fn client(self) -> ClientKind {
+        ClientKind::from_code(self.0 >> 4)
+    }
 }
 
 // Three records and a map entry stay below 256 bytes.
@@ -71,7 +90,7 @@ impl Connection {
             port: peer.port(),
             identity,
             end: 0,
-            finding: Finding::None,
+            marks: Marks::default(),
         }
     }
 
@@ -115,7 +134,7 @@ pub(super) fn end_name(end: u8) -> Option<&'static str> {
 }
 
 /// Names of the [`ConnectionEnd`] variants in reports. The indexes are stored on disk, so only append.
-pub const ENDS: [&str; 23] = [
+pub const ENDS: [&str; 25] = [
     "peer_closed",
     "socket_error",
     "no_session",
@@ -139,6 +158,8 @@ pub const ENDS: [&str; 23] = [
     "server_ended",
     "session_replaced",
     "read_too_large",
+    "rebalanced",
+    "status_answered",
 ];
 
 /// Value of [`Connection::end`] if the server exited without closing the connection, as in a power failure.
@@ -169,6 +190,8 @@ pub fn end_index(end: ConnectionEnd) -> usize {
         ConnectionEnd::Shutdown => 19,
         ConnectionEnd::SessionEnded(EndCause::Replaced) => 21,
         ConnectionEnd::ReadTooLarge => 22,
+        ConnectionEnd::Rebalanced => 23,
+        ConnectionEnd::StatusAnswered => 24,
     }
 }
 

@@ -43,4 +43,8 @@ pub enum ConnectionEnd {
     SnapshotInstalled,
     /// The server is stopping.
     Shutdown,
+    /// An operator closed the connection so that its client moves to another server.
+    Rebalanced,
+    /// A proxy has stopped polling the server's status. The connection never requested a session.
+    StatusAnswered,
 }

@@ -32,6 +32,8 @@ pub enum Finding {
     Restarted = 10,
     /// The same, but the connection had missed a heartbeat at the last save of the records. It may have recovered since.
     Uncertain = 11,
+    /// An operator closed the connection to balance the servers.
+    Rebalanced = 12,
 }
 
 impl Finding {
@@ -50,6 +52,7 @@ impl Finding {
             Unreachable,
             Restarted,
             Uncertain,
+            Rebalanced,
         ];
         all.into_iter().find(|&finding| finding as u8 == code).unwrap_or_default()
     }
@@ -72,6 +75,7 @@ impl Finding {
             Finding::CutOff => "server_cut_off",
             Finding::Overloaded => "server_overloaded",
             Finding::Unreachable => "server_unreachable",
+            Finding::Rebalanced => "rebalanced",
         }
     }
 }

@@ -10,6 +10,7 @@
 //! Times are Unix milliseconds by this server's wall clock. The ends of sessions have the log's time.
 
 mod changes;
+mod clients;
 mod connection;
 mod connection_end;
 mod ended;
@@ -31,7 +32,8 @@ use ostler_types::{AuthId, Generation, ServerId, SessionId};
 use parking_lot::Mutex;
 
 pub use changes::{CHANGE_PAGE_BYTES, ChangeQueryError};
-use connection::{Connection, ConnectionHistory};
+pub use clients::{ClientKind, ConnectedClients};
+use connection::{Connection, ConnectionHistory, Marks};
 pub use connection::{ENDS, SERVER_ENDED, end_index};
 pub use connection_end::ConnectionEnd;
 pub use ended::Ended;
@@ -285,7 +287,9 @@ impl Recorder {
     /// Records why a connection does not work, or that it works again. `stalled` is set for [`Finding::Stalled`].
     pub fn assessed(&self, session: SessionId, generation: Generation, finding: Finding, stalled: Millis) {
         let records = &mut *self.records.lock();
-        records.change(session, generation, |connection| connection.finding = finding);
+        records.change(session, generation, |connection| {
+            connection.marks = Marks::new(finding, connection.marks.client());
+        });
         if stalled > Millis::ZERO {
             records.note(session, |notes| notes.stalled_ms = clamp(stalled.get()));
         }
@@ -309,10 +313,10 @@ impl Recorder {
     /// Returns the evidence about a connection, if it is recorded.
     pub fn evidence(&self, session: SessionId, generation: Generation) -> Option<Evidence> {
         let records = &mut *self.records.lock();
-        let &mut Connection { finding, end, address, port, .. } = records.connection(session, generation)?;
+        let &mut Connection { marks, end, address, port, .. } = records.connection(session, generation)?;
         let notes = records.notes.get(&session);
         let (requested_ms, stalled_ms) = notes.map_or((0, 0), |notes| (notes.requested_ms, notes.stalled_ms));
-        Some(Evidence { finding, end, address, port, requested_ms, stalled_ms })
+        Some(Evidence { finding: marks.finding(), end, address, port, requested_ms, stalled_ms })
     }
 
     /// Records the end of a session. Returns the client's address, if it is known.

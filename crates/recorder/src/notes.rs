@@ -139,6 +139,8 @@ impl Records {
     pub(super) fn note_close(&mut self, session: SessionId, closed: &Connection, end: ConnectionEnd) {
         let at_ms = closed.closed_ms;
         match end {
+            // The session's moves are the proxy's doing. Clients that contest a session attach it themselves.
+            ConnectionEnd::Moved if closed.marks.client().moved().is_some() => {}
             // A client that fails over leaves a connection that has been silent for longer.
             ConnectionEnd::Moved if Millis::from(closed.silent_ms) < Millis::from(closed.timeout_ms) / 2 => {
                 self.note(session, |notes| notes.incidents.get_or_insert_default().displaced.add(at_ms));

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use ostler_tree::{EndCause, Session, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot};
+use ostler_wire::proxy::MoveReason;
 use serde::Serialize;
 
 use super::connection::{Connection, end_name};
@@ -15,7 +16,7 @@ use super::notes::{LargePacket, Notes, Series};
 use super::{Recorder, Records, Stall, clamp};
 
 /// Version of the documents.
-const VERSION: u32 = 1;
+pub(super) const VERSION: u32 = 1;
 /// Maximum size of a response in bytes. Stock clients accept 1 MiB by default.
 const MAX_BYTES: usize = 1_000_000;
 /// Maximum number of session ids in one response, at 23 bytes each.
@@ -135,6 +136,10 @@ struct ConnectionReport<'a> {
     peer: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     identities: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_proxied: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    move_reason: Option<&'static str>,
     timeout_ms: u32,
     opened_ms: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -233,6 +238,9 @@ pub struct ListedSession<'a> {
     /// The client's identities without credentials, if it is or was connected to this server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identities: Option<&'a str>,
+    /// Whether the client uses `ostler proxy`, if it is or was connected to this server.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_proxied: bool,
     /// Creation time, if the session was created on this server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub opened_ms: Option<i64>,
@@ -435,6 +443,7 @@ impl Records {
             timeout_ms: row.timeout_ms,
             peer: newest.map(|connection| connection.peer().to_string()),
             identities: newest.and_then(|connection| self.names.text(connection.identity)),
+            is_proxied: newest.is_some_and(|connection| connection.marks.client().is_proxied()),
             opened_ms: history.first().filter(|first| first.generation == 1).map(|first| first.opened_ms),
             cause: None,
             ended_ms: None,
@@ -454,6 +463,7 @@ impl Records {
             timeout_ms: ended.timeout_ms,
             peer: ended.peer().or(newest.map(Connection::peer)).map(|peer| peer.to_string()),
             identities: newest.and_then(|connection| self.names.text(connection.identity)),
+            is_proxied: newest.is_some_and(|connection| connection.marks.client().is_proxied()),
             opened_ms: ended
                 .history
                 .0
@@ -563,6 +573,8 @@ impl Connection {
             attach: self.generation,
             peer: self.peer().to_string(),
             identities: names.text(self.identity),
+            is_proxied: self.marks.client().is_proxied(),
+            move_reason: self.marks.client().moved().map(MoveReason::name),
             timeout_ms: self.timeout_ms,
             opened_ms: self.opened_ms,
             heard_ms: end.is_none().then_some(self.closed_ms),
@@ -570,7 +582,7 @@ impl Connection {
             end,
             silent_ms: end.map(|_| self.silent_ms),
             late_heartbeats: (self.gaps > 0).then_some(late),
-            finding: self.finding.name(),
+            finding: self.marks.finding().name(),
             oversized: self.oversized,
             throttled: self.throttled,
         }

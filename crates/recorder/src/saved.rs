@@ -5,15 +5,16 @@ use ostler_tree::{EndCause, EphemeralParent};
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot, Zxid};
 
-use super::connection::{Connection, ConnectionHistory, SERVER_ENDED};
+use super::connection::{Connection, ConnectionHistory, Marks, SERVER_ENDED};
 use super::ended::Ended;
 use super::identities::{IdentityId, IdentityTable};
 use super::notes::{Incidents, LargePacket, Notes, Series};
 use super::{Recorder, Records};
+use crate::ClientKind;
 use crate::evidence::{Evidence, Finding};
 
-/// Version 1 has no findings, parents, evidence or notes.
-const VERSION: u8 = 2;
+/// Version 1 has no findings, parents, evidence or notes. Version 2 has no kinds of clients.
+const VERSION: u8 = 3;
 
 /// Saved records cannot be loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -137,7 +138,7 @@ fn put_history(out: &mut Vec<u8>, history: &ConnectionHistory) {
             port,
             identity,
             end,
-            finding,
+            marks,
         } = connection;
         out.extend_from_slice(&opened_ms.to_be_bytes());
         out.extend_from_slice(&closed_ms.to_be_bytes());
@@ -148,7 +149,7 @@ fn put_history(out: &mut Vec<u8>, history: &ConnectionHistory) {
         for number in [gaps, oversized, throttled, port, identity.0] {
             out.extend_from_slice(&number.to_be_bytes());
         }
-        out.extend_from_slice(&[end, finding as u8]);
+        out.extend_from_slice(&[end, marks.finding() as u8, marks.client().code()]);
     }
 }
 
@@ -171,13 +172,17 @@ fn history(fields: &mut &[u8], version: u8, known: &[IdentityId]) -> Result<Conn
             port: short(fields)?,
             identity: known.get(usize::from(short(fields)?)).copied().unwrap_or(IdentityId::MANY),
             end: fields.try_get_u8()?,
-            finding: if version > 1 { Finding::from_code(fields.try_get_u8()?) } else { Finding::None },
+            marks: Marks::new(
+                if version > 1 { Finding::from_code(fields.try_get_u8()?) } else { Finding::None },
+                if version > 2 { ClientKind::from_code(fields.try_get_u8()?) } else { ClientKind::Direct },
+            ),
         };
         if connection.end == 0 {
             // The client may have resumed its heartbeats after the save.
             let finding =
-                if connection.finding == Finding::None { Finding::None } else { Finding::Uncertain };
-            (connection.end, connection.finding) = (SERVER_ENDED, finding);
+                if connection.marks.finding() == Finding::None { Finding::None } else { Finding::Uncertain };
+            (connection.end, connection.marks) =
+                (SERVER_ENDED, Marks::new(finding, connection.marks.client()));
         }
         history.add(connection);
     }

@@ -1,4 +1,5 @@
 mod changes;
+mod clients;
 mod lists;
 mod notes;
 
@@ -413,6 +414,6 @@ fn saved_records_are_loaded_by_the_next_run() {
         assert!(new.load(&saved[..length]).is_err(), "{length} of {} bytes", saved.len());
     }
     assert!(new.load(&[&saved[..], &[0]].concat()).is_err());
-    let newer = [&[3], &saved[1..]].concat();
-    assert!(matches!(new.load(&newer), Err(LoadError::Version(3))));
+    let newer = [&[4], &saved[1..]].concat();
+    assert!(matches!(new.load(&newer), Err(LoadError::Version(4))));
 }

@@ -239,6 +239,8 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         }
         ConnectionEnd::TextAnswered => "four-letter word answered",
         ConnectionEnd::Shutdown => "server is stopping",
+        ConnectionEnd::Rebalanced => "closed by an operator to balance the servers",
+        ConnectionEnd::StatusAnswered => "a proxy has stopped polling the status",
     };
     match end {
         ConnectionEnd::BadHandshake

@@ -128,6 +128,11 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
         Cause::ServerOverloaded => format!(
             "Server {server} ran short of disk space or memory, and closed the connection. Check its limits. {too_late}"
         ),
+        Cause::Rebalanced => {
+            format!(
+                "An operator closed the connection to server {server} with `ostler rebalance`. {too_late}"
+            )
+        }
         Cause::ServerUnreachable => {
             let overlaps = |stall: &&Stall| {
                 stall.server == server && (stall.began_ms()..=stall.until_ms).contains(&end.at_ms)

@@ -43,6 +43,12 @@ pub(super) fn live_session(life: &Life) -> (Cause, String) {
         Some(Connection { closed_ms: Some(closed_ms), end, server, .. }) => away(match end.as_deref() {
             // The time of the exit is only approximate.
             Some("server_ended") => format!(" since server {server} stopped."),
+            Some("rebalanced") => {
+                format!(
+                    ": an operator closed it {} ago to balance the servers.",
+                    seconds(life.now_ms - closed_ms)
+                )
+            }
             Some(why) if let Some(client_error) = client_error(why) => format!(
                 ": server {server} closed the last one {} ago because {client_error}.",
                 seconds(life.now_ms - closed_ms)
@@ -64,8 +70,10 @@ pub(super) fn live_session(life: &Life) -> (Cause, String) {
         Some(last) => (
             Cause::Alive,
             format!(
-                "The session is live. Client {} is connected to server {}; the timeout is {timeout}.",
-                last.peer, last.server
+                "The session is live. Client {} is connected to server {}{}; the timeout is {timeout}.",
+                last.peer,
+                last.server,
+                if last.is_proxied { " through a proxy" } else { "" }
             ),
         ),
         None if life.witness(life.owner).is_some() => {

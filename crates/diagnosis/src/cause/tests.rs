@@ -51,6 +51,7 @@ fn the_end_of_the_last_connection_determines_the_cause() {
         (Some(("socket_error", 20_010)), Cause::ClientGone),
         (Some(("shutdown", 20_010)), Cause::ServerStopped),
         (Some(("server_ended", 20_010)), Cause::Unknown),
+        (Some(("rebalanced", 20_010)), Cause::Rebalanced),
         (Some(("lease_over", 20_010)), Cause::ServerCutOff),
         (Some(("not_reading", 20_010)), Cause::ClientMisbehaved),
         (Some(("something_new", 20_010)), Cause::Unknown),
@@ -224,4 +225,28 @@ fn live_sessions_are_classified_by_their_connection() {
     assert_eq!(cause(vec![record(1, silent)]), Cause::Alive);
     // A server that has not applied the end yet is ignored.
     assert_eq!(cause(vec![record(1, live_session(None)), record(2, json!({}))]), Cause::ClientSilent);
+}
+
+#[test]
+fn a_deliberate_move_by_a_proxy_is_not_a_lost_connection() {
+    for (reason, is_lost) in [("rebalanced", false), ("server_stopped", false), ("connection_lost", true)] {
+        let live = |server, connection: Value| {
+            let mut whole = json!({ "peer": "10.0.0.7:1", "timeout_ms": 9_000, "is_proxied": true });
+            merge(&mut whole, connection);
+            record(
+                server,
+                json!({ "state": "live", "end": null, "owner": 2, "attached": 2, "connections": [whole] }),
+            )
+        };
+        let left = json!({ "attach": 1, "opened_ms": 1_000, "closed_ms": 5_000, "end": "peer_closed", "finding": "client_gone" });
+        let next = json!({ "attach": 2, "opened_ms": 5_002, "move_reason": reason });
+        let life = Life::of("0x1".to_owned(), vec![live(1, left), live(2, next)]).unwrap();
+        assert_eq!(life.connections[0].finding.as_deref() == Some("client_gone"), is_lost);
+        let events = crate::timeline(&life);
+        assert_eq!(events.iter().any(|event| event.kind == crate::EventKind::Disconnected), is_lost);
+        let last = &events.last().unwrap().text;
+        assert!(last.starts_with("moved to server 2 by the proxy at 10.0.0.7:1: the previous "), "{last}");
+        let Diagnosis { cause, explanation } = diagnose(&life);
+        assert!(cause == Cause::Alive && explanation.contains("through a proxy"), "{explanation}");
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
-use ostler_recorder::{LargePacket, STALL_MS};
+use ostler_recorder::{ClientKind, LargePacket, STALL_MS};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId};
 use ostler_wire::{OpCode, frame};
@@ -39,6 +39,7 @@ pub(super) struct Assessment {
 #[derive(Debug)]
 struct Interrupted {
     peer: SocketAddr,
+    client: ClientKind,
     end: ConnectionEnd,
     found: (Finding, Millis),
 }
@@ -138,13 +139,14 @@ impl Frontend {
             .connections
             .by_token(token)
             .and_then(|connection| self.interrupted(connection, connection.end?, now));
-        let Some(Interrupted { peer, end, found: (finding, stalled) }) =
+        let Some(Interrupted { peer, client, end, found: (finding, stalled) }) =
             closing.or_else(|| self.assessment.interrupted.remove(&token.serial))
         else {
             return;
         };
         let recorder = &self.settings.recorder;
         recorder.connected(session, generation, peer, timeout_ms, &[], now);
+        recorder.classified(session, generation, client);
         recorder.disconnected(session, generation, end, Millis::ZERO, now);
         if finding != Finding::None {
             recorder.assessed(session, generation, finding, stalled);
@@ -159,7 +161,7 @@ impl Frontend {
             (Finding::Gone, _) if now.since(connecting.received) > STALL_MS => (Finding::None, Millis::ZERO),
             found => found,
         };
-        Some(Interrupted { peer: connection.peer, end, found })
+        Some(Interrupted { peer: connection.peer, client: connection.client_kind(), end, found })
     }
 
     fn assess_open(&self, connection: &Connection, now: MonoTime) -> Finding {
@@ -228,9 +230,10 @@ impl Frontend {
             LeaseOver if self.settings.lease.is_draining() => Finding::Overloaded,
             LeaseOver | SnapshotInstalled => Finding::CutOff,
             Shutdown => Finding::Stopped,
+            Rebalanced => Finding::Rebalanced,
             // The connection has no session, or is no longer the session's last.
             NoSession | BadHandshake | SessionRefused | AttachLost | Moved | SessionEnded(_)
-            | TextAnswered | ReadOnlyOver => Finding::None,
+            | TextAnswered | StatusAnswered | ReadOnlyOver => Finding::None,
         }
     }
 

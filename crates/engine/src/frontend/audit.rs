@@ -26,7 +26,7 @@ impl Frontend {
         }
     }
 
-    /// Audits the super user killing a session by deleting its record.
+    /// Audits the super user killing a session or closing its connection, by deleting a virtual znode.
     pub(super) fn audit_kill(&self, id: ConnId, request: &Request<'_>) {
         if let Some(log) = &self.settings.audit {
             let (session, identities) = self.audited(id);

@@ -116,8 +116,8 @@ pub(super) enum Pause {
     /// A long setWatches waits for the connection's earlier requests or for a partially applied command, or a long
     /// multiRead waits for memory.
     LongRequest,
-    /// The server is shutting down. The connection never resumes.
-    Shutdown,
+    /// The connection closes for this reason once its requests are answered. It never resumes.
+    Closing(ConnectionEnd),
 }
 
 /// A write with a sequence number that awaits its result from the log.
@@ -362,6 +362,8 @@ pub(super) struct Connection {
     pub(super) resumable: Option<Box<Resumable>>,
     /// Set by a proxy's status request, and cleared when that extends the handshake deadline.
     pub(super) has_requested_status: bool,
+    /// Set by the first status request.
+    pub(super) polls_status: bool,
     /// Whether the connection is read-only. Its session is then either local to this connection, or a replicated
     /// session that only a quorum can keep alive.
     pub(super) is_read_only: bool,
@@ -412,6 +414,7 @@ impl Connection {
             retains_outcomes: false,
             resumable: None,
             has_requested_status: false,
+            polls_status: false,
             is_read_only: false,
             is_keeper: false,
             is_fresh_client: false,

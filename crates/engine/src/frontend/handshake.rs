@@ -273,6 +273,7 @@ impl Frontend {
         connection.sequence = Sequence(0);
         connection.timeout_ms = timeout_ms;
         connection.activity.restart(now);
+        connection.record_client(recorder);
         connection.is_fresh_client = !connecting.attach && connecting.last_zxid_seen == Zxid::ZERO;
         // Another attach by the same client may have been applied, with a different offered secret. The old secret
         // stays valid in any case.

@@ -1,7 +1,7 @@
 //! Tracks client activity and reports it to the core, which keeps the sessions alive. Any received byte counts as a
 //! heartbeat.
 
-use ostler_recorder::Recorder;
+use ostler_recorder::{ClientKind, Recorder};
 use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
 
@@ -26,6 +26,18 @@ pub(super) struct Activity {
     /// Set if that finding includes the close of the connection.
     pub(super) is_final: bool,
     pub(super) has_recorded_watches: bool,
+    /// The kind of client that the flight recorder knows.
+    client: ClientKind,
+}
+
+impl Connection {
+    /// Passes the kind of client to the flight recorder if it has changed.
+    pub(super) fn record_client(&mut self, recorder: &Recorder) {
+        let client = self.client_kind();
+        if self.has_replicated_session() && std::mem::replace(&mut self.activity.client, client) != client {
+            recorder.classified(self.session, self.generation, client);
+        }
+    }
 }
 
 impl Activity {
@@ -37,6 +49,7 @@ impl Activity {
             finding: Finding::None,
             is_final: false,
             has_recorded_watches: false,
+            client: ClientKind::Direct,
         }
     }
 
@@ -118,6 +131,15 @@ impl Heartbeats {
     pub(super) fn connection_removed(&mut self, connection: &Connection) {
         if connection.activity.is_unreported && connection.has_replicated_session() {
             self.departed.push((connection.session, connection.activity.last_heard));
+        }
+    }
+
+    /// Records the kinds of the active clients. Keeper clients are recognized by their requests.
+    pub(super) fn record_clients(&self, connections: &mut Connections, recorder: &Recorder) {
+        for &id in &self.active {
+            if let Some(connection) = connections.get_mut(id) {
+                connection.record_client(recorder);
+            }
         }
     }
 

@@ -11,7 +11,9 @@ use ostler_recorder::{ENDS, end_index};
 use ostler_tree::State;
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Zxid};
-use ostler_wire::proxy::{Hello, MAX_TICKET_BYTES, MemberAddress, Notice, Status, Traits, Welcome};
+use ostler_wire::proxy::{
+    Hello, MAX_TICKET_BYTES, MemberAddress, MoveReason, Notice, Status, Traits, Welcome,
+};
 use subtle::ConstantTimeEq as _;
 
 use super::Frontend;
@@ -69,6 +71,8 @@ impl ProxySupport {
 pub(super) struct Resumable {
     /// Set for a proxy. A client that has only requested a replay gets no other notices.
     pub(super) is_proxied: bool,
+    /// The reason why the proxy has moved the session to this connection.
+    pub(super) moved: Option<MoveReason>,
     /// Set if frames were added since the last progress notice.
     pub(super) owes_progress: bool,
     pub(super) replay: Option<Replay>,
@@ -77,6 +81,13 @@ pub(super) struct Resumable {
 impl Connection {
     pub(super) fn is_proxied(&self) -> bool {
         self.resumable.as_ref().is_some_and(|resumable| resumable.is_proxied)
+    }
+
+    /// Returns the reason for a close by the peer or by a timeout. Neither is a failure if the peer has only polled the status.
+    pub(super) fn end_unless_polling(&self, end: ConnectionEnd) -> ConnectionEnd {
+        use ConnectionEnd::{NoSession, PeerClosed, SocketError, StatusAnswered};
+        let is_polling = self.polls_status && self.phase.is_sessionless();
+        if is_polling && matches!(end, PeerClosed | SocketError | NoSession) { StatusAnswered } else { end }
     }
 
     /// Appends a notice if the connection is a proxy's.
@@ -146,7 +157,8 @@ impl Frontend {
         connection.is_keeper |= hello.traits.is_keeper;
         connection.is_linearizable |= hello.traits.is_linearizable;
         connection.retains_outcomes = hello.traits.queries_outcomes;
-        connection.resumable = Some(Box::new(Resumable { is_proxied: true, ..Resumable::default() }));
+        connection.resumable =
+            Some(Box::new(Resumable { is_proxied: true, moved: hello.moved, ..Resumable::default() }));
         self.replays.has_connections = true;
         Ok(())
     }
@@ -192,7 +204,7 @@ impl Frontend {
             members: members.collect(),
         };
         let connection = &mut self.connections[id];
-        connection.has_requested_status = true;
+        (connection.has_requested_status, connection.polls_status) = (true, true);
         status.encode(connection.output.bytes());
         self.flush(id);
     }

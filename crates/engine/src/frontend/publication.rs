@@ -82,6 +82,7 @@ impl Frontend {
             Published::ProgramStarted { session, generation } => {
                 self.program_started(session, generation, state);
             }
+            Published::Disconnect(disconnect) => self.disconnect(disconnect, now),
             Published::SessionEnded { session, cause, zxid, closed_by } => {
                 self.end_session(session, cause, zxid, closed_by, now);
             }

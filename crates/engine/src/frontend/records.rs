@@ -10,16 +10,18 @@ use ostler_wire::multi::WriteOp;
 use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, proxy, put_back};
 
-use super::Frontend;
 use super::connection::Connection;
 use super::request::RequestContext;
 use super::snapshots::SnapshotRead;
+use super::{Disconnect, Frontend};
 use crate::ConnId;
 
 /// The root of the subtree.
 const ROOT: &str = "/zookeeper/ostler";
 /// The parent of the records of sessions.
 const SESSIONS: &str = "sessions";
+/// The list of this server's connected clients.
+const CONNECTIONS: &str = "connections";
 /// The parent of the snapshots.
 const SNAPSHOTS: &str = "snapshots";
 /// The body of a multi without operations.
@@ -33,6 +35,9 @@ pub(super) enum VirtualZnode {
     Session(SessionId),
     /// A later page of the session list.
     SessionsFrom(Part),
+    Connections,
+    /// The znode that the super user deletes to close a connection.
+    Connection(Disconnect),
     /// The outcomes of the session's own writes.
     Writes,
     Replay(ReplayStep),
@@ -65,6 +70,8 @@ fn virtual_znode(path: &str) -> Option<VirtualZnode> {
         Some((SESSIONS, name)) => parse_session(name)
             .map(VirtualZnode::Session)
             .or_else(|| Part::parse(name).map(VirtualZnode::SessionsFrom)),
+        None if rest == CONNECTIONS => Some(VirtualZnode::Connections),
+        Some((CONNECTIONS, name)) => Disconnect::parse(name).map(VirtualZnode::Connection),
         Some((SNAPSHOTS, name)) => SnapshotRead::parse(name).map(VirtualZnode::Snapshot),
         _ if path.starts_with(changes::PREFIX) => Some(VirtualZnode::Changes),
         _ => ReplayStep::parse(path).map(VirtualZnode::Replay),
@@ -116,6 +123,7 @@ pub(super) fn touches(request: &Request<'_>) -> bool {
 pub(super) enum RecordsWrite {
     /// Kill this session.
     Kill(SessionId),
+    Disconnect(Disconnect),
     /// Restore a subtree.
     RestoreSubtree,
 }
@@ -183,7 +191,16 @@ impl Frontend {
             VirtualZnode::Root => recorder.describe_server(now),
             VirtualZnode::Sessions if wants_data => recorder.list(Part::First, state, now),
             VirtualZnode::SessionsFrom(part) if wants_data => recorder.list(part, state, now),
-            VirtualZnode::Sessions | VirtualZnode::SessionsFrom(_) | VirtualZnode::Snapshots => Vec::new(),
+            VirtualZnode::Connections if wants_data => {
+                let (lease, admission) = (&self.settings.lease, &self.settings.admission);
+                let is_healthy =
+                    lease.holds_for_all(now) && admission.writes_allowed() && admission.growth_allowed();
+                recorder.connected_clients(state, is_healthy).to_json()
+            }
+            VirtualZnode::Sessions
+            | VirtualZnode::SessionsFrom(_)
+            | VirtualZnode::Connections
+            | VirtualZnode::Snapshots => Vec::new(),
             VirtualZnode::Snapshot(_) if !self.connections[id].is_super() => {
                 return Err(ErrorCode::NoAuth);
             }
@@ -196,6 +213,7 @@ impl Frontend {
             | VirtualZnode::Writes
             | VirtualZnode::Replay(_)
             | VirtualZnode::Changes
+            | VirtualZnode::Connection(_)
             | VirtualZnode::Missing => {
                 return Err(ErrorCode::NoNode);
             }
@@ -291,7 +309,17 @@ impl Frontend {
             Some(VirtualZnode::Session(session)) if state.session(session).is_some() => {
                 Ok(RecordsWrite::Kill(session))
             }
-            Some(VirtualZnode::Session(_) | VirtualZnode::Missing) => Err(ErrorCode::NoNode),
+            Some(VirtualZnode::Connection(it)) if it.session == connection.session => {
+                Err(ErrorCode::BadArguments)
+            }
+            Some(VirtualZnode::Connection(it))
+                if self.settings.recorder.connected_client(it.session, state) == Some(it.client) =>
+            {
+                Ok(RecordsWrite::Disconnect(it))
+            }
+            Some(VirtualZnode::Session(_) | VirtualZnode::Connection(_) | VirtualZnode::Missing) => {
+                Err(ErrorCode::NoNode)
+            }
             _ => Err(ErrorCode::Unimplemented),
         })
     }
@@ -307,6 +335,11 @@ impl Frontend {
             last_heard_ms: state.time_ms(),
             owner: state.session(victim).map_or(Slot::NONE, |row| row.server),
         });
+        self.push_virtual_delete(id, xid);
+    }
+
+    /// Submits the no-op write that answers the delete of a virtual znode.
+    pub(super) fn push_virtual_delete(&mut self, id: ConnId, xid: Xid) {
         let write = self.connections[id].numbered_write(xid, OpCode::Delete);
         self.commands.push_write(&write, OpCode::Multi, &EMPTY_MULTI);
     }

@@ -335,6 +335,11 @@ impl Frontend {
                 self.audit_kill(id, &request);
                 self.push_kill(id, xid, victim, state);
             }
+            Ok(request) if let Some(Ok(RecordsWrite::Disconnect(disconnect))) = to_records => {
+                self.audit_kill(id, &request);
+                self.commands.disconnects.push(disconnect);
+                self.push_virtual_delete(id, xid);
+            }
             Ok(request) => self.push_write(id, xid, op, body, request),
             Err(error) => {
                 let error = null_path_error(op, &error).expect("any other error was refused above");

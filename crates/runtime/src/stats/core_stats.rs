@@ -17,7 +17,7 @@ const ENDS: [(EndCause, &str); 4] = [
     (EndCause::Replaced, "replaced"),
 ];
 /// Labels for the causes of expiry, as in `ostler session explain`.
-const CAUSES: [(Cause, &str); 9] = [
+const CAUSES: [(Cause, &str); 10] = [
     (Cause::ClientSilent, "client_silent"),
     (Cause::ClientGone, "client_gone"),
     (Cause::ClientMisbehaved, "client_misbehaved"),
@@ -26,6 +26,7 @@ const CAUSES: [(Cause, &str); 9] = [
     (Cause::ServerStalled, "server_stalled"),
     (Cause::ServerUnreachable, "server_unreachable"),
     (Cause::ServerOverloaded, "server_overloaded"),
+    (Cause::Rebalanced, "rebalanced"),
     (Cause::Unknown, "unknown"),
 ];
 

@@ -2,11 +2,12 @@
 //! the same path as all other writes. The connection is a socket pair that a worker serves like any client connection.
 
 use std::io::{ErrorKind, Read, Write};
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
+use ostler_types::{AuthId, ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Response};
 
 use super::caller::Caller;
@@ -33,13 +34,21 @@ pub(super) struct Session {
 impl Session {
     /// Opens a session with the identities of `caller`.
     pub(super) fn open(caller: &Caller, server: &ServerHandle) -> Result<Session> {
+        Session::open_as(caller.address(), caller.identities.clone(), server)
+    }
+
+    pub(super) fn open_as(
+        address: SocketAddr,
+        identities: Vec<AuthId>,
+        server: &ServerHandle,
+    ) -> Result<Session> {
         let refused = |why: &str| ApiError::not_serving(format!("The server cannot accept writes: {why}."));
         let system = |error: std::io::Error| refused(&error.to_string());
         let (ours, theirs) = UnixStream::pair().map_err(system)?;
         theirs.set_nonblocking(true).map_err(system)?;
         ours.set_write_timeout(Some(WRITE_TIMEOUT)).map_err(system)?;
         server
-            .serve_client(OwnedFd::from(theirs).into(), caller.address(), caller.identities.clone())
+            .serve_client(OwnedFd::from(theirs).into(), address, identities)
             .map_err(|_| refused("it has too many connections"))?;
         let mut session = Session { stream: ours, xid: 0 };
         let mut request = Vec::new();

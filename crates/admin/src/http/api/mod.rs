@@ -14,6 +14,7 @@
 mod access;
 mod cache;
 mod caller;
+mod connections;
 mod cross_site;
 mod error;
 mod events;
@@ -69,6 +70,8 @@ type Handler = fn(&Call, &Caller, &Context) -> Result<ApiResponse>;
 
 /// Every resource below [`ROOT`], with the access that it requires. The rows of one resource are adjacent.
 static RESOURCES: &[(&str, Method, Need, Handler)] = &[
+    ("connections", Method::GET, Need::Admin, |call, _, context| connections::list(call, context)),
+    ("connections/*", Method::DELETE, Need::Super, connections::close),
     // The handler leaves out the clients unless the caller is an administrator.
     ("events", Method::GET, Need::Nothing, events::get),
     ("history", Method::GET, Need::Nothing, |call, _, context| history::get(call, context)),

@@ -14,7 +14,7 @@ use super::history::History;
 use super::journal::{self, Cursor};
 use super::member_status::MemberStatus;
 use super::servers::Details;
-use super::{hot, sessions, tree};
+use super::{connections, hot, sessions, tree};
 use crate::http::Context;
 
 /// Timeout for a peer's reply. It is below the handshake's 2 s, so that a frozen peer fails with [`AskError::Late`].
@@ -46,6 +46,10 @@ pub(super) enum PeerQuery {
     Opened { from_ms: i64, until_ms: i64 },
     /// The server's [`Details`].
     Details,
+    /// The server's connected clients.
+    Connections,
+    /// A request to close a client's connection.
+    Disconnect(connections::Disconnect),
 }
 
 /// The reason for a missing reply.
@@ -110,6 +114,8 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
             serde_json::to_vec(&journal::opened_sessions(from_ms, until_ms, context))
         }
         Ok(PeerQuery::Details) => serde_json::to_vec(&Details::own(context)),
+        Ok(PeerQuery::Connections) => serde_json::to_vec(&connections::own(context)),
+        Ok(PeerQuery::Disconnect(disconnect)) => serde_json::to_vec(&disconnect.execute(context)),
         // A query from a newer release. The sender treats a reply that it cannot parse as "unsupported".
         Err(_) => Ok(b"null".to_vec()),
     };

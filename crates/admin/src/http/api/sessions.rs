@@ -77,6 +77,7 @@ fn owned(listed: &ListedSession<'_>) -> Listed {
         timeout_ms: listed.timeout_ms,
         peer: listed.peer.clone(),
         identities: listed.identities.map(str::to_owned),
+        is_proxied: listed.is_proxied,
         opened_ms: listed.opened_ms,
         cause: listed.cause.map(str::to_owned),
         ended_ms: listed.ended_ms,
@@ -322,7 +323,7 @@ struct SessionDetail {
     no_answer: Vec<NoAnswer>,
 }
 
-fn parse(id: &str) -> Result<SessionId> {
+pub(super) fn parse(id: &str) -> Result<SessionId> {
     let wrong = || {
         ApiError::bad_request(format!(
             "{id:?} is not a valid session id: expected an id such as 0x10000003a0b0001"

@@ -1,0 +1,64 @@
+//! Closes a session's connection at an operator's request, so that its client moves to another server (protocol, "Connected
+//! clients"). The request reaches the connection's frontend through the replica.
+
+use ostler_recorder::{ClientKind, parse_session};
+use ostler_types::SessionId;
+use ostler_types::time::{Millis, MonoTime};
+
+use super::Frontend;
+use super::connection::{Connection, ConnectionEnd};
+use crate::ConnToken;
+
+/// A request to close the connection of `session`, if its client is of this kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Disconnect {
+    pub(crate) session: SessionId,
+    pub(super) client: ClientKind,
+}
+
+impl Disconnect {
+    /// Parses a name below `/zookeeper/ostler/connections`. Proxied connections have none.
+    pub(super) fn parse(name: &str) -> Option<Disconnect> {
+        let (client, session) = match name.split_once('/')? {
+            ("direct", session) => (ClientKind::Direct, session),
+            ("keeper", session) => (ClientKind::Keeper, session),
+            _ => return None,
+        };
+        Some(Disconnect { session: parse_session(session)?, client })
+    }
+}
+
+impl Connection {
+    pub(super) fn client_kind(&self) -> ClientKind {
+        match &self.resumable {
+            Some(resumable) if resumable.is_proxied => ClientKind::Proxied(resumable.moved),
+            _ if self.has_keepers_codes() => ClientKind::Keeper,
+            _ => ClientKind::Direct,
+        }
+    }
+}
+
+impl Frontend {
+    /// Schedules the close. Reading stops only in the next tick, because the caller may hold input of that connection.
+    pub(super) fn disconnect(&mut self, Disconnect { session, client }: Disconnect, now: MonoTime) {
+        let Some(id) = self.connections.of_session(session) else { return };
+        let connection = &self.connections[id];
+        if connection.client_kind() == client {
+            // Pings are not answered meanwhile, and clients give up after two thirds of their timeout without a reply.
+            self.disconnects.push((connection.token, now + Millis::from(connection.timeout_ms) / 3));
+        }
+    }
+
+    /// Stops reading the scheduled connections, and closes those whose requests are still unanswered at their deadline.
+    pub(super) fn advance_disconnects(&mut self, now: MonoTime) {
+        let mut disconnects: Vec<(ConnToken, MonoTime)> = std::mem::take(&mut self.disconnects);
+        disconnects.retain(|&(token, _)| self.connections.is_open(token));
+        for &(ConnToken { id, .. }, deadline) in &disconnects {
+            self.stop_reading(id, ConnectionEnd::Rebalanced);
+            if now >= deadline {
+                self.close(id, ConnectionEnd::Rebalanced);
+            }
+        }
+        self.disconnects = disconnects;
+    }
+}

@@ -7,8 +7,8 @@ use std::time::Duration;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
-use hyper::header::{AUTHORIZATION, HOST};
-use hyper::{Request, StatusCode};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use ostler_client::ServerAddress;
 use ostler_tls::rustls::ClientConfig;
@@ -108,7 +108,19 @@ pub(crate) async fn get<T: DeserializeOwned>(
     target: &str,
     identity: Option<&str>,
 ) -> Result<T, ApiError> {
-    let mut request = Request::get(target).header(HOST, server.to_string());
+    call(Method::GET, connecting, server, target, identity).await
+}
+
+/// Like [`get`], for any request without a body.
+pub(crate) async fn call<T: DeserializeOwned>(
+    method: Method,
+    connecting: impl Future<Output = io::Result<impl Connection>>,
+    server: &ServerAddress,
+    target: &str,
+    identity: Option<&str>,
+) -> Result<T, ApiError> {
+    let request = Request::builder().method(method).uri(target).header(HOST, server.to_string());
+    let mut request = request.header(CONTENT_TYPE, "application/json");
     if let Some(identity) = identity {
         request = request.header(AUTHORIZATION, format!("digest {identity}").into_bytes());
     }

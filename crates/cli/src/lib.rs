@@ -18,6 +18,7 @@ pub mod membership;
 mod page;
 mod progress;
 mod random_text;
+pub mod rebalance;
 pub mod restore_subtree;
 pub mod session;
 pub mod shell;

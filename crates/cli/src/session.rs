@@ -26,8 +26,7 @@ use crate::page::Page;
 use crate::times;
 
 use args::{Explain, ListFilter, OneSession};
-pub(crate) use servers::{Connector, ROOT as RECORDS};
-use servers::{QueryError, Servers};
+pub(crate) use servers::{Connector, Document, QueryError, ROOT as RECORDS, Servers};
 use source::Source;
 
 /// Error from a session command.

@@ -36,6 +36,7 @@ Examples:
   ostler status zk1:2181,zk2:2181      show server status;
                                        `ostler top` monitors it
   ostler upgrade-check zk2:2181        check that a server is safe to stop
+  ostler rebalance --dry-run           plan an even spread of the clients
   ostler watches zk1:2181              show the most watched paths
   ostler session explain 0x1000001a2   explain why a session ended
   ostler events --since 1h             show outages, elections and losses
@@ -110,6 +111,7 @@ pub(crate) enum Command {
     Config(ostler_cli::membership::ConfigArgs),
     Reconfig(Box<ostler_cli::membership::ReconfigArgs>),
     Session(ostler_cli::session::SessionArgs),
+    Rebalance(ostler_cli::rebalance::RebalanceArgs),
     Events(ostler_cli::events::EventsArgs),
     /// Keep the ensemble membership in sync with a Kubernetes StatefulSet.
     ///

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use ostler_client::{AttemptError, Connecting, ServerAddress, Stream, Transport};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -248,7 +248,17 @@ impl LocalServer {
 
     /// Reads the JSON at `target`.
     pub(crate) async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T, ApiError> {
-        http::get(self.dial(), &ServerAddress { host: "localhost".to_owned(), port: 80 }, target, None).await
+        self.call(Method::GET, target).await
+    }
+
+    /// Sends a request without a body.
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        target: &str,
+    ) -> Result<T, ApiError> {
+        let host = ServerAddress { host: "localhost".to_owned(), port: 80 };
+        http::call(method, self.dial(), &host, target, None).await
     }
 
     async fn dial(&self) -> io::Result<UnixStream> {

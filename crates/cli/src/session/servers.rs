@@ -61,7 +61,7 @@ impl QueryError {
 }
 
 /// A JSON record that may be split across several znodes.
-pub(super) trait Document: DeserializeOwned + Send + 'static {
+pub(crate) trait Document: DeserializeOwned + Send + 'static {
     fn version(&self) -> u32;
 
     /// Takes the names of the child znodes that hold further parts.
@@ -94,7 +94,7 @@ impl Document for List {
 }
 
 /// Sessions on the servers of an ensemble.
-pub(super) struct Servers {
+pub(crate) struct Servers {
     connector: Connector,
     /// By address, in order.
     clients: Vec<(String, Arc<Client>)>,
@@ -103,7 +103,7 @@ pub(super) struct Servers {
 
 impl Servers {
     /// Connects to the given servers, and to all others of their ensemble.
-    pub(super) async fn connect(given: &[String], connector: &Connector) -> Servers {
+    pub(crate) async fn connect(given: &[String], connector: &Connector) -> Servers {
         let mut servers = Servers { connector: connector.clone(), clients: Vec::new(), failed: Vec::new() };
         let (mut asked, mut known, mut others) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
         let mut next: Vec<String> = given.to_vec();
@@ -133,11 +133,11 @@ impl Servers {
         servers
     }
 
-    pub(super) fn clients(&self) -> &[(String, Arc<Client>)] {
+    pub(crate) fn clients(&self) -> &[(String, Arc<Client>)] {
         &self.clients
     }
 
-    pub(super) fn failed(&self) -> &[(String, QueryError)] {
+    pub(crate) fn failed(&self) -> &[(String, QueryError)] {
         &self.failed
     }
 
@@ -146,6 +146,19 @@ impl Servers {
     /// # Errors
     /// No server has responded, or a record is of a later release.
     pub(super) async fn read<T: Document>(&mut self, path: &str) -> Result<Vec<T>, SessionError> {
+        let records: Vec<T> =
+            self.read_each(path).await.into_iter().filter_map(|(_, record)| record).collect();
+        if self.clients.is_empty() {
+            return Err(SessionError::of_all(std::mem::take(&mut self.failed)));
+        }
+        match records.iter().map(T::version).find(|&version| version > VERSION) {
+            Some(version) => Err(SessionError::Version(version)),
+            None => Ok(records),
+        }
+    }
+
+    /// Returns the address of each server that responds, with its record at `path` if it has one.
+    pub(crate) async fn read_each<T: Document>(&mut self, path: &str) -> Vec<(String, Option<T>)> {
         let mut tasks = JoinSet::new();
         for (address, client) in self.clients.drain(..) {
             let (connector, path) = (self.connector.clone(), path.to_owned());
@@ -157,7 +170,7 @@ impl Servers {
         for (answer, address, client) in answers {
             match answer {
                 Ok(record) => {
-                    records.extend(record);
+                    records.push((address.clone(), record));
                     self.clients.push((address, client));
                 }
                 Err(why) => {
@@ -166,16 +179,10 @@ impl Servers {
                 }
             }
         }
-        if self.clients.is_empty() {
-            return Err(SessionError::of_all(std::mem::take(&mut self.failed)));
-        }
-        match records.iter().map(T::version).find(|&version| version > VERSION) {
-            Some(version) => Err(SessionError::Version(version)),
-            None => Ok(records),
-        }
+        records
     }
 
-    pub(super) async fn close(self) {
+    pub(crate) async fn close(self) {
         for (_, client) in self.clients {
             close(&client).await;
         }

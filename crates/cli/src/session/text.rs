@@ -84,7 +84,8 @@ fn table(sessions: &[Row<'_>], page: Page) -> String {
             format!("{}{matched_path}", if *is_possible_match { "possibly " } else { "" })
         });
         let trouble = listed.trouble.as_ref().map(|trouble| format!("({trouble})"));
-        let client = [peer, identities, &path, &trouble].into_iter().flatten().map(String::as_str);
+        let proxied = listed.is_proxied.then(|| "(proxied)".to_owned());
+        let client = [peer, identities, &proxied, &path, &trouble].into_iter().flatten().map(String::as_str);
         let client = OneLine(client.collect::<Vec<_>>().join(" ")).to_string();
         let timeout = seconds((*timeout_ms).into());
         rows.push((format!("{session:<20} {state:<8} {owner:>6} {timeout:>9}  {since:<24}"), client));

@@ -33,6 +33,7 @@ mod put_back;
 mod quorum_secret;
 mod quorum_tls;
 mod read_only;
+mod rebalance;
 mod recipes;
 mod reconfig;
 mod recover;

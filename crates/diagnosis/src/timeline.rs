@@ -85,6 +85,8 @@ fn disconnected(connection: &Connection, end: &str) -> String {
     let silent = seconds(silent_ms.unwrap_or(0).into());
     let mut text = if end == "server_ended" {
         format!("last record of the connection to server {server}, which later exited unexpectedly")
+    } else if end == "shutdown" && connection.is_proxied {
+        format!("server {server} is stopping and released the session to the proxy")
     } else if end == "rebalanced" {
         format!("connection to server {server} closed by an operator to balance the servers")
     } else {

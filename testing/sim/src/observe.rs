@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use ostler_engine::ConnId;
 
-use crate::Micros;
 use crate::client::RequestTag;
 use crate::faults::divergence::has_diverged;
 use crate::network::Socket;
 use crate::program;
-use crate::promises::model::{InitialState, LogEffect, Void};
+use crate::promises::model::{InitialState, LogEffect, Model, Void};
 use crate::promises::replicas::members_of;
 use crate::promises::session_ends::{EXPIRED, SessionEnds};
-use crate::promises::{CheckResult, Checkers, violation};
+use crate::promises::{CheckResult, Checkers, Violation, violation};
 use crate::world::{Event, World};
+use crate::{Micros, Promise};
 
 /// Index of the bootstrap entry, which is part of the initial state and of no log.
 const BOOTSTRAP_INDEX: u64 = 1;
@@ -91,7 +91,7 @@ impl World {
         {
             checkers.history.digest(server, applied, state.agreement_digest())?;
         }
-        let found = checkers.model.read(cluster)?;
+        let found = checkers.model.read(cluster).map_err(|why| Violation::new(Promise::History, why))?;
         let exists = |path: &str| state.lookup(path).is_some();
         let mut voids = BTreeSet::new();
         for found in &found {
@@ -109,7 +109,7 @@ impl World {
             checkers.check(found, exists, owners, now)?;
         }
         if checkers.model.index == applied {
-            checkers.model.compare_zxid(server, state.last_zxid().0, &voids)?;
+            compare_zxid(&checkers.model, server, state.last_zxid().0, &voids)?;
             checkers.replicas.caught_up(server, &state, &checkers.model)?;
         }
         Ok(())
@@ -211,5 +211,32 @@ impl Checkers {
             }
         }
         Ok(())
+    }
+}
+
+/// Compares a server's zxid with the model's. If they differ, the server has applied a void command, and `voids`
+/// determines which promise that violates.
+fn compare_zxid(model: &Model, server: usize, zxid: i64, voids: &BTreeSet<Void>) -> CheckResult {
+    let expected = model.zxid;
+    if zxid == expected {
+        return Ok(());
+    }
+    let text = format!(
+        "after entry {} server {} is at zxid {zxid:#x}, but the model has {expected:#x}",
+        model.index,
+        server + 1
+    );
+    if voids.contains(&Void::Duplicate) || voids.contains(&Void::Gap) {
+        violation!(ExactlyOnce, "a write out of its session's order was applied: {text}")
+    } else if voids.contains(&Void::Moved) {
+        violation!(Moved, "a write of a connection that had lost its session was applied: {text}")
+    } else if voids.contains(&Void::NoSession) {
+        violation!(Ended, "a write of a session that was over was applied: {text}")
+    } else if voids.contains(&Void::Attached) {
+        violation!(Expiry, "a session that was attached again was ended: {text}")
+    } else if voids.contains(&Void::NotDue) {
+        violation!(Cleaner, "a znode was removed that was not due: {text}")
+    } else {
+        violation!(Answers, "{text}")
     }
 }

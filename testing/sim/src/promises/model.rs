@@ -14,7 +14,7 @@ mod writes;
 mod znodes;
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use ostler_replication::EntryKind;
 use ostler_types::{AuthId, SessionId};
@@ -27,7 +27,6 @@ pub(crate) use sessions::{End, Session};
 pub(crate) use writes::{Answer, NO_AUTH};
 pub(crate) use znodes::{Change, Lifetime, VisibleChange, Znode, Znodes};
 
-use super::{CheckResult, violation};
 use crate::Micros;
 use entry::{Form, NodeChange};
 use members::Ended;
@@ -240,14 +239,14 @@ impl Model {
     }
 
     /// Replays the entries that servers of an ensemble have applied since the last call.
-    pub(crate) fn read(&mut self, cluster: u64) -> Result<Vec<LogEffect>, super::Violation> {
+    pub(crate) fn read(&mut self, cluster: u64) -> Result<Vec<LogEffect>, String> {
         let mut found = Vec::new();
         if self.waiting.is_empty() {
             return Ok(found);
         }
         if self.index == 0 {
             let Some(initial_state) = self.initial_states.remove(&cluster) else {
-                return violation!(History, "there are entries of an ensemble that was never bootstrapped");
+                return Err("there are entries of an ensemble that was never bootstrapped".into());
             };
             (self.members, self.time_ms) = (initial_state.members, initial_state.time_ms);
             self.show_members(0);
@@ -275,7 +274,7 @@ impl Model {
                     }
                 }
                 Content::Nodes(change) => self.members.change(change),
-                Content::Unreadable => return violation!(History, "entry {index} cannot be read"),
+                Content::Unreadable => return Err(format!("entry {index} cannot be read")),
             }
             self.reached.insert(index, self.zxid);
             self.proposed.entry(self.zxid).or_insert(proposed);
@@ -605,32 +604,5 @@ impl Model {
             | Request::CreateSession
             | Request::CloseSession => return None,
         })
-    }
-
-    /// Compares a server's zxid with the model's. If they differ, the server has applied a void command, and `voids`
-    /// determines which promise that violates.
-    pub(crate) fn compare_zxid(&self, server: usize, zxid: i64, voids: &BTreeSet<Void>) -> CheckResult {
-        let expected = self.zxid;
-        if zxid == expected {
-            return Ok(());
-        }
-        let text = format!(
-            "after entry {} server {} is at zxid {zxid:#x}, but the model has {expected:#x}",
-            self.index,
-            server + 1
-        );
-        if voids.contains(&Void::Duplicate) || voids.contains(&Void::Gap) {
-            violation!(ExactlyOnce, "a write out of its session's order was applied: {text}")
-        } else if voids.contains(&Void::Moved) {
-            violation!(Moved, "a write of a connection that had lost its session was applied: {text}")
-        } else if voids.contains(&Void::NoSession) {
-            violation!(Ended, "a write of a session that was over was applied: {text}")
-        } else if voids.contains(&Void::Attached) {
-            violation!(Expiry, "a session that was attached again was ended: {text}")
-        } else if voids.contains(&Void::NotDue) {
-            violation!(Cleaner, "a znode was removed that was not due: {text}")
-        } else {
-            violation!(Answers, "{text}")
-        }
     }
 }

@@ -30,7 +30,6 @@ pub(crate) mod freshness;
 pub(crate) mod history;
 pub(crate) mod keeper;
 pub(crate) mod lease;
-pub(crate) mod model;
 pub(crate) mod moved;
 pub(crate) mod multi;
 pub(crate) mod order;
@@ -48,6 +47,7 @@ pub(crate) mod watches;
 use std::collections::BTreeMap;
 
 use ostler_client::State;
+pub(crate) use ostler_reference as model;
 
 use crate::program::{Answer, Note, ProgramRequest};
 use crate::{Kind, Micros, Options, Scenario};

@@ -5,43 +5,43 @@ use std::collections::VecDeque;
 use super::entry::{Hash, NewSecret};
 
 #[derive(Clone, Debug)]
-pub(crate) struct Session {
-    pub(crate) timeout_ms: u32,
-    pub(crate) generation: u64,
+pub struct Session {
+    pub timeout_ms: u32,
+    pub generation: u64,
     /// The last write of this generation.
-    pub(crate) sequence: u64,
+    pub sequence: u64,
     /// The last server that the session was connected to.
-    pub(crate) server: u8,
-    pub(crate) secret: Hash,
+    pub server: u8,
+    pub secret: Hash,
     /// The last two new secrets that were sent to the client, newest first.
-    pub(crate) offered: Option<(Hash, Hash)>,
+    pub offered: Option<(Hash, Hash)>,
     /// The name of the session's program, if it has registered one.
-    pub(crate) program: Option<String>,
+    pub program: Option<String>,
     /// The recorded outcomes of its writes, if the client has requested them.
-    pub(crate) doubts: Option<Doubts>,
+    pub doubts: Option<Doubts>,
     /// The last zxid before each attach.
-    pub(crate) attached: Vec<i64>,
-    pub(crate) end: Option<End>,
+    pub attached: Vec<i64>,
+    pub end: Option<End>,
 }
 
 /// The writes whose outcomes are kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Doubts {
+pub struct Doubts {
     /// The generation of all recorded writes.
-    pub(crate) generation: u64,
+    pub generation: u64,
     /// The xid and zxid of each write.
-    pub(crate) writes: VecDeque<(i32, i64)>,
+    pub writes: VecDeque<(i32, i64)>,
 }
 
 /// Details of a session's end.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct End {
-    pub(crate) zxid: i64,
-    pub(crate) cause: u8,
-    pub(crate) owner: u8,
+pub struct End {
+    pub zxid: i64,
+    pub cause: u8,
+    pub owner: u8,
     /// Milliseconds between the client's last activity and the entry's timestamp.
-    pub(crate) silent_ms: i64,
-    pub(crate) by_client: bool,
+    pub silent_ms: i64,
+    pub by_client: bool,
 }
 
 /// The low bits of an xid hold the number of earlier writes that are still unanswered (`docs/reference/protocol.md`,
@@ -49,7 +49,7 @@ pub(crate) struct End {
 const UNANSWERED: i32 = 0x3ff;
 
 impl Session {
-    pub(super) fn new(timeout_ms: u32, server: u8, secret: Hash, zxid: i64) -> Session {
+    pub(crate) fn new(timeout_ms: u32, server: u8, secret: Hash, zxid: i64) -> Session {
         Session {
             timeout_ms,
             generation: 1,
@@ -65,7 +65,7 @@ impl Session {
     }
 
     /// Attaches the session to a new connection on this server.
-    pub(super) fn attach(&mut self, server: u8, timeout_ms: u32, secret: Option<NewSecret>, zxid: i64) {
+    pub(crate) fn attach(&mut self, server: u8, timeout_ms: u32, secret: Option<NewSecret>, zxid: i64) {
         (self.generation, self.sequence) = (self.generation + 1, 0);
         (self.server, self.timeout_ms) = (server, timeout_ms);
         match (secret, self.offered) {
@@ -79,7 +79,7 @@ impl Session {
     }
 
     /// Records the outcome of a write, and drops the outcomes that the client has already received.
-    pub(super) fn keep(&mut self, xid: i32, zxid: i64) {
+    pub(crate) fn keep(&mut self, xid: i32, zxid: i64) {
         let generation = self.generation;
         let doubts = self.doubts.get_or_insert_default();
         if doubts.generation != generation {

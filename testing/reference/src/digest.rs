@@ -40,7 +40,7 @@ fn of(path: &str, znode: &Znode) -> u64 {
 
 impl Znodes {
     /// The digest after `zxid`.
-    pub(crate) fn digest_at(&self, zxid: i64) -> u64 {
+    pub fn digest_at(&self, zxid: i64) -> u64 {
         let root = self.at("/", zxid).map(|root| ("/", root));
         let all = root.into_iter().chain(self.below_at("/", zxid));
         let counted = all.filter(|(path, _)| !path.starts_with("/zookeeper/"));

@@ -6,7 +6,7 @@ use super::ModelSettings;
 
 /// A command, with the fields that change the state or that the checkers need.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Command {
+pub enum Command {
     RegisterBoot {
         server: u8,
         boot: u32,
@@ -73,11 +73,11 @@ pub(crate) enum Command {
 }
 
 /// SHA-256 of a secret.
-pub(crate) type Hash = [u8; 32];
+pub type Hash = [u8; 32];
 
 /// A new secret for a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NewSecret {
+pub enum NewSecret {
     /// The secret is sent to the client.
     Offered(Hash),
     /// The client has presented the secret.
@@ -86,7 +86,7 @@ pub(crate) enum NewSecret {
 
 /// The interpretation of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub enum Form {
     Plain,
     /// A reconfig that may name any server.
     AnyId,
@@ -97,14 +97,14 @@ pub(crate) enum Form {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Position {
-    pub(crate) session: SessionId,
-    pub(crate) generation: u64,
-    pub(crate) sequence: u64,
+pub struct Position {
+    pub session: SessionId,
+    pub generation: u64,
+    pub sequence: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Condition {
+pub enum Condition {
     Always,
     Generation(u64),
     InSequence(u64, u64),
@@ -112,15 +112,15 @@ pub(crate) enum Condition {
 
 /// An entry that changes the nodes of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NodeChange {
-    pub(crate) step: Step,
-    pub(crate) node: u64,
+pub struct NodeChange {
+    pub step: Step,
+    pub node: u64,
     /// The node's server, if the entry names it.
-    pub(crate) server: Option<u8>,
+    pub server: Option<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub enum Step {
     Votes,
     Learns,
     Leaves,
@@ -301,15 +301,15 @@ impl<'a> Reader<'a> {
 
 /// The timestamps of an entry.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Stamp {
+pub struct Stamp {
     /// Wall time.
-    pub(crate) time_ms: i64,
+    pub time_ms: i64,
     /// Time witnessed by leaders.
-    pub(crate) witnessed_ms: Option<i64>,
+    pub witnessed_ms: Option<i64>,
 }
 
 /// Decodes the timestamps and commands of an entry. Returns `None` if it is not a batch.
-pub(crate) fn read(data: &[u8]) -> Option<(Stamp, Vec<Command>)> {
+pub fn read(data: &[u8]) -> Option<(Stamp, Vec<Command>)> {
     let mut reader = Reader(data);
     let version = reader.u8()?;
     let time_ms = reader.i64()?;
@@ -324,7 +324,7 @@ pub(crate) fn read(data: &[u8]) -> Option<(Stamp, Vec<Command>)> {
 }
 
 /// Reads an entry that changes the nodes of the log.
-pub(crate) fn read_node_change(data: &[u8]) -> Option<NodeChange> {
+pub fn read_node_change(data: &[u8]) -> Option<NodeChange> {
     let mut reader = Reader(data);
     let (1, step) = (reader.u8()?, reader.u8()?) else { return None };
     let step = match step {

@@ -9,11 +9,11 @@ const TOP: &str = "/zookeeper/quota";
 
 /// The limits or the usage of a subtree; -1 means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Quota {
-    pub(crate) count: i64,
-    pub(crate) bytes: i64,
-    pub(crate) hard_count: Option<i64>,
-    pub(crate) hard_bytes: Option<i64>,
+pub struct Quota {
+    pub count: i64,
+    pub bytes: i64,
+    pub hard_count: Option<i64>,
+    pub hard_bytes: Option<i64>,
 }
 
 impl Quota {
@@ -67,7 +67,7 @@ impl Znodes {
     }
 
     /// Returns every subtree that has limits, with its limits and usage.
-    pub(crate) fn quotas(&self) -> impl Iterator<Item = (&str, Quota, Option<Quota>)> {
+    pub fn quotas(&self) -> impl Iterator<Item = (&str, Quota, Option<Quota>)> {
         self.below(TOP).filter_map(|(path, znode)| {
             let subtree = subtree_of(path, "zookeeper_limits")?;
             Some((subtree, Quota::read(znode.bytes()), self.quota_in(&stats_of(subtree))))
@@ -85,7 +85,7 @@ impl Znodes {
     }
 
     /// Returns whether a write that adds `count` znodes and `bytes` exceeds a hard limit.
-    pub(super) fn is_over_quota(&self, path: &str, count: i64, bytes: i64) -> bool {
+    pub(crate) fn is_over_quota(&self, path: &str, count: i64, bytes: i64) -> bool {
         let Some(subtree) = self.governing(path) else { return false };
         let (Some(limits), Some(used)) =
             (self.quota_in(&limits_of(subtree)), self.quota_in(&stats_of(subtree)))
@@ -99,7 +99,7 @@ impl Znodes {
     }
 
     /// Adds a write to the usage.
-    pub(super) fn charge(&mut self, path: &str, count: i64, bytes: i64, at: TransactionTime) {
+    pub(crate) fn charge(&mut self, path: &str, count: i64, bytes: i64, at: TransactionTime) {
         let Some(stats) = self.governing(path).map(stats_of) else { return };
         let Some(mut used) = self.quota_in(&stats) else { return };
         used.count = used.count.saturating_add(count);
@@ -108,7 +108,7 @@ impl Znodes {
     }
 
     /// Computes a subtree's usage if the new znode `path` is its stats znode.
-    pub(super) fn count_subtree(&mut self, path: &str, at: TransactionTime) {
+    pub(crate) fn count_subtree(&mut self, path: &str, at: TransactionTime) {
         let Some(subtree) = subtree_of(path, "zookeeper_stats") else { return };
         let top = self.now(subtree).map(|top| (subtree, top));
         let (mut count, mut bytes) = (0, 0);

@@ -14,12 +14,12 @@ use super::ModelSettings;
 use super::access::{ADMIN, CREATE, DELETE, READ, WRITE, allows, stored, stored_before};
 use super::znodes::{CONFIG, Lifetime, New, TransactionTime, Znode, Znodes};
 
-pub(super) const MARSHALLING_ERROR: i32 = -5;
+pub(crate) const MARSHALLING_ERROR: i32 = -5;
 const UNIMPLEMENTED: i32 = -6;
-pub(super) const BAD_ARGUMENTS: i32 = -8;
+pub(crate) const BAD_ARGUMENTS: i32 = -8;
 const NO_NODE: i32 = -101;
-pub(crate) const NO_AUTH: i32 = -102;
-pub(super) const BAD_VERSION: i32 = -103;
+pub const NO_AUTH: i32 = -102;
+pub(crate) const BAD_VERSION: i32 = -103;
 const NO_CHILDREN_FOR_EPHEMERALS: i32 = -108;
 const NODE_EXISTS: i32 = -110;
 const NOT_EMPTY: i32 = -111;
@@ -31,15 +31,15 @@ const MOST_REMOVED: usize = 50_000;
 const LONGEST_TTL_MS: i64 = (1 << 40) - 1;
 
 /// The response to a client: a body or an error.
-pub(crate) type Answer = Result<Response, i32>;
+pub type Answer = Result<Response, i32>;
 
 /// The author of a write, its time, and the rules for it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Writer<'a> {
-    pub(super) session: SessionId,
-    pub(super) who: &'a [AuthId],
-    pub(super) at: TransactionTime,
-    pub(super) rules: ModelSettings,
+pub(crate) struct Writer<'a> {
+    pub(crate) session: SessionId,
+    pub(crate) who: &'a [AuthId],
+    pub(crate) at: TransactionTime,
+    pub(crate) rules: ModelSettings,
 }
 
 /// A write that is being applied.
@@ -79,7 +79,7 @@ fn later(one: i32, other: i32) -> i32 {
 }
 
 /// Applies a request with this opcode and body. The match is exhaustive, so a new kind of request fails to compile.
-pub(super) fn write(znodes: &mut Znodes, by: Writer<'_>, op: i32, body: &[u8]) -> Answer {
+pub(crate) fn write(znodes: &mut Znodes, by: Writer<'_>, op: i32, body: &[u8]) -> Answer {
     const UNREADABLE: &str = "servers log only requests that can be decoded";
     let limits = Limits { max_field_bytes: usize::MAX };
     let mut transaction = Transaction { znodes, by, removable: MOST_REMOVED };
@@ -138,7 +138,7 @@ pub(super) fn write(znodes: &mut Znodes, by: Writer<'_>, op: i32, body: &[u8]) -
 
 /// Restores a subtree from the steps stored in znodes. The request is a setData whose data is the prefix of their
 /// paths. The response names the transaction.
-pub(super) fn put_back(znodes: &mut Znodes, by: Writer<'_>, body: &[u8]) -> Answer {
+pub(crate) fn put_back(znodes: &mut Znodes, by: Writer<'_>, body: &[u8]) -> Answer {
     let limits = Limits { max_field_bytes: usize::MAX };
     let Ok(Request::SetData { data: Some(begin), .. }) = Request::decode(OpCode::SetData, body, limits)
     else {

@@ -17,33 +17,33 @@ const PLAIN: std::ops::RangeInclusive<i64> = 1..=254;
 
 /// A server with its node id, which is 0 until it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
-    pub(crate) node: u64,
-    pub(crate) spec: ServerSpec,
+pub struct Member {
+    pub node: u64,
+    pub spec: ServerSpec,
 }
 
 type Servers = BTreeMap<i64, Member>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Members {
+pub struct Members {
     /// The zxid of the transaction that created this membership.
-    pub(crate) version: i64,
-    pub(crate) servers: Servers,
-    pub(crate) voters: BTreeSet<u64>,
-    pub(crate) learners: BTreeSet<u64>,
-    pub(crate) pending: Option<Pending>,
+    pub version: i64,
+    pub servers: Servers,
+    pub voters: BTreeSet<u64>,
+    pub learners: BTreeSet<u64>,
+    pub pending: Option<Pending>,
 }
 
 /// A membership change in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Pending {
+pub struct Pending {
     /// The entry that started the change.
-    pub(crate) begun: u64,
-    pub(crate) goal: Goal,
+    pub begun: u64,
+    pub goal: Goal,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Goal {
+pub enum Goal {
     /// A client has requested these members.
     Servers(Position, Servers),
     /// A server has rejoined with another disk.
@@ -51,7 +51,7 @@ pub(crate) enum Goal {
 }
 
 /// The outcome of a pending change.
-pub(super) enum Ended {
+pub(crate) enum Ended {
     /// No change has ended.
     Nothing,
     OfClient,
@@ -60,7 +60,7 @@ pub(super) enum Ended {
 
 impl Members {
     /// Returns the text of the config znode.
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         if !self.servers.is_empty() {
             for (id, Member { spec, .. }) in &self.servers {
@@ -72,7 +72,7 @@ impl Members {
     }
 
     /// Sets the members of a standalone server. Returns whether they are valid.
-    pub(super) fn adopt(&mut self, members: &[(i64, u64, String)]) -> bool {
+    pub(crate) fn adopt(&mut self, members: &[(i64, u64, String)]) -> bool {
         let read = |(id, node, line): &(i64, u64, String)| {
             (*id, Member { node: *node, spec: ServerSpec::parse(line).expect("the line of a server") })
         };
@@ -90,7 +90,7 @@ impl Members {
     }
 
     /// Makes the only member a standalone server.
-    pub(super) fn forget(&mut self) -> bool {
+    pub(crate) fn forget(&mut self) -> bool {
         let are_one = self.servers.len() == 1 && self.voters.len() == 1 && self.learners.is_empty();
         let is_possible = are_one && self.pending.is_none();
         if is_possible {
@@ -101,7 +101,7 @@ impl Members {
 
     /// Computes the members that a reconfig requests, with at least `least` voters. Returns an error if the request is
     /// refused.
-    pub(super) fn ask(&self, request: &Request<'_>, any_id: bool, least: usize) -> Result<Servers, i32> {
+    pub(crate) fn ask(&self, request: &Request<'_>, any_id: bool, least: usize) -> Result<Servers, i32> {
         let Request::Reconfig { joining, leaving, new_members, config_id } = request else {
             unreachable!("another request")
         };
@@ -152,7 +152,7 @@ impl Members {
     }
 
     /// Starts the change for a member that rejoins with another disk.
-    pub(super) fn replace(&mut self, begun: u64, server: u8, node: u64) {
+    pub(crate) fn replace(&mut self, begun: u64, server: u8, node: u64) {
         let is_member = self.servers.get(&i64::from(server)).is_some_and(|member| member.node != node);
         let is_new = node != 0
             && !self.voters.contains(&node)
@@ -193,7 +193,7 @@ impl Members {
     }
 
     /// Ends the pending change that started at entry `begun`: completed if `done`, otherwise aborted.
-    pub(super) fn end(&mut self, begun: u64, done: bool) -> Ended {
+    pub(crate) fn end(&mut self, begun: u64, done: bool) -> Ended {
         let is_it = self.pending.as_ref().is_some_and(|pending| pending.begun == begun);
         if !is_it || (done && !self.are_as_wanted()) {
             return Ended::Nothing;
@@ -210,7 +210,7 @@ impl Members {
     }
 
     /// Applies a change to the nodes of the log.
-    pub(super) fn change(&mut self, NodeChange { step, node, server }: NodeChange) {
+    pub(crate) fn change(&mut self, NodeChange { step, node, server }: NodeChange) {
         let is_last_voter = self.voters.len() == 1 && self.voters.contains(&node);
         if node == 0 || (is_last_voter && step != Step::Votes) {
             return;

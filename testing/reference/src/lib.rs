@@ -1,7 +1,7 @@
-//! Reference model: replays every command of the log. It shares nothing with the servers but the documents
+//! The simulator's reference model: replays every command of the log. It shares nothing with the servers but the documents
 //! (`docs/reference/log-and-snapshot.md`, `docs/reference/semantics.md`) and the request codec.
 //!
-//! An entry is replayed when the first server has applied it. [`history`](super::history) checks that all servers apply
+//! An entry is replayed when the first server has applied it. The simulator checks that all servers apply
 //! the same entries, so this is the true history, and responses to clients can be compared with it.
 
 mod access;
@@ -20,28 +20,29 @@ use ostler_replication::EntryKind;
 use ostler_types::{AuthId, SessionId};
 use ostler_wire::{Limits, OpCode, Request, Response};
 
-pub(crate) use access::{READ, allows};
-pub(crate) use entry::{Command, Condition, Position, Stamp};
-pub(crate) use members::{Goal, Member, Members, Pending};
-pub(crate) use sessions::{End, Session};
-pub(crate) use writes::{Answer, NO_AUTH};
-pub(crate) use znodes::{Change, Lifetime, VisibleChange, Znode, Znodes};
+pub use access::{READ, allows};
+pub use entry::{Command, Condition, Position, Stamp};
+pub use members::{Goal, Member, Members, Pending};
+pub use sessions::{End, Session};
+pub use writes::{Answer, NO_AUTH};
+pub use znodes::{Change, Lifetime, VisibleChange, Znode, Znodes};
 
-use crate::Micros;
+/// Virtual time in microseconds.
+type Micros = u64;
 use entry::{Form, NodeChange};
 use members::Ended;
 use writes::Writer;
 use znodes::TransactionTime;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Transaction {
+pub struct Transaction {
     /// The requesting session. `NONE` for the end of a session and other internal transactions.
-    pub(crate) session: SessionId,
+    pub session: SessionId,
     /// The identities of the request.
-    pub(crate) who: Vec<AuthId>,
-    pub(crate) op: i32,
-    pub(crate) body: Vec<u8>,
-    pub(crate) answer: Answer,
+    pub who: Vec<AuthId>,
+    pub op: i32,
+    pub body: Vec<u8>,
+    pub answer: Answer,
 }
 
 /// A client's write, as it is in the log.
@@ -56,17 +57,17 @@ struct Write {
 
 /// Replicated settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ModelSettings {
-    pub(crate) skips_acl: bool,
-    pub(crate) enforces_quota: bool,
-    pub(crate) has_extended_types: bool,
-    pub(crate) keeps_digests: bool,
-    pub(crate) may_reconfigure: bool,
+pub struct ModelSettings {
+    pub skips_acl: bool,
+    pub enforces_quota: bool,
+    pub has_extended_types: bool,
+    pub keeps_digests: bool,
+    pub may_reconfigure: bool,
     /// Whether a reconfig may leave a single voter.
-    pub(crate) may_be_alone: bool,
+    pub may_be_alone: bool,
     /// Age at which containers that never had a child are deleted; 0 means never.
-    pub(crate) never_used_ms: i64,
-    pub(crate) level: u32,
+    pub never_used_ms: i64,
+    pub level: u32,
 }
 
 impl Default for ModelSettings {
@@ -86,7 +87,7 @@ impl Default for ModelSettings {
 
 /// The reason why a numbered command had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Void {
+pub enum Void {
     Duplicate,
     Gap,
     Moved,
@@ -99,7 +100,7 @@ pub(crate) enum Void {
 
 /// An effect of the log, for the checkers.
 #[derive(Clone, Debug)]
-pub(crate) enum LogEffect {
+pub enum LogEffect {
     /// A transaction of a client.
     Write { zxid: i64, at: Position },
     /// A command without effect.
@@ -137,9 +138,9 @@ impl Content {
 
 /// The initial state of an ensemble, which is in no log.
 #[derive(Clone, Debug)]
-pub(crate) struct InitialState {
-    pub(crate) members: Members,
-    pub(crate) time_ms: i64,
+pub struct InitialState {
+    pub members: Members,
+    pub time_ms: i64,
 }
 
 /// Entries with the same index, by term and hash, each with the time of its proposal. The content is taken when it is
@@ -147,7 +148,7 @@ pub(crate) struct InitialState {
 type Written = BTreeMap<(u64, u64), (Option<Content>, Micros)>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Model {
+pub struct Model {
     /// The bootstrapped ensembles, until one of them writes.
     initial_states: BTreeMap<u64, InitialState>,
     /// The entries that servers have handed to their disks, by index, and then by term and hash.
@@ -155,30 +156,30 @@ pub(crate) struct Model {
     /// Entries that a server has applied and that are not replayed yet.
     waiting: VecDeque<(u64, u64, Content, Micros)>,
     /// The last entry replayed.
-    pub(crate) index: u64,
+    pub index: u64,
     term: u64,
-    pub(crate) time_ms: i64,
+    pub time_ms: i64,
     /// The clock for ages: the time witnessed by leaders, or wall time until an entry carries that.
-    pub(crate) age_clock_ms: i64,
-    pub(crate) is_witnessed: bool,
+    pub age_clock_ms: i64,
+    pub is_witnessed: bool,
     /// Time at which the first entry with witnessed time was proposed. All znodes that existed then count as new.
-    pub(crate) witnessed_since: Micros,
-    pub(crate) zxid: i64,
+    pub witnessed_since: Micros,
+    pub zxid: i64,
     /// When each entry was proposed, by the last zxid after it.
     proposed: BTreeMap<i64, Micros>,
     /// The last zxid after each entry.
     reached: BTreeMap<u64, i64>,
     /// The newest boot of each server, and the number of sessions that it has created.
-    pub(crate) boots: BTreeMap<u8, (u32, u64)>,
-    pub(crate) sessions: BTreeMap<SessionId, Session>,
-    pub(crate) znodes: Znodes,
-    pub(crate) transactions: BTreeMap<i64, Transaction>,
+    pub boots: BTreeMap<u8, (u32, u64)>,
+    pub sessions: BTreeMap<SessionId, Session>,
+    pub znodes: Znodes,
+    pub transactions: BTreeMap<i64, Transaction>,
     /// Changes by zxid, in the order of their watch events.
-    pub(crate) changes: BTreeMap<i64, Vec<VisibleChange>>,
-    pub(crate) rules: ModelSettings,
-    pub(crate) members: Members,
+    pub changes: BTreeMap<i64, Vec<VisibleChange>>,
+    pub rules: ModelSettings,
+    pub members: Members,
     /// The newest transactions after which servers keep a digest.
-    pub(crate) digested: VecDeque<i64>,
+    pub digested: VecDeque<i64>,
 }
 
 /// Servers keep the digest after each transaction whose zxid is a multiple of this.
@@ -188,7 +189,7 @@ const DIGESTS: usize = 1_024;
 
 impl Model {
     /// Records the bootstrap of an ensemble. The first entry of its log has index 2.
-    pub(crate) fn founded(&mut self, cluster: u64, initial_state: impl FnOnce() -> InitialState) {
+    pub fn founded(&mut self, cluster: u64, initial_state: impl FnOnce() -> InitialState) {
         if self.index == 0 {
             self.initial_states.entry(cluster).or_insert_with(initial_state);
         }
@@ -198,7 +199,7 @@ impl Model {
     ///
     /// If it is a batch of commands that no server has written before, returns its timestamp and the sessions that it
     /// expires.
-    pub(crate) fn written(
+    pub fn written(
         &mut self,
         index: u64,
         entry: (u64, u64),
@@ -227,7 +228,7 @@ impl Model {
     }
 
     /// Records that a server has applied an entry.
-    pub(crate) fn applied(&mut self, index: u64, entry: (u64, u64)) {
+    pub fn applied(&mut self, index: u64, entry: (u64, u64)) {
         let next = self.waiting.back().map_or(self.index.max(1), |&(last, ..)| last) + 1;
         if index == next {
             let written = self.written.get_mut(&index).and_then(|entries| entries.get_mut(&entry));
@@ -239,7 +240,7 @@ impl Model {
     }
 
     /// Replays the entries that servers of an ensemble have applied since the last call.
-    pub(crate) fn read(&mut self, cluster: u64) -> Result<Vec<LogEffect>, String> {
+    pub fn read(&mut self, cluster: u64) -> Result<Vec<LogEffect>, String> {
         let mut found = Vec::new();
         if self.waiting.is_empty() {
             return Ok(found);
@@ -323,12 +324,12 @@ impl Model {
     }
 
     /// Returns the last zxid up to `index`, as far as the log is known.
-    pub(crate) fn zxid_after(&self, index: u64) -> i64 {
+    pub fn zxid_after(&self, index: u64) -> i64 {
         self.reached.range(..=index).next_back().map_or(0, |(_, &zxid)| zxid)
     }
 
     /// Returns the time at which the entry with this transaction was proposed.
-    pub(crate) fn proposed(&self, zxid: i64) -> Micros {
+    pub fn proposed(&self, zxid: i64) -> Micros {
         self.proposed.range(zxid..).next().map_or(0, |(_, &at)| at)
     }
 
@@ -532,7 +533,7 @@ impl Model {
 
     /// Returns the correct response to a read at `zxid` in this session, for a client with these identities, or `None`
     /// if it depends on more than the state.
-    pub(crate) fn answer_at(
+    pub fn answer_at(
         &self,
         request: &Request<'_>,
         zxid: i64,

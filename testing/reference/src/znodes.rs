@@ -10,20 +10,20 @@ use ostler_types::{Acl, EventType, Perms, SessionId, Stat, Zxid};
 use super::access::open;
 
 /// The znode that holds the membership.
-pub(crate) const CONFIG: &str = "/zookeeper/config";
+pub const CONFIG: &str = "/zookeeper/config";
 
 /// One version of a znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Znode {
+pub struct Znode {
     /// Null is not the same as empty.
-    pub(crate) data: Option<Bytes>,
-    pub(crate) stat: Stat,
-    pub(crate) acl: Rc<[Acl]>,
-    pub(crate) lasts: Lifetime,
+    pub data: Option<Bytes>,
+    pub stat: Stat,
+    pub acl: Rc<[Acl]>,
+    pub lasts: Lifetime,
     /// Number of children ever created: the counter for sequential names.
-    pub(crate) created: i32,
+    pub created: i32,
     /// The transaction that restored the child counter of a znode that never had children. The Stat does not show it.
-    pub(crate) counted: i64,
+    pub counted: i64,
     /// Times of the last write and of the deletion of the last child, on the clock for ages.
     written_ms: i64,
     emptied_ms: i64,
@@ -31,7 +31,7 @@ pub(crate) struct Znode {
 
 /// The lifetime of a znode that no client deletes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lifetime {
+pub enum Lifetime {
     /// Persistent, or as long as its session.
     Plain,
     /// As long as it has children, if it has had any.
@@ -42,31 +42,31 @@ pub(crate) enum Lifetime {
 
 /// The time of a transaction.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TransactionTime {
-    pub(crate) zxid: i64,
+pub struct TransactionTime {
+    pub zxid: i64,
     /// Wall time.
-    pub(crate) time_ms: i64,
+    pub time_ms: i64,
     /// The clock for ages.
-    pub(crate) age_clock_ms: i64,
+    pub age_clock_ms: i64,
 }
 
 /// A znode that is to be created.
-pub(super) struct New<'a> {
-    pub(super) data: Option<&'a [u8]>,
-    pub(super) acl: Vec<Acl>,
-    pub(super) lasts: Lifetime,
+pub(crate) struct New<'a> {
+    pub(crate) data: Option<&'a [u8]>,
+    pub(crate) acl: Vec<Acl>,
+    pub(crate) lasts: Lifetime,
     /// The owning session of an ephemeral.
-    pub(super) owner: SessionId,
+    pub(crate) owner: SessionId,
 }
 
 impl Znode {
-    pub(crate) fn bytes(&self) -> &[u8] {
+    pub fn bytes(&self) -> &[u8] {
         self.data.as_deref().unwrap_or_default()
     }
 
     /// Returns the time, on the clock for ages, from which the cleaner may remove the znode. A container that never had
     /// a child is due after `never_used_ms`, unless that is 0.
-    pub(crate) fn due_since(&self, never_used_ms: i64) -> Option<i64> {
+    pub fn due_since(&self, never_used_ms: i64) -> Option<i64> {
         if self.stat.num_children > 0 {
             return None;
         }
@@ -79,7 +79,7 @@ impl Znode {
     }
 
     /// Returns the lifetime after the last write, if the znode has no children and a limited lifetime.
-    pub(crate) fn lasts_ms(&self, never_used_ms: i64) -> Option<i64> {
+    pub fn lasts_ms(&self, never_used_ms: i64) -> Option<i64> {
         match self.lasts {
             Lifetime::Ttl(ttl_ms) => Some(ttl_ms),
             Lifetime::Container if self.created != 0 => Some(0),
@@ -89,7 +89,7 @@ impl Znode {
     }
 
     /// Sets the numbers of children ever created and currently existing.
-    pub(super) fn count_children(&mut self, created: i32, there: i32) {
+    pub(crate) fn count_children(&mut self, created: i32, there: i32) {
         (self.created, self.stat.num_children) = (created, there);
         // The cversion counts both creations and deletions.
         self.stat.cversion = created.wrapping_mul(2).wrapping_sub(there);
@@ -97,17 +97,17 @@ impl Znode {
 }
 
 /// A change that a watch can report.
-pub(crate) type Change = (EventType, String);
+pub type Change = (EventType, String);
 
 /// A change, and the ACL that decides which clients get the event.
 #[derive(Clone, Debug)]
-pub(crate) struct VisibleChange {
-    pub(crate) change: Change,
-    pub(crate) acl: Rc<[Acl]>,
+pub struct VisibleChange {
+    pub change: Change,
+    pub acl: Rc<[Acl]>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Znodes {
+pub struct Znodes {
     /// The versions of each path, by the zxid that created them.
     paths: BTreeMap<String, BTreeMap<i64, Option<Znode>>>,
     /// The earlier state of all paths that the present transaction has touched.
@@ -115,7 +115,7 @@ pub(crate) struct Znodes {
     changes: Vec<VisibleChange>,
 }
 
-pub(super) fn parent_of(path: &str) -> Option<&str> {
+pub(crate) fn parent_of(path: &str) -> Option<&str> {
     match path.rfind('/')? {
         0 if path.len() == 1 => None,
         0 => Some("/"),
@@ -154,12 +154,12 @@ impl Default for Znodes {
 
 impl Znodes {
     /// A znode as it was after `zxid`.
-    pub(crate) fn at(&self, path: &str, zxid: i64) -> Option<&Znode> {
+    pub fn at(&self, path: &str, zxid: i64) -> Option<&Znode> {
         self.paths.get(path)?.range(..=zxid).next_back()?.1.as_ref()
     }
 
     /// All znodes below one, as they were after `zxid`, in the order of their paths.
-    pub(crate) fn below_at(&self, path: &str, zxid: i64) -> impl Iterator<Item = (&str, &Znode)> {
+    pub fn below_at(&self, path: &str, zxid: i64) -> impl Iterator<Item = (&str, &Znode)> {
         let prefix = if path == "/" { "/".to_owned() } else { format!("{path}/") };
         self.paths
             .range::<str, _>((Bound::Excluded(prefix.as_str()), Bound::Unbounded))
@@ -170,47 +170,47 @@ impl Znodes {
     }
 
     /// Names of a znode's children after `zxid`, sorted.
-    pub(crate) fn children_at(&self, path: &str, zxid: i64) -> Vec<String> {
+    pub fn children_at(&self, path: &str, zxid: i64) -> Vec<String> {
         let from = if path == "/" { 1 } else { path.len() + 1 };
         let names = self.below_at(path, zxid).map(|(path, _)| &path[from..]);
         names.filter(|name| !name.contains('/')).map(str::to_owned).collect()
     }
 
     /// Returns all current znodes.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&str, &Znode)> {
+    pub fn all(&self) -> impl Iterator<Item = (&str, &Znode)> {
         self.paths
             .iter()
             .filter_map(|(path, states)| Some((path.as_str(), states.last_key_value()?.1.as_ref()?)))
     }
 
     /// The ephemerals of a session.
-    pub(crate) fn owned_by(&self, session: SessionId) -> Vec<String> {
+    pub fn owned_by(&self, session: SessionId) -> Vec<String> {
         let owned = self.all().filter(|(_, znode)| znode.stat.ephemeral_owner == session);
         owned.map(|(path, _)| path.to_owned()).collect()
     }
 
-    pub(crate) fn take_changes(&mut self) -> Vec<VisibleChange> {
+    pub fn take_changes(&mut self) -> Vec<VisibleChange> {
         self.undo.clear();
         std::mem::take(&mut self.changes)
     }
 
     /// Returns the current znode at a path. The root has two paths.
-    pub(crate) fn now(&self, path: &str) -> Option<&Znode> {
+    pub fn now(&self, path: &str) -> Option<&Znode> {
         let path = if path.is_empty() { "/" } else { path };
         self.paths.get(path)?.last_key_value()?.1.as_ref()
     }
 
     /// All znodes below one.
-    pub(super) fn below(&self, path: &str) -> impl Iterator<Item = (&str, &Znode)> {
+    pub(crate) fn below(&self, path: &str) -> impl Iterator<Item = (&str, &Znode)> {
         self.below_at(path, i64::MAX)
     }
 
-    pub(super) fn put(&mut self, zxid: i64, path: &str, znode: Option<Znode>) {
+    pub(crate) fn put(&mut self, zxid: i64, path: &str, znode: Option<Znode>) {
         let before = self.paths.entry(path.to_owned()).or_default().insert(zxid, znode);
         self.undo.push((path.to_owned(), before));
     }
 
-    pub(super) fn roll_back(&mut self, zxid: i64) {
+    pub(crate) fn roll_back(&mut self, zxid: i64) {
         for (path, before) in std::mem::take(&mut self.undo).into_iter().rev() {
             let states = self.paths.get_mut(&path).expect("it was touched");
             match before {
@@ -222,7 +222,7 @@ impl Znodes {
     }
 
     /// Creates a znode whose parent exists. Returns its Stat.
-    pub(super) fn create(&mut self, path: &str, new: New<'_>, at: TransactionTime) -> Stat {
+    pub(crate) fn create(&mut self, path: &str, new: New<'_>, at: TransactionTime) -> Stat {
         let parent_path = parent_of(path).expect("it is not the root").to_owned();
         let mut parent = self.now(&parent_path).expect("a child has a parent").clone();
         let (zxid, acl): (_, Rc<[Acl]>) = (Zxid(at.zxid), new.acl.into());
@@ -260,14 +260,14 @@ impl Znodes {
     }
 
     /// Deletes an existing, childless znode other than the root.
-    pub(crate) fn remove(&mut self, path: &str, at: TransactionTime) {
+    pub fn remove(&mut self, path: &str, at: TransactionTime) {
         let parent_path = self.remove_quietly(path, at);
         let parents = self.now(&parent_path).expect("a child has a parent").acl.clone();
         self.tell(EventType::NodeChildrenChanged, &parent_path, parents);
     }
 
     /// Like `remove`, without an event for the parent. Returns the parent's path.
-    pub(super) fn remove_quietly(&mut self, path: &str, at: TransactionTime) -> String {
+    pub(crate) fn remove_quietly(&mut self, path: &str, at: TransactionTime) -> String {
         let parent_path = parent_of(path).expect("it is not the root").to_owned();
         let gone = self.now(path).expect("the znode exists");
         let (acl, length) = (gone.acl.clone(), gone.bytes().len() as i64);
@@ -283,7 +283,7 @@ impl Znodes {
     }
 
     /// Replaces the data of an existing znode. Returns its Stat.
-    pub(super) fn set(&mut self, path: &str, data: Option<&[u8]>, at: TransactionTime) -> Stat {
+    pub(crate) fn set(&mut self, path: &str, data: Option<&[u8]>, at: TransactionTime) -> Stat {
         let mut znode = self.now(path).expect("the znode exists").clone();
         let growth = data.map_or(0, <[u8]>::len) as i64 - znode.bytes().len() as i64;
         znode.data = data.map(Bytes::copy_from_slice);
@@ -300,7 +300,7 @@ impl Znodes {
     }
 
     /// Changes an existing znode without a watch event. Returns its Stat.
-    pub(super) fn edit(&mut self, path: &str, at: TransactionTime, change: impl FnOnce(&mut Znode)) -> Stat {
+    pub(crate) fn edit(&mut self, path: &str, at: TransactionTime, change: impl FnOnce(&mut Znode)) -> Stat {
         let mut znode = self.now(path).expect("the znode exists").clone();
         change(&mut znode);
         let stat = znode.stat;
@@ -309,7 +309,7 @@ impl Znodes {
     }
 
     /// Writes the config znode. Its version never changes.
-    pub(super) fn set_config(&mut self, text: String, at: TransactionTime) {
+    pub(crate) fn set_config(&mut self, text: String, at: TransactionTime) {
         let mut znode = self.now(CONFIG).expect("it cannot be deleted").clone();
         znode.stat.data_length = text.len() as i32;
         znode.data = Some(text.into());
@@ -324,7 +324,7 @@ impl Znodes {
     }
 
     /// Returns whether the cleaner may remove a znode that was created and last written at these zxids.
-    pub(crate) fn may_clean(
+    pub fn may_clean(
         &self,
         path: &str,
         (czxid, mzxid): (i64, i64),
@@ -341,7 +341,7 @@ impl Znodes {
     }
 
     /// Switches to another clock for ages, on which all existing znodes count as written now.
-    pub(crate) fn are_new(&mut self, age_clock_ms: i64) {
+    pub fn are_new(&mut self, age_clock_ms: i64) {
         for znode in self.paths.values_mut().filter_map(|states| states.values_mut().next_back()?.as_mut()) {
             (znode.written_ms, znode.emptied_ms) = (age_clock_ms, age_clock_ms);
         }

@@ -7,15 +7,15 @@ use std::net::IpAddr;
 use ostler_types::{Acl, AuthId, Perms};
 use ostler_wire::AclEntry;
 
-pub(crate) const READ: i32 = 1;
-pub(super) const WRITE: i32 = 2;
-pub(super) const CREATE: i32 = 4;
-pub(super) const DELETE: i32 = 8;
-pub(super) const ADMIN: i32 = 16;
-pub(super) const INVALID_ACL: i32 = -114;
+pub const READ: i32 = 1;
+pub(crate) const WRITE: i32 = 2;
+pub(crate) const CREATE: i32 = 4;
+pub(crate) const DELETE: i32 = 8;
+pub(crate) const ADMIN: i32 = 16;
+pub(crate) const INVALID_ACL: i32 = -114;
 
 /// Returns the ACL that grants all permissions to all clients.
-pub(super) fn open() -> Vec<Acl> {
+pub(crate) fn open() -> Vec<Acl> {
     vec![Acl::new(Perms(31), "world", "anyone")]
 }
 
@@ -28,7 +28,7 @@ fn is_known(scheme: &str, level: u32) -> bool {
 }
 
 /// Returns the identities that are effective at a feature level.
-pub(super) fn known(who: &[AuthId], level: u32) -> Cow<'_, [AuthId]> {
+pub(crate) fn known(who: &[AuthId], level: u32) -> Cow<'_, [AuthId]> {
     let counts = |identity: &&AuthId| is_known(&identity.scheme, level);
     if who.iter().all(|identity| counts(&identity)) {
         return Cow::Borrowed(who);
@@ -66,7 +66,7 @@ fn is_named(entry: &AuthId, identity: &AuthId) -> bool {
 }
 
 /// Whether a client with these identities has one of the permissions.
-pub(crate) fn allows(acl: &[Acl], wanted: i32, who: &[AuthId]) -> bool {
+pub fn allows(acl: &[Acl], wanted: i32, who: &[AuthId]) -> bool {
     let names = |entry: &Acl| {
         (&*entry.id.scheme, &*entry.id.id) == ("world", "anyone")
             || who.iter().any(|identity| is_named(&entry.id, identity))
@@ -77,7 +77,7 @@ pub(crate) fn allows(acl: &[Acl], wanted: i32, who: &[AuthId]) -> bool {
 }
 
 /// Returns the ACL that servers store for the ACL `sent`, or an error.
-pub(super) fn stored(sent: Option<&[AclEntry<'_>]>, who: &[AuthId], level: u32) -> Result<Vec<Acl>, i32> {
+pub(crate) fn stored(sent: Option<&[AclEntry<'_>]>, who: &[AuthId], level: u32) -> Result<Vec<Acl>, i32> {
     let sent = sent.filter(|sent| !sent.is_empty()).ok_or(INVALID_ACL)?;
     let mut stored = Vec::new();
     // ACLs may be long.
@@ -121,14 +121,14 @@ pub(super) fn stored(sent: Option<&[AclEntry<'_>]>, who: &[AuthId], level: u32) 
 }
 
 /// Returns the ACL of a restore step, which is already in stored form.
-pub(super) fn stored_before(sent: &[AclEntry<'_>]) -> Result<Vec<Acl>, i32> {
+pub(crate) fn stored_before(sent: &[AclEntry<'_>]) -> Result<Vec<Acl>, i32> {
     let acl =
         |entry: &AclEntry<'_>| Some(Acl::new(entry.perms, entry.scheme.as_deref()?, entry.id.as_deref()?));
     sent.iter().map(acl).collect::<Option<_>>().ok_or(INVALID_ACL)
 }
 
 /// Returns the ACL as a client sees it: hashes are shown only to clients that may change it.
-pub(super) fn shown(acl: &[Acl], who: &[AuthId], skips_acl: bool) -> Vec<Acl> {
+pub(crate) fn shown(acl: &[Acl], who: &[AuthId], skips_acl: bool) -> Vec<Acl> {
     let is_admin = skips_acl || allows(acl, ADMIN, who);
     let mask = |entry: &Acl| match entry.id.id.split_once(':') {
         Some((user, _)) if &*entry.id.scheme == "digest" && !is_admin => {

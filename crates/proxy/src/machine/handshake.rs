@@ -103,7 +103,7 @@ impl Relay {
         let welcome = Welcome::find(&payload);
         let timeout = Millis(u64::try_from(response.timeout_ms).unwrap_or(0));
         match (&self.session, welcome) {
-            (None, _) => self.establish(response, timeout, welcome),
+            (None, _) => self.establish(response, timeout, welcome, now),
             (Some(_), _) if response.is_expired() => self.close(CloseReason::SessionEnded),
             // The client would go on relying on its session after the ensemble may have ended it.
             (Some(session), _) if timeout < session.timeout => self.close(CloseReason::TimeoutReduced),
@@ -116,7 +116,13 @@ impl Relay {
     }
 
     /// Passes the response to the client's own handshake on.
-    fn establish(&mut self, response: ConnectResponse<'_>, timeout: Millis, welcome: Option<Welcome>) {
+    fn establish(
+        &mut self,
+        response: ConnectResponse<'_>,
+        timeout: Millis,
+        welcome: Option<Welcome>,
+        now: MonoTime,
+    ) {
         let Some(Greeting::Connect(client)) = &self.greeting else { return };
         ConnectResponse {
             protocol_version: self.transport.as_ref().map_or(0, |transport| transport.version()),
@@ -130,7 +136,8 @@ impl Relay {
         self.position = client.last_zxid_seen;
         self.session = welcome.map(|Welcome { ensemble, server, .. }| {
             let password = response.password.unwrap_or_default().into();
-            Session { id: response.session, password, timeout, ensemble, server }
+            let handshake = now.since(self.link.opened);
+            Session { id: response.session, password, timeout, handshake, ensemble, server }
         });
         self.link.welcome = welcome;
         self.link.phase = if welcome.is_some() { Phase::Serving } else { Phase::Plain };

@@ -54,6 +54,7 @@ pub(super) struct Link {
     pub(super) request_left: usize,
     pub(super) opened: MonoTime,
     pub(super) heard: MonoTime,
+    pub(super) wrote: MonoTime,
     /// Time since which a request has waited without any input.
     pub(super) waiting_since: MonoTime,
 }
@@ -71,6 +72,7 @@ impl Link {
             request_left: 0,
             opened: now,
             heard: now,
+            wrote: now,
             waiting_since: now,
         }
     }
@@ -287,7 +289,14 @@ impl Relay {
             _ if !self.reads_server() => MonoTime::MAX,
             (Phase::Handshake, None) => link.opened + (timeout / 3).clamp(FIRST_RESPONSE.0, FIRST_RESPONSE.1),
             (Phase::Handshake | Phase::Resuming(_), Some(moving)) => {
-                link.heard + timeout / 6 * (1 << moving.timeouts.min(2))
+                // An abandoned attach is still applied, and voids the next one. So a slow ensemble must get the time that it needs.
+                let usual = self.session.as_ref().map_or(Millis::ZERO, |session| session.handshake);
+                link.heard + (usual * 3).clamp(timeout / 6, timeout / 3) * (1 << moving.timeouts.min(2))
+            }
+            // The client's pings do not reach the server, but events may still reach the client. It would rely on a session that
+            // expires (P3).
+            (Phase::Serving | Phase::Draining { .. }, _) if self.holds_input_back() => {
+                link.wrote + timeout / 2
             }
             // An idle client sends its ping after a third of the timeout, and gives up after two thirds.
             (Phase::Serving | Phase::Draining { .. }, _)

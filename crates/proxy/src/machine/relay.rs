@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ServerId, SessionId, Zxid};
 use ostler_wire::keeper::Transport;
@@ -15,12 +16,14 @@ use super::requests::Requests;
 use super::watches::Watches;
 
 /// One side is not read while this many bytes wait to be written to the other.
-pub(super) const HIGH_WATER: usize = 1 << 20;
+const HIGH_WATER: usize = 1 << 20;
 /// Largest request that is kept until its reply, and most bytes of a server that are held back until its progress notice. Beyond
 /// this, data passes through, and the loss of the server meanwhile closes the client's connection.
-pub(super) const MAX_HELD_BYTES: usize = 8 << 20;
+const MAX_HELD_BYTES: usize = 8 << 20;
 /// Time within which a client must send its handshake, as on a server.
 const GREETING_TIMEOUT: Millis = Millis(10_000);
+/// The simulator shrinks both limits, but not below the length of a handshake, in bytes.
+const SMALLEST_LIMIT: usize = 2 << 10;
 
 #[derive(Clone, Copy, Debug)]
 pub struct RelayOptions {
@@ -49,6 +52,8 @@ pub(super) struct Session {
     pub(super) password: Box<[u8]>,
     /// The timeout that the client was told.
     pub(super) timeout: Millis,
+    /// The time that the client's own handshake took.
+    pub(super) handshake: Millis,
     pub(super) ensemble: u64,
     /// The server that last served the session.
     pub(super) server: ServerId,
@@ -131,7 +136,7 @@ impl Relay {
     /// Whether the client's socket should be read.
     pub fn reads_client(&self) -> bool {
         let undecoded = self.transport.as_ref().map_or(0, |transport| transport.kept());
-        self.close_reason.is_none() && self.takes_input() && undecoded < 2 * HIGH_WATER
+        self.close_reason.is_none() && self.takes_input() && undecoded < 2 * high_water()
     }
 
     /// Handles bytes from the client.
@@ -181,7 +186,7 @@ impl Relay {
 
     /// Whether the server's socket should be read.
     pub fn reads_server(&self) -> bool {
-        self.output.len() < HIGH_WATER
+        self.output.len() < high_water()
     }
 
     /// Handles bytes from the server.
@@ -200,8 +205,11 @@ impl Relay {
     }
 
     pub fn wrote_to_server(&mut self, count: usize, now: MonoTime) {
-        let was_full = self.link.output.len() >= HIGH_WATER;
+        let was_full = self.link.output.len() >= high_water();
         self.link.output.consume(count);
+        if count > 0 {
+            self.link.wrote = now;
+        }
         if was_full {
             self.advance(now);
         }
@@ -292,3 +300,14 @@ impl Relay {
         }
     }
 }
+
+pub(super) fn high_water() -> usize {
+    scaled(HIGH_WATER).max(SMALLEST_LIMIT)
+}
+
+pub(super) fn max_held_bytes() -> usize {
+    scaled(MAX_HELD_BYTES).max(SMALLEST_LIMIT)
+}
+
+#[cfg(test)]
+mod tests;

@@ -7,7 +7,7 @@ use ostler_wire::proxy::{MoveReason, NOTICE_XID, Notice, PROXY_XID, WatchModes};
 use ostler_wire::{ReplyHeader, WatchEvent};
 
 use super::link::Phase;
-use super::relay::{Login, MAX_HELD_BYTES};
+use super::relay::{Login, max_held_bytes};
 use super::requests::append;
 use super::{CloseReason, Relay, config_znode};
 
@@ -87,7 +87,7 @@ impl Relay {
                 return Ok(taken);
             }
         }
-        if self.link.is_torn || input.len() - taken > MAX_HELD_BYTES {
+        if self.link.is_torn || input.len() - taken > max_held_bytes() {
             self.link.is_torn = true;
             self.handle_frames(&input[taken..scanned], now)?;
             scanned += self.begin_long_reply(&input[scanned..], now)?;
@@ -101,7 +101,7 @@ impl Relay {
     fn begin_long_reply(&mut self, start: &[u8], now: MonoTime) -> Result<usize, CloseReason> {
         match head(start)? {
             Some((header, len))
-                if len > MAX_HELD_BYTES && self.requests.oldest().is_some_and(|r| r.xid == header.xid) =>
+                if len > max_held_bytes() && self.requests.oldest().is_some_and(|r| r.xid == header.xid) =>
             {
                 self.link.reply_left = len - start.len();
                 self.handle_reply(header, start, now)?;

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
 use ostler_types::{Generation, Xid, Zxid};
 use ostler_wire::frame::{self, LENGTH_BYTES};
@@ -10,7 +11,7 @@ use ostler_wire::{OpCode, Request, RequestHeader, in_doubt, proxy};
 
 use super::buffer::Buffer;
 use super::link::Phase;
-use super::relay::{HIGH_WATER, Login, MAX_HELD_BYTES};
+use super::relay::{Login, high_water, max_held_bytes};
 use super::{CloseReason, Relay, config_znode};
 
 /// Length, xid and opcode.
@@ -82,6 +83,8 @@ pub(super) struct Overtaking {
     frame: Box<[u8]>,
     xid: Xid,
     is_sent: bool,
+    /// Number of unanswered requests in order that the client sent before it.
+    follows: usize,
     /// Whether an earlier server may have seen it.
     was_sent: bool,
 }
@@ -118,7 +121,7 @@ impl Requests {
 
     /// Whether any request is in flight.
     pub(super) fn is_waiting(&self) -> bool {
-        self.sent > 0 || self.overtaking.front().is_some_and(|request| request.is_sent)
+        self.sent > 0 || self.overtaking.iter().any(|request| request.is_sent)
     }
 
     pub(super) fn knows_identities(&self) -> bool {
@@ -149,8 +152,8 @@ impl Requests {
 
     fn is_full(&self) -> bool {
         // Overtaking requests are answered at once, so a working client has few.
-        self.in_order.len() >= MAX_REQUESTS
-            || self.frames.len() >= MAX_HELD_BYTES
+        self.in_order.len() >= scaled(MAX_REQUESTS)
+            || self.frames.len() >= max_held_bytes()
             || self.overtaking.len() >= 16
     }
 
@@ -170,10 +173,6 @@ impl Requests {
     /// Sends the credentials that earlier servers have seen. Returns the number of replies with [`proxy::PROXY_XID`].
     pub(super) fn send_identities(&mut self, out: &mut Vec<u8>) -> usize {
         self.identities.iter().for_each(|frame| append(out, frame, proxy::PROXY_XID));
-        // They go first, so that the sent requests stay a prefix.
-        self.overtaking
-            .make_contiguous()
-            .sort_by_key(|request| !(request.was_sent && request.xid == Xid::AUTH));
         for request in
             self.overtaking.iter_mut().filter(|request| request.was_sent && request.xid == Xid::AUTH)
         {
@@ -217,6 +216,7 @@ impl Requests {
         let request = self.in_order.pop_front().expect("a request is in flight");
         self.sent -= 1;
         self.in_doubt = self.in_doubt.saturating_sub(1);
+        self.overtaking.iter_mut().for_each(|later| later.follows = later.follows.saturating_sub(1));
         self.sent_bytes -= request.len;
         self.frames.consume(request.len);
         self.writes -= usize::from(request.recovery == Recovery::Record);
@@ -252,8 +252,16 @@ impl Relay {
     pub(super) fn takes_input(&self) -> bool {
         let awaits_rest = self.link.request_left == 0
             && self.session.is_some()
-            && matches!(frame::scan(self.input.as_slice(), MAX_HELD_BYTES), frame::Scan::NeedMore(_));
-        !self.requests.is_full() && (awaits_rest || self.input.len() < HIGH_WATER)
+            && matches!(frame::scan(self.input.as_slice(), max_held_bytes()), frame::Scan::NeedMore(_));
+        let has_capacity = self.link.request_left > 0 || !self.requests.is_full();
+        has_capacity && (awaits_rest || self.input.len() < high_water())
+    }
+
+    /// Whether the client's input cannot be passed on until a reply arrives.
+    pub(super) fn holds_input_back(&self) -> bool {
+        let is_long =
+            matches!(frame::scan(self.input.as_slice(), max_held_bytes()), frame::Scan::TooLong { .. });
+        self.requests.is_waiting() && self.link.request_left == 0 && (is_long || self.requests.is_full())
     }
 
     /// Moves complete requests from the input into the queues.
@@ -285,7 +293,7 @@ impl Relay {
             } else {
                 self.link.request_left.min(input.len())
             };
-            if self.link.output.len() >= HIGH_WATER {
+            if self.link.output.len() >= high_water() {
                 return None;
             }
             self.link.output.push(&input[..len]);
@@ -297,7 +305,7 @@ impl Relay {
         }
         let max_frame =
             self.link.welcome.map_or(frame::DEFAULT_MAX_BUFFER, |welcome| welcome.max_frame as usize);
-        match frame::scan(input, MAX_HELD_BYTES) {
+        match frame::scan(input, max_held_bytes()) {
             frame::Scan::NeedMore(_) => None,
             frame::Scan::Frame(payload)
                 if let Ok((header, body)) = RequestHeader::decode(&input[payload.clone()]) =>
@@ -333,6 +341,7 @@ impl Relay {
                 frame,
                 xid,
                 is_sent: false,
+                follows: requests.in_order.len(),
                 was_sent: false,
             });
         } else {
@@ -360,17 +369,14 @@ impl Relay {
 
     /// Sends the queued requests that may be sent now.
     pub(super) fn send_requests(&mut self, now: MonoTime) {
-        self.send_while(now, |relay, request| {
-            relay.link.output.len() < HIGH_WATER && relay.requests.may_send(request)
-        });
+        self.send_queued(false, now);
     }
 
     /// Sends all queued requests of a client that has gone, as they would have reached its server without a proxy.
     pub(super) fn send_remaining_requests(&mut self, now: MonoTime) {
         if self.link.is_serving() && self.close_reason.is_none() {
             self.link.phase = Phase::Serving;
-            // Beyond this count, the record would drop outcomes that a client with its own xids may still query.
-            self.send_while(now, |relay, _| relay.requests.writes < Xid::MOST_UNANSWERED);
+            self.send_queued(true, now);
         }
     }
 
@@ -384,7 +390,8 @@ impl Relay {
         can_close
     }
 
-    fn send_while(&mut self, now: MonoTime, may_send: impl Fn(&Relay, &Pending) -> bool) {
+    /// If `is_final`, nothing will be repeated, so no request waits for a reply.
+    fn send_queued(&mut self, is_final: bool, now: MonoTime) {
         let (Phase::Serving, Some(welcome), 0) =
             (&self.link.phase, self.link.welcome, self.link.request_left)
         else {
@@ -393,19 +400,47 @@ impl Relay {
         if !self.requests.is_waiting() {
             self.link.waiting_since = now;
         }
-        for request in self.requests.overtaking.iter_mut().filter(|request| !request.is_sent) {
+        let unsent_bytes = self.requests.frames.len() - self.requests.sent_bytes;
+        self.link.output.tail().reserve(unsent_bytes.min(64 << 10));
+        while self.send_credentials(is_final)
+            && let Some(request) = self.requests.in_order.get(self.requests.sent)
+        {
+            let may_send = if is_final {
+                // Beyond this count, the record would drop outcomes that a client with its own xids may still query.
+                self.requests.writes < Xid::MOST_UNANSWERED
+            } else {
+                self.link.output.len() < high_water() && self.requests.may_send(request)
+            };
+            if !may_send {
+                break;
+            }
+            self.requests.written_in = welcome.generation;
+            let xid = self.requests.next_xid(self.traits.queries_outcomes);
+            append(self.link.output.tail(), self.requests.mark_sent(xid), xid);
+        }
+        // Pings go last. Ahead of a setWatches, the reply would show the client a zxid whose events it has not received.
+        for ping in self.requests.overtaking.iter_mut().filter(|request| request.xid == Xid::PING) {
+            if !std::mem::replace(&mut ping.is_sent, true) {
+                self.link.output.push(&ping.frame);
+            }
+        }
+    }
+
+    /// Sends the authentication requests that are due. Returns whether the next request in order may follow.
+    ///
+    /// They wait for the replies to earlier requests, which would otherwise be repeated with identities that they did not have (P4).
+    fn send_credentials(&mut self, is_final: bool) -> bool {
+        let Requests { overtaking, sent, .. } = &mut self.requests;
+        for request in overtaking.iter_mut().filter(|request| !request.is_sent && request.xid != Xid::PING) {
+            if request.follows > if is_final { *sent } else { 0 } {
+                return request.follows > *sent;
+            }
             self.link.output.push(&request.frame);
             request.is_sent = true;
             if request.xid == SASL_XID {
                 self.login = Login::Incomplete;
             }
         }
-        let unsent_bytes = self.requests.frames.len() - self.requests.sent_bytes;
-        self.link.output.tail().reserve(unsent_bytes.min(64 << 10));
-        while self.requests.in_order.get(self.requests.sent).is_some_and(|request| may_send(self, request)) {
-            self.requests.written_in = welcome.generation;
-            let xid = self.requests.next_xid(self.traits.queries_outcomes);
-            append(self.link.output.tail(), self.requests.mark_sent(xid), xid);
-        }
+        true
     }
 }

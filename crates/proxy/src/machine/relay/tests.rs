@@ -1,0 +1,110 @@
+use ostler_types::{Generation, Xid};
+use ostler_wire::proxy::{Notice, Welcome};
+use ostler_wire::{
+    ConnectRequest, ConnectResponse, OpCode, ReplyWriter, Request, RequestHeader, SetWatches, frame,
+};
+
+use super::*;
+
+const TIMEOUT_MS: i32 = 6_000;
+const NOW: MonoTime = MonoTime(1_000);
+
+/// Returns a relay whose session was established at [`NOW`], by a handshake that began at `opened`.
+fn established(opened: MonoTime) -> Relay {
+    let (mut request, mut response, password) = (Vec::new(), Vec::new(), Some(&[7; 16][..]));
+    let (timeout_ms, read_only) = (TIMEOUT_MS, Some(false));
+    let (last_zxid_seen, session) = (Zxid::ZERO, SessionId::NONE);
+    ConnectRequest { protocol_version: 0, last_zxid_seen, timeout_ms, session, password, read_only }
+        .encode(&mut request);
+    ConnectResponse { protocol_version: 0, timeout_ms, session: SessionId(9), password, read_only }
+        .encode(&mut response);
+    Welcome { ensemble: 1, server: ServerId::from(1_u8), generation: Generation(1), max_frame: 1 << 20 }
+        .append_to(&mut response, 0);
+
+    let mut relay = Relay::new(RelayOptions::default(), opened);
+    relay.client_sent(&request, opened);
+    relay.connecting(Some(0), opened);
+    relay.wrote_to_server(relay.to_server().len(), opened);
+    relay.server_sent(&response, NOW);
+    relay
+}
+
+/// Passes requests to the relay in one piece.
+fn send(relay: &mut Relay, requests: &[Request<'_>]) {
+    let mut bytes = Vec::new();
+    requests.iter().zip(1..).for_each(|(request, xid)| request.encode(Xid(xid), &mut bytes));
+    relay.client_sent(&bytes, NOW);
+}
+
+/// Takes the requests for the server.
+fn forwarded(relay: &mut Relay) -> (Vec<Xid>, Vec<OpCode>) {
+    let mut headers = Vec::new();
+    while let frame::Scan::Frame(payload) = frame::scan(relay.to_server(), usize::MAX) {
+        let (header, _) = RequestHeader::decode(&relay.to_server()[payload.clone()]).unwrap();
+        headers.push((header.xid, OpCode::from_code(header.op).unwrap()));
+        relay.wrote_to_server(payload.end, NOW);
+    }
+    headers.into_iter().unzip()
+}
+
+fn write_login_read() -> [Request<'static>; 3] {
+    [
+        Request::Delete { path: "/a".into(), version: -1 },
+        Request::Auth { scheme: Some("digest".into()), auth: Some(b"user:pass") },
+        Request::GetData { path: "/b".into(), watch: false },
+    ]
+}
+
+#[test]
+fn credentials_wait_for_earlier_replies_and_precede_later_requests() {
+    let mut relay = established(NOW);
+    send(&mut relay, &write_login_read());
+    let (xids, operations) = forwarded(&mut relay);
+    assert_eq!(operations, [OpCode::Delete]);
+
+    let mut reply = Vec::new();
+    ReplyWriter::begin(&mut reply, xids[0], Zxid(5), None);
+    Notice::Progress { zxid: Zxid(5), traits: Traits::default() }.encode(&mut reply);
+    relay.server_sent(&reply, NOW);
+    assert_eq!(forwarded(&mut relay).1, [OpCode::Auth, OpCode::GetData]);
+}
+
+#[test]
+fn the_last_requests_of_a_client_keep_their_order() {
+    let mut relay = established(NOW);
+    send(&mut relay, &write_login_read());
+    relay.client_closed(NOW);
+    assert_eq!(forwarded(&mut relay).1, [OpCode::Delete, OpCode::Auth, OpCode::GetData]);
+}
+
+#[test]
+fn a_ping_does_not_overtake_restored_watches() {
+    let mut relay = established(NOW);
+    send(&mut relay, &[Request::SetWatches(SetWatches::default()), Request::Ping]);
+    assert_eq!(forwarded(&mut relay).1, [OpCode::SetWatches, OpCode::Ping]);
+}
+
+#[test]
+fn a_slow_ensemble_gets_more_time_for_an_attach() {
+    for (opened, patience) in [(NOW, 1_000), (MonoTime(500), 1_500), (MonoTime(0), 2_000)] {
+        let mut relay = established(opened);
+        relay.server_closed(NOW);
+        relay.connecting(Some(0), NOW);
+        assert_eq!(relay.deadline(), NOW + Millis(patience));
+    }
+}
+
+#[test]
+fn events_do_not_keep_a_connection_whose_pings_are_held_back() {
+    let mut relay = established(NOW);
+    send(&mut relay, &vec![Request::Sync { path: Some("/".into()) }; 5_000]);
+    send(&mut relay, &[Request::Ping]);
+    assert!(!forwarded(&mut relay).1.contains(&OpCode::Ping));
+
+    let (mut event, later) = (Vec::new(), NOW + Millis(3_000));
+    ostler_wire::event::encode(&mut event, Zxid(5), ostler_types::EventType::NodeCreated, "/a");
+    Notice::Progress { zxid: Zxid(5), traits: Traits::default() }.encode(&mut event);
+    relay.server_sent(&event, later);
+    relay.tick(later);
+    assert!(!relay.has_server());
+}

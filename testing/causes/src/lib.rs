@@ -156,6 +156,10 @@ impl Diagnosis {
     /// Records the exit of a server's process.
     pub fn died(&mut self, server: usize, now: Micros) {
         self.deaths.push((server, now));
+        // A pause ends with its process.
+        for (_, _, until) in self.pauses.iter_mut().filter(|pause| pause.0 == server) {
+            *until = now.min(*until);
+        }
         self.trouble(now, now);
     }
 

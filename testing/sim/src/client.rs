@@ -5,6 +5,7 @@ mod answers;
 mod idlers;
 mod in_doubt;
 mod misbehaviour;
+mod proxied;
 mod workload;
 
 use std::collections::VecDeque;
@@ -70,6 +71,7 @@ struct Sent {
     /// The opcode on the wire.
     code: i32,
     body: Vec<u8>,
+    at: Micros,
     /// The largest zxid that any client had seen when the request was sent.
     floor: i64,
     /// The same, one serving lease earlier.
@@ -185,7 +187,7 @@ impl Client {
         self.credential.is_some_and(|at| CREDENTIALS[at].1 == SUPER)
     }
 
-    fn timeout_us(&self) -> Micros {
+    pub(crate) fn timeout_us(&self) -> Micros {
         Micros::from(self.timeout_ms) * 1_000
     }
 
@@ -310,7 +312,7 @@ impl World {
         self.give_session_up(client);
         let servers = self.servers.len() as u64;
         let server = self.random.below(servers) as usize;
-        let socket = self.connect(client, server);
+        let socket = self.client_connects(client, server);
         let timeout_ms = self.next_timeout(client);
         let Client { session, read_only, may_read_only, last_zxid, .. } = self.clients[client];
         let asked = session.or(read_only);
@@ -362,7 +364,7 @@ impl World {
             Some(program) => self.program_has_session_on(program, socket),
             None => {
                 let client = &self.clients[client];
-                client.socket() == Some(socket) && client.session().is_some()
+                client.socket() == Some(self.client_side(socket)) && client.session().is_some()
             }
         }
     }
@@ -462,6 +464,7 @@ impl World {
             op,
             code,
             body,
+            at: self.now,
             floor,
             stale_floor,
             committed,

@@ -64,6 +64,7 @@ impl World {
     /// Queries the sessions that have just expired.
     pub(crate) fn judge_new_expiries(&mut self) {
         for (session, owner) in std::mem::take(&mut self.promises.diagnosis.expired) {
+            self.check_proxied_expiry(session);
             let changes_members = self.changes_members();
             let facts = Circumstances {
                 owner,

@@ -34,6 +34,7 @@ mod phases;
 mod plant;
 mod program;
 mod promises;
+mod proxy;
 mod random;
 mod search;
 mod server;
@@ -78,6 +79,8 @@ pub struct Options {
     pub programs: usize,
     /// Whether the servers' limits are low enough for a few clients to reach.
     pub is_tight: bool,
+    /// Whether most clients connect through a proxy.
+    pub is_proxied: bool,
     /// Writes between two snapshots. If `None`, each server start draws a random number.
     pub snap_count: Option<u64>,
     /// Duration of the fault phase in virtual milliseconds, excluding the time for recovery.
@@ -111,6 +114,7 @@ impl Options {
             idlers: 0,
             programs: if seed.is_multiple_of(3) { 0 } else { 3 },
             is_tight: false,
+            is_proxied: false,
             snap_count: None,
             faults_ms: 30_000,
             scenario: if seed % 4 == 3 { Scenario::LeaderChanges } else { Scenario::Chaos },
@@ -144,7 +148,17 @@ impl Options {
             _ => 7,
         };
         let (clients, faults_ms) = (scenario.clients(), scenario.faults_ms());
-        Options { servers, clients, is_tight: random.chance(25), faults_ms, scenario, ..Options::new(seed) }
+        // Every third rotation of the scenarios.
+        let is_proxied = seed / Scenario::ALL.len() as u64 % 3 == 2;
+        Options {
+            servers,
+            clients,
+            is_tight: random.chance(25),
+            is_proxied,
+            faults_ms,
+            scenario,
+            ..Options::new(seed)
+        }
     }
 
     /// Returns a run for the search: small and short, so that most of its time is spent on faults.
@@ -182,6 +196,9 @@ impl std::fmt::Display for Options {
         }
         if self.is_tight != usual.is_tight {
             write!(f, " --tight {}", self.is_tight)?;
+        }
+        if self.is_proxied != usual.is_proxied {
+            write!(f, " --proxied {}", self.is_proxied)?;
         }
         if let Some(count) = self.snap_count {
             write!(f, " --snap-count {count}")?;
@@ -255,6 +272,8 @@ pub struct Outcome {
     pub rare: BTreeMap<&'static str, u64>,
     /// Connections that servers closed, by reason.
     pub closed: BTreeMap<String, u64>,
+    /// Moves and closes of proxies by reason, and the requests that they replayed.
+    pub proxies: BTreeMap<String, u64>,
     /// Expired sessions, by the cause that was reported at once.
     pub verdicts: BTreeMap<String, u64>,
     /// Reads that saw an outdated counter.
@@ -301,6 +320,9 @@ impl Outcome {
         }
         for (reason, count) in &other.closed {
             *self.closed.entry(reason.clone()).or_default() += count;
+        }
+        for (what, count) in &other.proxies {
+            *self.proxies.entry(what.clone()).or_default() += count;
         }
         for (&kind, count) in &other.faults {
             *self.faults.entry(kind).or_default() += count;

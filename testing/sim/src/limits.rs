@@ -57,7 +57,10 @@ impl ServerLimits {
                 ended_ms: random.pick(&[5_000, 3_600_000]),
                 ..usual.recorder
             },
-            history: HistoryLimits { bytes: random.pick(&[2 << 10, usual.history.bytes]), ..usual.history },
+            history: {
+                let bytes = random.pick(&[2 << 10, usual.history.bytes]);
+                HistoryLimits { bytes, pinned_bytes: bytes, ..usual.history }
+            },
             ..usual
         }
     }

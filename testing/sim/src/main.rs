@@ -94,6 +94,9 @@ struct Arguments {
     /// thresholds for splitting work. Default: true for one of four seeds.
     #[arg(long, help_heading = "Simulation")]
     tight: Option<bool>,
+    /// Whether three of four clients connect through `ostler proxy`. Default: true for one of three seeds.
+    #[arg(long, help_heading = "Simulation")]
+    proxied: Option<bool>,
     /// Writes between two snapshots, like the setting snapCount. Default: random at each server start.
     #[arg(long, value_name = "WRITES", value_parser = clap::value_parser!(u64).range(2..), help_heading = "Simulation")]
     snap_count: Option<u64>,
@@ -145,7 +148,7 @@ struct Arguments {
     /// testing/sim/planted/run.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "", conflicts_with_all = [
         "seed", "search", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only", "without",
-        "most_faults", "aim", "turns", "pressure", "idlers", "tight", "snap_count", "soak", "keep_going", "tail", "json",
+        "most_faults", "aim", "turns", "pressure", "idlers", "tight", "proxied", "snap_count", "soak", "keep_going", "tail", "json",
     ])]
     planted: Option<String>,
     /// With --planted: print a seed for each bug, in the format of testing/sim/src/plant/seeds.txt.
@@ -156,7 +159,7 @@ struct Arguments {
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u64).range(1..=1_000),
         conflicts_with_all = [
         "seed", "seeds", "kept", "planted", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only",
-        "without", "most_faults", "aim", "turns", "pressure", "idlers", "tight", "snap_count", "soak", "keep_going", "tail", "json", "shrink", "new_seeds",
+        "without", "most_faults", "aim", "turns", "pressure", "idlers", "tight", "proxied", "snap_count", "soak", "keep_going", "tail", "json", "shrink", "new_seeds",
     ])]
     rare: Option<u64>,
 }
@@ -320,6 +323,7 @@ impl Plan {
         options.clients = clients.unwrap_or(options.clients);
         options.idlers = self.arguments.idlers.map_or(options.idlers, usize::from);
         options.is_tight = self.arguments.tight.unwrap_or(options.is_tight);
+        options.is_proxied = self.arguments.proxied.unwrap_or(options.is_proxied);
         options.snap_count = self.arguments.snap_count;
         options.programs = programs.unwrap_or(options.programs);
         let minutes = minutes.map(|minutes| minutes.as_millis() as u64);

@@ -77,6 +77,7 @@ impl World {
         }
         self.outcome.checks = self.promises.checks();
         self.outcome.closed = self.promises.connections.closed.clone();
+        self.outcome.proxies = self.promises.proxy_moves.counts.clone();
         self.outcome.watch_events = self.promises.watches.events;
         self.outcome.comparisons = self.promises.history.comparisons;
         self.finish()
@@ -128,7 +129,7 @@ impl World {
             words.push(format!("server {server} serves a diverged state"));
         }
         for (number, client) in self.clients.iter().enumerate() {
-            if !client.is_idle() {
+            if !client.is_idle() || client.socket().is_some_and(|socket| self.is_moving(socket)) {
                 words.push(format!(
                     "client {number} waits{}",
                     if client.is_up() { "" } else { " for a session" }

@@ -88,15 +88,22 @@ pub struct Bug {
     pub servers: u8,
     /// Number of programs that use the Rust client.
     pub programs: usize,
+    /// Whether clients connect through a proxy.
+    pub is_proxied: bool,
 }
 
 const fn bug(plant: Plant, promise: Promise, scenario: Scenario) -> Bug {
-    Bug { plant, promise, scenario, servers: 3, programs: 0 }
+    Bug { plant, promise, scenario, servers: 3, programs: 0, is_proxied: false }
 }
 
 /// A bug of the Rust client.
 const fn bug_of_programs(plant: Plant, promise: Promise) -> Bug {
     Bug { programs: 3, ..bug(plant, promise, Scenario::Churn) }
+}
+
+/// A bug of the proxy, or of the servers' support for it.
+const fn bug_of_proxies(planted: Planted, promise: Promise) -> Bug {
+    Bug { is_proxied: true, ..bug(Plant::Inside(planted), promise, Scenario::Chaos) }
 }
 
 /// A bug that appears on a single server.
@@ -174,6 +181,12 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::PlaceKept), Promise::AtRest, Scenario::Calm),
     bug(Plant::Inside(Planted::DeadLeaderAwaited), Promise::Available, Scenario::Calm),
     bug(Plant::Inside(Planted::TimeStands), Promise::Cleaner, Scenario::Calm),
+    bug_of_proxies(Planted::LostReadRepeatedLate, Promise::View),
+    bug_of_proxies(Planted::AppliedWriteResent, Promise::ExactlyOnce),
+    bug_of_proxies(Planted::IdentitiesNotRestored, Promise::Access),
+    bug_of_proxies(Planted::SilentClientAttached, Promise::ProxySilence),
+    bug_of_proxies(Planted::RecursiveWatchNotReplayed, Promise::Watches),
+    bug_of_proxies(Planted::WriteNotPinned, Promise::ProxyMoves),
 ];
 
 /// Bugs that need a coincidence. They serve as a benchmark for the search.
@@ -217,8 +230,8 @@ impl Bug {
     /// Returns the options of a run without the bug.
     pub fn clean(&self, seed: u64) -> Options {
         let new = Options::new(seed);
-        let Bug { scenario, servers, programs, .. } = *self;
-        Options { scenario, servers, programs, faults_ms: FAULTS_MS, ..new }
+        let Bug { scenario, servers, programs, is_proxied, .. } = *self;
+        Options { scenario, servers, programs, is_proxied, faults_ms: FAULTS_MS, ..new }
     }
 
     /// Returns the options of the same run with the bug.

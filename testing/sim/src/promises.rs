@@ -34,6 +34,8 @@ pub(crate) mod moved;
 pub(crate) mod multi;
 pub(crate) mod order;
 pub(crate) mod peer_message;
+pub(crate) mod proxy_moves;
+pub(crate) mod proxy_silence;
 pub(crate) mod read_only;
 pub(crate) mod replicas;
 pub(crate) mod secrets;
@@ -152,6 +154,10 @@ promises! {
     Continuity = "continuity", "docs/manual/client.md, a session's successor";
     /// A former holder of a lock writes nothing after the next holder.
     Fencing = "fencing", "docs/manual/recipes.md, fencing";
+    /// A proxy moves sessions, and closes a connection only if the faults require it.
+    ProxyMoves = "proxy-moves", "decision 19, P2";
+    /// A proxy keeps neither a frozen client's session alive, nor a cut-off client's trust in its session.
+    ProxySilence = "proxy-silence", "decision 19, P3";
     /// Idle servers hold only their state and the resources of their clients' sessions.
     AtRest = "at-rest", "docs/reference/semantics.md, limits and back-pressure";
     /// After a server fails, the ensemble soon accepts writes again.
@@ -225,6 +231,8 @@ pub(crate) struct Checkers {
     pub(crate) moved: moved::Moved,
     pub(crate) multi: multi::Multi,
     pub(crate) order: order::Order,
+    pub(crate) proxy_moves: proxy_moves::ProxyMoves,
+    pub(crate) proxy_silence: proxy_silence::ProxySilence,
     pub(crate) secrets: secrets::Secrets,
     pub(crate) sent_once: sent_once::SentOnce,
     pub(crate) sequential: sequential::Sequential,
@@ -286,6 +294,8 @@ impl Checkers {
             Promise::ClientExpiry => self.client_expiry.checks,
             Promise::Continuity => self.continuity.checks,
             Promise::Fencing => self.fencing.checks,
+            Promise::ProxyMoves => self.proxy_moves.checks,
+            Promise::ProxySilence => self.proxy_silence.checks,
             Promise::Available => self.available.checks,
         })
     }
@@ -427,6 +437,7 @@ fn may_be_idle(promise: Promise, options: &Options) -> bool {
         | Promise::ClientExpiry
         | Promise::Continuity
         | Promise::Fencing => options.programs == 0,
+        Promise::ProxyMoves | Promise::ProxySilence => !options.is_proxied,
         _ => false,
     }
 }
@@ -440,7 +451,7 @@ mod tests {
         let checkers = Checkers::default();
         let all: Vec<Promise> = checkers.checks().into_keys().collect();
         for &scenario in Scenario::ALL {
-            let options = Options { servers: 3, programs: 3, ..Options::of(scenario, 0) };
+            let options = Options { servers: 3, programs: 3, is_proxied: true, ..Options::of(scenario, 0) };
             let has_read_only = scenario == Scenario::NoQuorum;
             let must_work = |promise| match promise {
                 Promise::ReadOnly => has_read_only,

@@ -79,6 +79,7 @@ impl Summary {
             "faults": faults,
             "rare": self.total.rare,
             "closed": self.total.closed,
+            "proxies": self.total.proxies,
             "verdicts": self.total.verdicts,
             "judged": checks,
         })
@@ -114,6 +115,7 @@ impl fmt::Display for Summary {
             "connections closed by servers",
             self.total.closed.iter().map(|(why, &count)| (why.as_str(), count)).collect(),
         )?;
+        table("proxies", self.total.proxies.iter().map(|(what, &count)| (what.as_str(), count)).collect())?;
         table(
             "causes of expiries",
             self.total.verdicts.iter().map(|(cause, &count)| (cause.as_str(), count)).collect(),

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use ostler_engine::{
     AuthSettings, CleanerSettings, Core, CoreSettings, Frontend, FrontendId, FrontendRequests,
-    FrontendSettings, FrontendStats, Inbox, Lease, Recorder, Replica, ReplicaSettings, SharedState,
+    FrontendSettings, FrontendStats, Inbox, Lease, ProxySupport, Recorder, Replica, ReplicaSettings,
+    SharedState,
 };
 use ostler_node::{
     AppendQueue, CoreSchedule, DataPaths, LogCursors, LogPurge, LostData, Recovered, Rejoin,
@@ -381,6 +382,7 @@ impl Server {
         let now = self.clock.now(at);
         let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
         state.write().set_history_limits(self.bounds.history);
+        let proxy_support = ProxySupport::new(CLUSTER, None);
         let lease = Arc::new(Lease::new(self.lease_ms));
         let recorder = Arc::new(Recorder::new(self.bounds.recorder));
         if let Some((_, saved)) = self.saved_records.as_ref().filter(|(node, _)| *node == self.node) {
@@ -395,7 +397,8 @@ impl Server {
             let stats = Arc::new(FrontendStats::default());
             let id = FrontendId(number as u16);
             workers.push(Worker {
-                frontend: Frontend::new(id, settings, state.clone(), inbox.clone(), stats, now),
+                frontend: Frontend::new(id, settings, state.clone(), inbox.clone(), stats, now)
+                    .with_proxy_support(proxy_support.clone()),
                 sockets: BTreeMap::new(),
                 ready: Vec::new(),
                 writable: Vec::new(),

@@ -113,7 +113,8 @@ fn servers(options: &Options, _: &Outcome) -> Vec<Options> {
     let servers = fewer.map(|servers| Options { servers, ..options.clone() });
     let one_frontend = (options.frontends > 1).then(|| Options { frontends: 1, ..options.clone() });
     let usual_limits = options.is_tight.then(|| Options { is_tight: false, ..options.clone() });
-    servers.chain(one_frontend).chain(usual_limits).collect()
+    let direct = options.is_proxied.then(|| Options { is_proxied: false, ..options.clone() });
+    servers.chain(one_frontend).chain(usual_limits).chain(direct).collect()
 }
 
 fn pressure(options: &Options, _: &Outcome) -> Vec<Options> {

@@ -14,6 +14,7 @@ use crate::limits::ServerLimits;
 use crate::network::{Links, NewLink, Socket};
 use crate::program::Program;
 use crate::promises::{Checkers, Violation};
+use crate::proxy::Proxy;
 use crate::server::{CLUSTER, Server};
 use crate::{Failure, Micros, Options, Outcome, Random, Scenario, Trace};
 
@@ -53,6 +54,8 @@ pub(crate) enum Event {
     ClientTurn { client: usize, number: u64 },
     /// Run an iteration of a program.
     ProgramTurn { program: usize, number: u64 },
+    /// Run an iteration of the proxy behind a client's socket.
+    ProxyTurn { local: usize, number: u64 },
     /// The expiry checker polls all sessions.
     PollSessions,
     /// A fault begins or ends.
@@ -106,6 +109,8 @@ pub(crate) struct World {
     pub(crate) sockets: Vec<Socket>,
     pub(crate) clients: Vec<Client>,
     pub(crate) programs: Vec<Program>,
+    /// By the index of the client's socket.
+    pub(crate) proxies: BTreeMap<usize, Proxy>,
     pub(crate) promises: Checkers,
     /// For each checker, the last time that a client tried to exercise it after the fault phase.
     pub(crate) drilled: BTreeMap<crate::Promise, Micros>,
@@ -163,6 +168,7 @@ impl World {
             sockets: Vec::new(),
             clients: Vec::new(),
             programs: Vec::new(),
+            proxies: BTreeMap::new(),
             promises: Checkers::default(),
             drilled: BTreeMap::new(),
             clusters: BTreeSet::new(),
@@ -178,6 +184,7 @@ impl World {
             outcome: Outcome::default(),
             options,
         };
+        world.promises.at_rest.has_proxies = world.options.is_proxied;
         world.begin_ensemble();
         world.begin_clients();
         world
@@ -348,6 +355,7 @@ impl World {
                 self.client_turn(client, number);
             }
             Event::ProgramTurn { program, number } => self.program_turn(program, number),
+            Event::ProxyTurn { local, number } => self.proxy_turn(local, number),
             Event::PollSessions => self.poll_sessions(),
             Event::Fault(fault) => self.fault(fault),
         }

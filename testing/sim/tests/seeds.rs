@@ -67,6 +67,16 @@ fn clients_of_servers_that_stay_do_not_notice_a_change_of_leader() {
 }
 
 #[test]
+fn proxies_move_sessions_and_replay_their_requests() {
+    let options = Options::of(Scenario::Chaos, 32);
+    assert!(options.is_proxied);
+    let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
+    for what in ["moved: connection_lost", "moved: rebalanced", "replayed reads", "replayed writes"] {
+        assert!(outcome.proxies[what] > 0, "{what}: {:?}", outcome.proxies);
+    }
+}
+
+#[test]
 fn ensembles_of_one_three_five_and_seven() {
     for servers in [1, 3, 5, 7] {
         keeps_its_promises(Options { servers, ..short(Scenario::Chaos, 200) });
@@ -76,7 +86,7 @@ fn ensembles_of_one_three_five_and_seven() {
 #[test]
 fn a_majority_is_lost_only_when_there_is_an_ensemble() {
     // With this seed the servers bootstrap late. Reads without a quorum must still be checked.
-    keeps_its_promises(Options::of(Scenario::NoQuorum, 711249));
+    keeps_its_promises(Options { is_proxied: false, ..Options::of(Scenario::NoQuorum, 711249) });
 }
 
 #[test]

@@ -212,7 +212,7 @@ impl World {
             return;
         }
         let server = self.random.below(self.servers.len() as u64) as usize;
-        let socket = self.connect(client, server);
+        let socket = self.client_connects(client, server);
         let mut password = session.password;
         password[self.random.below(16) as usize] ^= 1;
         let (last_zxid, timeout_ms) = (self.clients[client].last_zxid, self.clients[client].timeout_ms);
@@ -236,11 +236,13 @@ impl World {
             self.check(result);
             return self.client_closes(socket);
         }
-        let model = &self.promises.model;
+        let (model, generation) = (&self.promises.model, self.proxied_generation(socket));
         let Some(old_connection) = &mut self.clients[client].misbehaviour.old_connection else { return };
         if old_connection.socket != socket {
             return;
         }
+        // Until the client has the session on its new connection, the proxy of the old one may move it too.
+        old_connection.attaches = generation.unwrap_or(old_connection.attaches);
         old_connection.input.extend_from_slice(bytes);
         let mut result = Ok(());
         while let Some(payload) = next_frame(&mut old_connection.input) {

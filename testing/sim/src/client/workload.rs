@@ -258,7 +258,7 @@ impl World {
 
     /// Makes the client of this socket send a read now, unless it is busy.
     pub(crate) fn read_now(&mut self, socket: usize) {
-        let client = self.sockets[socket].client;
+        let (client, socket) = (self.sockets[socket].client, self.client_side(socket));
         let is_free = |state: &Client| {
             matches!(state.link, Link::Up { socket: own } if own == socket)
                 && state.idler.is_none()
@@ -272,6 +272,21 @@ impl World {
                 self.read_something(client)
             } else {
                 self.read_something_special(client)
+            }
+        }
+    }
+
+    /// Makes the client of this socket send several requests of the usual mix at once, if it is working.
+    pub(crate) fn pipeline_now(&mut self, socket: usize) {
+        let client = self.sockets[socket].client;
+        let is_free = |state: &Client| {
+            let is_working = state.idler.is_none() && !state.is_read_only && !state.is_away();
+            state.link == Link::Up { socket } && is_working && !state.has_blocking_request()
+        };
+        for _ in 0..self.random.pick(&[3, 8, 24]) {
+            if is_free(&self.clients[client]) && self.stalled_until(client) <= self.now && !self.begin(client)
+            {
+                self.send_next_request(client);
             }
         }
     }

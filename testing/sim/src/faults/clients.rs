@@ -7,6 +7,7 @@ use ostler_wire::Request;
 use super::{Fault, SECOND};
 use crate::Micros;
 use crate::client::Client;
+use crate::network::Route;
 use crate::program::Program;
 use crate::world::{Event, World};
 
@@ -35,11 +36,11 @@ impl World {
         self.some_client().filter(|&client| self.program_of(client).is_none())
     }
 
-    /// Returns a client's established or pending connection.
+    /// Returns the established or pending connection of a client, or of its proxy, to a server.
     fn socket_of(&self, client: usize) -> Option<usize> {
         match self.program_of(client) {
             Some(program) => self.program_socket(program),
-            None => self.clients[client].socket(),
+            None => self.server_side(self.clients[client].socket()?),
         }
     }
 
@@ -78,7 +79,11 @@ impl World {
         self.note(format_args!("nothing between c{client} and s{} for {} ms", server + 1, length / 1_000));
         self.faults.cuts.insert((client, server), until);
         for socket in &mut self.sockets {
-            if socket.client == client && socket.server == server && socket.at_client {
+            if socket.client == client
+                && socket.server == server
+                && socket.at_client
+                && socket.route != Route::ToProxy
+            {
                 socket.blocked_until = until;
             }
         }

@@ -5,7 +5,7 @@ mod links;
 mod sockets;
 
 pub(crate) use links::{Links, NewLink};
-pub(crate) use sockets::Socket;
+pub(crate) use sockets::{Route, Socket};
 
 use crate::Micros;
 

@@ -31,16 +31,30 @@ pub(crate) struct Pipe {
     is_closed: bool,
 }
 
+/// The ends of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// From a client to a server.
+    Direct,
+    /// From a client to the proxy on its machine, which takes the place of the server.
+    ToProxy,
+    /// From the proxy behind the socket `local` to a server. The proxy takes the place of the client.
+    FromProxy { local: usize },
+}
+
 /// A client's connection.
 #[derive(Debug)]
 pub(crate) struct Socket {
     pub(crate) client: usize,
     pub(crate) server: usize,
+    pub(crate) route: Route,
     /// Incarnation of the process that accepted the connection.
     pub(crate) incarnation: u64,
     pub(crate) frontend: usize,
     /// The frontend's connection id, while the server holds the connection.
     pub(crate) at_server: Option<u32>,
+    /// The last time at which the server read or closed the connection.
+    pub(crate) held_at: Micros,
     pub(crate) at_client: bool,
     pub(crate) received: Vec<u8>,
     pub(crate) is_ready: bool,
@@ -118,6 +132,11 @@ impl Pipe {
 }
 
 impl Socket {
+    /// Returns whether the client's close has arrived.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.ended.is_some()
+    }
+
     /// Returns whether the client has abandoned the connection while the server still holds it.
     pub(crate) fn is_left(&self) -> bool {
         self.at_server.is_some() && !self.at_client
@@ -125,6 +144,11 @@ impl Socket {
 }
 
 impl World {
+    /// Returns the client's own socket for a connection that a server holds.
+    pub(crate) fn client_side(&self, socket: usize) -> usize {
+        if let Route::FromProxy { local } = self.sockets[socket].route { local } else { socket }
+    }
+
     /// Opens a client connection and returns its index.
     pub(crate) fn connect(&mut self, client: usize, server: usize) -> usize {
         let frontend = self.random.below(self.options.frontends as u64) as usize;
@@ -132,9 +156,11 @@ impl World {
         self.sockets.push(Socket {
             client,
             server,
+            route: Route::Direct,
             incarnation: 0,
             frontend,
             at_server: None,
+            held_at: 0,
             at_client: true,
             received: Vec::new(),
             is_ready: false,
@@ -229,6 +255,7 @@ impl World {
     /// Closes the server's end after its data has been sent.
     pub(crate) fn server_closes(&mut self, socket: usize) {
         (self.sockets[socket].at_server, self.sockets[socket].is_open) = (None, false);
+        self.sockets[socket].held_at = self.now;
         self.push_to_client(socket, Packet::End { is_reset: false });
     }
 
@@ -243,6 +270,7 @@ impl World {
         self.sockets[socket].at_client = false;
         self.sockets[socket].is_vanished = true;
         self.sockets[socket].to_server.is_closed = true;
+        self.proxy_vanishes(socket);
     }
 
     /// Resets the connection within the data in flight, or within the next data.
@@ -278,6 +306,15 @@ impl World {
                 return self.at_time(at.max(blocked), Event::ToServer { socket });
             }
             let packet = pipe.pop().expect("the queue is not empty");
+            if self.sockets[socket].route == Route::ToProxy {
+                match packet {
+                    Packet::Open => {}
+                    Packet::Bytes(bytes) => self.sockets[socket].received.extend(bytes),
+                    Packet::End { is_reset } => self.sockets[socket].ended = Some(is_reset),
+                }
+                self.run_proxy(socket);
+                continue;
+            }
             let server = self.sockets[socket].server;
             if matches!(packet, Packet::Open) && self.servers[server].process.is_some() {
                 self.sockets[socket].incarnation = self.servers[server].incarnation;
@@ -346,7 +383,7 @@ impl World {
     pub(crate) fn read_socket(&mut self, number: usize) {
         let (at, deaf_until) = (self.now, self.deaf_until(self.sockets[number].client));
         let Socket { server, frontend, at_server, is_open, .. } = self.sockets[number];
-        self.sockets[number].is_ready = false;
+        (self.sockets[number].is_ready, self.sockets[number].held_at) = (false, at);
         let now = self.servers[server].clock.now(at);
         let process = self.servers[server].process.as_mut().expect("the process is running");
         let worker = &mut process.workers[frontend];
@@ -402,7 +439,13 @@ impl World {
                 // The client's machine is gone, so the window fills up.
                 return;
             }
-            let held = if at_client { blocked_until.max(self.deaf_until(client)) } else { blocked_until };
+            // A proxy keeps reading while its client does not, until its buffer is full.
+            let proxy = Some(self.client_side(socket)).filter(|&local| local != socket && at_client);
+            if proxy.is_some_and(|local| self.parks(local)) {
+                return;
+            }
+            let is_deaf = at_client && proxy.is_none();
+            let held = if is_deaf { blocked_until.max(self.deaf_until(client)) } else { blocked_until };
             let pipe = &mut self.sockets[socket].to_client;
             let Some(&(at, _)) = pipe.in_flight.front() else {
                 pipe.is_watched = false;
@@ -415,14 +458,19 @@ impl World {
                 Packet::Bytes(bytes) => {
                     // Data that waited at the server for the window may be of any age.
                     self.arrived = if was_choked { 0 } else { at.max(blocked_until) };
-                    if at_client {
+                    if let Some(local) = proxy {
+                        self.proxy_receives(local, &bytes);
+                    } else if at_client {
                         self.client_receives(socket, &bytes);
                     }
                     self.unchoke(socket);
                 }
                 Packet::End { .. } if at_client => {
                     self.sockets[socket].at_client = false;
-                    self.client_disconnected(socket);
+                    match proxy {
+                        Some(local) => self.proxy_disconnected(local),
+                        None => self.client_disconnected(socket),
+                    }
                 }
                 Packet::Open if at_client => self.program_connected(socket),
                 Packet::Open | Packet::End { .. } => {}
@@ -433,6 +481,9 @@ impl World {
     /// Lets the server resume sending after the client has read some data.
     fn unchoke(&mut self, socket: usize) {
         if std::mem::take(&mut self.sockets[socket].is_choked) {
+            if self.sockets[socket].route == Route::ToProxy {
+                return self.run_proxy(socket);
+            }
             self.promises.diagnosis.congested(socket, self.now);
             let Socket { server, frontend, incarnation, .. } = self.sockets[socket];
             if self.is_current_process(server, incarnation)

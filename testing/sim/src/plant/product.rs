@@ -95,6 +95,18 @@ pub enum Planted {
     DeadLeaderAwaited,
     /// A leader does not advance the witnessed time.
     TimeStands,
+    /// A proxy repeats a lost read for the current state, although the session's next write was applied.
+    LostReadRepeatedLate,
+    /// A proxy sends the writes in doubt again, although they were applied.
+    AppliedWriteResent,
+    /// A proxy does not send its client's credentials to the next server.
+    IdentitiesNotRestored,
+    /// A proxy attaches the session of a client that may be frozen.
+    SilentClientAttached,
+    /// A replay omits the events below a recursive watch.
+    RecursiveWatchNotReplayed,
+    /// Servers do not keep the state before a write that follows an unanswered read.
+    WriteNotPinned,
     /// A restarted server accepts an acknowledgement that was meant for its previous process.
     OldAcknowledgement,
     /// A fetched snapshot that consensus has rejected stays queued for installation.

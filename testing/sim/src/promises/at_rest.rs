@@ -8,11 +8,15 @@ use super::{CheckResult, violation};
 /// Number of consecutive polls in which a resource may be held, as by a heartbeat, a snapshot or the end of a session.
 const MAX_POLLS: u32 = 10;
 
+/// The states before the writes of proxied sessions are kept for up to 11 s, which is this many polls.
+const PINNED: (&str, u32) = ("pins and old versions of znodes", 22);
+
 /// A resource that a server holds: the server's index, the resource's name, and the count.
 pub(crate) type Held = (usize, &'static str, usize);
 
 #[derive(Debug, Default)]
 pub(crate) struct AtRest {
+    pub(crate) has_proxies: bool,
     /// For each resource, the number of consecutive polls in which it was held, up to the latest.
     polls: BTreeMap<(usize, &'static str), u32>,
 }
@@ -23,7 +27,8 @@ impl AtRest {
         let before = std::mem::take(&mut self.polls);
         for &(server, what, count) in held {
             let polls = before.get(&(server, what)).map_or(1, |polls| polls + 1);
-            if polls > MAX_POLLS {
+            let retention = if self.has_proxies && what == PINNED.0 { PINNED.1 } else { 0 };
+            if polls > MAX_POLLS + retention {
                 return violation!(AtRest, "idle server {} still holds {what}: {count}", server + 1);
             }
             self.polls.insert((server, what), polls);

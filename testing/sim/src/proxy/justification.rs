@@ -1,0 +1,151 @@
+//! Collects the facts with which the checkers judge a proxy's decisions.
+
+use ostler_engine::Admission;
+use ostler_types::SessionId;
+
+use crate::Micros;
+use crate::faults::Kind;
+use crate::network::{Route, Socket};
+use crate::promises::proxy_moves::Circumstances;
+use crate::world::World;
+
+/// A move in progress.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Move {
+    from: usize,
+    began: Micros,
+    /// The time since which all other servers could have accepted the session, and the client has been active.
+    possible_since: Option<Micros>,
+    /// The last server that was tried.
+    last: usize,
+}
+
+impl Move {
+    /// Records the failure of another connection.
+    pub(super) fn interrupt(&mut self) {
+        self.possible_since = None;
+    }
+}
+
+impl World {
+    /// Records that a proxy has left a server.
+    pub(super) fn begin_move(&mut self, local: usize, server: usize) {
+        let began = self.now;
+        let proxy = self.proxy(local);
+        if proxy.relay.session().is_some() {
+            let first = Move { from: server, began, possible_since: None, last: server };
+            proxy.moving.get_or_insert(first).last = server;
+        }
+    }
+
+    pub(super) fn track_move(&mut self, local: usize) {
+        let (now, proxy) = (self.now, &self.proxies[&local]);
+        let Some(Move { from, .. }) = proxy.moving else { return };
+        let others: Vec<usize> = (0..self.servers.len()).filter(|&server| server != from).collect();
+        let leader = self.leader().filter(|&leader| leader != from || self.is_steady());
+        let is_well = |&server: &usize| {
+            let machine = &self.servers[server];
+            let until =
+                machine.paused_until.max(machine.stalled_until).max(self.cut_from(proxy.client, server));
+            until <= now
+                && machine.slow_disk.0 <= now
+                && machine.process.as_ref().is_some_and(|process| {
+                    process.core.is_serving() && !process.stopping && process.gate.writes_allowed()
+                })
+        };
+        let is_possible = leader.is_some()
+            && others.len() > 1
+            && others.iter().all(is_well)
+            && self.links.is_whole(now, &others)
+            && now - proxy.client_heard < self.session_timeout(local) * 2 / 5;
+        if let Some(moving) = &mut self.proxy(local).moving {
+            moving.possible_since = is_possible.then(|| moving.possible_since.unwrap_or(now));
+        }
+    }
+
+    /// The timeout that the client of this proxy was last told.
+    fn session_timeout(&self, local: usize) -> Micros {
+        let proxy = &self.proxies[&local];
+        let row = proxy.relay.session().and_then(|session| self.promises.model.sessions.get(&session));
+        self.clients[proxy.client].timeout_us().max(row.map_or(0, |row| Micros::from(row.timeout_ms) * 1_000))
+    }
+
+    /// Returns the time for which a proxy's client has sent nothing. One whose input waits in the socket is not silent.
+    fn client_silence(&self, local: usize) -> Micros {
+        if self.sockets[local].received.is_empty() { self.now - self.proxies[&local].client_heard } else { 0 }
+    }
+
+    pub(super) fn check_attach(&mut self, local: usize) {
+        let (client, silence) = (self.proxies[&local].client, self.client_silence(local));
+        if self.clients[client].socket() == Some(local) {
+            let result = self.promises.proxy_silence.attaches(client, silence, self.session_timeout(local));
+            self.check(result);
+        }
+    }
+
+    pub(super) fn check_sign_of_life(&mut self, local: usize) {
+        let client = self.proxies[&local].client;
+        // Requests may have waited for the reply to an earlier one.
+        let silence = self.client_silence(local).min(self.now - self.steady_since());
+        let silence = silence.saturating_sub(self.options.scenario.slack_us());
+        if self.proxies[&local].relay.session().is_some() && !self.sockets[local].was_choked {
+            let result = self.promises.proxy_silence.sends(client, silence, self.session_timeout(local));
+            self.check(result);
+        }
+    }
+
+    /// Checks that no proxied client relies on a session that has just expired.
+    pub(crate) fn check_proxied_expiry(&mut self, session: SessionId) {
+        let is_its = |proxy: &&super::Proxy| !proxy.is_closed && proxy.relay.session() == Some(session);
+        let Some((&local, proxy)) = self.proxies.iter().rfind(|(_, proxy)| is_its(proxy)) else { return };
+        let (number, client) = (proxy.client, &self.clients[proxy.client]);
+        // A client that has not read for a while may have just found old replies, with or without a proxy.
+        let is_attentive = !client.is_away() && self.deaf_until(number) + client.timeout_us() < self.now;
+        if client.is_up() && client.socket() == Some(local) && is_attentive {
+            let result = self.promises.proxy_silence.expired(number, client.gives_up_at(), self.now);
+            self.check(result);
+        }
+    }
+
+    pub(super) fn circumstances(&self, local: usize) -> Circumstances {
+        let proxy = &self.proxies[&local];
+        let client = &self.clients[proxy.client];
+        let row = proxy.relay.session().and_then(|session| self.promises.model.sessions.get(&session));
+        let last = self.server_side(local).map(|socket| self.sockets[socket].server);
+        let last = last.or(proxy.moving.map(|moving| moving.last));
+        let process = last.and_then(|server| self.servers[server].process.as_ref());
+        let unanswered = client.unanswered(&self.promises.model, self.now);
+        // The handshake of an abandoned connection may be delayed for any time.
+        let is_rival = |(number, socket): (usize, &Socket)| {
+            let is_other = matches!(socket.route, Route::FromProxy { local: other } if other != local);
+            let is_recent = socket.at_server.is_some() || socket.held_at >= proxy.opened;
+            is_other
+                && is_recent
+                && socket.client == proxy.client
+                && (number > local || socket.session == SessionId::NONE)
+        };
+        let slack = self.options.scenario.slack_us();
+        let possible = proxy.moving.and_then(|moving| Some((moving, moving.possible_since?)));
+        Circumstances {
+            is_current: client.socket() == Some(local)
+                && !client.is_away()
+                && !self.sockets[local].has_ended(),
+            is_movable: proxy.relay.session().is_some(),
+            is_read_only: client.may_read_only() && proxy.generation.is_none(),
+            has_ended: row.is_some_and(|row| row.end.is_some())
+                || process.is_none_or(|it| it.core.has_backlog()),
+            has_rival: self.sockets.iter().enumerate().any(is_rival),
+            server_reason: proxy.relay.server_reason().map(str::to_owned),
+            losses: proxy.losses,
+            possible_for: possible.map_or(0, |(_, since)| (self.now - since).saturating_sub(slack)),
+            was_always_possible: possible.is_some_and(|(moving, since)| since == moving.began),
+            detection_us: proxy.detection_us,
+            lacks_history: process.is_none_or(|it| it.state.read().history_floor().0 > client.shown()),
+            may_refuse_writes: [Kind::FullDisk, Kind::ShortMemory]
+                .iter()
+                .any(|kind| self.faults.counts.contains_key(kind)),
+            has_small_limits: self.options.is_tight,
+            unanswered,
+        }
+    }
+}

@@ -245,7 +245,7 @@ impl World {
                     // A proxy closes a session's older connections, as a server does. They would otherwise take the session back.
                     let others = self.proxies.iter_mut().filter(|(other, _)| **other < local);
                     for (_, older) in others.filter(|(_, it)| it.relay.session() == Some(session)) {
-                        older.relay.close(CloseReason::ServerClosed);
+                        older.relay.close(CloseReason::Superseded);
                     }
                 }
                 RelayEvent::Moved { from, to, reason, pause, reads, writes } => {

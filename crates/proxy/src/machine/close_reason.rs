@@ -36,6 +36,7 @@ close_reasons! {
     NoServer, "no_server", "no server accepted the session in time";
     SessionEnded, "session_ended", "the session has expired or was ended by an operator";
     ServerClosed, "server_closed", "the server closed the connection because of this client";
+    Superseded, "superseded", "another connection to this proxy has resumed the session";
     PlainRelay, "plain_relay", "the server was lost, and it was read-only or does not support moving sessions";
     LoginLost, "login_lost", "the server was lost, and the client's identities cannot be restored";
     ReplyInterrupted, "reply_interrupted", "the server was lost within a reply or transaction too large to hold back";

@@ -51,7 +51,7 @@ pub(super) struct Client {
     tried: Vec<ServerKey>,
     /// Set after a round in which no server accepted the proxy's extension of the handshake.
     omits_hello: bool,
-    session: Option<SessionId>,
+    pub(super) session: Option<SessionId>,
     process: Process,
     balance_at: MonoTime,
     is_rebalancing: bool,

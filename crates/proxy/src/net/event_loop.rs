@@ -1,6 +1,6 @@
 //! The thread that serves all connections.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,6 +11,7 @@ use mio::{Events, Interest, Poll, Registry, Token};
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_platform::{clock, random};
 use ostler_tls::rustls::ClientConfig;
+use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
 use slab::Slab;
 
@@ -111,6 +112,8 @@ pub(super) struct EventLoop {
     starting_until: Option<MonoTime>,
     cx: Context,
     clients: Slab<Client>,
+    /// The newest client of each session.
+    sessions: BTreeMap<SessionId, usize>,
     /// Clients with work to do.
     ready: VecDeque<usize>,
     memory: usize,
@@ -142,6 +145,7 @@ impl EventLoop {
             starting_until: Some(clock::now() + STARTUP),
             cx: Context { settings, servers, metrics, scratch, is_stopping: false, owners, registry, tls },
             clients: Slab::new(),
+            sessions: BTreeMap::new(),
             ready: VecDeque::new(),
             memory: 0,
             monitors: Monitors::default(),
@@ -298,7 +302,16 @@ impl EventLoop {
         let Some(index) = self.ready.pop_front() else { return };
         let Some(client) = self.clients.get_mut(index) else { return };
         client.is_queued = false;
+        let had_session = client.session.is_some();
         client.serve(&mut self.cx, now);
+        if let Some(session) = client.session.filter(|_| !had_session)
+            && let Some(older) = self.sessions.insert(session, index)
+        {
+            // A server does the same. The older connection would otherwise take the session back with its next move.
+            self.clients[older].relay.close(CloseReason::Superseded);
+            enqueue(&mut self.ready, older, &mut self.clients[older]);
+        }
+        let client = &mut self.clients[index];
         if client.is_finished(now) {
             return self.remove(index);
         }
@@ -321,6 +334,9 @@ impl EventLoop {
         let mut client = self.clients.remove(index);
         client.disconnect(&mut self.cx);
         self.memory -= client.memory;
+        if let Some(session) = client.session.filter(|session| self.sessions.get(session) == Some(&index)) {
+            self.sessions.remove(&session);
+        }
     }
 }
 

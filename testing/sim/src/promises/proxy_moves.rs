@@ -124,6 +124,7 @@ impl Circumstances {
                 Some("moved") | None => self.has_rival,
                 Some(reason) => ["not_reading", "read_too_large"].contains(&reason),
             },
+            Superseded => self.has_rival,
             PlainRelay => self.is_read_only,
             ReplyInterrupted => self.has_small_limits,
             RequestNotRepeatable => has_unrepeatable || self.has_small_limits,

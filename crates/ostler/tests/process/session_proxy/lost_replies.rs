@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ostler_client::connection::{Client, Error};
@@ -15,7 +15,8 @@ use crate::server::{Server, block_on, wait_for};
 /// A TCP relay in front of a server that can discard the server's output, and then close all connections.
 pub(super) struct LossyLink {
     pub(super) address: SocketAddr,
-    is_discarding: Arc<AtomicBool>,
+    /// The output of this many connections is discarded, counted from the first.
+    discarded: Arc<AtomicUsize>,
     sockets: Arc<Mutex<Vec<TcpStream>>>,
 }
 
@@ -24,21 +25,21 @@ impl LossyLink {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let link = LossyLink {
             address: listener.local_addr().unwrap(),
-            is_discarding: Arc::default(),
+            discarded: Arc::default(),
             sockets: Arc::default(),
         };
-        let (is_discarding, sockets) = (link.is_discarding.clone(), link.sockets.clone());
+        let (discarded, sockets) = (link.discarded.clone(), link.sockets.clone());
         std::thread::spawn(move || {
-            for near in listener.incoming().flatten() {
+            for (number, near) in listener.incoming().flatten().enumerate() {
                 let Ok(far) = TcpStream::connect(server) else { continue };
                 let copy = |socket: &TcpStream| socket.try_clone().unwrap();
                 sockets.lock().unwrap().extend([copy(&near), copy(&far)]);
                 for (mut from, mut to, is_lossy) in [(copy(&near), copy(&far), false), (far, near, true)] {
-                    let is_discarding = is_discarding.clone();
+                    let discarded = discarded.clone();
                     std::thread::spawn(move || {
                         let mut chunk = vec![0; 64 << 10];
                         while let Ok(count @ 1..) = from.read(&mut chunk)
-                            && (is_lossy && is_discarding.load(Ordering::SeqCst)
+                            && (is_lossy && number < discarded.load(Ordering::SeqCst)
                                 || to.write_all(&chunk[..count]).is_ok())
                         {}
                         let _ = to.shutdown(Shutdown::Write);
@@ -50,13 +51,13 @@ impl LossyLink {
     }
 
     fn discard(&self) {
-        self.is_discarding.store(true, Ordering::SeqCst);
+        self.discarded.store(usize::MAX, Ordering::SeqCst);
     }
 
     pub(super) fn cut(&self) {
         let mut sockets = self.sockets.lock().unwrap();
         sockets.drain(..).for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
-        self.is_discarding.store(false, Ordering::SeqCst);
+        self.discarded.store(0, Ordering::SeqCst);
     }
 }
 
@@ -174,4 +175,20 @@ fn data_beyond_the_limit_for_holding_passes_through_and_the_session_can_move_aft
         assert_eq!(client.exists("/a", false).await.unwrap().unwrap().version, 1);
     });
     wait_for("the buffers to be freed", || proxy.metric("memory_bytes") < 10_000);
+}
+
+#[test]
+fn a_resumed_session_is_not_taken_back_by_its_older_connection() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), "");
+    let link = LossyLink::start(server.address);
+    let proxy = SessionProxy::ready(&[link.address], &[]);
+    block_on(async {
+        let (older, _) = proxy.connect().await;
+        // The server's reason for closing the older connection is lost.
+        link.discarded.store(link.sockets.lock().unwrap().len() / 2, Ordering::SeqCst);
+        let (newer, _) = proxy.process.connect(40_000, Some(older.session().clone())).await;
+        older.ended().await;
+        create(&newer, "/kept").await;
+    });
 }

@@ -14,7 +14,7 @@ use crate::state::State;
 
 /// Transactions are stored and evicted in blocks of at most about this many bytes.
 const BLOCK_BYTES: usize = 64 << 10;
-/// A block is also at most this fraction of the limit.
+/// A block is also at most this fraction of the limits.
 const BLOCKS_IN_LIMIT: usize = 16;
 /// Number of a block's newest ACLs that are searched before another is added.
 const RECENT_ACLS: usize = 4;
@@ -199,6 +199,8 @@ pub(crate) struct ChangeLog {
     floor: Option<Zxid>,
     /// Set while the transaction in progress is known to exceed the limit.
     is_overflowing: bool,
+    /// The lengths of the newest block's paths and ACLs, and its bytes, before the transaction in progress.
+    before: (usize, usize, usize),
 }
 
 impl ChangeLog {
@@ -213,10 +215,11 @@ impl ChangeLog {
         if self.floor.is_none() || self.is_overflowing {
             return;
         }
-        if self.newest.bytes > BLOCK_BYTES.min(self.limits.bytes / BLOCKS_IN_LIMIT)
-            && self.newest.entries.len() == self.newest.committed()
-        {
-            self.seal();
+        if self.newest.entries.len() == self.newest.committed() {
+            if self.newest.bytes > BLOCK_BYTES.min(self.limits.bytes / BLOCKS_IN_LIMIT) {
+                self.seal();
+            }
+            self.before = (self.newest.paths.len(), self.newest.acls.len(), self.newest.bytes);
         }
         let bytes = self.newest.push(kind, path, acl);
         self.grow(bytes);
@@ -247,10 +250,16 @@ impl ChangeLog {
         self.floor = oldest.headers.last().map(|header| header.zxid).or(self.floor);
     }
 
-    /// Discards the changes of the transaction in progress. Their paths stay until the block is evicted.
+    /// Discards the changes of the transaction in progress.
     pub(crate) fn roll_back(&mut self) {
         self.is_overflowing = false;
-        self.newest.entries.truncate(self.newest.committed());
+        let (block, (paths, acls, bytes)) = (&mut self.newest, self.before);
+        if block.entries.len() > block.committed() {
+            block.entries.truncate(block.committed());
+            block.paths.truncate(paths);
+            block.acls.truncate(acls);
+            self.bytes -= std::mem::replace(&mut block.bytes, bytes) - bytes;
+        }
     }
 
     /// Completes the transaction in progress.
@@ -265,14 +274,23 @@ impl ChangeLog {
         }
     }
 
-    /// Evicts the oldest block if it has expired. No transaction may be in progress.
+    /// Evicts the blocks that have expired. No transaction may be in progress.
     pub(crate) fn expire(&mut self, time_ms: i64) {
-        let oldest = self.sealed.front().unwrap_or(&self.newest);
-        let is_expired = |last: &Header| time_ms.saturating_sub(last.time_ms) > self.limits.age_ms;
-        if oldest.headers.last().map_or(!self.sealed.is_empty(), is_expired) {
-            if self.sealed.is_empty() {
-                self.seal();
-            }
+        let is_older = |header: &Header, age_ms| time_ms.saturating_sub(header.time_ms) > age_ms;
+        // A block expires with its last transaction, so it must not span much time.
+        if self
+            .newest
+            .headers
+            .first()
+            .is_some_and(|first| is_older(first, self.limits.age_ms / BLOCKS_IN_LIMIT as i64))
+        {
+            self.seal();
+        }
+        while self
+            .sealed
+            .front()
+            .is_some_and(|oldest| oldest.headers.last().is_none_or(|last| is_older(last, self.limits.age_ms)))
+        {
             self.evict_oldest();
         }
     }
@@ -398,6 +416,28 @@ mod tests {
                 prop_assert!(bytes < 2_000 || changes.is_empty() || floor < writer.state.last_zxid());
             }
         }
+    }
+
+    #[test]
+    fn a_failed_multi_takes_no_space() {
+        let mut writer = Writer::new();
+        writer.create("/a");
+        let bytes = writer.state.history_bytes();
+        let delete = |path| Operation::Delete { path, version: -1 };
+        writer.changes_of(Operation::Multi(vec![delete("/a"), delete("/missing")]));
+        assert_eq!(writer.state.history_bytes(), bytes);
+    }
+
+    #[test]
+    fn old_changes_expire_although_writes_are_rare() {
+        let mut writer = Writer::new();
+        writer.state.set_history_limits(HistoryLimits { age_ms: 1_600, ..HistoryLimits::default() });
+        for number in 0..40 {
+            let state = &mut writer.state;
+            state.begin_entry(state.applied_term(), state.applied_index().next(), state.time_ms() + 200);
+            writer.create(&format!("/n{number}"));
+        }
+        assert!(writer.state.time_ms() - writer.state.history_oldest_ms().unwrap() <= 1_700);
     }
 
     #[test]

@@ -386,9 +386,11 @@ impl Transaction<'_, '_> {
 
     /// Adds a change of the znode `id` to the history, and to the events if there are watches.
     pub(crate) fn note(&mut self, kind: ChangeKind, path: &str, id: ZnodeId) {
-        let acl = if self.settings.skip_acl { self.tree.acls.list(AclId::OPEN) } else { self.tree.acl(id) };
+        let acl = self.tree.acl(id);
+        // skipACL does not apply here, because the history outlasts it.
         self.change_log.push(kind, path, acl);
         if let (Some(changes), ChangeKind::Event(event)) = (&mut self.changes, kind) {
+            let acl = if self.settings.skip_acl { self.tree.acls.list(AclId::OPEN) } else { acl };
             changes.push(Change { event, path: path.into(), zxid: self.zxid, acl: acl.clone() });
         }
     }

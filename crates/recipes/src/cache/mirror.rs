@@ -61,7 +61,7 @@ pub enum Change {
     /// A znode was removed. This is its last known state.
     Removed(Arc<Node>),
     /// The whole subtree has been read, and the cache reflects a state that it had since the read began. Emitted once
-    /// at the start, and again whenever events were missed during a disconnection.
+    /// at the start, and again when the cache has caught up after a disconnection.
     Complete,
 }
 
@@ -72,6 +72,16 @@ pub(super) struct Read {
     pub(super) kind: ReadKind,
     /// The sweep that it belongs to, if any.
     sweep: Option<u64>,
+    /// Its role after a reconnect, which a later sweep cancels.
+    marker: Option<(u64, Marker)>,
+}
+
+/// Reads that find the end of a replay. Replies arrive in order, and after the replayed events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Marker {
+    AfterEvents,
+    /// Follows the reads that the replayed events have caused.
+    AfterReads,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +112,8 @@ pub(super) struct Mirror {
     sweep: u64,
     /// Number of unanswered reads of this sweep.
     open: usize,
+    /// Set if all replayed events have arrived, but may not have been handled.
+    is_replayed: bool,
     changes: VecDeque<Change>,
 }
 
@@ -116,6 +128,7 @@ impl Mirror {
             unanswered: BTreeMap::new(),
             sweep: 0,
             open: 0,
+            is_replayed: false,
             changes: VecDeque::new(),
         };
         mirror.missed();
@@ -133,7 +146,7 @@ impl Mirror {
     /// Reads everything again, because events may be missing.
     pub(super) fn missed(&mut self) {
         self.sweep += 1;
-        self.open = 0;
+        (self.open, self.is_replayed) = (0, false);
         // Unsent reads of the previous sweep are not needed any more.
         for read in std::mem::take(&mut self.reads) {
             match read.sweep {
@@ -149,7 +162,28 @@ impl Mirror {
             *self.unanswered.entry(path.clone()).or_default() += 1;
         }
         self.open += usize::from(sweep.is_some());
-        self.reads.push_back(Read { path, kind, sweep });
+        self.reads.push_back(Read { path, kind, sweep, marker: None });
+    }
+
+    /// Arranges for a [`Change::Complete`] after the replay. A sweep ends with its own.
+    pub(super) fn reconnected(&mut self) {
+        if self.open == 0 {
+            self.read_marker(Marker::AfterEvents);
+        }
+    }
+
+    /// Must be called when no event is waiting. Returns whether there is a new read.
+    pub(super) fn events_handled(&mut self) -> bool {
+        let is_replayed = std::mem::take(&mut self.is_replayed);
+        if is_replayed {
+            self.read_marker(Marker::AfterReads);
+        }
+        is_replayed
+    }
+
+    fn read_marker(&mut self, marker: Marker) {
+        self.read(self.root.clone(), ReadKind::Data, None);
+        self.reads.back_mut().expect("a read was added").marker = Some((self.sweep, marker));
     }
 
     /// Number of levels below the root.
@@ -273,6 +307,11 @@ impl Mirror {
 
     /// Completes a read. After the last read of a sweep, removes all znodes that the sweep did not see.
     fn close(&mut self, read: &Read) {
+        match read.marker.filter(|&(sweep, _)| sweep == self.sweep) {
+            Some((_, Marker::AfterEvents)) => self.is_replayed = true,
+            Some((_, Marker::AfterReads)) => self.changes.push_back(Change::Complete),
+            None => {}
+        }
         if read.sweep != Some(self.sweep) {
             return;
         }

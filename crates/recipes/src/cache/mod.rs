@@ -1,6 +1,7 @@
 //! A local copy of a subtree, kept up to date by a watch.
 
 mod mirror;
+mod reconnects;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -15,6 +16,7 @@ use crate::ephemeral_node::{is_connection_loss, retried};
 use crate::error::Error;
 pub use mirror::{Change, Node};
 use mirror::{Mirror, Read, ReadKind};
+use reconnects::Reconnects;
 
 /// Maximum number of reads in flight: enough to keep a server busy without starving other requests.
 const MAX_READS_IN_FLIGHT: usize = 256;
@@ -50,6 +52,7 @@ const MAX_READS_IN_FLIGHT: usize = 256;
 pub struct Cache {
     client: Client,
     watcher: Watcher,
+    reconnects: Reconnects,
     /// The result of the changes returned so far.
     nodes: BTreeMap<String, Arc<Node>>,
     /// The latest known state, including changes not yet returned.
@@ -133,6 +136,7 @@ impl Cache {
         Ok(Cache {
             client: client.clone(),
             watcher,
+            reconnects: Reconnects::new(client),
             nodes: BTreeMap::new(),
             mirror: Mirror::new(path, depth),
             reads: VecDeque::new(),
@@ -225,6 +229,9 @@ impl Cache {
                 }
                 return Poll::Ready(Ok(change));
             }
+            while self.reconnects.poll(context).is_ready() {
+                self.mirror.reconnected();
+            }
             while self.reads.len() < MAX_READS_IN_FLIGHT
                 && let Some(read) = self.mirror.next_read()
             {
@@ -249,6 +256,8 @@ impl Cache {
                 }
                 answers?;
                 has_answers = true;
+            } else {
+                has_answers |= self.mirror.events_handled();
             }
             if !has_answers {
                 return Poll::Pending;

@@ -133,9 +133,9 @@ fn after_a_reconnect_a_cache_reads_only_what_has_changed() {
         }
         changed.sort();
         assert_eq!(changed, ["added /app/n3/new", "removed /app/n2", "updated /app/n1"]);
-        // Any other read would be answered before this one.
-        reader.exists("/app").await.unwrap();
-        assert_eq!(requests.0.load(Ordering::Relaxed), 3);
+        assert_eq!(cache.next().await.unwrap(), Change::Complete);
+        // Two more reads find the end of the replay.
+        assert_eq!(requests.0.load(Ordering::Relaxed), 4);
         let copy = cache.nodes().map(|node| (node.path.clone(), node.data.clone()));
         assert_eq!(copy.collect::<BTreeMap<_, _>>(), tree(&writer, "/app").await);
     });

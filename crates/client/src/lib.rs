@@ -94,7 +94,7 @@ pub use ostler_types::{
     Acl, AddWatchMode, AuthId, CreateMode, ErrorCode, EventType, PathError, Perms, SessionId, Stat,
     WatcherKind, Xid, Zxid, open_acl,
 };
-pub use ostler_wire::changes::{Author, Change, ChangeKind, ChangeScope, Transaction};
+pub use ostler_wire::changes::{Author, Change as ZnodeChange, ChangeKind, ChangeScope, Transaction};
 pub use ostler_wire::keeper::Feature;
 pub use ostler_wire::{OpCode, Request, Response};
 pub use state::{Credentials, EndCause, SessionEnd, SessionInfo, State, Status};

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use ostler_client::{
-    AuthId, Author, Change, ChangeKind, ChangeScope, HistoryError, RecentChanges, Transaction, Zxid,
+    AuthId, Author, ChangeKind, ChangeScope, HistoryError, RecentChanges, Transaction, ZnodeChange, Zxid,
 };
 use ostler_types::text::OneLine;
 use serde::Serialize;
@@ -144,7 +144,7 @@ struct Identity<'t> {
 }
 
 impl<'t> Row<'t> {
-    fn new(transaction: &'t Transaction, Change { kind, path, .. }: &'t Change) -> Row<'t> {
+    fn new(transaction: &'t Transaction, ZnodeChange { kind, path, .. }: &'t ZnodeChange) -> Row<'t> {
         let author = match &transaction.author {
             Author::Client { session, identities } => {
                 let identities = identities.iter().map(|AuthId { scheme, id }| Identity { scheme, id });
@@ -210,8 +210,12 @@ mod tests {
         let names = ["anna", "x, sasl:root", "\u{1b}[2J", "a\nb"];
         let identities = names.map(|name| AuthId::new("digest", name)).into();
         let author = Author::Client { session: SessionId(7), identities };
-        let transaction =
-            Transaction::new(Zxid(255), 1_500, author, vec![Change::new(ChangeKind::Deleted, "/a by b")]);
+        let transaction = Transaction::new(
+            Zxid(255),
+            1_500,
+            author,
+            vec![ZnodeChange::new(ChangeKind::Deleted, "/a by b")],
+        );
         assert_eq!(
             OutputFormat::default().render(&Row::new(&transaction, &transaction.changes[0])),
             "1970-01-01 00:00:01.500 0xff deleted      \"/a by b\" by session 0x7 \

@@ -58,7 +58,7 @@ pub(crate) struct ProxyArgs {
     /// Close the session of a local process as soon as it exits, if it runs one of these programs, such as java (Linux only).
     ///
     /// Its locks and ephemeral znodes are then free at once, whatever its session timeout. Do not list a program that resumes its
-    /// session after a restart, or that relays the connections of others.
+    /// session after a restart, hands it to another process, or relays the connections of others.
     #[arg(long, value_name = "PROGRAM,...", value_delimiter = ',', value_parser = program)]
     close_on_exit: Vec<String>,
     /// Limit for the buffers and watches of all clients, in MiB. Above it, the connection that holds the most is closed.

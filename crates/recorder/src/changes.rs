@@ -39,6 +39,20 @@ impl Recorder {
         query: &ChangeQuery,
         auth: &[AuthId],
     ) -> Result<ChangePage, ChangeQueryError> {
+        self.change_page_and_work(state, last_zxid, query, auth).map(|(page, _)| page)
+    }
+
+    /// Like [`change_page`](Self::change_page), and also returns the number of comparisons that the page took.
+    ///
+    /// # Errors
+    /// [`ChangeQueryError`]
+    pub fn change_page_and_work(
+        &self,
+        state: &State,
+        last_zxid: Zxid,
+        query: &ChangeQuery,
+        auth: &[AuthId],
+    ) -> Result<(ChangePage, usize), ChangeQueryError> {
         if state.history_limits().bytes == 0 {
             return Err(ChangeQueryError::Disabled);
         }
@@ -61,7 +75,7 @@ impl Recorder {
             transactions: Vec::new(),
         };
         if page.has_gap {
-            return Ok(page);
+            return Ok((page, 0));
         }
         let auth = (!state.settings().skip_acl).then_some(auth);
         let scan = Scan { query, auth, process, page, count: 0, bytes: 0, work: 0, last_acl: None };
@@ -97,7 +111,11 @@ struct Scan<'s> {
 
 impl<'s> Scan<'s> {
     /// Fills the page. `end` is its cursor if all transactions fit.
-    fn run(mut self, transactions: impl Iterator<Item = LoggedTransaction<'s>>, end: Zxid) -> ChangePage {
+    fn run(
+        mut self,
+        transactions: impl Iterator<Item = LoggedTransaction<'s>>,
+        end: Zxid,
+    ) -> (ChangePage, usize) {
         for (number, logged) in transactions.enumerate() {
             let zxid = logged.zxid;
             let skipped = match self.page.next {
@@ -111,12 +129,12 @@ impl<'s> Scan<'s> {
                     self.page.transactions.extend(transaction);
                     self.page.next = Cursor::Within { zxid, skipped: skipped as u32, process: self.process };
                 }
-                return ChangePage { has_more: true, ..self.page };
+                return (ChangePage { has_more: true, ..self.page }, self.work);
             }
             self.page.transactions.extend(transaction);
             self.page.next = Cursor::Past(zxid);
         }
-        ChangePage { next: Cursor::Past(end), ..self.page }
+        (ChangePage { next: Cursor::Past(end), ..self.page }, self.work)
     }
 
     /// Returns the visible changes of a transaction, and the number of changes before the first that did not fit.

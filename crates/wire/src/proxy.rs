@@ -203,6 +203,8 @@ pub struct Status {
     pub server: ServerId,
     /// Whether the server has recent contact with a quorum.
     pub is_serving: bool,
+    /// Whether the server keeps a change history, without which a session with watches cannot move there.
+    pub has_history: bool,
     /// Number of sessions that are connected to the server.
     pub sessions: u32,
     /// Empty for a standalone server, and if clients must authenticate.
@@ -226,6 +228,7 @@ impl Status {
             writer.long(self.ensemble.cast_signed());
             writer.long(self.server.get());
             writer.boolean(self.is_serving);
+            writer.boolean(self.has_history);
             writer.int(self.sessions.cast_signed());
             writer.vector(&self.members, |writer, member| {
                 writer.long(member.server.get());
@@ -247,6 +250,7 @@ impl Status {
             ensemble: reader.long()?.cast_unsigned(),
             server: read_server(reader)?,
             is_serving: reader.boolean()?,
+            has_history: reader.boolean()?,
             sessions: reader.int()?.cast_unsigned(),
             members: reader.vector(|reader| {
                 let (server, host, value) =
@@ -404,7 +408,14 @@ mod tests {
             assert_eq!((header.xid, Notice::decode(header, body)), (NOTICE_XID, Ok(notice)));
         }
         let members = vec![MemberAddress { server: 3.into(), host: "zk3".into(), port: 2181 }];
-        let status = Status { ensemble: 1, server: 2.into(), is_serving: true, sessions: 7, members };
+        let status = Status {
+            ensemble: 1,
+            server: 2.into(),
+            is_serving: true,
+            has_history: false,
+            sessions: 7,
+            members,
+        };
         let mut bytes = Vec::new();
         status.encode(&mut bytes);
         assert!((4..bytes.len()).all(|end| Status::decode(&bytes[4..end]).is_err()));

@@ -4,7 +4,7 @@
 //! again once all of them are set.
 
 use ostler_connection::LossCause;
-use ostler_types::{EventType, Xid, Zxid};
+use ostler_types::{ErrorCode, EventType, Xid, Zxid};
 use ostler_wire::proxy::Notice;
 use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyHeader, WatchEvent};
@@ -25,6 +25,8 @@ pub(super) struct Position {
     is_exact: bool,
     /// Number of replays that were requested from `zxid`.
     replays: u32,
+    /// The id of the ensemble that `zxid` refers to, once a server has reported it.
+    ensemble: Option<Vec<u8>>,
 }
 
 impl Position {
@@ -105,7 +107,16 @@ impl<T: Caller> Machine<T> {
             }
             return;
         }
-        let is_accepted = data_of_server(result).is_some();
+        let ensemble = data_of_server(result);
+        let is_accepted = ensemble.is_some();
+        if let Some(ensemble) = ensemble
+            && *self.position.ensemble.get_or_insert_with(|| ensemble.clone()) != ensemble
+        {
+            self.position = Position { ensemble: Some(ensemble), ..Position::default() };
+            if step != ReplayStep::Progress {
+                return self.lose(LossCause::Refused(ErrorCode::BadArguments.code()));
+            }
+        }
         progress.is_enabled |= is_accepted;
         if let ReplayStep::From(_) = step {
             (progress.is_replaying, self.position.is_exact) = (is_accepted, is_accepted);

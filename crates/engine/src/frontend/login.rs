@@ -21,6 +21,8 @@ pub(super) enum Login {
     InProgress(Box<ServerSession>),
     /// The step for the request with this xid is running outside the frontend.
     Offloaded(Xid),
+    /// A proxy has restored the user of an earlier connection with a ticket.
+    Restored,
 }
 
 /// A SASL step that may block.
@@ -65,8 +67,8 @@ impl Frontend {
         let mut login = match std::mem::replace(&mut connection.login, Login::NotStarted) {
             Login::NotStarted => Box::new(ServerSession::new(&sasl.mechanism, draw())),
             Login::InProgress(login) => login,
-            offloaded @ Login::Offloaded(_) => {
-                connection.login = offloaded;
+            kept @ (Login::Offloaded(_) | Login::Restored) => {
+                connection.login = kept;
                 return self.fail_login(id, xid, Failure::TooEarly, now);
             }
         };

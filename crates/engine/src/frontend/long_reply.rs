@@ -195,6 +195,10 @@ impl Frontend {
             let first = active.iter_mut().rfind(|first| first.request.connection == connection);
             first.expect("a reserved position has a reply").following.push_back(reply);
         }
+        // The reply starts when the output is sent, which may now contain notices of its watches.
+        if self.connections[id].is_proxied() {
+            self.flush(id);
+        }
     }
 
     /// Completes the outline of a request, or rejects the request. Returns whether it is valid.

@@ -18,6 +18,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Phase};
+use super::login::Login;
 use super::replay::Replay;
 use crate::ConnId;
 
@@ -29,7 +30,7 @@ pub type Authenticator = Box<dyn Fn(&[u8]) -> Vec<Mac> + Send + Sync>;
 /// The data that the frontends of one server share for proxies.
 #[derive(Default)]
 pub struct ProxySupport {
-    ensemble: u64,
+    pub(super) ensemble: u64,
     authenticator: Option<Authenticator>,
     /// Number of connected sessions.
     sessions: AtomicUsize,
@@ -152,6 +153,7 @@ impl Frontend {
             if !identities.is_some_and(|identities| self.connections[id].add_identities(identities)) {
                 return Err(ConnectionEnd::AuthFailed);
             }
+            self.connections[id].login = Login::Restored;
         }
         let connection = &mut self.connections[id];
         connection.is_keeper |= hello.traits.is_keeper;
@@ -200,6 +202,7 @@ impl Frontend {
             ensemble: self.proxy_support.ensemble,
             server: self.settings.server,
             is_serving: self.settings.lease.holds_for_all(now),
+            has_history: state.history_limits().bytes > 0,
             sessions: u32::try_from(self.proxy_support.sessions.load(Ordering::Relaxed)).unwrap_or(u32::MAX),
             members: members.collect(),
         };

@@ -27,6 +27,9 @@ impl Frontend {
                 if let (Request::GetData { .. }, (VirtualZnode::Replay(step), false)) = (request, target) {
                     return self.serve_replay(cx, step);
                 }
+                if target.0 == VirtualZnode::Changes && self.replays.must_pause() {
+                    return self.block_request(cx, request);
+                }
                 if let Some(read) = self.snapshot_read(id, request, target) {
                     return self.fetch_snapshot(cx, read);
                 }

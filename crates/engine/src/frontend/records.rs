@@ -247,8 +247,12 @@ impl Frontend {
         let query = ChangeQuery::parse(path).ok_or(ErrorCode::BadArguments)?;
         // A read that precedes a write of its session must not show that write.
         let (connection, zxid) = (&mut self.connections[cx.id], cx.view.zxid());
-        let data = match self.settings.recorder.change_page(cx.state, zxid, &query, &connection.auth) {
-            Ok(page) => page.encode(),
+        let data = match self.settings.recorder.change_page_and_work(cx.state, zxid, &query, &connection.auth)
+        {
+            Ok((page, work)) => {
+                self.replays.replayed += work;
+                page.encode()
+            }
             Err(ChangeQueryError::Disabled) => return Err(ErrorCode::Unimplemented),
             Err(ChangeQueryError::ForeignCursor) => return Err(ErrorCode::BadVersion),
         };

@@ -9,7 +9,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Stat, Zxid};
 use ostler_wire::proxy::PROXY_XID;
 use ostler_wire::replay::ReplayStep;
-use ostler_wire::{OpCode, ReplyWriter, frame, jute, keeper};
+use ostler_wire::{OpCode, ReplyWriter, Request, frame, jute, keeper};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, DeferredKind};
@@ -36,14 +36,23 @@ pub(super) struct Replay {
 /// The replays of one frontend.
 #[derive(Debug, Default)]
 pub(super) struct Replays {
-    /// Number of changes that were replayed in this iteration.
-    replayed: usize,
+    /// Number of changes that were replayed, or examined for pages of the history, in this iteration.
+    pub(super) replayed: usize,
     /// Set if a replay waits for the next iteration.
     pub(super) is_paused: bool,
     /// Set if a connection may receive progress notices.
     pub(super) has_connections: bool,
     /// The time and [`State::history_appended`] at the last notice to idle connections.
     last_notice: (MonoTime, u64),
+}
+
+impl Replays {
+    /// Returns whether this iteration has read enough of the history, and requests another iteration if so.
+    pub(super) fn must_pause(&mut self) -> bool {
+        let is_spent = self.replayed >= scaled(CHANGES_PER_ITERATION);
+        self.is_paused |= is_spent;
+        is_spent
+    }
 }
 
 impl Connection {
@@ -70,15 +79,21 @@ impl Frontend {
             Ok(true) => {}
             Ok(false) if self.connections[id].end.is_some() => return,
             Ok(false) => {
-                let mut request = Vec::new();
-                step.encode(xid, &mut request);
-                let body = request.split_off(frame::LENGTH_BYTES + ostler_wire::RequestHeader::BYTES);
-                return self.block_read(cx, DeferredKind::Request(OpCode::GetData, body.into()));
+                return self
+                    .block_request(cx, &Request::GetData { path: step.to_string().into(), watch: false });
             }
             Err(error) => self.connections[id].reply_error(xid, Zxid::ZERO, error),
         }
         let zxid = self.connections[id].replay().map_or(state.last_zxid(), |replay| replay.position);
         self.answered(id, OpCode::GetData, xid, zxid, cx.received, cx.now);
+    }
+
+    /// Defers a read until the next iteration.
+    pub(super) fn block_request(&mut self, cx: RequestContext<'_>, request: &Request<'_>) {
+        let mut encoded = Vec::new();
+        request.encode(cx.xid, &mut encoded);
+        let body = encoded.split_off(frame::LENGTH_BYTES + ostler_wire::RequestHeader::BYTES);
+        self.block_read(cx, DeferredKind::Request(request.op(), body.into()));
     }
 
     /// Returns whether the step is complete and its reply is in the output.
@@ -133,8 +148,11 @@ impl Frontend {
         }
         let connection = &mut self.connections[id];
         let zxid = connection.replay().map_or(state.last_zxid(), |replay| replay.position);
+        // A position means nothing in another ensemble, which a successor session may have reached.
+        let ensemble = self.proxy_support.ensemble.to_be_bytes();
+        let has_ensemble = matches!(step, ReplayStep::Progress | ReplayStep::From(_));
         ReplyWriter::begin(connection.output.bytes(), xid, zxid, None)
-            .data_and_stat(Some(&[]), &Stat::default());
+            .data_and_stat(Some(if has_ensemble { &ensemble } else { &[] }), &Stat::default());
         Ok(true)
     }
 
@@ -170,9 +188,7 @@ impl Frontend {
             if self.watches.paths_of(id) == 0 {
                 break;
             }
-            if self.replays.replayed >= scaled(CHANGES_PER_ITERATION)
-                || self.connections[id].output.len() > OUTPUT_HIGH_WATER
-            {
+            if self.replays.must_pause() || self.connections[id].output.len() > OUTPUT_HIGH_WATER {
                 self.replays.is_paused = true;
                 return Ok(false);
             }

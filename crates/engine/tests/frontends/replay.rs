@@ -3,11 +3,11 @@
 use ostler_engine::{ConnectionEnd, Publication, Published};
 use ostler_tree::{AclEntry as TreeAclEntry, Command, HistoryLimits, Operation, incremental_apply};
 use ostler_types::time::Millis;
-use ostler_types::{AddWatchMode, ErrorCode, NodeKind, Perms, Sequence, WriteId, Xid, Zxid};
+use ostler_types::{AddWatchMode, ErrorCode, NodeKind, Perms, Sequence, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::multi::WriteOp;
-use ostler_wire::proxy::NOTICE_XID;
+use ostler_wire::proxy::{Hello, NOTICE_XID, PROXY_XID, after_read};
 use ostler_wire::replay::ReplayStep::{self, End, From, Progress};
-use ostler_wire::{AclEntry, Create, CreateForm, Request, SetWatches};
+use ostler_wire::{AclEntry, ConnectRequest, Create, CreateForm, Request, SetWatches};
 
 use crate::blocked_reads::Between;
 use crate::world::{Frame, Peer, World, code, create, delete, get, set};
@@ -242,6 +242,23 @@ fn steps_out_of_place_are_refused() {
 }
 
 #[test]
+fn pipelined_queries_of_the_history_take_several_iterations() {
+    let (mut world, writer) = world();
+    world.limit_history(16 << 20);
+    (0..10).for_each(|_| drop(world.must(writer, &multi_set("/a", 1_000))));
+    let peer = world.connect(1, TIMEOUT_MS).peer;
+    let query =
+        Request::GetData { path: "/zookeeper/ostler/changes/znode/newest/start/1/none".into(), watch: false };
+    (1..=10).for_each(|xid| world.ask(peer, xid, &query));
+    world.turn_frontend(1);
+    let mut replies = shown(&world.frames(peer));
+    assert!((1..10).contains(&replies.len()), "{replies:?}");
+    world.advance(Millis(2_000));
+    replies.extend(shown(&world.frames(peer)));
+    assert_eq!(replies, (1..=10).map(|xid| format!("#{xid}")).collect::<Vec<_>>());
+}
+
+#[test]
 fn a_long_replay_takes_several_iterations_and_pauses_only_between_transactions() {
     const TRANSACTIONS: usize = 50;
     const CHANGES: usize = 1_000;
@@ -347,4 +364,37 @@ fn notices_keep_an_idle_connection_with_watches_within_the_history() {
     world.frames(idle);
     world.advance(Millis(5_000));
     assert_eq!(world.frames(idle), []);
+}
+
+#[test]
+fn a_long_read_that_sets_a_watch_is_answered_during_a_replay() {
+    let (mut world, writer) = world();
+    for number in 0..400 {
+        world.must(writer, &create(&format!("/a/{number:01000}"), 0));
+    }
+    let (peer, mut handshake) = (world.open(1), Vec::new());
+    let (last_zxid_seen, session, password) = (Zxid::ZERO, SessionId::NONE, Some(&[0; 16][..]));
+    ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen,
+        timeout_ms: TIMEOUT_MS,
+        session,
+        password,
+        read_only: Some(false),
+    }
+    .encode(&mut handshake);
+    Hello::default().append_to(&mut handshake);
+    world.send(peer, &handshake);
+    world.settle();
+    world.handshake_answer(peer).unwrap();
+
+    let position = world.position();
+    world.call(peer, after_read(Xid(2048)).0, &set("/a", b"x"));
+    for replay in [From(position), ReplayStep::Before(world.position())] {
+        assert_eq!(shown(&world.call(peer, PROXY_XID.0, &step(replay))), ["#-17"]);
+    }
+    assert_eq!(
+        shown(&world.call(peer, 4096, &Request::GetChildren { path: "/a".into(), watch: true })),
+        ["#4096"]
+    );
 }

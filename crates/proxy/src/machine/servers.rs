@@ -414,6 +414,11 @@ impl Servers {
     /// Decides whether one session should leave `server`. Each does so with the probability that removes the server's surplus, so
     /// that proxies need not know of each other.
     pub fn should_rebalance(&mut self, server: ServerId, now: MonoTime) -> bool {
+        let lacks_history =
+            |server: &Server| server.status.as_ref().is_some_and(|status| !status.has_history);
+        if self.servers.values().any(|server| server.health == Health::Serving && lacks_history(server)) {
+            return false;
+        }
         let settled = self
             .servers
             .values()

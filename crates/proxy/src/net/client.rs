@@ -270,7 +270,7 @@ impl Client {
                 self.end_round(cx, now);
                 continue;
             };
-            let ensemble = (!self.omits_hello).then(|| cx.servers.ensemble().unwrap_or(0));
+            let ensemble = cx.servers.ensemble().or((!self.omits_hello).then_some(0));
             self.relay.connecting(ensemble, now);
             match cx.connect(key, Source::Server(self.index)) {
                 Ok(socket) => self.server = Some((key, socket)),

@@ -233,3 +233,15 @@ fn a_replay_that_breaks_every_connection_is_given_up() {
     }
     assert_eq!(script.reconnect(), ["progress", "SetWatches2"]);
 }
+
+#[test]
+fn a_replay_from_another_ensemble_is_discarded() {
+    let mut script = Script::with_watch();
+    assert_eq!(script.reconnect(), ["from/5", "SetWatches2", "end"]);
+    script.reply(1, 5, None, |writer| writer.data_and_stat(Some(b"other"), &Stat::default()));
+    script.connect();
+    assert_eq!(script.steps(), ["progress", "SetWatches2"]);
+    script.reply(1, 9, None, |writer| writer.data_and_stat(Some(b"other"), &Stat::default()));
+    script.reply(2, 9, None, |_| {});
+    assert_eq!(script.delivered(), ["missed 0"]);
+}

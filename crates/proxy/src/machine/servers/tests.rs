@@ -16,6 +16,7 @@ fn status(number: u8) -> Status {
         ensemble: 7,
         server: number.into(),
         is_serving: true,
+        has_history: true,
         sessions: 0,
         members: [1, 2, 3].map(member).into(),
     }
@@ -191,4 +192,14 @@ fn a_server_without_a_status_is_polled_rarely() {
         }
     }
     assert!(servers.is_ready() && attempts <= 11, "{attempts}");
+}
+
+#[test]
+fn sessions_are_not_rebalanced_if_a_server_has_no_history() {
+    for has_history in [true, false] {
+        let mut world = World::new(&[1, 2, 3]);
+        (world.status(1).sessions, world.status(2).has_history) = (900, has_history);
+        world.run(10_000);
+        assert_eq!((0..100).any(|_| world.servers.should_rebalance(1.into(), world.now)), has_history);
+    }
 }

@@ -284,6 +284,7 @@ mod tests {
 
     fn args() -> DevArgs {
         DevArgs {
+            proxy: None,
             servers: None,
             observers: None,
             dir: None,

@@ -12,4 +12,4 @@ def prepare(kit):
 
 
 def run(kit):
-    return kit.run_program([kit.source / "run", kit.server.address, kit.work("build")])
+    return kit.run_program([kit.source / "run", kit.address, kit.work("build")])

@@ -53,6 +53,8 @@ def own_tests(kit):
     """The package's own tests that the known list does not skip."""
     go, binary = toolchain.tool("go"), kit.work("own.test")
     names = toolchain.run([binary, "-test.list", "^Test"], cwd=kit.work("own")).split()
+    if kit.proxied:
+        return [outcomes.Case(f"own.{name}", outcomes.SKIPPED, "it connects to its own servers directly") for name in names]
     skips = [line for line in kit.known if line.outcome == outcomes.SKIPPED and line.pattern.startswith("own.")]
     cases, wanted = [], []
     for name in names:

@@ -19,4 +19,4 @@ def run(kit):
     if kit.quick:
         listed = toolchain.run([kit.source / "run", "--list", kit.work("build")]).split()
         names = [name for name in listed if name not in SLOW]
-    return kit.run_program([kit.source / "run", kit.server.address, kit.work("build"), *names])
+    return kit.run_program([kit.source / "run", kit.address, kit.work("build"), *names])

@@ -21,6 +21,7 @@ from servers import free_ports
 
 SUMMARY = "kazoo 2.11's own test suite (Python, threading handler)"
 NEEDS_SERVER = False
+STARTS_PROXY = True
 
 VERSION = "2.11.0"
 CASE_LIMIT_S = 120
@@ -65,6 +66,13 @@ def run(kit):
         PYTHONDONTWRITEBYTECODE="1",
         PYTHONPATH=str(kit.source),
     )
+    if kit.proxied:
+        environment.update(
+            PYTEST_PLUGINS="pytest_proxy",
+            PYTHONPATH=os.pathsep.join([str(kit.source), str(toolchain.COMPAT / "lib")]),
+            OSTLER_BIN=toolchain.ostler_binary(),
+            COMPAT_PROXY_LOG=str(kit.log_file("proxy.log")),
+        )
     # A listed skip is never run: it would only wait for a server that is not there.
     skipped, deselect = [], []
     for case in collect(kit, source, environment):

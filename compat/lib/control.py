@@ -15,6 +15,11 @@ Every language can do that, so no client needs hooks of its own to lose a connec
     pause     SIGSTOP the server, of an ensemble its leader; only if COMPAT_PAUSE is set, and not while others are killed
     resume    SIGCONT it, and wait until it serves
     restart   refuse, kill, start, accept: clients behind the proxy only ever reach a server that serves
+
+With `compat/run --proxy`, connections go through this proxy first and then through `ostler proxy`, so a client notices a cut as it does
+otherwise. There is one more word:
+
+    restart-proxy   kill -9 `ostler proxy`, and start it again at the same address
 """
 
 import itertools
@@ -124,8 +129,8 @@ def _shut(end):
 class Control:
     """The control port of one server and its proxy."""
 
-    def __init__(self, server):
-        self.proxy = Proxy(server.ports)
+    def __init__(self, server, session_proxy=None):
+        self.proxy = Proxy([session_proxy.port] if session_proxy else server.ports)
         self.words = {
             "cut": self.proxy.cut,
             "refuse": self.proxy.refuse,
@@ -137,6 +142,8 @@ class Control:
             "resume": server.resume,
             "restart": lambda: (self.proxy.refuse(), server.kill(), server.start(), self.proxy.accept()),
         }
+        if session_proxy:
+            self.words["restart-proxy"] = session_proxy.restart
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.lock = threading.Lock()
         threading.Thread(target=self._serve, daemon=True).start()

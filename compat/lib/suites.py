@@ -6,6 +6,7 @@
     prepare(kit)      optional: install and build, before any server runs
     run(kit)          run the cases, return a list of `outcomes.Case`
     NEEDS_SERVER      optional, default True: start a server and its control port for this suite
+    STARTS_PROXY      optional, default False: without NEEDS_SERVER, it starts `ostler proxy` itself if `kit.proxied`
 """
 
 import importlib.util
@@ -20,6 +21,7 @@ import outcomes
 import toolchain
 from control import Control
 from servers import Ensemble, Killer, Server
+from session_proxy import SessionProxy
 
 
 def names():
@@ -35,22 +37,39 @@ def load(name):
     return module
 
 
+def can_use_proxy(name):
+    """Whether the suite's clients can connect through `ostler proxy`."""
+    module = load(name)
+    return getattr(module, "NEEDS_SERVER", True) or getattr(module, "STARTS_PROXY", False)
+
+
 class Kit:
     """What a suite gets to work with."""
 
-    def __init__(self, suite, server_kind, quick=False, record=False, servers=1, kill_s=None):
+    def __init__(self, suite, server_kind, quick=False, record=False, servers=1, kill_s=None, proxied=False):
         self.suite = suite
         self.server_kind = server_kind
         self.servers = servers
         self.kill_s = kill_s
-        # Names what is known, and the logs.
-        self.mode = server_kind if servers == 1 else f"{server_kind}-{servers}"
+        self.proxied = proxied
+        direct = server_kind if servers == 1 else f"{server_kind}-{servers}"
+        # Names the logs and directories.
+        self.mode = f"{direct}-proxy" if proxied else direct
         self.quick = quick
         self.record = record
         self.source = toolchain.COMPAT / suite
-        self.known = (known.read(suite, "kill") if kill_s else []) + known.read(suite, self.mode)
+        # The first matching line counts. What a kill excuses on a direct connection is no excuse through the proxy.
+        lists = ["proxy-kill" if proxied else "kill"] if kill_s else []
+        lists += ["proxy", direct] if proxied else [direct]
+        self.known = [line for name in lists for line in known.read(suite, name)]
         self.server = None
+        self.session_proxy = None
         self.control = None
+
+    @property
+    def address(self):
+        """The connection string for clients."""
+        return (self.session_proxy or self.server).address
 
     def work(self, *parts):
         """A path below this suite's directory in `.work`, which exists."""
@@ -69,7 +88,9 @@ class Kit:
         return dict(
             os.environ,
             COMPAT_SERVER_KIND=self.server_kind,
-            COMPAT_SERVER=self.server.address,
+            COMPAT_SERVER=self.address,
+            # The servers behind `ostler proxy`, if COMPAT_SERVER is one.
+            COMPAT_UPSTREAM=self.server.address if self.proxied else "",
             COMPAT_PROXY=self.control.proxy.address,
             COMPAT_CONTROL=self.control.address,
             COMPAT_QUICK="1" if self.quick else "",
@@ -129,23 +150,31 @@ def _run_with_server(module, kit, keep):
     killer = None
     try:
         kit.server.start()
-        kit.control = Control(kit.server)
+        if kit.proxied:
+            kit.session_proxy = SessionProxy(kit.server.address, kit.log_file("proxy.log"))
+            kit.session_proxy.start()
+        kit.control = Control(kit.server, kit.session_proxy)
         if kit.kill_s:
             killer = Killer(kit.server, kit.kill_s, kit.control.lock)
         cases = module.run(kit)
         if killer is not None:
             killer.close()
-            cases = [outcomes.disturbed(case) for case in cases]
+            if not kit.proxied:
+                cases = [outcomes.disturbed(case) for case in cases]
             came_back = outcomes.FAILED if killer.problem or not killer.kills else outcomes.PASSED
             cases.append(outcomes.Case("(kills)", came_back, killer.problem or f"{killer.kills} kills"))
         if not kit.server.running:
             cases.append(outcomes.Case("(server)", outcomes.FAILED, "the server was gone at the end"))
+        if kit.proxied and not kit.session_proxy.running:
+            cases.append(outcomes.Case("(proxy)", outcomes.FAILED, "the proxy was gone at the end"))
         return cases
     finally:
         if killer is not None:
             killer.close()
         if kit.control is not None:
             kit.control.close()
+        if kit.session_proxy is not None:
+            kit.session_proxy.kill()
         kit.server.stop()
         if ensemble:
             kit.server.gather_logs()

@@ -60,7 +60,7 @@ def run_case(kit, programs, log, name):
     parties = CASES[name]
     print(f"-- {name}: {', '.join(parties)}", file=log, flush=True)
     with contextlib.ExitStack() as stack:
-        arguments = [kit.server.address, name, f"/{name}", str(ROUNDS[kit.quick]), str(len(parties))]
+        arguments = [kit.address, name, f"/{name}", str(ROUNDS[kit.quick]), str(len(parties))]
         options = dict(stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         running = {
             party: stack.enter_context(groups.started([*programs[party], *arguments], **options)) for party in parties

@@ -48,14 +48,14 @@ def shell(kit, address, *command):
 
 def play(kit, script):
     """Types a script into a shell; returns [(command, answer)], the last one being the watch events."""
-    lines = [line.replace("{server}", kit.server.address) for line in script.splitlines() if line.strip()]
+    lines = [line.replace("{server}", kit.address) for line in script.splitlines() if line.strip()]
     address = next((line.removeprefix("# address: ") for line in lines if line.startswith("# address: ")), None)
     commands = [line for line in lines if not line.startswith("#")]
     typed = "".join(f"{command}\nls {MARK}{number}\n" for number, command in enumerate(commands))
     # The end of input would leave the session open, and its expiry would shift the zxids of a later script.
     typed += "quit\n"
     done = subprocess.run(
-        shell(kit, address or kit.server.address),
+        shell(kit, address or kit.address),
         input=typed,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -80,7 +80,7 @@ def play(kit, script):
     if current and transcript:
         transcript[-1][1].extend(current)
     transcript.append(("(events)", events))
-    return mask(transcript, kit.server.address)
+    return mask(transcript, kit.address)
 
 
 def one_shots(kit, script):
@@ -90,7 +90,7 @@ def one_shots(kit, script):
         if not command.strip() or command.startswith("#"):
             continue
         done = subprocess.run(
-            shell(kit, kit.server.address, *command.split()),
+            shell(kit, kit.address, *command.split()),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -100,7 +100,7 @@ def one_shots(kit, script):
         drop = ("WATCHER::", "Connecting to", "WatchedEvent ")
         answer = [line for line in done.stdout.splitlines() if line and not line.startswith(drop)]
         transcript.append((command, [*answer, f"exit status {done.returncode}"]))
-    return mask(transcript, kit.server.address)
+    return mask(transcript, kit.address)
 
 
 _ZXID = re.compile(r"((?:cZxid|mZxid|pZxid) = 0x)([0-9a-f]+)|(zxid: )(\d+)")

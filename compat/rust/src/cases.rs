@@ -341,7 +341,7 @@ async fn config_is_readable(_: String) -> Outcome {
     let update = EnsembleUpdate::New { ensemble: std::iter::once("server.1=localhost:1:2;3") };
     let updated = c.update_ensemble(update, None).await.map(drop);
     // An ensemble can be reconfigured, but not into one server that would have no quorum.
-    if server().contains(',') {
+    if (server() + &std::env::var("COMPAT_UPSTREAM").unwrap_or_default()).contains(',') {
         return match updated {
             Err(Error::BadArguments(_)) => Ok(()),
             other => Err(format!("update gave {other:?}, expected BadArguments")),

@@ -6,8 +6,10 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.api.transaction.CuratorTransactionResult;
 import org.apache.curator.framework.state.ConnectionState;
+import org.apache.curator.retry.RetryNTimes;
 import org.apache.zookeeper.AddWatchMode;
 import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
@@ -28,6 +30,10 @@ final class FrameworkCases {
         harness.add("framework-namespace", FrameworkCases::namespace);
         harness.add("framework-connection-states", FrameworkCases::states);
         harness.add("framework-session-lost", FrameworkCases::lost);
+        // A single server has no addresses in /zookeeper/config.
+        if (World.upstream().contains(",")) {
+            harness.add("framework-tracker-stays-on-proxy", FrameworkCases::tracker);
+        }
     }
 
     private static void crud(World world) throws Exception {
@@ -142,6 +148,34 @@ final class FrameworkCases {
             Check.same(ConnectionState.RECONNECTED, states.poll(30, TimeUnit.SECONDS));
             client.create().forPath("/n" + round);
         }
+    }
+
+    /** The ensemble tracker must not replace the address of `ostler proxy` by those of the servers. */
+    private static void tracker(World world) throws Exception {
+        CuratorFramework client = world.keep(
+            CuratorFrameworkFactory.newClient(world.address, World.SESSION_TIMEOUT_MS, World.SESSION_TIMEOUT_MS, new RetryNTimes(50, 100)));
+        java.util.concurrent.LinkedBlockingQueue<ConnectionState> states = new java.util.concurrent.LinkedBlockingQueue<>();
+        client.getConnectionStateListenable().addListener((c, state) -> states.add(state));
+        client.start();
+        Check.same(ConnectionState.CONNECTED, states.poll(30, TimeUnit.SECONDS));
+        Check.eventually("the tracker watches the members", () -> {
+            StringBuilder watches = new StringBuilder();
+            for (String server : World.upstream().split(",")) {
+                watches.append(Pause.word(server, "wchp"));
+            }
+            return watches.toString().contains("/zookeeper/config");
+        });
+        // Callbacks run in order, so the tracker has handled its reply before this one.
+        CountDownLatch handled = new CountDownLatch(1);
+        client.sync().inBackground((c, event) -> handled.countDown()).forPath("/");
+        Check.that(handled.await(Check.PATIENCE_MS, TimeUnit.MILLISECONDS), "the sync is answered");
+        World.control("restart-proxy");
+        Check.same(ConnectionState.SUSPENDED, states.poll(30, TimeUnit.SECONDS));
+        Check.same(ConnectionState.RECONNECTED, states.poll(30, TimeUnit.SECONDS));
+        client.create().forPath(world.path("a"));
+        Check.same(world.address, client.getZookeeperClient().getCurrentConnectionString());
+        String connection = client.getZookeeperClient().getZooKeeper().toString();
+        Check.that(connection.matches(".* remoteserver:\\S*/" + world.address + " .*"), connection);
     }
 
     private static void lost(World world) throws Exception {

@@ -33,7 +33,7 @@ final class Pause {
         String[] addresses = world.address.split(",");
         for (long ends = System.nanoTime() + TimeUnit.SECONDS.toNanos(30); System.nanoTime() < ends; Thread.sleep(50)) {
             for (int i = 0; i < addresses.length; i++) {
-                if (srvr(addresses[i]).contains("Mode: leader")) {
+                if (word(addresses[i], "srvr").contains("Mode: leader")) {
                     return i;
                 }
             }
@@ -41,11 +41,12 @@ final class Pause {
         throw new AssertionError("there is no leader");
     }
 
-    private static String srvr(String address) throws Exception {
+    /** The answer to a four-letter word. */
+    static String word(String address, String word) throws Exception {
         String[] parts = address.split(":");
         try (Socket socket = new Socket(parts[0], Integer.parseInt(parts[1]))) {
             socket.setSoTimeout(5_000);
-            socket.getOutputStream().write("srvr".getBytes(StandardCharsets.US_ASCII));
+            socket.getOutputStream().write(word.getBytes(StandardCharsets.US_ASCII));
             InputStream answer = socket.getInputStream();
             return new String(answer.readAllBytes(), StandardCharsets.UTF_8);
         }

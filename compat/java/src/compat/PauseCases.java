@@ -132,7 +132,8 @@ final class PauseCases {
         List<Pause.Body> bodies = new ArrayList<>();
         AtomicInteger inside = new AtomicInteger();
         AtomicLong underLock = new AtomicLong();
-        int leader = Pause.leader(world);
+        // Through `ostler proxy` no client loses its connection, not even one of the leader.
+        int leader = World.upstream().isEmpty() ? Pause.leader(world) : -1;
         for (int server = 0; server < world.address.split(",").length; server++) {
             for (int timeoutMs : Pause.TIMEOUTS_MS) {
                 Member member = new Member(world, server, timeoutMs);

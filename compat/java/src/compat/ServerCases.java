@@ -56,7 +56,7 @@ final class ServerCases {
             admin.reconfigure("server.2=127.0.0.1:2888:3888;2182", null, null, -1, new Stat());
             throw new AssertionError("it was reconfigured");
         } catch (KeeperException.NoAuthException refused) {
-            Check.that(world.address.contains(","), "an ensemble");
+            Check.that((world.address + World.upstream()).contains(","), "an ensemble");
         } catch (KeeperException.ReconfigDisabledException | KeeperException.UnimplementedException refused) {
             Check.that(admin.exists("/", false) != null, "the connection lives");
         }

@@ -266,7 +266,8 @@ final class SessionCases {
     private static void restart(World world) throws Exception {
         World.controlAddress();
         Events events = new Events();
-        ZooKeeper zk = world.open(world.address, 30_000, events);
+        // `ostler proxy` would hide the restart, so the connection goes through the relay that `restart` cuts.
+        ZooKeeper zk = world.open(World.upstream().isEmpty() ? world.address : System.getenv("COMPAT_PROXY"), 30_000, events);
         long session = zk.getSessionId();
         String ephemeral = zk.create(world.path("e"), NodeCases.bytes("mine"), OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL);
         Events watch = new Events();

@@ -82,6 +82,11 @@ final class World {
         }
     }
 
+    /** The servers behind `ostler proxy` if the cases run through it, and otherwise nothing. */
+    static String upstream() {
+        return System.getenv().getOrDefault("COMPAT_UPSTREAM", "");
+    }
+
     static String controlAddress() throws Harness.Skip {
         String address = System.getenv("COMPAT_CONTROL");
         if (address == null || address.isEmpty()) {

@@ -48,6 +48,9 @@ pub struct Arguments {
     /// Client library to use
     #[arg(long, value_name = "CLIENT", default_value_t = ClientChoice::Both, value_enum)]
     pub client: ClientChoice,
+    /// Connect the clients through `ostler proxy`
+    #[arg(long)]
+    pub proxy: bool,
     /// Session timeout that clients request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 4_000, value_parser = clap::value_parser!(u64).range(1_000..=10_000))]
     pub session_timeout_ms: u64,

@@ -31,6 +31,8 @@ const ROOT: &str = "/faults";
 #[derive(Clone, Debug)]
 pub struct Load {
     pub addresses: Vec<SocketAddr>,
+    /// The address of `ostler proxy`, if the workloads connect through it.
+    pub proxy: Option<SocketAddr>,
     pub workloads: Vec<Workload>,
     /// Number of clients per workload.
     pub clients: u32,
@@ -106,7 +108,7 @@ impl Load {
         let root = format!("{ROOT}/{number}");
         self.prepare(&root).await?;
         let world = RoundContext {
-            addresses: self.addresses.clone(),
+            addresses: self.proxy.map_or_else(|| self.addresses.clone(), |proxy| vec![proxy]),
             client: self.client(number),
             timeline: self.timeline.clone(),
             session_timeout: self.session_timeout,

@@ -15,6 +15,7 @@ mod report;
 mod run;
 mod server;
 mod session;
+mod session_proxy;
 mod timeline;
 mod trees;
 mod workload;

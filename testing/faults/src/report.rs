@@ -6,6 +6,7 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::session::Counts;
+use crate::session_proxy::ProxyCounts;
 
 /// The verdict on a run.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -26,6 +27,8 @@ pub struct Report {
     pub left_out: Vec<String>,
     /// Outcomes of requests and sessions.
     pub clients: Counts,
+    /// With `--proxy`: the sessions that the proxy moved and the connections that it closed.
+    pub proxy: Option<ProxyCounts>,
     /// Number of observations checked, by workload.
     pub checked: BTreeMap<String, u64>,
     /// Number of histories too long to check.
@@ -78,6 +81,9 @@ impl fmt::Display for Report {
             "sessions: {} opened, moved {} times, {} expired",
             clients.sessions, clients.moves, clients.expired
         )?;
+        if let Some(proxy) = &self.proxy {
+            writeln!(f, "proxy:    moves: {}; closes: {}", list(&proxy.moves), list(&proxy.closes))?;
+        }
         writeln!(f, "judged:   {}; {} undecided", list(&self.checked), self.undecided)?;
         writeln!(f, "recovery: at most {:.1} s", self.longest_recovery)?;
         if self.broken.is_empty() && self.interrupted {
@@ -97,6 +103,9 @@ impl fmt::Display for Report {
             writeln!(f, "Kept in {dir}:")?;
             writeln!(f, "  timeline.txt               events with timestamps")?;
             writeln!(f, "  server-N/server.log        log of each server")?;
+            if self.proxy.is_some() {
+                writeln!(f, "  proxy.log                  log of the proxy")?;
+            }
             writeln!(f, "  server-N/data*             data of each server (`ostler check DIR`)")?;
             writeln!(f, "  round-N-WORKLOAD.jsonl     client requests and replies, times in ns")?;
         }

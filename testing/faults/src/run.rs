@@ -13,6 +13,7 @@ use crate::fault::{self, ActiveFault, Capabilities, FaultTarget, Kind};
 use crate::load::{Load, RoundProgress};
 use crate::preload::Library;
 use crate::report::Report;
+use crate::session_proxy::SessionProxy;
 use crate::timeline::Timeline;
 use crate::{Failure, Result, isolation};
 
@@ -69,7 +70,9 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         },
     };
     let mut ensemble = Ensemble::form(arguments, &binary, library.ok(), &dir, &timeline)?;
-    match run.rounds(&mut ensemble, &dir) {
+    let proxy =
+        arguments.proxy.then(|| SessionProxy::start(&binary, &ensemble.addresses(), &dir)).transpose()?;
+    match run.rounds(&mut ensemble, proxy.as_ref(), &dir) {
         Ok(()) => {}
         Err(Failure::Interrupted) => run.report.interrupted = true,
         Err(Failure::Broken(what)) => {
@@ -91,6 +94,7 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
             timeline.record(format!("cannot write the timeline: {error}"));
         }
     }
+    drop(proxy);
     drop(ensemble);
     let keep = !report.broken.is_empty() || temporary.is_none();
     if keep {
@@ -158,9 +162,10 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn rounds(&mut self, ensemble: &mut Ensemble, dir: &Path) -> Result<()> {
+    fn rounds(&mut self, ensemble: &mut Ensemble, proxy: Option<&SessionProxy>, dir: &Path) -> Result<()> {
         let load = Load {
             addresses: ensemble.addresses(),
+            proxy: proxy.map(|proxy| proxy.address),
             workloads: self.arguments.workload.clone(),
             clients: self.arguments.clients,
             session_timeout: Duration::from_millis(self.arguments.session_timeout_ms),
@@ -172,6 +177,7 @@ impl Run<'_> {
         for number in 1.. {
             ensemble.timeline.record(format!("--- round {number}, {} clients", load.client(number)));
             self.round(number, ensemble, &load)?;
+            self.report.proxy = proxy.map(SessionProxy::counts).transpose()?;
             if !self.report.broken.is_empty() || self.is_enough(number) {
                 break;
             }

@@ -133,7 +133,7 @@ def a_fresh_installation_serves() -> None:
     shell("systemctl is-enabled ostler.service; test -s /usr/share/man/man1/ostler-status.1.gz")
     check_monitoring("/usr")
     if shutil.which("systemd-analyze"):
-        findings = shell("systemd-analyze verify --man=no /usr/lib/systemd/system/ostler.service /usr/lib/systemd/system/ostler-proxy.service")
+        findings = shell("cd /usr/lib/systemd/system && systemd-analyze verify --man=no ./ostler.service ./ostler-proxy.service")
         assert not findings.strip(), findings
     shell(f"ostler shell {SERVER} create /kept yes")
 

@@ -103,7 +103,7 @@ mod tests {
         Arguments::read(line.split_whitespace().map(Into::into).collect()).map(|parsed| format!("{parsed:?}"))
     }
 
-    /// Returns sample values for the required arguments of a command.
+    /// Returns sample values for the required arguments of a command, apart from its servers.
     fn required(command: &clap::Command) -> String {
         let groups = command.get_groups().filter(|group| group.is_required_set());
         let chosen: Vec<_> = groups.filter_map(|group| group.get_args().next()).collect();
@@ -117,7 +117,7 @@ mod tests {
             };
             arg.get_long().map_or(format!(" {value}"), |long| format!(" --{long} {value}"))
         };
-        required.map(word).collect()
+        required.filter(|arg| !super::is_declared(arg)).map(word).collect()
     }
 
     #[test]

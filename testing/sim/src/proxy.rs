@@ -229,6 +229,8 @@ impl World {
         if proxy.relay.reads_client() && !socket.received.is_empty() {
             proxy.relay.client_sent(&std::mem::take(&mut socket.received), now);
             proxy.client_heard = at;
+        } else if !socket.received.is_empty() {
+            proxy.relay.client_has_input();
         }
         if socket.has_ended() {
             proxy.relay.client_closed(now);

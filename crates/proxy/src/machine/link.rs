@@ -122,11 +122,11 @@ impl Relay {
     }
 
     /// An attach restarts the session's timeout, so it must not be made for a client that may be frozen (P3). A working client sends
-    /// something in every third of its timeout, unless its input is not being read.
+    /// something in every third of its timeout, which may wait in its socket.
     fn may_attach(&self, now: MonoTime) -> bool {
         self.session.as_ref().is_none_or(|session| {
             now.since(self.client_heard) < session.timeout / 2
-                || !self.reads_client() && self.output.is_empty()
+                || self.has_unread_input && !self.reads_client() && self.output.is_empty()
         })
     }
 

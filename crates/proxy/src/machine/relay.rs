@@ -84,6 +84,8 @@ pub struct Relay {
     pub(super) input: Buffer,
     pub(super) output: Buffer,
     pub(super) client_heard: MonoTime,
+    /// Whether input from the client waits in its socket.
+    pub(super) has_unread_input: bool,
     pub(super) opened: MonoTime,
 
     pub(super) session: Option<Session>,
@@ -116,6 +118,7 @@ impl Relay {
             input: Buffer::default(),
             output: Buffer::default(),
             client_heard: now,
+            has_unread_input: false,
             opened: now,
             session: None,
             requests: Requests::default(),
@@ -139,12 +142,17 @@ impl Relay {
         self.close_reason.is_none() && self.takes_input() && undecoded < 2 * high_water()
     }
 
+    /// Reports input that the caller leaves in the client's socket, because of [`reads_client`](Self::reads_client).
+    pub fn client_has_input(&mut self) {
+        self.has_unread_input = true;
+    }
+
     /// Handles bytes from the client.
     pub fn client_sent(&mut self, bytes: &[u8], now: MonoTime) {
         if self.close_reason.is_some() {
             return;
         }
-        self.client_heard = now;
+        (self.client_heard, self.has_unread_input) = (now, false);
         match &mut self.transport {
             Some(transport) => transport.push(bytes),
             None => self.input.push(bytes),

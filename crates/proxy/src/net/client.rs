@@ -226,6 +226,9 @@ impl Client {
     }
 
     fn read_client(&mut self, cx: &mut Context, now: MonoTime) {
+        if !self.relay.reads_client() && self.socket.as_ref().is_some_and(Socket::is_readable) {
+            self.relay.client_has_input();
+        }
         let Some(socket) = self.socket.as_mut().filter(|_| self.relay.reads_client() && !cx.is_stopping)
         else {
             return;

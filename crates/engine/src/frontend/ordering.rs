@@ -16,6 +16,7 @@ use ostler_tree::State;
 use ostler_types::Xid;
 use ostler_types::time::MonoTime;
 use ostler_wire::OpCode;
+use ostler_wire::proxy::PROXY_XID;
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind, Pause};
@@ -131,7 +132,9 @@ impl Frontend {
     ) -> bool {
         let connection = &mut self.connections[cx.id];
         debug_assert!(connection.flow.in_flight().is_empty(), "a read is served after the writes before it");
-        if connection.barrier.use_passed(is_sync) || !self.needs_barrier(cx.id, is_sync) {
+        // The steps of a proxy's replay follow its attach, and are no reads of the client.
+        let is_replay_step = cx.xid == PROXY_XID && connection.is_proxied();
+        if connection.barrier.use_passed(is_sync) || is_replay_step || !self.needs_barrier(cx.id, is_sync) {
             return false;
         }
         self.barriers.add_for_read(&mut self.connections[cx.id]);

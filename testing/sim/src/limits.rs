@@ -34,7 +34,8 @@ impl ServerLimits {
             snap_bytes: None,
             expiry: ExpirySettings::default(),
             recorder: RecorderSettings::default(),
-            history: HistoryLimits::default(),
+            // As on a server with 4 GiB. Tight runs reach the limit, which one overwritten value of the largest size exceeds.
+            history: HistoryLimits { pinned_bytes: 64 << 20, ..HistoryLimits::default() },
         };
         if !options.is_tight {
             return usual;

@@ -12,6 +12,7 @@ use crate::ConnId;
 use crate::audit::AuditEntry;
 use crate::batch::BatchBuilder;
 use crate::command::{EncodedAuth, NumberedWrite};
+use bytes::Bytes;
 use ostler_types::{Perms, Sequence, Slot, Xid};
 use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request};
 
@@ -68,7 +69,7 @@ impl World {
 
     fn entry(&self, commands: &[Bytes]) -> Bytes {
         let mut batch = BatchBuilder::default();
-        commands.iter().for_each(|commands| batch.append(commands));
+        batch.append(&commands.concat());
         let [entry] = batch.take(usize::MAX, self.time_ms, None).try_into().unwrap();
         entry
     }
@@ -84,7 +85,8 @@ impl World {
         self.index += 1;
         let (at, mut done) = ((Term(1), LogIndex(self.index)), Vec::new());
         loop {
-            let mut budget = ApplyBudget { slices, done: done.last().copied().unwrap_or(0) };
+            let mut budget =
+                ApplyBudget { slices, done: done.last().copied().unwrap_or(0), ..ApplyBudget::unlimited() };
             if self
                 .replica
                 .apply(at, entry, (&mut budget, None), self.leader.as_mut(), NOW, &mut Vec::new())
@@ -123,7 +125,7 @@ impl World {
     }
 
     fn take_new(&mut self) -> Vec<Bytes> {
-        self.replica.take_new_commands(usize::MAX).collect()
+        self.replica.pending.take_new(usize::MAX).collect()
     }
 
     /// Applies all commands that the replica passes on.

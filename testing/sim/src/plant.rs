@@ -90,12 +90,10 @@ pub struct Bug {
     pub programs: usize,
     /// Whether clients connect through a proxy.
     pub is_proxied: bool,
-    /// Number of greedy clients.
-    pub greedy: usize,
 }
 
 const fn bug(plant: Plant, promise: Promise, scenario: Scenario) -> Bug {
-    Bug { plant, promise, scenario, servers: 3, programs: 0, is_proxied: false, greedy: 0 }
+    Bug { plant, promise, scenario, servers: 3, programs: 0, is_proxied: false }
 }
 
 /// A bug of the Rust client.
@@ -106,11 +104,6 @@ const fn bug_of_programs(plant: Plant, promise: Promise) -> Bug {
 /// A bug of the proxy, or of the servers' support for it.
 const fn bug_of_proxies(planted: Planted, promise: Promise) -> Bug {
     Bug { is_proxied: true, ..bug(Plant::Inside(planted), promise, Scenario::Chaos) }
-}
-
-/// A bug that appears during a flood.
-const fn bug_of_floods(planted: Planted) -> Bug {
-    Bug { greedy: 12, ..bug(Plant::Inside(planted), Promise::Fairness, Scenario::Calm) }
 }
 
 /// A bug that appears on a single server.
@@ -194,9 +187,6 @@ pub const BUGS: &[Bug] = &[
     bug_of_proxies(Planted::SilentClientAttached, Promise::ProxySilence),
     bug_of_proxies(Planted::RecursiveWatchNotReplayed, Promise::Watches),
     bug_of_proxies(Planted::WriteNotPinned, Promise::ProxyMoves),
-    bug_of_floods(Planted::NoWindow),
-    bug_of_floods(Planted::SharePerSession),
-    bug_of_floods(Planted::RunsReordered),
 ];
 
 /// Bugs that need a coincidence. They serve as a benchmark for the search.
@@ -240,8 +230,8 @@ impl Bug {
     /// Returns the options of a run without the bug.
     pub fn clean(&self, seed: u64) -> Options {
         let new = Options::new(seed);
-        let Bug { scenario, servers, programs, is_proxied, greedy, .. } = *self;
-        Options { scenario, servers, programs, is_proxied, greedy, faults_ms: FAULTS_MS, ..new }
+        let Bug { scenario, servers, programs, is_proxied, .. } = *self;
+        Options { scenario, servers, programs, is_proxied, faults_ms: FAULTS_MS, ..new }
     }
 
     /// Returns the options of the same run with the bug.

@@ -12,7 +12,6 @@ use crate::ConnId;
 use crate::audit::AuditEntry;
 use crate::batch::BatchBuilder;
 use crate::command::{EncodedAuth, NumberedWrite};
-use bytes::Bytes;
 use ostler_types::{Perms, Sequence, Slot, Xid};
 use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request};
 
@@ -69,7 +68,7 @@ impl World {
 
     fn entry(&self, commands: &[Bytes]) -> Bytes {
         let mut batch = BatchBuilder::default();
-        batch.append(&commands.concat());
+        commands.iter().for_each(|commands| batch.append(commands));
         let [entry] = batch.take(usize::MAX, self.time_ms, None).try_into().unwrap();
         entry
     }
@@ -85,8 +84,7 @@ impl World {
         self.index += 1;
         let (at, mut done) = ((Term(1), LogIndex(self.index)), Vec::new());
         loop {
-            let mut budget =
-                ApplyBudget { slices, done: done.last().copied().unwrap_or(0), ..ApplyBudget::unlimited() };
+            let mut budget = ApplyBudget { slices, done: done.last().copied().unwrap_or(0) };
             if self
                 .replica
                 .apply(at, entry, (&mut budget, None), self.leader.as_mut(), NOW, &mut Vec::new())
@@ -125,7 +123,7 @@ impl World {
     }
 
     fn take_new(&mut self) -> Vec<Bytes> {
-        self.replica.pending.take_new(usize::MAX).collect()
+        self.replica.take_new_commands(usize::MAX).collect()
     }
 
     /// Applies all commands that the replica passes on.

@@ -112,6 +112,7 @@ fn events_do_not_keep_a_connection_whose_pings_are_held_back() {
 #[test]
 fn a_client_with_a_full_queue_is_attached_only_while_it_sends() {
     let mut relay = established(NOW);
+    relay.wrote_to_client(relay.to_client().len(), NOW);
     send(&mut relay, &vec![Request::GetData { path: "/a".into(), watch: false }; 4_096]);
     assert!(!relay.reads_client());
     let later = NOW + Millis(TIMEOUT_MS as u64 / 2);

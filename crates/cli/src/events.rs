@@ -1,5 +1,6 @@
 //! `ostler events`: prints the history of an ensemble, from `/api/v1/events`.
 
+mod endpoint;
 mod text;
 
 use std::collections::HashMap;
@@ -11,15 +12,15 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use self::endpoint::Endpoint;
 use self::text::Event;
-use crate::access::endpoint::{Endpoint, EndpointError};
-use crate::access::local::{Found, LocalArgs};
+use crate::access::local::{AS_OWNER, LocalArgs, LocalError};
 use crate::access::{AccessArgs, ServerErrors};
+use crate::auth_file::AuthFileError;
 use crate::http::{self, ApiError, NoAnswer};
 use crate::terminal;
 use crate::times::{DAY_MS, Period, Timestamp};
 
-const SUBJECT: &str = "events";
 /// Maximum number of events in a response.
 const PAGE: usize = 500;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +29,7 @@ const EXAMPLES: &str = "\
 Kinds:
   server_started, server_down, leader_elected, quorum_lost, stall, slow_fsync,
   membership_changed, upgraded, repaired, memory_alarm, disk_alarm,
-  backup_failed, connections_refused, sessions_lost, client_slowed
+  backup_failed, connections_refused, sessions_lost
 
 Examples:
   sudo ostler events                   on a server's machine: the last 24 hours
@@ -77,10 +78,24 @@ pub struct EventsArgs {
 /// Error from `ostler events`.
 #[derive(Debug, thiserror::Error)]
 enum EventsError {
+    #[error("cannot get the events:{}", ServerErrors(.0))]
+    AllFailed(Vec<(String, String)>),
+    #[error(
+        "Permission denied: {}. {AS_OWNER} Otherwise use --auth-file or --client-configuration.",
+        .0.trim_start_matches("Permission denied: ").trim_end_matches('.')
+    )]
+    Denied(String),
+    #[error(
+        "Permission denied: only root and the owner of {} may use its local socket. Run this command with sudo, or \
+         give it an HTTP port that responds:{}", dir.display(), ServerErrors(.failed)
+    )]
+    NotOwner { dir: PathBuf, failed: Vec<(String, String)> },
+    #[error("{0}")]
+    Invalid(String),
     #[error(transparent)]
-    Endpoint(#[from] EndpointError),
+    Local(#[from] LocalError),
     #[error(transparent)]
-    Api(#[from] ApiError),
+    AuthFile(#[from] AuthFileError),
     #[error("cannot start: {0}")]
     Runtime(std::io::Error),
     #[error("cannot write the result: {0}")]
@@ -113,7 +128,7 @@ pub fn run(args: &EventsArgs) -> ExitCode {
 }
 
 async fn show(args: &EventsArgs) -> Result<()> {
-    let endpoint = find(args).await?;
+    let endpoint = Endpoint::find(args).await?;
     let Period { since, until } = args.period;
     let from_ms = since.map(|since| since.0).or(until.map(|until| until.0 - DAY_MS));
     let timeline = fetch(&endpoint, args, from_ms, args.limit.get()).await?;
@@ -148,17 +163,6 @@ async fn show(args: &EventsArgs) -> Result<()> {
     Ok(())
 }
 
-async fn find(args: &EventsArgs) -> Result<Endpoint, EndpointError> {
-    let denied = match args.local.find(&args.server, args.auth_file.is_some()).await? {
-        Found::Server(server) => return Ok(Endpoint::Local(server)),
-        Found::Denied(dir) | Found::DeniedElsewhere(dir) => Some(dir),
-        Found::Nothing => None,
-    };
-    let default = ["127.0.0.1".to_owned()];
-    let given = if args.server.is_empty() { &default[..] } else { &args.server };
-    Endpoint::http(given, args.auth_file.as_deref(), &args.access.get(), denied)
-}
-
 /// Polls until the process is ended. Each poll covers up to a day, because a server that returns brings old events.
 async fn follow(
     mut endpoint: Endpoint,
@@ -176,15 +180,13 @@ async fn follow(
                 (now_ms, is_failing) = (timeline.now_ms, false);
                 print(printed.news(&timeline.events, from_ms), args)?;
             }
-            Err(EventsError::Endpoint(
-                EndpointError::AllFailed(_, failed) | EndpointError::NotOwner { failed, .. },
-            )) => {
+            Err(EventsError::AllFailed(failed) | EventsError::NotOwner { failed, .. }) => {
                 if !std::mem::replace(&mut is_failing, true) {
-                    eprintln!("retrying: {}", EndpointError::AllFailed(SUBJECT, failed));
+                    eprintln!("retrying: {}", EventsError::AllFailed(failed));
                 }
                 // A socket stands for only one of the given servers. Without any, a new search could find another ensemble.
                 if !args.server.is_empty() && args.auth_file.is_none() {
-                    endpoint = find(args).await.unwrap_or(endpoint);
+                    endpoint = Endpoint::find(args).await.unwrap_or(endpoint);
                 }
             }
             Err(error) => return Err(error),
@@ -209,7 +211,7 @@ async fn fetch(
         ];
         let parameters: Vec<_> =
             parameters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-        Ok(endpoint.get(SUBJECT, &http::target("events", &parameters), Duration::MAX).await?)
+        endpoint.get(&http::target("events", &parameters)).await
     };
     let mut timeline = page(None, limit).await?;
     while timeline.events.len() < limit && timeline.next.is_some() {
@@ -226,7 +228,9 @@ fn print(events: Vec<&Value>, args: &EventsArgs) -> Result<()> {
             true => terminal::print(&format!("{event}\n")),
             false => {
                 let event = Event::deserialize(event).map_err(ApiError::from);
-                terminal::print_prose(&event?.to_string())
+                terminal::print_prose(
+                    &event.map_err(|error| EventsError::Invalid(error.to_string()))?.to_string(),
+                )
             }
         };
         printed.map_err(EventsError::Output)?;

@@ -25,7 +25,6 @@ pub mod shell;
 pub mod snapshot;
 pub mod status;
 pub mod super_user;
-pub mod tenant;
 mod text_file;
 mod times;
 pub mod tls;

@@ -12,20 +12,8 @@ use std::path::{Path, PathBuf};
 use toml::Table;
 
 /// Deterministic crates: no clock, no randomness, no I/O, and no iteration order that depends on a random seed.
-const PURE: [&str; 12] = [
-    "types",
-    "wire",
-    "tree",
-    "recorder",
-    "watches",
-    "fairness",
-    "engine",
-    "replication",
-    "node",
-    "causes",
-    "reference",
-    "sim",
-];
+const PURE: [&str; 10] =
+    ["types", "wire", "tree", "recorder", "engine", "replication", "node", "causes", "reference", "sim"];
 /// The deterministic parts of the client and the proxy. They choose servers with a seed that the caller provides.
 const PURE_PARTS: [&str; 2] = ["crates/client/src/machine", "crates/proxy/src/machine"];
 /// Crates that the tests of any crate may use.

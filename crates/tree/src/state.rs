@@ -210,10 +210,7 @@ impl State {
             }
             Command::Clean { path, czxid, mzxid } => self.clean(path, *czxid, *mzxid, changes),
             Command::Configure(settings) => {
-                let before = std::mem::replace(&mut self.settings, *settings);
-                if before.has_tenants() != settings.has_tenants() {
-                    self.derive_tenants();
-                }
+                self.settings = *settings;
                 Outcome::Configured
             }
             Command::Bootstrap { zxid } => {

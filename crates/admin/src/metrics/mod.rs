@@ -15,7 +15,6 @@ mod agents;
 mod backups;
 mod counter_sample;
 mod ensemble;
-mod load;
 mod notes;
 mod process;
 pub mod prometheus;

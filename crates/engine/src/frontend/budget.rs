@@ -1,12 +1,10 @@
 //! Memory budgets for watches and sessions. Clients can create any number of both without making the tree larger.
 
 use ostler_tree::State;
-use ostler_types::{ErrorCode, WatcherKind};
+use ostler_types::WatcherKind;
 use ostler_wire::Request;
 
-use super::request::RequestContext;
-use super::tenants::LIMIT_REACHED;
-use super::{Frontend, RESOURCES_EXHAUSTED};
+use super::Frontend;
 use crate::ConnId;
 
 /// Memory of a session on one server, bytes: its row, its deadline, its record and the copies made to save them.
@@ -63,26 +61,17 @@ impl Frontend {
         self.settings.admission.headroom() < self.watches.bytes() as u64 / 2 + RESTORED_WATCHES
     }
 
-    /// Returns the error for a request that sets a single watch beyond its tenant's limit, or for which there is no memory. Other
-    /// requests without memory close the connection in [`watch`](Self::watch).
+    /// Whether this request sets a single watch for which there is no memory. Such a request gets an error; other
+    /// requests close the connection in [`watch`](Self::watch).
     #[inline]
-    pub(super) fn watch_refusal(
-        &mut self,
-        cx: RequestContext<'_>,
-        request: &Request<'_>,
-    ) -> Option<ErrorCode> {
+    pub(super) fn refuses_watch(&mut self, id: ConnId, request: &Request<'_>) -> bool {
         match request {
             Request::Exists { path, watch: true }
             | Request::GetData { path, watch: true }
             | Request::GetChildren { path, watch: true }
             | Request::GetChildren2 { path, watch: true }
-            | Request::AddWatch { path, .. } => {
-                if self.exceeds_watch_limit(cx.id, path, &mut 0, cx.now) {
-                    return Some(LIMIT_REACHED);
-                }
-                (!self.admits_watch(cx.id, path)).then_some(RESOURCES_EXHAUSTED)
-            }
-            _ => None,
+            | Request::AddWatch { path, .. } => !self.admits_watch(id, path),
+            _ => false,
         }
     }
 }

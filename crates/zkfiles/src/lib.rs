@@ -26,7 +26,6 @@ mod error;
 pub mod keeper;
 mod log;
 mod names;
-mod password;
 mod snapshot;
 mod source;
 mod transaction;
@@ -34,7 +33,7 @@ mod transaction;
 pub use error::FileError;
 pub use log::{LogEnd, LogReader};
 pub use names::{Compression, SnapshotName, log_zxid, logs_after};
-pub use password::session_password;
+pub use ostler_types::session_password;
 pub use snapshot::{Entry, SnapshotReader, SnapshotWriter, Znode, decompress};
 pub use transaction::{Change, Transaction};
 

@@ -1,6 +1,6 @@
 //! Session passwords. ZooKeeper does not store them: it computes them from the id.
 
-use ostler_types::SessionId;
+use crate::SessionId;
 
 /// The number that ZooKeeper mixes into each id (`ZooKeeperServer.superSecret`). It is the same everywhere.
 const SUPER_SECRET: i64 = 0xb341_5c00;

@@ -27,7 +27,7 @@ ENOUGH = 3
 def run(kit):
     directory = kit.work()
     cases = []
-    for case in (there_and_back, fence, every_snapshot) if kit.quick else (there_and_back, fence, every_snapshot, ensembles):
+    for case in (there_and_back, trial, fence, every_snapshot) + (() if kit.quick else (ensembles,)):
         shutil.rmtree(directory / case.__name__, ignore_errors=True)
         try:
             case(kit, directory / case.__name__)
@@ -73,7 +73,8 @@ def there_and_back(kit, directory):
 
     after = Real(directory / "after")
     shutil.rmtree(after.directory / "data")
-    migrate("export-zookeeper", ostler.directory / "data", after.directory / "data")
+    report = migrate("export-zookeeper", ostler.directory / "data", after.directory / "data")
+    assert report["resumable_sessions"] < report["sessions"], report
     try:
         after.start()
         same(during, trees.znodes(after.peer), "exported")
@@ -81,6 +82,48 @@ def there_and_back(kit, directory):
         trees.create(after.peer, clients[0], "/back", b"b")
         log = after.log_file.read_text(errors="replace").lower()
         assert "digest" not in "".join(line for line in log.splitlines() if "mismatch" in line or "not match" in line), "ZooKeeper finds another digest"
+    finally:
+        after.stop()
+
+
+def trial(kit, directory):
+    """Sessions of both systems survive a takeover and a rollback, with the passwords that their clients received last."""
+
+    def resume(peer, client):
+        client.connection.socket.close()
+        resumed = peer.connect(40_000, client)
+        assert resumed, f"session {client.session.hex()} has expired"
+        resumed.password = resumed.latest_password
+        return resumed
+
+    real = Real(directory / "before")
+    try:
+        real.start()
+        old = real.peer.connect(40_000)
+        trees.create(real.peer, old, "/old", b"o", flags=1)
+    finally:
+        real.stop()
+
+    ostler = servers.Server("ostler", directory / "ostler", more={"takeOverZooKeeper": "true", "ostler.migrationTrial": "true"})
+    shutil.copytree(real.files, ostler.directory / "data" / "version-2")
+    try:
+        ostler.start()
+        peer = trees.Peer("ostler", ("127.0.0.1", ostler.port))
+        clients = [resume(peer, old), peer.connect(40_000)]
+        trees.create(peer, clients[1], "/new", b"n", flags=1)
+        during = trees.znodes(peer)
+    finally:
+        ostler.stop()
+
+    after = Real(directory / "after")
+    shutil.rmtree(after.directory / "data")
+    report = migrate("export-zookeeper", ostler.directory / "data", after.directory / "data")
+    assert report["resumable_sessions"] == report["sessions"] >= 2, report
+    try:
+        after.start()
+        for client in clients:
+            resume(after.peer, client)
+        same(during, trees.znodes(after.peer), "after the rollback")
     finally:
         after.stop()
 

@@ -70,7 +70,7 @@ class Server:
             connection.socket.close()
             return None
         new = client or Client(None, answer[8:16], answer[20:36])
-        new.connection, new.timeout = connection, timeout
+        new.connection, new.timeout, new.latest_password = connection, timeout, answer[20:36]
         return new
 
     def request(self, client, op, body, xid=None):

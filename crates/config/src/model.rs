@@ -203,6 +203,8 @@ pub struct SessionConfig {
     pub expiry: ExpiryConfig,
     /// Retention of session records.
     pub records: RecordsConfig,
+    /// `ostler.migrationTrial`: whether sessions get passwords that ZooKeeper accepts.
+    pub is_migration_trial: bool,
 }
 
 /// Retention of session records, and access to them.

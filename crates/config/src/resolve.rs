@@ -361,7 +361,8 @@ fn sessions(reader: &mut Reader) -> Option<SessionConfig> {
         alarm_percent: reader.number("ostler.sessionExpiryAlarmPercent", PERCENT) as u32,
     };
     let records = records(reader);
-    Some(SessionConfig { tick_ms: positive(tick), timeouts: timeouts?, expiry, records })
+    let is_migration_trial = reader.switch("ostler.migrationTrial");
+    Some(SessionConfig { tick_ms: positive(tick), timeouts: timeouts?, expiry, records, is_migration_trial })
 }
 
 fn records(reader: &mut Reader) -> RecordsConfig {

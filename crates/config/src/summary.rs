@@ -54,7 +54,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
     } = config;
     let mut all = listen_settings(listen);
     all.extend(data_settings(data));
-    let SessionConfig { tick_ms, timeouts, expiry, records } = sessions;
+    let SessionConfig { tick_ms, timeouts, expiry, records, is_migration_trial } = sessions;
     all.push(("tickTime", json!(tick_ms)));
     all.push(("minSessionTimeout", json!(timeouts.min_ms())));
     all.push(("maxSessionTimeout", json!(timeouts.max_ms())));
@@ -87,6 +87,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
         MemoryLimit::None => json!(0),
     };
     all.push(("ostler.memoryLimit", memory_limit));
+    all.push(("ostler.migrationTrial", json!(is_migration_trial)));
     let ExpiryConfig { per_second, jitter_percent, alarm_percent } = expiry;
     all.push(("ostler.sessionExpiriesPerSecond", or_zero(*per_second)));
     all.push(("ostler.sessionTimeoutJitterPercent", json!(jitter_percent)));

@@ -100,8 +100,8 @@ pub enum Handshake {
         connection: ConnToken,
         /// Negotiated session timeout.
         timeout_ms: u32,
-        /// Hash of the secret that the frontend generated.
-        secret_hash: [u8; 32],
+        /// Hash of the secret that the frontend generated. `None` selects the password that ZooKeeper derives from the id.
+        secret_hash: Option<[u8; 32]>,
         /// When the request was read.
         received: MonoTime,
     },
@@ -371,6 +371,10 @@ impl Replica {
                 *last_number += 1;
                 debug_assert!(*last_number <= LANE_NUMBERS, "invariant 5b: session ids are never reused");
                 let (boot, number) = (*boot, *last_number);
+                let secret_hash = secret_hash.unwrap_or_else(|| {
+                    let session = ostler_tree::session_id(server, boot, number as u32);
+                    crate::hash_secret(&ostler_types::session_password(session))
+                });
                 let create = Command::CreateSession { server, boot, number, timeout_ms, secret_hash };
                 self.push_pending(&create, Some(waiter));
                 if number == LANE_NUMBERS {

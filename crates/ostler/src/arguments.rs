@@ -103,7 +103,7 @@ pub(crate) enum Command {
     /// Export the data of a stopped server for Apache ZooKeeper.
     ///
     /// Writes a snapshot that ZooKeeper 3.9 can start from. Znodes, ACLs, quotas and the zxid are preserved. Sessions
-    /// are preserved only if they were imported from ZooKeeper and their clients have not reconnected since.
+    /// are preserved if the server ran with ostler.migrationTrial=true; the report counts the others.
     ExportZookeeper(ExportZookeeper),
     /// Save, list, inspect or restore snapshots and backups.
     #[command(subcommand)]

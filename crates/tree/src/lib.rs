@@ -86,7 +86,7 @@ pub use pin::Pin;
 pub use read::{CleanerCandidate, CleanerCursor, Moment, Quota, ZnodeRef};
 pub use restore_subtree::RestoreStep;
 pub use scan::ScanCursor;
-pub use session::{NextSecret, SecretChange, Session};
+pub use session::{NextSecret, SecretChange, Session, session_id};
 pub use settings::Settings;
 pub use state::{State, TreeDigest};
 pub use view::{View, ZnodeKey};

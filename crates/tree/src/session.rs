@@ -69,7 +69,7 @@ pub(crate) struct Lane {
 
 /// Session ids are made of the server's slot (8 bits), its boot (24 bits) and a number (32 bits). So they are never
 /// reused (invariant 5b), and begin with the server like ZooKeeper's.
-pub(crate) fn session_id(server: Slot, boot: u32, number: u32) -> SessionId {
+pub fn session_id(server: Slot, boot: u32, number: u32) -> SessionId {
     SessionId((i64::from(server.0) << 56) | (i64::from(boot) << 32) | i64::from(number))
 }
 

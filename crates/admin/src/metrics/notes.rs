@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use ostler_diagnosis::health::{MEMBERS_CHANGE, Notes, about_to_expire, lost};
+use ostler_engine::Admission as _;
 use ostler_platform::clock;
 use ostler_runtime::limits::memory::MemoryPressure;
 
@@ -21,6 +22,8 @@ const DAY: i64 = 86_400;
 const SET_ASIDE_WARNING_PERIOD: Duration = Duration::from_secs(DAY as u64);
 /// Warn if a disk is projected to fill up within this time.
 const DISK_FULL_HORIZON: Duration = Duration::from_secs(7 * 86_400);
+const MIGRATION_TRIAL: &str = "session passwords are predictable, as in ZooKeeper; remove ostler.migrationTrial \
+    when you no longer need a rollback";
 
 impl Metrics {
     /// Returns the server's partial failures, most severe first.
@@ -68,7 +71,8 @@ impl Metrics {
             .chain(set_aside)
             .chain(backups)
             .chain(self.low_memory())
-            .chain(self.full_disk());
+            .chain(self.full_disk())
+            .chain(self.sources.resources.is_migration_trial().then(|| MIGRATION_TRIAL.to_owned()));
         Notes {
             trouble: self.trouble().map(|trouble| trouble.to_string()),
             warnings: warnings.collect(),

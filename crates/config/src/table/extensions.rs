@@ -19,6 +19,13 @@ pub(super) const SETTINGS: &[Setting] = &[
          different directory.",
     ),
     honoured(
+        "ostler.migrationTrial",
+        "false",
+        "true/false",
+        "Gives sessions the predictable passwords that ZooKeeper uses, so that they survive a rollback to \
+         ZooKeeper. Use the same value on every server. See [the trial](../manual/migration.md#the-trial).",
+    ),
+    honoured(
         "ostler.rootOwners",
         "(none)",
         "names",

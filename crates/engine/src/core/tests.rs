@@ -238,7 +238,8 @@ impl World {
     fn ask_session(&mut self, node: u64) {
         let now = self.now;
         let connection = ConnToken { id: ConnId(0), serial: 1 };
-        let create = Handshake::Create { connection, timeout_ms: 4_000, secret_hash: [0; 32], received: now };
+        let create =
+            Handshake::Create { connection, timeout_ms: 4_000, secret_hash: Some([0; 32]), received: now };
         let requests = FrontendRequests {
             frontend: FrontendId(0),
             commands: Default::default(),

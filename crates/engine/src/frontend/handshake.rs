@@ -2,7 +2,7 @@
 
 use ostler_tree::{NextSecret, SecretChange, Session, State};
 use ostler_types::time::MonoTime;
-use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid};
+use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid, session_password};
 use ostler_wire::proxy::{Hello, STATUS_REQUEST};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, keeper};
 use sha2::Digest as _;
@@ -145,11 +145,12 @@ impl Frontend {
                 return self.close(id, ConnectionEnd::Throttled);
             }
             let secret = (self.settings.generate_secret)();
+            let is_random = !self.settings.admission.is_migration_trial();
             self.connections[id].phase = Phase::Connecting(Box::new(connecting(secret)));
             self.handshakes.push(Handshake::Create {
                 connection: token,
                 timeout_ms,
-                secret_hash: hash_secret(&secret),
+                secret_hash: is_random.then(|| hash_secret(&secret)),
                 received: now,
             });
             return;
@@ -159,8 +160,11 @@ impl Frontend {
         };
         let checking = Checking { session: request.session, timeout_ms, connecting: connecting(secret) };
         let is_ahead = request.last_zxid_seen > state.last_zxid();
-        if (is_ahead || state.session(request.session).is_none()) && !self.settings.lease.is_alone() {
-            // Another server may have just created the session, or shown the client a later state.
+        let is_unknown = |row| self.may_be_offered_elsewhere(request.session, row, &secret);
+        if (is_ahead || state.session(request.session).is_none_or(is_unknown))
+            && !self.settings.lease.is_alone()
+        {
+            // Another server may have just created the session, offered a secret, or shown the client a later state.
             self.connections[id].phase = Phase::Checking(Box::new(checking));
             self.barriers.add(token);
             return self.stats.barriers.set(self.barriers.len() as u64);
@@ -183,11 +187,17 @@ impl Frontend {
                 self.close(id, ConnectionEnd::ClientAhead);
             }
             Some((row, presented)) => {
+                let is_trial = self.settings.admission.is_migration_trial();
+                let derived = session_password(session);
+                let is_derived = connecting.secret == derived;
                 let secret = match presented {
-                    PresentedSecret::Current => SecretChange::None,
                     PresentedSecret::New => SecretChange::Confirm(hash),
-                    PresentedSecret::Old => {
-                        let offered = (self.settings.generate_secret)();
+                    PresentedSecret::Current if is_derived == is_trial => SecretChange::None,
+                    PresentedSecret::Old if is_derived && is_trial && row.next_secret == NextSecret::Due => {
+                        SecretChange::None
+                    }
+                    PresentedSecret::Current | PresentedSecret::Old => {
+                        let offered = if is_trial { derived } else { (self.settings.generate_secret)() };
                         connecting.offered = Some(offered);
                         SecretChange::Offer(hash_secret(&offered))
                     }
@@ -217,6 +227,15 @@ impl Frontend {
     /// Whether this is a secret of an existing session.
     pub(super) fn is_secret_of(&self, session: SessionId, secret: &[u8; 16], state: &State) -> bool {
         state.session(session).and_then(|row| self.match_secret(row, &hash_secret(secret))).is_some()
+    }
+
+    /// Whether `secret` is unknown here, but could come from an offer that this server has not applied yet.
+    fn may_be_offered_elsewhere(&self, session: SessionId, row: &Session, secret: &[u8; 16]) -> bool {
+        let derived = session_password(session);
+        self.match_secret(row, &hash_secret(secret)).is_none()
+            && (row.next_secret != NextSecret::None
+                || *secret == derived
+                || row.secret_hash == hash_secret(&derived))
     }
 
     /// Returns which of the session's secrets has this hash, if any.
@@ -282,12 +301,14 @@ impl Frontend {
             connecting.offered.filter(|offered| {
                 matches!(next, Some(NextSecret::Offered { newest, .. }) if newest == hash_secret(offered))
             });
+        let is_derived = !connecting.attach && self.settings.admission.is_migration_trial();
+        let secret = if is_derived { session_password(session) } else { connecting.secret };
         let start = connection.output.bytes().len();
         ConnectResponse {
             protocol_version: connection.protocol_version(),
             timeout_ms: timeout_ms as i32,
             session,
-            password: Some(&offered.unwrap_or(connecting.secret)),
+            password: Some(&offered.unwrap_or(secret)),
             read_only: connecting.has_read_only.then_some(false),
         }
         .encode(connection.output.bytes());
@@ -311,7 +332,7 @@ impl Frontend {
 
 /// The secret that a client has presented.
 enum PresentedSecret {
-    /// The current secret, which stays valid.
+    /// The current secret, for which no replacement is pending.
     Current,
     /// The old secret, which is due to be replaced.
     Old,

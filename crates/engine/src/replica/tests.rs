@@ -141,7 +141,7 @@ impl World {
     /// Delivers the request to the replica with the given delay after it was read.
     fn ask_session_late(&mut self, timeout_ms: u32, late: Millis) {
         let connection = ConnToken { id: ConnId(0), serial: 1 };
-        let create = Handshake::Create { connection, timeout_ms, secret_hash: [0; 32], received: NOW };
+        let create = Handshake::Create { connection, timeout_ms, secret_hash: Some([0; 32]), received: NOW };
         let installs = self.replica.installs;
         self.replica.receive(FrontendId(0), CommandBuffer::default(), vec![create], installs, NOW + late);
     }

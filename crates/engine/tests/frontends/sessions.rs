@@ -249,6 +249,50 @@ fn a_secret_that_others_can_compute_counts_until_the_client_shows_its_successor(
     assert_eq!(world.resume(0, &third).unwrap().password, third.password);
 }
 
+fn set_trial(world: &World, is_trial: bool) {
+    world.room.is_migration_trial.store(is_trial, std::sync::atomic::Ordering::Relaxed);
+}
+
+#[test]
+fn a_migration_trial_issues_the_passwords_of_zookeeper_until_it_ends() {
+    let mut world = World::new();
+    let older = world.connect(0, 10_000);
+    set_trial(&world, true);
+    let sessions = [world.connect(0, 10_000), world.resume(1, &older).unwrap()];
+    for session in &sessions {
+        let derived = ostler_types::session_password(session.id);
+        assert_eq!(session.password[..], derived);
+        assert_eq!(world.resume(0, session).unwrap().password[..], derived);
+    }
+    assert!(world.resume(0, &older).is_none());
+
+    set_trial(&world, false);
+    for session in &sessions {
+        let renewed = world.resume(1, session).unwrap();
+        assert_ne!(renewed.password, session.password);
+        assert_eq!(world.resume(0, &renewed).unwrap().password, renewed.password);
+        assert!(world.resume(0, session).is_none());
+    }
+}
+
+/// Each of four reconnects reaches a server with or without the setting, and its response is received or lost.
+#[test]
+fn no_mix_of_trial_settings_and_lost_responses_locks_a_client_out() {
+    for choices in 0..1 << 9 {
+        let mut world = World::new();
+        set_trial(&world, choices >> 8 == 1);
+        let mut session = world.connect(0, 10_000);
+        for step in 0..4 {
+            set_trial(&world, choices >> (2 * step) & 1 == 1);
+            let resumed = world.resume(step % 2, &session).unwrap_or_else(|| panic!("{choices:09b}"));
+            if choices >> (2 * step) & 2 == 0 {
+                session = resumed;
+            }
+        }
+        assert!(world.resume(0, &session).is_some(), "{choices:09b}");
+    }
+}
+
 #[test]
 fn a_handshake_that_waited_too_long_is_not_carried_out() {
     let mut world = World::new();

@@ -96,9 +96,14 @@ pub struct Room {
     /// The bound for the growth of the tree by the last write.
     pub last_kept: AtomicU64,
     pub spare_requests: AtomicU64,
+    pub is_migration_trial: AtomicBool,
 }
 
 impl Admission for Room {
+    fn is_migration_trial(&self) -> bool {
+        self.is_migration_trial.load(Ordering::Relaxed)
+    }
+
     fn writes_allowed(&self) -> bool {
         self.writes.load(Ordering::Relaxed)
     }
@@ -226,6 +231,7 @@ impl World {
             largest_write,
             last_kept,
             spare_requests: AtomicU64::new(0),
+            is_migration_trial: AtomicBool::new(false),
         });
         let lease = Arc::new(Lease::new(Millis(800)));
         let recorder = Arc::new(Recorder::default());

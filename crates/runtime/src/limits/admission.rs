@@ -29,6 +29,7 @@ pub struct ResourceLimits {
     throttle: Option<(ConnectionThrottle, Mutex<TokenBucket>)>,
     /// Enabled four-letter words.
     words: Whitelist,
+    is_migration_trial: bool,
     /// The log's [`Space`]. Read for every write.
     log_space: AtomicU8,
     /// The reason why the log cannot grow.
@@ -125,6 +126,7 @@ impl ResourceLimits {
             connections: Default::default(),
             throttle,
             words: Whitelist::NONE,
+            is_migration_trial: false,
             log_space: AtomicU8::new(Space::Ok as u8),
             log_obstacle: Mutex::new(None),
             log_full_elsewhere: Default::default(),
@@ -145,6 +147,11 @@ impl ResourceLimits {
     /// Sets the enabled four-letter words.
     pub fn with_four_letter_words(self, words: Whitelist) -> ResourceLimits {
         ResourceLimits { words, ..self }
+    }
+
+    /// Sets `ostler.migrationTrial`.
+    pub fn with_migration_trial(self, is_migration_trial: bool) -> ResourceLimits {
+        ResourceLimits { is_migration_trial, ..self }
     }
 
     /// Admits a connection, unless it would exceed a limit.
@@ -254,6 +261,10 @@ impl ResourceLimits {
 }
 
 impl Admission for ResourceLimits {
+    fn is_migration_trial(&self) -> bool {
+        self.is_migration_trial
+    }
+
     fn takes_trace_mask(&self) -> bool {
         self.words.allows(Word::Stmk)
     }

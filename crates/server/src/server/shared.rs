@@ -58,7 +58,8 @@ impl Shared {
             resources: Arc::new(
                 ResourceLimits::new(&config.listen, places, clock::now())
                     .with_max_outstanding(config.requests.max_outstanding.get() as usize)
-                    .with_four_letter_words(config.words),
+                    .with_four_letter_words(config.words)
+                    .with_migration_trial(config.sessions.is_migration_trial),
             ),
             lease: Arc::new(Lease::new(Millis::from_duration(config.elections.longest_election()))),
             read_memory: ReadMemory::new(long_reads, pinned),

@@ -4,8 +4,9 @@ use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
-use ostler_tree::State;
-use ostler_types::SessionId;
+use ostler_engine::hash_secret;
+use ostler_tree::{NextSecret, Session, State};
+use ostler_types::{SessionId, session_password};
 use ostler_zkfiles::{SnapshotWriter, TreeDigest};
 use serde::Serialize;
 
@@ -28,6 +29,8 @@ pub struct ExportReport {
     /// Number of ephemeral znodes.
     pub ephemerals: usize,
     pub sessions: usize,
+    /// Number of sessions whose latest password is one that ZooKeeper accepts. A proxy may have withheld it from its client.
+    pub resumable_sessions: usize,
     /// ZooKeeper's digest of the tree, in hex.
     pub tree_digest: String,
 }
@@ -66,8 +69,18 @@ pub fn export_zookeeper(
         znodes: state.node_count() - 1,
         ephemerals: state.ephemeral_count(),
         sessions: state.sessions().len(),
+        resumable_sessions: state.sessions().filter(|&(id, row)| is_resumable(id, row)).count(),
         tree_digest: format!("{:016x}", state.tree_digest()),
     })
+}
+
+/// Whether the last password that was sent to the client is the one that ZooKeeper derives.
+fn is_resumable(id: SessionId, session: &Session) -> bool {
+    let last = match session.next_secret {
+        NextSecret::Offered { newest, .. } => newest,
+        NextSecret::None | NextSecret::Due => session.secret_hash,
+    };
+    last == hash_secret(&session_password(id))
 }
 
 fn write(state: &State, path: &Path, progress: Tell<'_>) -> io::Result<()> {
@@ -101,14 +114,22 @@ impl ExportReport {
 
 impl fmt::Display for ExportReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ExportReport { snapshot, zxid, znodes, ephemerals, sessions, tree_digest } = self;
+        let ExportReport { snapshot, zxid, znodes, ephemerals, sessions, resumable_sessions, tree_digest } =
+            self;
         writeln!(f, "{}: up to zxid {zxid}, tree digest {tree_digest}", snapshot.display())?;
         writeln!(f, "  {znodes} znodes ({ephemerals} ephemeral), {sessions} sessions")?;
+        if resumable_sessions < sessions {
+            writeln!(
+                f,
+                "  note: ZooKeeper will reject the passwords of {} of these sessions. To keep them, restart Ostler \
+                 with ostler.migrationTrial=true, wait until the clients have reconnected, and export again",
+                sessions - resumable_sessions
+            )?;
+        }
         write!(
             f,
             "Start ZooKeeper with a dataDir that holds this version-2 directory; every server of an \
-             ensemble needs a copy. \
-             Clients that have been connected to Ostler get new sessions."
+             ensemble needs a copy."
         )
     }
 }

@@ -89,7 +89,8 @@ fn no_requests() -> FrontendRequests {
 /// Returns a request for a new session from a client of frontend 0.
 pub(crate) fn new_session() -> CoreEvent {
     let (connection, received) = (CONNECTION, clock::now());
-    let create = Handshake::Create { connection, timeout_ms: TIMEOUT_MS, secret_hash: [1; 32], received };
+    let create =
+        Handshake::Create { connection, timeout_ms: TIMEOUT_MS, secret_hash: Some([1; 32]), received };
     CoreEvent::Frontend(FrontendRequests { handshakes: vec![create], ..no_requests() })
 }
 

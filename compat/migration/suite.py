@@ -71,9 +71,7 @@ def there_and_back(kit, directory):
     finally:
         ostler.stop()
 
-    after = Real(directory / "after")
-    shutil.rmtree(after.directory / "data")
-    report = migrate("export-zookeeper", ostler.directory / "data", after.directory / "data")
+    after, report = export(ostler, directory)
     assert report["resumable_sessions"] < report["sessions"], report
     try:
         after.start()
@@ -115,9 +113,7 @@ def trial(kit, directory):
     finally:
         ostler.stop()
 
-    after = Real(directory / "after")
-    shutil.rmtree(after.directory / "data")
-    report = migrate("export-zookeeper", ostler.directory / "data", after.directory / "data")
+    after, report = export(ostler, directory)
     assert report["resumable_sessions"] == report["sessions"] >= 2, report
     try:
         after.start()
@@ -256,6 +252,14 @@ def migrate(command, source, into):
     done = subprocess.run(arguments, capture_output=True, text=True)
     assert done.returncode == 0, f"{command} ended with {done.returncode}: {done.stderr}"
     return json.loads(done.stdout)
+
+
+def export(ostler, directory):
+    """Exports a stopped Ostler server. Returns a ZooKeeper server with that data, not yet started, and the report."""
+    after = Real(directory / "after")
+    shutil.rmtree(after.directory / "data")
+    report = migrate("export-zookeeper", ostler.directory / "data", after.directory / "data")
+    return after, report
 
 
 def contents(directory):

@@ -5,7 +5,9 @@ use std::io::Read as _;
 use adler2::Adler32;
 use ostler_tree::{Importer, Stamp, State};
 use ostler_types::{Acl, Perms, SessionId, StoredStat, Zxid};
-use ostler_zkfiles::{Compression, Entry, LogReader, SnapshotReader, SnapshotWriter, TreeDigest, decompress};
+use ostler_zkfiles::{
+    Compression, Entry, LiveRecord, LogReader, SnapshotReader, SnapshotWriter, TreeDigest, decompress,
+};
 
 use crate::keeper_files as keeper;
 use crate::pieces::Pieces;
@@ -52,7 +54,17 @@ pub fn zookeeper_files(data: &[u8]) {
 
 fn log(bytes: &[u8]) {
     let Ok(mut reader) = LogReader::open(bytes) else { return };
-    while let Ok(Some(_)) = reader.next_transaction() {}
+    // The parser for a growing log accepts the same records.
+    loop {
+        let live = match LiveRecord::parse(&bytes[reader.offset() as usize..]) {
+            LiveRecord::Complete(transaction, _) => Some(transaction),
+            LiveRecord::Longer(_) | LiveRecord::Pending => None,
+        };
+        assert_eq!(reader.next_transaction().ok().flatten(), live);
+        if live.is_none() {
+            return;
+        }
+    }
 }
 
 fn snapshot(bytes: &[u8]) -> Option<State> {

@@ -1,5 +1,6 @@
 //! The data directory of a server: recovery at startup, and the commands that work on the data of a stopped server.
 
+pub mod deferred_snapshot;
 mod error;
 pub mod lost_data;
 pub mod member;

@@ -87,7 +87,7 @@ pub fn last_set_aside(data_dir: &Path) -> Option<SetAside> {
 }
 
 /// Formats the current time like `20261220T021000Z`.
-pub(crate) fn stamp() -> String {
+pub fn stamp() -> String {
     let now =
         OffsetDateTime::from_unix_timestamp(clock::wall_ms() / 1000).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     format!(

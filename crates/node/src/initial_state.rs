@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ostler_storage::{DataDir, ExpectIdentity, Identity, LogOptions, Origin, SnapshotError, SnapshotMeta};
+use ostler_storage::{
+    DataDir, ExpectIdentity, Identity, LogOptions, Origin, SnapshotError, SnapshotMeta, SnapshotStore,
+};
 use ostler_tree::snapshot::Progress;
 use ostler_tree::{Member, State};
 use ostler_types::ServerId;
@@ -28,6 +30,19 @@ pub fn write_initial_state(
     created_ms: u64,
 ) -> Result<(), DataError> {
     let data = data_dir.recover(ExpectIdentity::OrCreate(identity), options)?;
+    write_initial_snapshot(&data.snapshots, identity, state, created_ms)
+}
+
+/// Writes the snapshot from which a new cluster's log continues.
+///
+/// # Errors
+/// Fails if a write fails.
+pub fn write_initial_snapshot(
+    store: &SnapshotStore,
+    identity: Identity,
+    state: &mut State,
+    created_ms: u64,
+) -> Result<(), DataError> {
     let meta = SnapshotMeta {
         identity,
         index: state.applied_index().0,
@@ -39,7 +54,7 @@ pub fn write_initial_state(
         conf_state: Vec::new(),
     };
     let mut walk = state.begin_snapshot_walk();
-    let mut writer = data.snapshots.create(&meta).map_err(SnapshotError::from)?;
+    let mut writer = store.create(&meta).map_err(SnapshotError::from)?;
     let (records, digest) = (walk.znodes(), walk.agreement_digest());
     let mut slice = Vec::new();
     loop {

@@ -32,7 +32,7 @@ pub use bootstrap::{
     ZooKeeperPosition, announcement, may_join, members_text, own_line,
 };
 pub use core_schedule::CoreSchedule;
-pub use initial_state::{initial_state, write_initial_state};
+pub use initial_state::{initial_state, write_initial_snapshot, write_initial_state};
 pub use log_reads::{LogCursorError, LogCursors, LogPurge};
 pub use lost_data::{LostData, SetAside};
 pub use recovery::{DataError, Recovered, log_entries, replicator, restore, restore_on};

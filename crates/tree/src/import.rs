@@ -279,6 +279,20 @@ impl Importer {
         self.state.tree_digest()
     }
 
+    /// The znodes and sessions so far.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// A digest of znodes, ACLs and sessions that is equal on all ZooKeeper servers after the same transaction. It omits
+    /// the descendants of `/zookeeper`, which each server updates outside the log.
+    pub fn replica_digest(&self) -> u64 {
+        let tree = &self.state.tree;
+        let local = self.subtree(self.find("/zookeeper")).skip(1);
+        let local = local.map(|id| tree.recompute_sums(id, &tree.znodes.path(id)).agreement);
+        local.fold(tree.sums().agreement, u64::wrapping_sub).wrapping_add(self.state.sessions.digest())
+    }
+
     /// Returns the state of a standalone server that continues after the transaction `last`. Like ZooKeeper at startup,
     /// removes ephemerals without a session and recounts quotas.
     ///
@@ -321,33 +335,27 @@ impl Importer {
         // ZooKeeper's membership is not carried over.
         state.reset_membership(BTreeMap::new());
         let ZnodeCounts { locked, containers, ttls } = count_znodes;
-        let entries = state.acl_lists().flat_map(|(_, list)| list.iter());
-        let unknown = entries.filter(|entry| !acl::has_provider(&entry.id));
-        let unknown_schemes = unknown.map(|entry| entry.id.scheme.clone()).collect();
+        let unknown_schemes = state.unknown_acl_schemes();
         Ok(Imported { state, orphans, hidden, locked, containers, ttls, unknown_schemes })
     }
 
-    /// Scans all znodes once to count and validate them.
+    /// Counts and validates the special znodes. Uses the indexes, because a live migration runs this while clients wait.
     fn count_znodes(&self) -> Result<ZnodeCounts, ImportError> {
         let tree = &self.state.tree;
-        let mut count_znodes = ZnodeCounts::default();
-        let mut cursor = PathCursor::at_root();
-        loop {
-            let (id, path) = cursor.znode();
-            let znode = tree.znodes.get(id);
-            match znode.meta.owner {
-                Owner::Ephemeral(_) if znode.child_count() > 0 => {
-                    return Err(ImportError::EphemeralParent(path.to_owned()));
-                }
-                Owner::Persistent | Owner::Ephemeral(_) => {}
-                Owner::Container => count_znodes.containers += 1,
-                Owner::Ttl(_) => count_znodes.ttls += 1,
-            }
-            count_znodes.locked += usize::from(is_deny_all_acl(tree.acl(id)));
-            if !cursor.advance(&tree.znodes) {
-                return Ok(count_znodes);
-            }
+        let mut ephemerals = tree.ephemeral_owners().flat_map(|owner| tree.ephemerals(owner));
+        if let Some(id) = ephemerals.find(|&id| tree.znodes.get(id).child_count() > 0) {
+            return Err(ImportError::EphemeralParent(tree.znodes.path(id)));
         }
+        let (containers, ttls) = self.state.container_and_ttl_counts();
+        let has_locked = self.state.acl_lists().any(|(_, list)| is_deny_all_acl(list));
+        let candidates = self.subtree(has_locked.then_some(ZnodeId::ROOT));
+        let locked = candidates.filter(|&id| is_deny_all_acl(tree.acl(id))).count();
+        Ok(ZnodeCounts { locked, containers, ttls })
+    }
+
+    /// Returns `top` and its descendants.
+    fn subtree(&self, top: Option<ZnodeId>) -> impl Iterator<Item = ZnodeId> {
+        std::iter::successors(top, move |&id| self.state.tree.znodes.next_below(top?, id))
     }
 
     fn find(&self, path: &str) -> Option<ZnodeId> {
@@ -389,7 +397,6 @@ fn split(path: &str) -> Option<(&str, &str)> {
 }
 
 /// Counts of znodes that the state does not track.
-#[derive(Default)]
 struct ZnodeCounts {
     locked: usize,
     containers: usize,
@@ -458,6 +465,19 @@ pub struct StoredZnode<'s> {
 }
 
 impl State {
+    /// Returns the numbers of containers and of TTL znodes.
+    pub fn container_and_ttl_counts(&self) -> (usize, usize) {
+        let owners = || self.tree.cleanable_after(None).map(|id| self.tree.znodes.get(id).meta.owner);
+        let containers = owners().filter(|&owner| owner == Owner::Container).count();
+        (containers, owners().count() - containers)
+    }
+
+    /// Returns the ACL schemes in use that no client can authenticate with.
+    pub fn unknown_acl_schemes(&self) -> BTreeSet<String> {
+        let entries = self.acl_lists().flat_map(|(_, list)| list.iter());
+        entries.filter(|entry| !acl::has_provider(&entry.id)).map(|entry| entry.id.scheme.clone()).collect()
+    }
+
     /// Returns every ACL in use, with the id that [`StoredZnode::acl`] refers to.
     pub fn acl_lists(&self) -> impl Iterator<Item = (u32, &AclList)> {
         self.tree.acls.iter().map(|(id, list)| (id.0, list))

@@ -31,7 +31,7 @@ mod source;
 mod transaction;
 
 pub use error::FileError;
-pub use log::{LogEnd, LogReader};
+pub use log::{LiveRecord, LogEnd, LogReader};
 pub use names::{Compression, SnapshotName, log_zxid, logs_after};
 pub use ostler_types::session_password;
 pub use snapshot::{Entry, SnapshotReader, SnapshotWriter, Znode, decompress};

@@ -24,6 +24,34 @@ pub struct LogEnd {
     pub is_torn: bool,
 }
 
+/// The bytes at a record boundary of a log that ZooKeeper may still be writing.
+#[derive(Debug, PartialEq)]
+pub enum LiveRecord<'a> {
+    /// A valid record, and its length in bytes.
+    Complete(Transaction<'a>, usize),
+    /// The record is this many bytes long, which is more than were given.
+    Longer(usize),
+    /// No valid record is here yet. [`LogReader::resume`] distinguishes the end of a log from corruption.
+    Pending,
+}
+
+impl LiveRecord<'_> {
+    /// Parses the record at the start of `bytes`.
+    pub fn parse(bytes: &[u8]) -> LiveRecord<'_> {
+        let Some(prefix) = bytes.get(..PREFIX) else { return LiveRecord::Longer(PREFIX) };
+        let Prefix::Record { checksum, length } = record(prefix) else { return LiveRecord::Pending };
+        let whole = PREFIX + length + 1;
+        if bytes.len() < whole {
+            return LiveRecord::Longer(whole);
+        }
+        let payload = whole_payload(bytes, length).filter(|payload| is_sum_of(checksum, payload));
+        match payload.map(Transaction::decode) {
+            Some(Ok(transaction)) => LiveRecord::Complete(transaction, whole),
+            _ => LiveRecord::Pending,
+        }
+    }
+}
+
 /// Reads a log file, transaction by transaction.
 pub struct LogReader<R> {
     source: Source<R>,
@@ -43,6 +71,11 @@ impl<R: Read> LogReader<R> {
         }
         source.header(MAGIC, "transaction log of ZooKeeper")?;
         Ok(LogReader { source, end: None })
+    }
+
+    /// Continues reading a log. `input` starts at a record boundary, `offset` bytes into the file.
+    pub fn resume(input: R, offset: u64) -> Self {
+        LogReader { source: Source::at(input, offset), end: None }
     }
 
     /// Returns the next transaction, or `None` after the last. [`LogReader::end`] then reports how the file ends.

@@ -28,6 +28,11 @@ impl<R: Read> Source<R> {
         Source { input, buffer: Vec::new(), next: 0, offset: 0, checksum: Adler32::new(), has_ended: false }
     }
 
+    /// A stream whose first `offset` bytes were skipped.
+    pub(crate) fn at(input: R, offset: u64) -> Self {
+        Source { offset, ..Source::new(input) }
+    }
+
     /// The position of the next record in the stream.
     pub(crate) fn offset(&self) -> u64 {
         self.offset

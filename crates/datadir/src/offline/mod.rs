@@ -2,7 +2,7 @@
 //! time, import from Apache ZooKeeper or ClickHouse Keeper, and export to ZooKeeper.
 
 mod check;
-pub(crate) mod new_data;
+pub mod new_data;
 pub mod point_in_time;
 pub mod recover;
 mod restore;

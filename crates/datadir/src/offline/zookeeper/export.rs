@@ -59,7 +59,7 @@ pub fn export_zookeeper(
     fs::create_dir_all(&work).map_err(io_error("create", &work))?;
     let name = format!("snapshot.{:x}", state.last_zxid().0);
     let file = work.join(&name);
-    write(&state, &file, progress).map_err(io_error("write", &file))?;
+    write_snapshot(&state, &file, progress).map_err(io_error("write", &file))?;
     sync(&work)?;
     fs::rename(&work, &last_name).map_err(io_error("rename to", &last_name))?;
     sync(into)?;
@@ -83,7 +83,8 @@ fn is_resumable(id: SessionId, session: &Session) -> bool {
     last == hash_secret(&session_password(id))
 }
 
-fn write(state: &State, path: &Path, progress: Tell<'_>) -> io::Result<()> {
+/// Durably writes `state` to a new file, as a ZooKeeper snapshot.
+pub fn write_snapshot(state: &State, path: &Path, progress: Tell<'_>) -> io::Result<()> {
     let timeout = |timeout_ms| i32::try_from(timeout_ms).unwrap_or(i32::MAX);
     let sessions: Vec<(SessionId, i32)> =
         state.sessions().map(|(id, row)| (id, timeout(row.timeout_ms))).collect();

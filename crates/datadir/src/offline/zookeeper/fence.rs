@@ -13,7 +13,7 @@ use ostler_storage::DiskError;
 use crate::offline::new_data::{io_error, sync};
 
 /// The file name, in `version-2`.
-pub(crate) const FENCE: &str = "log.7fffffffffffffff";
+pub const FENCE: &str = "log.7fffffffffffffff";
 
 /// Must not be empty: ZooKeeper deletes an empty last log and starts.
 const TEXT: &str = "Ostler has taken over this data, and the files in this directory are out of date. This file keeps \
@@ -22,7 +22,7 @@ const TEXT: &str = "Ostler has taken over this data, and the files in this direc
     Ostler and remove this file from dataDir and dataLogDir of every server.\n";
 
 /// Writes the fence durably into a `version-2` directory, unless it is there.
-pub(crate) fn write_fence(dir: &Path) -> Result<(), DiskError> {
+pub fn write_fence(dir: &Path) -> Result<(), DiskError> {
     let (path, temporary) = (dir.join(FENCE), dir.join("ostler-fence.tmp"));
     if path.metadata().is_ok_and(|fence| fence.len() > 0) {
         return Ok(());

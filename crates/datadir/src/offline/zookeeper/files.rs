@@ -24,13 +24,18 @@ pub(super) struct Files {
 impl Files {
     /// Searches the directories of a `zoo.cfg`, or their `version-2` directories. Returns `None` if there are no files.
     pub(super) fn find(data_dir: &Path, log_dir: &Path) -> Result<Option<Files>, MigrationError> {
+        let files = Files::list(data_dir, log_dir)?;
+        Ok((!files.snapshots.is_empty() || !files.logs.is_empty()).then_some(files))
+    }
+
+    /// Like [`find`](Self::find), but the result may be empty.
+    pub(super) fn list(data_dir: &Path, log_dir: &Path) -> Result<Files, MigrationError> {
         let (snapshot_dir, log_dir) = (version_2(data_dir)?, version_2(log_dir)?);
         let mut snapshots = named(&snapshot_dir, SnapshotName::parse)?;
         snapshots.sort_by_key(|(name, _)| std::cmp::Reverse(name.zxid));
         let mut logs = named(&log_dir, log_name)?;
         logs.sort_unstable();
-        let is_there = !snapshots.is_empty() || !logs.is_empty();
-        Ok(is_there.then_some(Files { snapshot_dir, log_dir, snapshots, logs }))
+        Ok(Files { snapshot_dir, log_dir, snapshots, logs })
     }
 
     /// Whether ZooKeeper has created a separate directory for its log here. If that is empty, it has logged nothing; without

@@ -7,6 +7,7 @@ mod fence;
 mod files;
 mod import;
 mod keeper;
+mod live;
 mod replay;
 #[cfg(test)]
 mod tests;
@@ -15,16 +16,17 @@ use std::fmt;
 
 pub use crate::error::{KeeperError, MigrationError};
 pub use client_export::SeenZnode;
-pub use export::{ExportReport, export_zookeeper};
-pub(crate) use fence::{FENCE, write_fence};
+pub use export::{ExportReport, export_zookeeper, write_snapshot};
+pub use fence::{FENCE, write_fence};
 pub use import::{ImportOptions, ImportReport, Origin, import_seen, import_zookeeper};
 pub(crate) use import::{ImportedState, read_in_place};
+pub use live::LiveImport;
 
 /// Callback that receives progress messages.
 pub type Tell<'t> = &'t mut dyn FnMut(fmt::Arguments<'_>);
 
 /// ZooKeeper's subdirectory of dataDir and dataLogDir.
-pub(crate) const VERSION_2: &str = "version-2";
+pub const VERSION_2: &str = "version-2";
 
 /// Records between two progress reports.
 const PROGRESS_INTERVAL: u64 = 1 << 12;

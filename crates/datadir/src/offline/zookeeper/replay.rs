@@ -41,23 +41,8 @@ pub(super) fn replay(
     ignore_gaps: bool,
     progress: Tell<'_>,
 ) -> Result<Replayed, MigrationError> {
-    let BaseState { importer, zxid, snapshot, written_until, notes } = BaseState::find(files, progress)?;
-    let mut replay = Replay {
-        from: zxid,
-        log_end: Zxid::ZERO,
-        ignore_gaps,
-        digest: written_until.filter(|digest| digest.zxid == zxid).map(|digest| digest.digest),
-        replayed: Replayed {
-            importer,
-            // Fallback if the log has no transaction with a timestamp.
-            last: Stamp { zxid, time_ms: clock::wall_ms() },
-            snapshot,
-            transactions: 0,
-            digest_matches: None,
-            log_end: None,
-            notes,
-        },
-    };
+    let (mut replay, written_until) = Replay::begin(files, ignore_gaps, progress)?;
+    let zxid = replay.from;
     match files.logs.first() {
         // `snapshot.0` is the only snapshot until the first restart or `snapCount` transactions.
         None if zxid > Zxid::ZERO || !files.has_own_log_dir() => {
@@ -104,7 +89,7 @@ fn is_transaction(zxid: Zxid) -> bool {
 }
 
 /// The first zxid of a standalone server and of an ensemble.
-const FIRST: [Zxid; 2] = [Zxid(1), Zxid(0x1_0000_0001)];
+pub(super) const FIRST: [Zxid; 2] = [Zxid(1), Zxid(0x1_0000_0001)];
 
 /// The state before the log.
 struct BaseState {
@@ -181,18 +166,44 @@ fn load(
 }
 
 /// A log being applied to a state.
-struct Replay {
+pub(super) struct Replay {
     /// The snapshot's transaction: it and all before it are applied.
     from: Zxid,
     /// The last transaction that the log has, applied or not.
     log_end: Zxid,
     ignore_gaps: bool,
     /// ZooKeeper's digest of the tree after the last transaction, if it kept digests.
-    digest: Option<u64>,
-    replayed: Replayed,
+    pub(super) digest: Option<u64>,
+    pub(super) replayed: Replayed,
 }
 
 impl Replay {
+    /// Loads the base state. Also returns the last transaction that may be in it.
+    pub(super) fn begin(
+        files: &Files,
+        ignore_gaps: bool,
+        progress: Tell<'_>,
+    ) -> Result<(Replay, Option<TreeDigest>), MigrationError> {
+        let BaseState { importer, zxid, snapshot, written_until, notes } = BaseState::find(files, progress)?;
+        let replay = Replay {
+            from: zxid,
+            log_end: Zxid::ZERO,
+            ignore_gaps,
+            digest: written_until.filter(|digest| digest.zxid == zxid).map(|digest| digest.digest),
+            replayed: Replayed {
+                importer,
+                // Fallback if the log has no transaction with a timestamp.
+                last: Stamp { zxid, time_ms: clock::wall_ms() },
+                snapshot,
+                transactions: 0,
+                digest_matches: None,
+                log_end: None,
+                notes,
+            },
+        };
+        Ok((replay, written_until))
+    }
+
     /// Returns the result, with a warning if the digest differs from the recorded one.
     fn compared(self) -> Replayed {
         let Replay { digest, mut replayed, .. } = self;
@@ -238,7 +249,7 @@ impl Replay {
         Ok(())
     }
 
-    fn apply(&mut self, transaction: Transaction<'_>) {
+    pub(super) fn apply(&mut self, transaction: Transaction<'_>) {
         let Transaction { zxid, session, time_ms, changes, digest } = transaction;
         let stamp = Stamp { zxid, time_ms };
         // A failed request leaves the tree, and its digest, as they were.
@@ -277,7 +288,7 @@ impl Replay {
 
 /// Returns whether there is no gap between two zxids: every write request takes the next number, and a new leader
 /// starts at 1 in a new epoch. Duplicates are accepted.
-fn follows(last: Zxid, next: Zxid) -> bool {
+pub(super) fn follows(last: Zxid, next: Zxid) -> bool {
     let epoch = |zxid: Zxid| zxid.0 >> 32;
     // Subtract from `next`, because `last + 1` may overflow.
     next.0 - 1 <= last.0 || (epoch(next) > epoch(last) && next.0.cast_unsigned() as u32 == 1)

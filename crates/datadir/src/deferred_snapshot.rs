@@ -1,0 +1,67 @@
+//! A data directory whose log continues from an imported state that has no snapshot yet. A live migration uses it to
+//! serve without first writing the tree. Until a snapshot exists, the caller must be able to rebuild that state.
+
+use std::sync::Arc;
+
+use ostler_config::DataConfig;
+use ostler_node::DataError;
+use ostler_platform::clock;
+use ostler_storage::{
+    Batch, ExpectIdentity, HardState, Identity, Log, LogOptions, LogStart, RealDisk, RecoverError,
+    RecoveredData, SnapshotStore,
+};
+use ostler_tree::State;
+
+use crate::recovery::{self, Recovered, RecoveryError};
+
+/// The position of every imported state.
+const START: LogStart = LogStart { index: 1, term: 1 };
+/// The first segment is small, because clients wait while it is filled with zeros.
+const FIRST_SEGMENT: LogOptions = LogOptions { segment_bytes: 512 << 10, reserve_bytes: 256 << 10 };
+
+/// Creates the identity and the empty log in fresh directories.
+pub fn create(config: &DataConfig, identity: Identity) -> Result<(), RecoveryError> {
+    let data_dir = recovery::open_beside_zookeeper(config)?;
+    let mut data = data_dir.recover(ExpectIdentity::OrCreate(identity), FIRST_SEGMENT)?;
+    let hard_state = Some(HardState { term: START.term, vote: 0, commit: START.index });
+    let start = Batch { log_start: Some(START), entries: Vec::new(), hard_state, must_sync: true };
+    Ok(data.log.append(&[start]).map_err(RecoverError::from)?)
+}
+
+/// Opens the directories with `state` in place of a snapshot.
+pub fn open(config: &DataConfig, identity: Identity, state: State) -> Result<Recovered, RecoveryError> {
+    let (data_dir, paths) = (recovery::open(config)?, recovery::data_paths(config));
+    let snapshots = SnapshotStore::open(paths.disk.clone(), data_dir.snapshot_dir())?;
+    let expected = ExpectIdentity::Exactly(identity);
+    let (log, recovered) = Log::open(paths.disk, data_dir.log_dir(), expected, paths.log, START.index + 1)
+        .map_err(RecoverError::from)?;
+    let data = RecoveredData {
+        log,
+        recovered,
+        snapshots,
+        snapshot: None,
+        unusable: Vec::new(),
+        completed_install: false,
+    };
+    let mut data = ostler_node::Recovered::read(data_dir, data, 0, &mut |_, _| {})?;
+    (data.state, data.log_tail.snapshot) = (state, (START.index, START.term));
+    Ok(Recovered { data, snapshot_took: None })
+}
+
+/// Whether the data directory has a snapshot, and so is independent of the imported files.
+pub fn is_complete(config: &DataConfig) -> bool {
+    let mut files = std::fs::read_dir(recovery::directories(config).0).into_iter().flatten().flatten();
+    files.any(|file| file.path().extension().is_some_and(|extension| extension == "snap"))
+}
+
+/// Writes the missing snapshot of a stopped server.
+pub fn complete(config: &DataConfig, identity: Identity, state: &mut State) -> Result<(), RecoveryError> {
+    let data_dir = recovery::open(config)?;
+    if data_dir.identity()? != Some(identity) {
+        return Err(
+            DataError::Inconsistent("the data directory does not belong to this migration".into()).into()
+        );
+    }
+    let store = SnapshotStore::open(Arc::new(RealDisk), data_dir.snapshot_dir())?;
+    Ok(ostler_node::write_initial_snapshot(&store, identity, state, clock::wall_ms() as u64)?)
+}

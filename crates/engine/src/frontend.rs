@@ -171,8 +171,7 @@ pub trait Admission: Send + Sync {
     }
     /// Whether another client may connect now. `renew` is set if the client already has a session.
     fn connect_allowed(&self, renew: bool, now: MonoTime) -> bool;
-    /// Whether sessions get the passwords that ZooKeeper derives from their ids, instead of random ones. Must not change
-    /// during a handshake.
+    /// Whether sessions get the passwords that ZooKeeper derives from their ids, instead of random ones.
     fn is_migration_trial(&self) -> bool {
         false
     }

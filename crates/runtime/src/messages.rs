@@ -38,8 +38,10 @@ pub enum CoreEvent {
         /// Snapshots cover the log up to this index.
         log_may_go_up_to: Option<u64>,
     },
-    /// The last snapshot failed, and another attempt may succeed.
+    /// The last snapshot failed or was deferred, and should be written now.
     RetrySnapshot,
+    /// Start an election without waiting for a timeout, unless a leader is known.
+    Campaign,
     /// A client requests a snapshot of the current state.
     SaveSnapshot(SnapshotRequester),
     /// A snapshot from another server is durable and restored, or has failed and was logged.

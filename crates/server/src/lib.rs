@@ -29,7 +29,7 @@ pub use ostler_runtime::bootstrap::quorum_logins::QuorumLoginsError;
 pub use ostler_runtime::client_io::logins::{LoginsError, missing_environment};
 pub use ostler_runtime::limits::memory::allocator_environment;
 pub use run::{forbid_core_dumps, run, stop_when_input_ends};
-pub use server::{Server, StartError};
+pub use server::{Reserved, Server, StartError};
 
 /// Metrics and their values.
 pub mod metrics {

@@ -16,6 +16,7 @@
 mod access_tests;
 mod core;
 mod disk;
+mod handover;
 mod ports;
 mod reporting;
 mod secure;
@@ -64,6 +65,8 @@ use parking_lot::Mutex;
 
 use self::core::{Channels, Consensus, RecoveredState};
 use self::disk::DiskWriters;
+use self::handover::Imported;
+pub use self::handover::Reserved;
 use self::ports::{Addresses, Ports};
 use self::reporting::Reporting;
 use self::secure::TlsParts;
@@ -148,6 +151,8 @@ pub struct Server {
     /// Stops the memory monitor when dropped.
     memory_watch: Option<Sender<()>>,
     core: CoreSender,
+    state: ostler_engine::SharedState,
+    resources: Arc<ostler_runtime::limits::admission::ResourceLimits>,
     /// Links to the other servers; `None` for a standalone server.
     peers: Option<Arc<Peers>>,
     /// The core thread, and the threads that exit after it.
@@ -189,14 +194,12 @@ impl Server {
     /// # Errors
     /// See [`StartError`]. No threads are left running.
     pub fn start(config: ServerConfig) -> Result<Server, StartError> {
-        // Open the ports first, so that a second server started by mistake fails before it touches any files.
-        let ports = Ports::open(&config)?;
-        let audit = config
-            .audit
-            .as_ref()
-            .map(|audit| AuditThread::start(audit, &config.data, Sizes::new(&config).audit))
-            .transpose()?;
-        let result = Server::start_audited(config, ports, audit.as_ref().map(AuditThread::log));
+        Server::start_reserved(Reserved::new(config)?, None)
+    }
+
+    fn start_reserved(reserved: Reserved, imported: Option<Imported>) -> Result<Server, StartError> {
+        let Reserved { config, ports, audit } = reserved;
+        let result = Server::start_audited(config, ports, audit.as_ref().map(AuditThread::log), imported);
         if let Some(audit) = &audit {
             audit.started(result.as_ref().err().map(ToString::to_string));
         }
@@ -207,6 +210,7 @@ impl Server {
         mut config: ServerConfig,
         mut ports: Ports,
         audit: Option<Arc<AuditLog>>,
+        imported: Option<Imported>,
     ) -> Result<Server, StartError> {
         let certificates = Arc::default();
         let waits_for = StartupStatus::default();
@@ -221,7 +225,8 @@ impl Server {
         let (core, events) = CoreSender::new();
         let in_ensemble = config.ensemble.as_ref().is_some_and(|ensemble| ensemble.servers.len() > 1);
         let early_keys = secure.as_ref().and_then(TlsParts::early_keys);
-        let turned_away = in_ensemble
+        let is_handover = imported.is_some();
+        let turned_away = (in_ensemble && !is_handover)
             .then(|| {
                 NotServingResponder::start(
                     ports.clients.ports()?,
@@ -231,7 +236,12 @@ impl Server {
                 )
             })
             .transpose()?;
-        let opened = ensemble::open(&config, &core, &events, &waits_for, &access.certificates)?;
+        let opened = match imported {
+            Some(imported) => {
+                ensemble::open_recovered(&config, &core, &access.certificates, imported.open(&config)?)?
+            }
+            None => ensemble::open(&config, &core, &events, &waits_for, &access.certificates)?,
+        };
         let super_file = super_user::configure(&mut config, ports.clients.is_local()?);
         if opened.peers.is_none() {
             config.ensemble = None;
@@ -240,7 +250,7 @@ impl Server {
             Server::assemble(config, (ports, secure, access), opened, (core, events), started)?;
         drop(turned_away);
         let mut server = Server { super_file, web: Some(web), ..server };
-        match server.launch(parts) {
+        match server.launch(parts, is_handover) {
             Ok(()) => Ok(server),
             Err(error) => {
                 server.stop();
@@ -274,6 +284,7 @@ impl Server {
         let memory = MemoryWatch::new(config.memory_limit, shared.state.clone(), shared.resources.clone());
         if let Some((peers, roster)) = &peers {
             roster.set_state(shared.state.clone());
+            roster.update_peers(peers);
             peers.serve_snapshots(store.clone());
         }
         let links = peers.as_ref().map(|(peers, _)| peers.clone());
@@ -333,6 +344,8 @@ impl Server {
             key_watch: None,
             memory_watch: None,
             core,
+            state: shared.state.clone(),
+            resources: shared.resources.clone(),
             peers: links,
             rest: Vec::new(),
             side: Vec::new(),
@@ -362,7 +375,7 @@ impl Server {
     }
 
     /// Starts the threads. After an error, [`stop`](Self::stop) joins those already started.
-    fn launch(&mut self, parts: Parts) -> Result<(), StartError> {
+    fn launch(&mut self, parts: Parts, is_handover: bool) -> Result<(), StartError> {
         let Parts {
             disk,
             catch_up,
@@ -403,6 +416,8 @@ impl Server {
                 let ended = "the server stopped before it had applied its log".to_owned();
                 return Err(RecoveryError::from(DataError::Inconsistent(ended)).into());
             }
+            metrics.serving();
+        } else if is_handover && self.elect_first_leader(identity, &serving) {
             metrics.serving();
         } else {
             // Until there is a quorum, four-letter words are answered and clients are refused.
@@ -538,13 +553,20 @@ impl Server {
     /// Stops gracefully: transfers leadership, stops accepting connections, answers requests in flight and syncs the
     /// log. Sessions stay open, and clients can resume them on another server or after a restart.
     pub fn stop(self) {
+        self.shut_down(true);
+    }
+
+    fn shut_down(self, transfers_leadership: bool) {
         if let Some(audit) = &self.audit {
             audit.stopping();
         }
         let history = self.history.map(api::HistoryThreads::stop);
         drop(self.backups);
         let (handed_over, done) = sync_channel(1);
-        if self.peers.is_some() && self.core.send(CoreEvent::HandOver(handed_over)).is_ok() {
+        if transfers_leadership
+            && self.peers.is_some()
+            && self.core.send(CoreEvent::HandOver(handed_over)).is_ok()
+        {
             // The core exits the process if it fails.
             let _ = done.recv();
         }

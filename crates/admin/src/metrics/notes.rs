@@ -64,6 +64,7 @@ impl Metrics {
             )
         });
         let backups = self.sources.backups.as_ref().and_then(|backups| backups.lasting_failure());
+        let trial = self.sources.resources.is_migration_trial().then_some(MIGRATION_TRIAL);
         let warnings = certificate
             .map(certificate_note)
             .into_iter()
@@ -72,7 +73,7 @@ impl Metrics {
             .chain(backups)
             .chain(self.low_memory())
             .chain(self.full_disk())
-            .chain(self.sources.resources.is_migration_trial().then(|| MIGRATION_TRIAL.to_owned()));
+            .chain(self.sources.resources.move_note().or(trial).map(str::to_owned));
         Notes {
             trouble: self.trouble().map(|trouble| trouble.to_string()),
             warnings: warnings.collect(),

@@ -76,6 +76,11 @@ impl super::Core {
         let turns = self.membership.voters.len().max(1) as u64;
         let next = now + turns * self.campaign_stagger();
         self.campaigns = (due.left > 1).then_some(Campaigns { next, left: due.left - 1, ..due });
+        self.campaign();
+    }
+
+    /// Starts an election now, unless a leader is known.
+    pub fn campaign(&mut self) {
         if self.replicator.leader().is_none() {
             self.replicator.campaign();
         }

@@ -301,7 +301,8 @@ impl Frontend {
             connecting.offered.filter(|offered| {
                 matches!(next, Some(NextSecret::Offered { newest, .. }) if newest == hash_secret(offered))
             });
-        let is_derived = !connecting.attach && self.settings.admission.is_migration_trial();
+        let created = state.session(session).filter(|_| !connecting.attach);
+        let is_derived = created.is_some_and(|row| row.secret_hash != hash_secret(&connecting.secret));
         let secret = if is_derived { session_password(session) } else { connecting.secret };
         let start = connection.output.bytes().len();
         ConnectResponse {

@@ -108,6 +108,21 @@ pub fn open(
     resume(config, ensemble, &directory, sender, certificates, recovered)
 }
 
+/// Like [`open`], for data that the caller has already recovered.
+pub fn open_recovered(
+    config: &ServerConfig,
+    sender: &CoreSender,
+    certificates: &Arc<CertificateExpiry>,
+    recovered: Recovered,
+) -> Result<Opened, BootstrapError> {
+    match config.ensemble.as_ref().filter(|_| !config.is_standalone()) {
+        Some(ensemble) => {
+            resume(config, ensemble, &recovery::directories(&config.data).0, sender, certificates, recovered)
+        }
+        None => Ok(Opened { membership: recovered.data.membership(false), recovered, peers: None }),
+    }
+}
+
 /// Waits until this server belongs to a cluster, and initializes its data directory.
 fn initialize(
     config: &ServerConfig,
@@ -249,7 +264,8 @@ fn start_peers(
     Ok((peers, address_book))
 }
 
-fn peer_settings(
+/// Loads the secrets and certificates for peer connections. A generated secret is kept in `directory`.
+pub fn peer_settings(
     config: &ServerConfig,
     directory: &Path,
     certificates: &Arc<CertificateExpiry>,

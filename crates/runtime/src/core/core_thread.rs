@@ -308,6 +308,7 @@ impl CoreThread {
                     self.purge_log();
                 }
             }
+            CoreEvent::Campaign => self.core.campaign(),
             CoreEvent::RetrySnapshot => self.core.request_snapshot(),
             CoreEvent::SnapshotRestored { index, state } => match state {
                 Some(state) => {

@@ -29,7 +29,9 @@ pub struct ResourceLimits {
     throttle: Option<(ConnectionThrottle, Mutex<TokenBucket>)>,
     /// Enabled four-letter words.
     words: Whitelist,
-    is_migration_trial: bool,
+    is_migration_trial: AtomicBool,
+    /// The state of a live migration, as a warning for operators.
+    move_note: Mutex<Option<&'static str>>,
     /// The log's [`Space`]. Read for every write.
     log_space: AtomicU8,
     /// The reason why the log cannot grow.
@@ -126,7 +128,8 @@ impl ResourceLimits {
             connections: Default::default(),
             throttle,
             words: Whitelist::NONE,
-            is_migration_trial: false,
+            is_migration_trial: AtomicBool::new(false),
+            move_note: Mutex::new(None),
             log_space: AtomicU8::new(Space::Ok as u8),
             log_obstacle: Mutex::new(None),
             log_full_elsewhere: Default::default(),
@@ -151,7 +154,17 @@ impl ResourceLimits {
 
     /// Sets `ostler.migrationTrial`.
     pub fn with_migration_trial(self, is_migration_trial: bool) -> ResourceLimits {
-        ResourceLimits { is_migration_trial, ..self }
+        ResourceLimits { is_migration_trial: is_migration_trial.into(), ..self }
+    }
+
+    /// Records the state of a live migration.
+    pub fn set_move_state(&self, is_trial: bool, note: &'static str) {
+        self.is_migration_trial.store(is_trial, Ordering::Relaxed);
+        *self.move_note.lock().expect("the lock is not poisoned") = Some(note);
+    }
+
+    pub fn move_note(&self) -> Option<&'static str> {
+        *self.move_note.lock().expect("the lock is not poisoned")
     }
 
     /// Admits a connection, unless it would exceed a limit.
@@ -262,7 +275,7 @@ impl ResourceLimits {
 
 impl Admission for ResourceLimits {
     fn is_migration_trial(&self) -> bool {
-        self.is_migration_trial
+        self.is_migration_trial.load(Ordering::Relaxed)
     }
 
     fn takes_trace_mask(&self) -> bool {

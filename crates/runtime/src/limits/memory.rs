@@ -185,6 +185,11 @@ impl Memory {
     }
 }
 
+/// Returns this process's usage of the limit that it would reach first.
+pub fn current_usage(limit: MemoryLimit) -> Option<MemoryUsage> {
+    MemoryLimits::of(limit)?.read()
+}
+
 /// Returns the memory usage of this process's container, if it has a limit.
 pub fn of_container() -> Option<MemoryUsage> {
     MemoryLimits::of(MemoryLimit::Found)?.read().filter(|room| room.whose == LimitSource::Container)

@@ -119,6 +119,21 @@ pub fn read_file(path: &Path, overrides: &Overrides) -> Result<Loaded, ConfigErr
     Ok(loaded)
 }
 
+/// Reads only `dataDir` and ZooKeeper's log directory, from a file whose other settings may be invalid.
+pub fn read_directories(path: &Path) -> Result<(PathBuf, PathBuf), ConfigError> {
+    let source = path.display().to_string();
+    let bytes = read_bytes(path).map_err(|error| ConfigError::Unreadable { from: source.clone(), error })?;
+    let entries: Vec<_> = properties::parse(&bytes).into_iter().flatten().collect();
+    let directory = |key: &str| {
+        let value = entries.iter().rfind(|entry| entry.key == key)?.value.trim();
+        (!value.is_empty()).then(|| PathBuf::from(value))
+    };
+    let data_dir =
+        directory("dataDir").ok_or_else(|| one_problem(&source, "dataDir is not set".to_owned()))?;
+    let log_dir = directory("ostler.takeOverLogDir").or_else(|| directory("dataLogDir"));
+    Ok((data_dir.clone(), log_dir.unwrap_or(data_dir)))
+}
+
 /// Whether the configuration contains inline passwords or password hashes.
 fn has_passwords(config: &ServerConfig) -> bool {
     let AuthConfig { digest, sasl, .. } = &config.auth;

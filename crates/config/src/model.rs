@@ -173,6 +173,8 @@ pub struct DataConfig {
     pub take_over_zookeeper: bool,
     /// `ostler.takeOverLogDir`: ZooKeeper's dataLogDir, if it is not `data_log_dir`.
     pub take_over_log_dir: Option<PathBuf>,
+    /// `ostler.move.portOffset`: distance from the quorum port to the port that coordinates a live migration. Not 0.
+    pub move_port_offset: i32,
     /// `ostler.rootOwners`: SASL users that own the built-in znodes of a new tree. If empty, these znodes are open to
     /// all clients.
     pub root_owners: Vec<String>,

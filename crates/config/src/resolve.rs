@@ -276,6 +276,14 @@ fn data(reader: &mut Reader) -> Option<DataConfig> {
     let create_missing = reader.system_switch("datadir.autocreate");
     let take_over_zookeeper = reader.switch("takeOverZooKeeper");
     let take_over_log_dir = directory(reader, "ostler.takeOverLogDir");
+    let move_port_offset = reader.number("ostler.move.portOffset", -65_534..=65_534) as i32;
+    if move_port_offset == 0 {
+        reader.invalid(
+            "ostler.move.portOffset",
+            "0",
+            "a number other than 0, since ZooKeeper uses the quorum port",
+        );
+    }
     let owners = reader.text("ostler.rootOwners").unwrap_or_default();
     let root_owners =
         owners.split(',').map(str::trim).filter(|user| !user.is_empty()).map(str::to_owned).collect();
@@ -294,6 +302,7 @@ fn data(reader: &mut Reader) -> Option<DataConfig> {
         create_missing,
         take_over_zookeeper,
         take_over_log_dir,
+        move_port_offset,
         root_owners,
         segment_bytes,
         snapshot_after_transactions: positive(snap_count),

@@ -22,6 +22,7 @@ Examples:
                                        server fails
   ostler check /var/lib/zookeeper      verify the data of a stopped server
   ostler recover DATADIR --new-cluster recover from one surviving disk
+  ostler move check zoo.cfg            rehearse a move from a running ZooKeeper
   ostler import-zookeeper /var/lib/zookeeper --into /var/lib/ostler
                                        migrate from a stopped Apache ZooKeeper
                                        or ClickHouse Keeper
@@ -93,6 +94,12 @@ pub(crate) enum Command {
     /// Servers of the old cluster can never join the new one: start servers with empty data directories and add them
     /// with `ostler reconfig`.
     Recover(Recover),
+    /// Migrate a running ZooKeeper ensemble to Ostler, or back.
+    ///
+    /// On each host, run ZooKeeper under `ostler move guard` and start `ostler serve zoo.cfg --beside-zookeeper`. Then
+    /// run the other commands on any one host. They can be interrupted and repeated. See docs/manual/live-migration.md.
+    #[command(subcommand)]
+    Move(ostler_move::MoveCommand),
     /// Import the data of a stopped ZooKeeper or ClickHouse Keeper server.
     ///
     /// Supports Apache ZooKeeper 3.4 to 3.9. Reads the newest complete snapshot and the log after it, as the old server
@@ -168,6 +175,11 @@ pub(crate) struct ServeOptions {
     /// them.
     #[arg(long)]
     pub(crate) take_over_zookeeper: bool,
+    /// Run next to ZooKeeper for a live migration; see `ostler move`.
+    ///
+    /// Needs ZooKeeper's configuration file and user. Serves clients only after `ostler move cut`.
+    #[arg(long, conflicts_with_all = ["take_over_zookeeper", "data_dir", "data_log_dir", "take_over_log_dir"])]
+    pub(crate) beside_zookeeper: bool,
     /// ZooKeeper's dataLogDir, if it differs from this server's.
     #[arg(long, value_name = "DIR")]
     pub(crate) take_over_log_dir: Option<PathBuf>,

@@ -39,6 +39,7 @@ pub(crate) fn run(arguments: Arguments) -> ExitCode {
         Some(Command::Recover(recover)) => self::recover(&recover).into(),
         Some(Command::ImportZookeeper(import)) => import_zookeeper(import).into(),
         Some(Command::ExportZookeeper(export)) => export_zookeeper(&export).into(),
+        Some(Command::Move(command)) => ostler_move::run(&command),
         Some(Command::Snapshot(command)) => snapshots::run(command),
         Some(Command::Bench(bench)) => ostler_bench::run(&bench),
         Some(Command::Dev(dev)) => ostler_cli::dev::run(&dev),
@@ -89,6 +90,30 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
     if options.stop_on_eof {
         ostler_server::stop_when_input_ends();
     }
+    if options.beside_zookeeper {
+        serve_beside_zookeeper(loaded, settings, options)
+    } else {
+        run_server(loaded)
+    }
+}
+
+fn serve_beside_zookeeper(loaded: Loaded, settings: &[String], options: &ServeOptions) -> Exit {
+    let [file] = settings else {
+        eprintln!(
+            "ostler: --beside-zookeeper needs ZooKeeper's configuration file: ostler serve FILE --beside-zookeeper"
+        );
+        return Exit::Usage;
+    };
+    let ended = ostler_move::serve(loaded, Path::new(file), overrides(options));
+    logging::finish();
+    ended.inspect_err(|error| eprintln!("ostler: {error}")).map_or(Exit::Failure, |()| Exit::Success)
+}
+
+fn run_server(loaded: Loaded) -> Exit {
+    if let Err(error) = ostler_move::check_no_move_is_open(&loaded.config) {
+        eprintln!("ostler: {error}");
+        return Exit::DataUnusable;
+    }
     let ended = ostler_server::run(loaded);
     logging::finish();
     match ended {
@@ -118,15 +143,19 @@ fn re_exec(variable: &str, value: &str) {
     let _ = std::process::Command::new(program).arg0(name).args(words).env(variable, value).exec();
 }
 
-fn load(settings: &[String], options: &ServeOptions) -> Result<Loaded, ConfigError> {
-    let overrides = Overrides {
+fn overrides(options: &ServeOptions) -> Overrides {
+    Overrides {
         data_dir: options.data_dir.clone(),
         data_log_dir: options.data_log_dir.clone(),
         take_over_log_dir: options.take_over_log_dir.clone(),
         listen: options.listen.clone(),
         server_id: options.id,
         take_over_zookeeper: options.take_over_zookeeper,
-    };
+    }
+}
+
+fn load(settings: &[String], options: &ServeOptions) -> Result<Loaded, ConfigError> {
+    let overrides = overrides(options);
     match settings {
         [] => config::standalone_default(&overrides),
         [file] => config::read_file(Path::new(file), &overrides),

@@ -14,8 +14,9 @@ use toml::Table;
 /// Deterministic crates: no clock, no randomness, no I/O, and no iteration order that depends on a random seed.
 const PURE: [&str; 10] =
     ["types", "wire", "tree", "recorder", "engine", "replication", "node", "causes", "reference", "sim"];
-/// The deterministic parts of the client and the proxy. They choose servers with a seed that the caller provides.
-const PURE_PARTS: [&str; 2] = ["crates/client/src/machine", "crates/proxy/src/machine"];
+/// The deterministic parts of the client, the live migration and the proxy. Random choices use a seed that the caller provides.
+const PURE_PARTS: [&str; 3] =
+    ["crates/client/src/machine", "crates/move/src/machine", "crates/proxy/src/machine"];
 /// Crates that the tests of any crate may use.
 const FOR_TESTS: [&str; 2] = ["client", "testkit"];
 /// Crates that have code for the simulator and for tests behind the feature `simulation`.

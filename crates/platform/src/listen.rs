@@ -46,6 +46,8 @@ pub enum PortUse {
     Admin,
     /// The quorum port.
     Servers,
+    /// The port that coordinates a live migration.
+    Move,
     /// The client port of `ostler proxy`.
     Proxy,
     /// The HTTP port of `ostler proxy`.
@@ -61,6 +63,7 @@ impl PortUse {
             PortUse::Metrics | PortUse::ProxyHttp => " for metrics",
             PortUse::Admin => " for admin HTTP",
             PortUse::Servers => " for other servers",
+            PortUse::Move => " for the live migration",
         }
     }
 
@@ -73,6 +76,7 @@ impl PortUse {
             PortUse::Metrics => ("metricsProvider.httpPort", "metricsProvider.httpHost"),
             PortUse::Admin => ("admin.serverPort", "admin.serverAddress"),
             PortUse::Servers => ("this server's server.N line", "this server's server.N line"),
+            PortUse::Move => ("ostler.move.portOffset", "this server's server.N line"),
             PortUse::Proxy => ("--listen", "--listen"),
             PortUse::ProxyHttp => ("--http", "--http"),
         }
@@ -96,7 +100,7 @@ fn remedy(port_use: PortUse, error: &Error) -> String {
         }
         _ => {
             let everywhere = match port_use {
-                PortUse::Servers => "0.0.0.0",
+                PortUse::Servers | PortUse::Move => "0.0.0.0",
                 PortUse::Proxy | PortUse::ProxyHttp => "*",
                 _ => "none",
             };

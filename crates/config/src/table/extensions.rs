@@ -26,6 +26,13 @@ pub(super) const SETTINGS: &[Setting] = &[
          ZooKeeper. Use the same value on every server. See [the trial](../manual/migration.md#the-trial).",
     ),
     honoured(
+        "ostler.move.portOffset",
+        "10000",
+        "ports",
+        "Is added to each quorum port to get the port on which servers coordinate a \
+         [live migration](../manual/live-migration.md). May be negative. Use the same value on every server.",
+    ),
+    honoured(
         "ostler.rootOwners",
         "(none)",
         "names",

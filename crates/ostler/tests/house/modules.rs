@@ -6,7 +6,8 @@ use std::path::Path;
 use super::{code, crate_directory, files, has_word, manifests, read};
 
 /// Crates whose top-level modules form no import cycle.
-const LAYERED: [&str; 8] = ["platform", "backup", "config", "peers", "datadir", "runtime", "admin", "server"];
+const LAYERED: [&str; 9] =
+    ["move", "platform", "backup", "config", "peers", "datadir", "runtime", "admin", "server"];
 /// Maximum size of a crate, without tests, comments and blank lines.
 const MAX_CODE_LINES: usize = 15_000;
 /// The simulator has the checkers of all guarantees in addition to the simulated world.

@@ -6,12 +6,7 @@ SUMMARY = "a C program on libzookeeper_mt"
 
 
 def prepare(kit):
-    compiler = toolchain.tool("gcc")
-    if not toolchain.has_debian_package("libzookeeper-mt-dev"):
-        toolchain.apt_get("libzookeeper-mt-dev", "libc6-dev")
-    sources = sorted(kit.source.glob("*.c"))
-    flags = ["-std=gnu11", "-O1", "-g", "-Wall", "-Wextra", "-DTHREADED"]
-    toolchain.run([compiler, *flags, *sources, "-o", kit.work("cases"), "-lzookeeper_mt", "-lpthread"], cwd=kit.source)
+    toolchain.build_c_client(sorted(kit.source.glob("*.c")), kit.work("cases"))
 
 
 def run(kit):

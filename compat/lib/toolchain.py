@@ -16,6 +16,9 @@ WORK = COMPAT / ".work"
 
 ZOOKEEPER_VERSION = "3.9.5"
 
+# Options for a JVM that shares a small machine with several others.
+SMALL_JVM = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
+
 # The Debian package that brings a tool. Rust is not here: it comes with the repository's own instructions.
 DEBIAN_PACKAGE = {
     "java": "default-jdk-headless",
@@ -154,17 +157,31 @@ def once(directory, key, make):
     return directory
 
 
-def zookeeper_classpath(version=ZOOKEEPER_VERSION):
-    """Java class path of Apache ZooKeeper, its runtime libraries and a logging set-up that writes to stderr."""
+def maven_libraries(name, pom, *options):
+    """Copies the dependencies of a POM to `lib` in a directory of `.work`; returns that directory."""
     java, maven = tool("java"), tool("mvn")
-    pom = COMPAT / "lib" / "zookeeper" / "pom.xml"
 
     def download(directory):
-        note(f"mvn: Apache ZooKeeper {version} (java: {java})")
-        run([maven, "-B", "-q", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={directory}/lib", f"-Dzookeeper.version={version}"])
+        note(f"mvn: {name} (java: {java})")
+        run([maven, "-B", "-q", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={directory}/lib", *options])
 
-    home = once(WORK / f"zookeeper-{version}", pom.read_text(), download)
+    return once(WORK / name, pom.read_text(), download)
+
+
+def zookeeper_classpath(version=ZOOKEEPER_VERSION):
+    """Java class path of Apache ZooKeeper, its runtime libraries and a logging set-up that writes to stderr."""
+    pom = COMPAT / "lib" / "zookeeper" / "pom.xml"
+    home = maven_libraries(f"zookeeper-{version}", pom, f"-Dzookeeper.version={version}")
     return os.pathsep.join([str(pom.parent), str(home / "lib" / "*")])
+
+
+def build_c_client(sources, program):
+    """Compiles a program that uses libzookeeper_mt."""
+    compiler = tool("gcc")
+    if not has_debian_package("libzookeeper-mt-dev"):
+        apt_get("libzookeeper-mt-dev", "libc6-dev")
+    flags = ["-std=gnu11", "-O1", "-g", "-Wall", "-Wextra", "-DTHREADED"]
+    run([compiler, *flags, *sources, "-o", program, "-lzookeeper_mt", "-lpthread"])
 
 
 def python_environment(name, requirements):

@@ -32,16 +32,9 @@ SETTINGS = {
 
 def prepare():
     """Fetches Kafka and compiles the load."""
-    java, javac, maven = toolchain.tool("java"), toolchain.tool("javac"), toolchain.tool("mvn")
-    pom = SOURCE / "pom.xml"
-
-    def download(directory):
-        toolchain.note(f"mvn: Kafka (java: {java})")
-        toolchain.run([maven, "-B", "-q", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={directory}/lib"])
-
-    home = toolchain.once(toolchain.WORK / "kafka", pom.read_text(), download)
+    home = toolchain.maven_libraries("kafka", SOURCE / "pom.xml")
     source = SOURCE / "src" / "compat" / "Records.java"
-    toolchain.run([javac, "-nowarn", "-d", home / "classes", "-cp", f"{home}/lib/*", source])
+    toolchain.run([toolchain.tool("javac"), "-nowarn", "-d", home / "classes", "-cp", f"{home}/lib/*", source])
 
 
 def class_path():
@@ -84,7 +77,7 @@ class Cluster:
         """Starts the brokers and the load."""
         java = toolchain.tool("java")
         for i, port in enumerate(self.ports):
-            command = [java, "-Xmx256m", "-XX:+UseSerialGC", "-cp", class_path(), "kafka.Kafka", "server.properties"]
+            command = [java, *toolchain.SMALL_JVM, "-cp", class_path(), "kafka.Kafka", "server.properties"]
             with open(self.directory(i) / "server.log", "wb") as log:
                 self.processes.append(
                     subprocess.Popen(
@@ -94,7 +87,7 @@ class Cluster:
         for i, port in enumerate(self.ports):
             self._wait_for(i, port)
         brokers = ",".join(f"127.0.0.1:{port}" for port in self.ports)
-        command = [java, "-Xmx256m", "-XX:+UseSerialGC", "-cp", class_path(), "compat.Records", brokers]
+        command = [java, *toolchain.SMALL_JVM, "-cp", class_path(), "compat.Records", brokers]
         with open(self.work / "load.log", "wb") as log:
             self.load = subprocess.Popen(
                 command, cwd=self.work, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, start_new_session=True

@@ -1,0 +1,6 @@
+<config>
+  <luceneMatchVersion>8.11</luceneMatchVersion>
+  <schemaFactory class="ClassicIndexSchemaFactory"/>
+  <updateHandler class="solr.DirectUpdateHandler2"><updateLog/></updateHandler>
+  <requestHandler name="/select" class="solr.SearchHandler"/>
+</config>

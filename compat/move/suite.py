@@ -1,0 +1,89 @@
+"""Live migration from Apache ZooKeeper. See README.md."""
+
+import os
+import subprocess
+import sys
+import time
+import traceback
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from functools import partial
+from pathlib import Path
+
+# ruff: noqa: E402
+sys.path[:0] = [str(Path(__file__).resolve().parent.parent / name) for name in ("move", "migration", "golden")]
+
+import bad_input_cases as bad
+import outcomes
+import toolchain
+import trees
+from application_case import CREATED, application
+from cycle_case import cycle
+from hosts import Deployment
+from kill_cases import KILLS, kill
+from suites import Kit
+
+SUMMARY = "live migration from Apache ZooKeeper and back, under load and with faults"
+NEEDS_SERVER = False
+VERSIONS = ("3.4.14", "3.6.4", "3.8.4", toolchain.ZOOKEEPER_VERSION)
+QUICK = f"cycle-{toolchain.ZOOKEEPER_VERSION}-3"
+
+
+@dataclass
+class Case:
+    # Returns a summary for the report.
+    body: Callable[[Deployment], str]
+    servers: int = 3
+    version: str = toolchain.ZOOKEEPER_VERSION
+    settings: dict[str, str] = field(default_factory=dict)
+
+
+CASES = {
+    **{f"cycle-{version}-{servers}": Case(cycle, servers, version) for version in VERSIONS for servers in (1, 3)},
+    "cycle-log-dir": Case(cycle, settings={"dataLogDir": "{host}/log"}),
+    **{f"kill-{victim}-{state}": Case(partial(kill, victim, state)) for victim, state in KILLS},
+    "bad-election": Case(partial(bad.recover_from, bad.election)),
+    "bad-reconfig": Case(partial(bad.recover_from, bad.reconfig), settings={"reconfigEnabled": "true"}),
+    "bad-purged-log": Case(partial(bad.recover_from, bad.purged_log), 1),
+    "bad-damaged-log": Case(partial(bad.recover_from, bad.damaged_log), 1),
+    "bad-host-down": Case(partial(bad.recover_from, bad.host_down)),
+    "bad-no-guard": Case(partial(bad.recover_from, bad.no_guard)),
+    "bad-dead-guard": Case(partial(bad.recover_from, bad.dead_guard)),
+    "bad-full-disk": Case(bad.full_disk, 1, settings={"dataLogDir": "{host}/log", "snapCount": "1000000"}),
+    "bad-two-operators": Case(partial(bad.recover_from, bad.two_operators)),
+    "bad-cut-and-cancel": Case(partial(bad.recover_from, bad.cut_and_cancel)),
+    "bad-start-after-cut": Case(partial(bad.recover_from, bad.start_after_cut), 1),
+    **{f"app-{name}": Case(partial(application, name)) for name in CREATED},
+}
+
+
+def run(kit: Kit) -> list[outcomes.Case]:
+    if kit.mode != "ostler":
+        raise toolchain.Unavailable("it chooses its own servers; omit --server and --servers")
+    patterns = os.environ.get("COMPAT_CASES", QUICK if kit.quick else "*").split()
+    for pattern in patterns:
+        if not any(fnmatchcase(name, pattern) for name in CASES):
+            raise toolchain.SetupError(f"no case matches {pattern}; the cases are: {' '.join(CASES)}")
+    results = []
+    for name in CASES:
+        if any(fnmatchcase(name, pattern) for pattern in patterns):
+            started = time.monotonic()
+            try:
+                result = run_case(name, kit.work(name))
+            except toolchain.Unavailable as error:
+                print(f"left out: case {name}: {error}")
+                continue
+            toolchain.note(f"{name} {result.outcome} in {time.monotonic() - started:.0f} s: {result.detail}")
+            results.append(result)
+    return results
+
+
+def run_case(name: str, directory: Path) -> outcomes.Case:
+    case = CASES[name]
+    with Deployment(directory, case.servers, case.version, settings=case.settings) as deployment:
+        try:
+            return outcomes.Case(name, outcomes.PASSED, case.body(deployment))
+        except (AssertionError, OSError, EOFError, ValueError, subprocess.TimeoutExpired, trees.Refused) as error:
+            (directory / "failure.log").write_text(traceback.format_exc())
+            return outcomes.Case(name, outcomes.FAILED, f"{str(error)[:2000]} (logs: {directory})")

@@ -23,6 +23,7 @@ HERE = Path(__file__).resolve().parent
 # A data directory of a real ZooKeeper.
 GOLDEN = HERE.parent.parent / "crates" / "zkfiles" / "tests" / "golden" / "stopped"
 # Read before the root changes.
+MOVE = {file.name: file.read_text() for file in (HERE.parent.parent / "packaging" / "move").iterdir()}
 MONITORING = {
     name: (HERE.parent.parent / "packaging" / "monitoring" / name).read_text() for name in ("ostler.rules.yml", "ostler-dashboard.json")
 }
@@ -111,11 +112,12 @@ def znode(path: str) -> str:
     return shell(f"ostler shell {SERVER} get {path}").strip()
 
 
-def check_monitoring(prefix: str) -> None:
-    """The alert rules and the dashboard are installed, readable by Prometheus and Grafana."""
-    files = list(Path(prefix, "share/ostler/monitoring").iterdir())
-    assert {file.name: file.read_text() for file in files} == MONITORING
-    assert all(file.stat().st_mode & 0o777 == 0o644 for file in files)
+def check_shared_files(prefix: str) -> None:
+    """The alert rules, the dashboard and the migration examples are installed, readable by all users."""
+    for directory, expected in (("monitoring", MONITORING), ("move", MOVE)):
+        files = list(Path(prefix, "share/ostler", directory).iterdir())
+        assert {file.name: file.read_text() for file in files} == expected
+        assert all(file.stat().st_mode & 0o777 == 0o644 for file in files)
 
 
 def clean() -> None:
@@ -131,7 +133,7 @@ def a_fresh_installation_serves() -> None:
     assert Path("/proc", pid).owner() == DATA.owner() == CONFIGURATION.owner() == CONFIGURATION.parent.owner() == "ostler"
     assert DATA.stat().st_mode & 0o777 == 0o750 and CONFIGURATION.stat().st_mode & 0o777 == 0o640
     shell("systemctl is-enabled ostler.service; test -s /usr/share/man/man1/ostler-status.1.gz")
-    check_monitoring("/usr")
+    check_shared_files("/usr")
     if shutil.which("systemd-analyze"):
         findings = shell("cd /usr/lib/systemd/system && systemd-analyze verify --man=no ./ostler.service ./ostler-proxy.service")
         assert not findings.strip(), findings
@@ -208,7 +210,7 @@ def an_rpm_does_the_same_but_for_the_start() -> None:
     assert re.search(r"libc\.so\.6\(GLIBC_[0-9.]+\)\(64bit\)", needs), needs
     rpm(f"--install {first}")
     assert not active() and CONFIGURATION.owner() == DATA.owner() == "ostler"
-    check_monitoring("/usr")
+    check_shared_files("/usr")
     shell("systemctl enable --now ostler")
     wait_until_it_serves()
     shell(f"ostler shell {SERVER} create /kept yes")
@@ -227,7 +229,7 @@ def the_archive_is_installed_as_its_readme_says() -> None:
     _, _, commands = (directory / "README.md").read_text().split("```\n")[1:4]
     shell(f"cd {directory}\n{commands}")
     wait_until_it_serves()
-    check_monitoring("/usr/local")
+    check_shared_files("/usr/local")
     # An upgrade.
     shell(f"cd {directory}\n{commands.splitlines()[0]}\nsystemctl restart ostler")
     wait_until_it_serves()

@@ -25,6 +25,7 @@ contents:
   - {src: completions/_ostler, dst: /usr/share/zsh/site-functions/_ostler, packager: rpm}
   - {dst: /usr/share/ostler, type: dir, file_info: {mode: 0755}}
   - {src: monitoring/, dst: /usr/share/ostler/monitoring, type: tree}
+  - {src: move/, dst: /usr/share/ostler/move, type: tree}
   - {src: doc/, dst: /usr/share/doc/ostler, type: tree}
   - {src: changelog.Debian.gz, dst: /usr/share/doc/ostler/changelog.Debian.gz, packager: deb}
   # It may get passwords. On Debian the user is made behind the unpacking, and gets the file then.

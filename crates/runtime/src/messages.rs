@@ -40,8 +40,8 @@ pub enum CoreEvent {
     },
     /// The last snapshot failed or was deferred, and should be written now.
     RetrySnapshot,
-    /// Start an election without waiting for a timeout, unless a leader is known.
-    Campaign,
+    /// See [`Core::expedite_startup`](ostler_engine::Core::expedite_startup).
+    ExpediteStartup { campaigns: bool },
     /// A client requests a snapshot of the current state.
     SaveSnapshot(SnapshotRequester),
     /// A snapshot from another server is durable and restored, or has failed and was logged.

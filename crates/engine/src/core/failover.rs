@@ -70,17 +70,20 @@ impl super::Core {
         self.replicator.progress().iter().any(|peer| peer.voter && peer.matched > durable)
     }
 
+    /// Shortens the startup of a new cluster: brings the next report forward, and optionally starts an election.
+    pub fn expedite_startup(&mut self, campaigns: bool, now: MonoTime) {
+        self.contact.report_progress(now);
+        if campaigns && self.replicator.leader().is_none() {
+            self.replicator.campaign();
+        }
+    }
+
     /// Starts an election if a scheduled campaign is due.
     pub(super) fn campaign_if_due(&mut self, now: MonoTime) {
         let Some(due) = self.campaigns.take_if(|campaigns| campaigns.next <= now) else { return };
         let turns = self.membership.voters.len().max(1) as u64;
         let next = now + turns * self.campaign_stagger();
         self.campaigns = (due.left > 1).then_some(Campaigns { next, left: due.left - 1, ..due });
-        self.campaign();
-    }
-
-    /// Starts an election now, unless a leader is known.
-    pub fn campaign(&mut self) {
         if self.replicator.leader().is_none() {
             self.replicator.campaign();
         }

@@ -308,7 +308,7 @@ impl CoreThread {
                     self.purge_log();
                 }
             }
-            CoreEvent::Campaign => self.core.campaign(),
+            CoreEvent::ExpediteStartup { campaigns } => self.core.expedite_startup(campaigns, now),
             CoreEvent::RetrySnapshot => self.core.request_snapshot(),
             CoreEvent::SnapshotRestored { index, state } => match state {
                 Some(state) => {

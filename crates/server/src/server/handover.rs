@@ -85,10 +85,8 @@ impl Server {
     pub(super) fn elect_first_leader(&self, identity: Identity, serving: &Receiver<()>) -> bool {
         let is_first = self.state.read().membership().voters.first() == Some(&NodeId(identity.node_id));
         (0..CAMPAIGNS).any(|_| {
-            if is_first {
-                // The core exits the process if it fails.
-                let _ = self.core.send(CoreEvent::Campaign);
-            }
+            // The core exits the process if it fails.
+            let _ = self.core.send(CoreEvent::ExpediteStartup { campaigns: is_first });
             serving.recv_timeout(CAMPAIGN_INTERVAL).is_ok()
         })
     }

@@ -435,13 +435,16 @@ fn server_of(id: SessionId) -> Slot {
     Slot(id.0.to_be_bytes()[0])
 }
 
+fn boot_of(id: SessionId) -> u32 {
+    (id.0 >> 32) as u32 & MAX_BOOT
+}
+
 /// Returns, for each server, the boot number that starts the longest range of boots whose session ids cannot collide
 /// with an existing one (invariant 5b). ZooKeeper stores a timestamp in the bits that hold our boot and number.
 fn free_boots(sessions: impl Iterator<Item = SessionId>) -> BTreeMap<Slot, u32> {
     let mut taken: BTreeMap<Slot, BTreeSet<u32>> = BTreeMap::new();
     for id in sessions {
-        let boot = (id.0 >> 32) as u32 & MAX_BOOT;
-        taken.entry(server_of(id)).or_default().insert(boot);
+        taken.entry(server_of(id)).or_default().insert(boot_of(id));
     }
     let widest = |boots: BTreeSet<u32>| {
         let ends = boots.iter().copied().chain([MAX_BOOT + 1]).collect::<Vec<_>>();
@@ -465,6 +468,16 @@ pub struct StoredZnode<'s> {
 }
 
 impl State {
+    /// Skips a random number of the free boot numbers of `server` in an imported state. Otherwise a second import after a
+    /// rollback would issue the session ids of the first again, and during a trial also their passwords.
+    pub fn skip_boots(&mut self, server: Slot, random: u32) {
+        let first = self.lane(server).map_or(0, |(boot, _)| boot);
+        let taken =
+            self.sessions.iter().filter(|&(id, _)| server_of(id) == server).map(|(id, _)| boot_of(id));
+        let end = taken.filter(|&boot| boot > first).min().unwrap_or(MAX_BOOT);
+        self.lanes.put(server, Lane { boot: first + random % ((end - first) / 2 + 1), last: 0 });
+    }
+
     /// Returns the numbers of containers and of TTL znodes.
     pub fn container_and_ttl_counts(&self) -> (usize, usize) {
         let owners = || self.tree.cleanable_after(None).map(|id| self.tree.znodes.get(id).meta.owner);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ostler_storage::Identity;
 use ostler_tree::{Member, Stamp, State};
 use ostler_types::member::ServerSpec;
-use ostler_types::{NodeId, ServerId, Zxid};
+use ostler_types::{NodeId, ServerId, Slot, Zxid};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result, bail};
@@ -76,6 +76,11 @@ impl InitialState {
         if self.seals.len() > 1 {
             let members: Result<BTreeMap<_, _>> = self.seals.keys().map(|&host| self.member(host)).collect();
             state.reset_membership(members?);
+        }
+        for server in self.seals.keys().copied().filter_map(ServerId::new) {
+            let slot = state.membership().slot_of(server).unwrap_or(Slot(1));
+            // Session ids are public, so they must not reveal the cluster id.
+            state.skip_boots(slot, source.node_id as u32);
         }
         Ok(state)
     }

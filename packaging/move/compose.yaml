@@ -1,4 +1,4 @@
-# Three ZooKeeper servers under the guard, each with an Ostler server that shares its network, processes and volumes. See README.md.
+# Three ZooKeeper servers under the guard, each with an Ostler server that shares its network and volumes. See README.md.
 x-common: &common
   # All processes need the same user. ZooKeeper's entrypoint drops root only if its command is zkServer.sh.
   user: "1000:1000"
@@ -30,9 +30,9 @@ services:
   zoo2: {<<: *zookeeper, environment: {ZOO_MY_ID: 2}, volumes: ["ostler:/ostler:ro", "data2:/data", "log2:/datalog"]}
   zoo3: {<<: *zookeeper, environment: {ZOO_MY_ID: 3}, volumes: ["ostler:/ostler:ro", "data3:/data", "log3:/datalog"]}
 
-  ostler1: {<<: *ostler, network_mode: "service:zoo1", pid: "service:zoo1", volumes_from: [zoo1]}
-  ostler2: {<<: *ostler, network_mode: "service:zoo2", pid: "service:zoo2", volumes_from: [zoo2]}
-  ostler3: {<<: *ostler, network_mode: "service:zoo3", pid: "service:zoo3", volumes_from: [zoo3]}
+  ostler1: {<<: *ostler, network_mode: "service:zoo1", volumes_from: [zoo1]}
+  ostler2: {<<: *ostler, network_mode: "service:zoo2", volumes_from: [zoo2]}
+  ostler3: {<<: *ostler, network_mode: "service:zoo3", volumes_from: [zoo3]}
 
 configs:
   zoo:

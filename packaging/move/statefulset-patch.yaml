@@ -3,8 +3,6 @@
 spec:
   template:
     spec:
-      # `ostler move check` inspects the JVM.
-      shareProcessNamespace: true
       # All processes need the same user. ZooKeeper's entrypoint drops root only if its command is zkServer.sh.
       securityContext: {runAsUser: 1000, runAsGroup: 1000}
       volumes:

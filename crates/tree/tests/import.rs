@@ -347,6 +347,27 @@ fn a_server_counts_its_boots_in_the_widest_gap_between_imported_sessions() {
 }
 
 #[test]
+fn skipping_boots_leaves_half_of_the_gap() {
+    for (random, boot) in [(0, 4), (9, 13), (0x70_0000, 0x70_0004), (0x70_0001, 4)] {
+        let mut state = server_after(&[4, 0xe0_0004].map(|boot| Change::Open((1 << 56) + (boot << 32))));
+        state.skip_boots(Slot(1), random);
+        assert_eq!(state.lane(Slot(1)), Some((boot, 0)));
+    }
+}
+
+#[test]
+fn the_replica_digest_covers_acls_and_sessions_but_not_local_znodes() {
+    let changes_digest = |change| {
+        let mut importer = Importer::of_new_server(1);
+        apply(&mut importer, &change, 1);
+        importer.replica_digest() != Importer::of_new_server(2).replica_digest()
+    };
+    assert!(changes_digest(Change::Open(1)));
+    assert!(changes_digest(Change::SetAcl { path: "/zookeeper".into(), version: 0 }));
+    assert!(!changes_digest(Change::SetData { path: "/zookeeper/config".into(), version: -1 }));
+}
+
+#[test]
 fn the_end_of_a_session_deletes_what_it_owns_and_what_it_names() {
     let state = server_after(&[
         Change::Open(1),

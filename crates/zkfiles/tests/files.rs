@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use ostler_types::{Acl, Perms, SessionId, StoredStat, Zxid, open_acl};
 use ostler_zkfiles::{
-    Change, Compression, Entry, FileError, LogEnd, LogReader, SnapshotName, SnapshotReader, SnapshotWriter,
-    TreeDigest, decompress, session_password,
+    Change, Compression, Entry, FileError, LiveRecord, LogEnd, LogReader, SnapshotName, SnapshotReader,
+    SnapshotWriter, TreeDigest, decompress, session_password,
 };
 use proptest::prelude::*;
 
@@ -40,6 +40,26 @@ fn transactions(bytes: &[u8]) -> Result<(usize, Zxid, LogEnd), FileError> {
         (count, last) = (count + 1, transaction.zxid);
     }
     Ok((count, last, reader.end().expect("it has ended")))
+}
+
+#[test]
+fn a_record_of_a_growing_log_is_complete_only_with_its_last_byte() {
+    let log = fs::read(golden("stopped/version-2/log.1")).unwrap();
+    let mut reader = LogReader::open(&log[..]).unwrap();
+    let mut rest = &log[reader.offset() as usize..];
+    while let Some(expected) = reader.next_transaction().unwrap() {
+        let LiveRecord::Complete(found, length) = LiveRecord::parse(rest) else { panic!("{expected:?}") };
+        assert_eq!(found, expected);
+        for written in 0..length {
+            assert!(
+                matches!(LiveRecord::parse(&rest[..written]), LiveRecord::Longer(more) if more > written)
+            );
+            let padded = [&rest[..written], &vec![0; length]].concat();
+            assert_eq!(LiveRecord::parse(&padded), LiveRecord::Pending);
+        }
+        rest = &rest[length..];
+    }
+    assert!(rest.iter().all(|&byte| byte == 0));
 }
 
 #[test]

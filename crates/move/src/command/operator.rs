@@ -153,10 +153,12 @@ impl Operator {
             };
             let has_majority = 2 * reports.iter().filter(|host| has_failed(host)).count() < reports.len();
             let limit = |host| if has_majority && !has_failed(host) { STEP_TIMEOUT } else { PATIENCE };
+            let cause = transient(reports, None).map(|text| format!("; {text}")).unwrap_or_default();
             reports.iter().filter(|host| waited < limit(host)).find_map(|host| {
                 let record = host.record.as_ref()?;
                 let activity = if record.is_pending { record.state().name() } else { "starting" };
-                (record.is_pending || !host.is_serving).then(|| format!("server {} is {activity}", host.id))
+                (record.is_pending || !host.is_serving)
+                    .then(|| format!("server {} is {activity}{cause}", host.id))
             })
         })
     }

@@ -8,7 +8,7 @@ use ostler_datadir::offline::MigrationError;
 use ostler_datadir::offline::new_data::io_error;
 use ostler_zkfiles::{LiveRecord, LogReader, Transaction};
 
-use crate::error::Result;
+use crate::error::{Result, bail};
 
 const HEADER_BYTES: u64 = 16;
 /// Bytes read at a time, unless a record is longer.
@@ -65,6 +65,9 @@ impl LogCursor {
 
     /// Opens the file anew, so that its removal is noticed.
     fn open(&self) -> Result<File> {
+        if matches!(self.path.try_exists(), Ok(false)) {
+            bail!("{} was purged while it was being read; repeat the command", self.path.display());
+        }
         let mut file = File::open(&self.path).map_err(io_error("open", &self.path))?;
         file.seek(SeekFrom::Start(self.offset)).map_err(io_error("read", &self.path))?;
         Ok(file)

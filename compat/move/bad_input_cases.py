@@ -99,6 +99,31 @@ def full_disk(deployment: Deployment) -> str:
     return recover_from(no_space, deployment)
 
 
+def jvm_property(deployment: Deployment) -> None:
+    [host] = deployment.hosts
+    host.zookeeper.insert(1, "-Djute.maxbuffer=4000000")
+    for guarded in (False, True):
+        set_guard(deployment, host, guarded)
+        expect_harmless_refusal(deployment, "JVM property jute.maxbuffer")
+        perform(deployment, "cancel")
+    host.configure("jute.maxbuffer=4000000")
+    expect_harmless_refusal(deployment, "configuration has changed")
+    host.stop()
+    host.launch()
+
+
+def short_timeout(deployment: Deployment) -> str:
+    """With the case's long tick, the session outlives the test without pings."""
+    start(deployment)
+    [host] = deployment.hosts
+    with Inspector(host.port) as inspector:
+        session = int.from_bytes(inspector.connect(5000).session, "big")
+    expect_harmless_refusal(deployment, f"too short.*{session:x}")
+    forced = Command(host, "cut", "--force")
+    assert forced.wait(), forced
+    return settle(deployment, "trial")
+
+
 def two_operators(deployment: Deployment) -> None:
     for verb, result in (("cut", "trial"), ("back", "left")):
         assert any(race(deployment, verb, verb)), f"both `{verb}` commands failed"

@@ -15,7 +15,7 @@ import servers
 import toolchain
 from waiting import wait_for
 
-# A host has four adjacent ports: quorum, client, Ostler's quorum, election. The first and third are not always bound; in this order
+# A host has four adjacent ports: quorum, client, migration, election. The first and third are not always bound; in this order
 # `free_ports` cannot give them to an application that asks for several.
 PORTS, PORT_OFFSET = 4, 2
 SETTINGS = {
@@ -41,6 +41,10 @@ class Host(servers.Server):
         self.zookeeper = [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain", str(self.config_file)]
         self.guarded = True
         self.service_group = ExitStack()
+
+    def configure(self, *lines: str) -> None:
+        with self.config_file.open("a") as file:
+            print(*lines, sep="\n", file=file)
 
     def start_service(self) -> None:
         guard = [toolchain.ostler_binary(), "move", "guard", self.config_file, "--"] if self.guarded else []

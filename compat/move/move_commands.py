@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import select
+import socket
 import subprocess
 
 import toolchain
@@ -18,9 +20,9 @@ SERVING = {"none": "zookeeper", "following": "zookeeper", "void": "zookeeper", "
 class Command:
     """A running command."""
 
-    def __init__(self, host: Host, verb: str) -> None:
+    def __init__(self, host: Host, verb: str, *options: str) -> None:
         self.host, self.verb, self.report, self.progress = host, verb, "", ""
-        arguments = [toolchain.ostler_binary(), "move", verb, host.config_file, "--json"]
+        arguments = [toolchain.ostler_binary(), "move", verb, host.config_file, "--json", *options]
         arguments += ["--yes"] if verb in ("cut", "back", "finish") else []
         self.process = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
@@ -43,8 +45,18 @@ class Command:
     def expect_cause(self, pattern: str) -> None:
         report = json.loads(self.report or "{}")
         # The directory is named after the case, so it could match.
-        causes = f"{report.get('reason')} {report.get('problems')}".replace(str(self.host.directory.parent), "")
+        causes = f"{report.get('reason')} {report.get('problems')} {report.get('risks')}".replace(str(self.host.directory.parent), "")
         assert re.search(pattern, causes, re.IGNORECASE), f"no cause matches {pattern!r}: {self}"
+
+
+def send_unchecked(host: Host, command: object) -> None:
+    """Starts a step after the first round has begun, as if a fault had occurred just after the command's check."""
+    # The path may be too long for a socket address.
+    directory = os.open(host.directory / "data/ostler.move", os.O_RDONLY)
+    with socket.socket(socket.AF_UNIX) as control:
+        control.connect(f"/proc/self/fd/{directory}/control.sock")
+        control.sendall(json.dumps({"Command": {"command": command, "round": 1}}).encode())
+    os.close(directory)
 
 
 def status(host: Host) -> Command:

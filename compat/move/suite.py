@@ -16,10 +16,11 @@ sys.path[:0] = [str(Path(__file__).resolve().parent.parent / name) for name in (
 
 import bad_input_cases as bad
 import outcomes
+import recovery_cases as recovery
 import toolchain
 import trees
 from application_case import CREATED, application
-from cycle_case import cycle
+from cycle_case import cycle, idle, with_tls_and_observer
 from hosts import Deployment
 from kill_cases import KILLS, kill
 from suites import Kit
@@ -42,6 +43,12 @@ class Case:
 CASES = {
     **{f"cycle-{version}-{servers}": Case(cycle, servers, version) for version in VERSIONS for servers in (1, 3)},
     "cycle-log-dir": Case(cycle, settings={"dataLogDir": "{host}/log"}),
+    "cycle-tls-observer": Case(with_tls_and_observer, 4, settings={"reconfigEnabled": "true"}),
+    **{f"idle-{version}-{servers}": Case(idle, servers, version) for version in (VERSIONS[0], VERSIONS[-1]) for servers in (1, 3)},
+    **{f"recover-no-snapshot-{count}": Case(recovery.before_first_snapshot, count, settings={"snapCount": "100000"}) for count in (1, 3)},
+    "recover-new-disk": Case(recovery.new_disk),
+    "recover-failed-export": Case(recovery.failed_export),
+    "recover-host-lost": Case(recovery.host_lost_in_cut),
     **{f"kill-{victim}-{state}": Case(partial(kill, victim, state)) for victim, state in KILLS},
     "bad-election": Case(partial(bad.recover_from, bad.election)),
     "bad-reconfig": Case(partial(bad.recover_from, bad.reconfig), settings={"reconfigEnabled": "true"}),
@@ -51,6 +58,8 @@ CASES = {
     "bad-no-guard": Case(partial(bad.recover_from, bad.no_guard)),
     "bad-dead-guard": Case(partial(bad.recover_from, bad.dead_guard)),
     "bad-full-disk": Case(bad.full_disk, 1, settings={"dataLogDir": "{host}/log", "snapCount": "1000000"}),
+    "bad-jvm-property": Case(partial(bad.recover_from, bad.jvm_property), 1),
+    "bad-short-timeout": Case(bad.short_timeout, 1, settings={"tickTime": "10000000"}),
     "bad-two-operators": Case(partial(bad.recover_from, bad.two_operators)),
     "bad-cut-and-cancel": Case(partial(bad.recover_from, bad.cut_and_cancel)),
     "bad-start-after-cut": Case(partial(bad.recover_from, bad.start_after_cut), 1),

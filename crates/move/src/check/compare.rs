@@ -18,8 +18,12 @@ pub fn compare(reports: &[HostReport], goal: Option<Goal>) -> Vec<Finding> {
     for ((severity, text), mut ids) in hosts {
         ids.sort_unstable();
         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-        let plural = if ids.len() > 1 { "s" } else { "" };
-        findings.push((*severity, format!("server{plural} {}: {text}", ids.join(", "))));
+        let hosts = match ids.len() {
+            1 => format!("server {}", ids[0]),
+            count if count == reports.len() => "all servers".to_owned(),
+            _ => format!("servers {}", ids.join(", ")),
+        };
+        findings.push((*severity, format!("{hosts}: {text}")));
     }
     if let Some((local, others)) = reports.split_first() {
         let reached = others.iter().filter(|other| other.record.is_some());

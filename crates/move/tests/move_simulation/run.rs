@@ -72,9 +72,13 @@ impl Run {
         for _ in 0..2_000 {
             let arrived = self.world.nodes.iter().filter(|node| node.record.state() == state).count();
             if arrived == 0 {
-                [Command::Cut, Command::Begin(Goal::Cut), Command::Begin(goal)]
-                    .into_iter()
-                    .for_each(|one| self.command(one));
+                self.command(Command::Cut);
+                // Like `ostler move`, begin a copy only after ZooKeeper's election.
+                self.command(Command::Begin(if self.world.is_zookeeper_serving() {
+                    Goal::Cut
+                } else {
+                    goal
+                }));
             }
             let before = self.world.acknowledged.len();
             self.tick();
@@ -93,7 +97,7 @@ impl Run {
     }
 
     fn tick(&mut self) {
-        self.now = self.now + TICK;
+        self.now += TICK;
         if self.world.violation.is_some() {
             return;
         }

@@ -95,6 +95,11 @@ impl World {
         self.random.u32(..count) == 0
     }
 
+    pub fn is_zookeeper_serving(&self) -> bool {
+        let epoch = self.leaders[System::ZooKeeper as usize].map(|at| self.nodes[at].zookeeper.current_epoch);
+        self.nodes.iter().all(|node| node.zookeeper.is_running && Some(node.zookeeper.current_epoch) == epoch)
+    }
+
     /// Lets the guards and both systems act.
     pub fn tick(&mut self) {
         for node in &mut self.nodes {

@@ -176,6 +176,8 @@ impl Run {
         if nodes.len() > 2 && nodes.iter().all(is_current) {
             self.crash(at);
             self.world.nodes[at] = Node { has_new_disk: true, ..Node::default() };
+            // The number of a round that no other host had joined is free again.
+            self.outcomes.retain(|&round, _| self.world.nodes.iter().any(|node| node.record.round >= round));
             self.world.reached.insert("new disk");
             self.world.elect(System::Ostler);
         }

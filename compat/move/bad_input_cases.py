@@ -57,6 +57,26 @@ def damaged_log(deployment: Deployment) -> None:
     expect_abort(deployment, "damage|checksum|corrupt")
 
 
+def restored_log(deployment: Deployment) -> str:
+    """A backup replaces the log of a single server, which then assigns the same zxids again."""
+    start(deployment)
+    [host] = deployment.hosts
+    with Inspector(host.port) as inspector:
+        [log] = logs(host)
+        backup = shutil.copy(log, host.directory / "backup")
+        for _ in range(20):
+            inspector.change("/")
+    perform(deployment, "check")
+    host.stop_service()
+    Path(backup).replace(log)
+    host.start_service()
+    deployment.wait_for_system("zookeeper")
+    expect_abort(deployment, "truncated or replaced")
+    workload = Workload(deployment, ("kazoo",))
+    workload.survive("cut")
+    return workload.summary()
+
+
 def host_down(deployment: Deployment) -> None:
     host = next(host for host in deployment.hosts if not host.leads)
     host.stop_service()

@@ -54,6 +54,7 @@ CASES = {
     "bad-reconfig": Case(partial(bad.recover_from, bad.reconfig), settings={"reconfigEnabled": "true"}),
     "bad-purged-log": Case(partial(bad.recover_from, bad.purged_log), 1),
     "bad-damaged-log": Case(partial(bad.recover_from, bad.damaged_log), 1),
+    "bad-restored-log": Case(bad.restored_log, 1),
     "bad-host-down": Case(partial(bad.recover_from, bad.host_down)),
     "bad-no-guard": Case(partial(bad.recover_from, bad.no_guard)),
     "bad-dead-guard": Case(partial(bad.recover_from, bad.dead_guard)),

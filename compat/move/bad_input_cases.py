@@ -104,6 +104,18 @@ def dead_guard(deployment: Deployment) -> None:
     host.restart_service()
 
 
+def back_without_guard(deployment: Deployment) -> str:
+    start(deployment)
+    perform(deployment, "cut")
+    [host] = deployment.hosts
+    host.stop_service()
+    expect_refusal(host, "back", "guard is not running")
+    assert host.serving() == "ostler", "the refused rollback stopped Ostler"
+    host.start_service()
+    perform(deployment, "back")
+    return "refused until the guard ran"
+
+
 def full_disk(deployment: Deployment) -> str:
     """The file system of `dataDir` fills up. ZooKeeper has its log elsewhere and writes no snapshot meanwhile."""
     data = deployment.hosts[0].directory / "data"

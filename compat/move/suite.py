@@ -58,6 +58,7 @@ CASES = {
     "bad-host-down": Case(partial(bad.recover_from, bad.host_down)),
     "bad-no-guard": Case(partial(bad.recover_from, bad.no_guard)),
     "bad-dead-guard": Case(partial(bad.recover_from, bad.dead_guard)),
+    "bad-back-without-guard": Case(bad.back_without_guard, 1),
     "bad-full-disk": Case(bad.full_disk, 1, settings={"dataLogDir": "{host}/log", "snapCount": "1000000"}),
     "bad-jvm-property": Case(partial(bad.recover_from, bad.jvm_property), 1),
     "bad-short-timeout": Case(bad.short_timeout, 1, settings={"tickTime": "10000000"}),

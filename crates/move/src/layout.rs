@@ -30,6 +30,8 @@ pub enum Lock {
     Agent,
     /// Held by the guard while its command runs.
     Guard,
+    /// Held by the guard while it waits to run its command.
+    Standby,
     /// Inherited by ZooKeeper's processes, so it is free only when all have exited.
     ZooKeeper,
     /// Held by the agent to make the guard kill ZooKeeper.
@@ -106,6 +108,7 @@ impl Layout {
         let path = self.directory().join(match lock {
             Lock::Agent => "agent.lock",
             Lock::Guard => "guard.lock",
+            Lock::Standby => "standby.lock",
             Lock::ZooKeeper => "zookeeper.lock",
             Lock::Stop => "stop.lock",
         });

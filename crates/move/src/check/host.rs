@@ -41,6 +41,16 @@ pub fn preconditions(context: &Context, goal: Goal) -> Result<()> {
     same_user(layout)
 }
 
+/// Checks that ZooKeeper will start when the fence is removed.
+pub fn guard_is_waiting(layout: &Layout) -> Result<()> {
+    if !layout.is_held(Lock::Standby)? {
+        bail!(
+            "the guard is not running, so ZooKeeper would not start; run `ostler move guard FILE -- COMMAND`"
+        );
+    }
+    Ok(())
+}
+
 /// Returns a directory that contains Ostler's data.
 pub fn own_data(config: &DataConfig) -> Option<PathBuf> {
     let (snapshots, log) = recovery::directories(config);

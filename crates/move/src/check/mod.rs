@@ -101,6 +101,9 @@ pub fn report(context: &Context, goal: Option<Goal>) -> HostReport {
         let severity = if goal == Goal::Cut { Severity::Problem } else { Severity::Transient };
         report.require(severity, preconditions(context, goal));
         host::check_resources(context, goal, &mut report);
+        if goal == Goal::Back && record.allows(goal) {
+            report.require(Severity::Transient, host::guard_is_waiting(&context.layout));
+        }
     }
     report
 }

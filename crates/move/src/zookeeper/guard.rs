@@ -49,12 +49,14 @@ pub fn run(layout: &Layout, program: &OsString, arguments: &[OsString]) -> Resul
 impl Guard<'_> {
     /// Returns ZooKeeper's lock and the guard's, or `None` after a signal to stop.
     fn wait_until_allowed(&mut self) -> Result<Option<[File; 2]>> {
-        let mut logged = "";
+        let (mut logged, mut standby) = ("", None);
         loop {
             self.forward_signals(None);
             if self.is_stopping {
                 return Ok(None);
             }
+            // An error must not keep ZooKeeper from starting. A rollback is then refused.
+            standby = standby.or_else(|| self.layout.try_lock(Lock::Standby).ok().flatten());
             let reason = if self.is_blocked() {
                 "ZooKeeper is fenced and stays stopped; see `ostler move status`"
             } else {

@@ -6,7 +6,7 @@ import signal
 
 from hosts import Deployment
 from inspector import Inspector
-from move_commands import perform, send_unchecked, settle, start, status
+from move_commands import expect_refusal, perform, send_unchecked, settle, start, status
 from waiting import wait_for
 from workload import Workload
 
@@ -95,6 +95,25 @@ def host_lost_in_cut(deployment: Deployment) -> str:
     settle(deployment, "void")
     workload.survive("cut")
     return workload.summary()
+
+
+def slow_start(deployment: Deployment) -> str:
+    """`finish` waits for a server that is still starting."""
+    start(deployment)
+    perform(deployment, "cut")
+    [host] = deployment.hosts
+    host.stop()
+    # Opening a pipe blocks the start.
+    identity = host.directory / "data/ostler/identity"
+    kept = identity.rename(host.directory / "identity")
+    os.mkfifo(identity)
+    host.launch()
+    expect_refusal(host, "finish", "starting or waiting for a quorum")
+    host.kill()
+    kept.replace(identity)
+    host.launch()
+    perform(deployment, "finish")
+    return "finished once the server had started"
 
 
 def begin_trial(deployment: Deployment) -> Workload:

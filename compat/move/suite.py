@@ -48,6 +48,7 @@ CASES = {
     **{f"recover-no-snapshot-{count}": Case(recovery.before_first_snapshot, count, settings={"snapCount": "100000"}) for count in (1, 3)},
     "recover-new-disk": Case(recovery.new_disk),
     "recover-failed-export": Case(recovery.failed_export),
+    "recover-slow-start": Case(recovery.slow_start, 1),
     "recover-host-lost": Case(recovery.host_lost_in_cut),
     **{f"kill-{victim}-{state}": Case(partial(kill, victim, state)) for victim, state in KILLS},
     "bad-election": Case(partial(bad.recover_from, bad.election)),

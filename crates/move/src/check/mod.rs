@@ -89,6 +89,14 @@ pub fn report(context: &Context, goal: Option<Goal>) -> HostReport {
         findings: status.error.iter().map(|error| (Severity::Risk, error.to_string())).collect(),
         ..HostReport::default()
     };
+    // A rollback must stay possible if the server cannot start or has no quorum.
+    let has_started = if goal == Some(Goal::Back) { state.is_some() } else { status.is_serving };
+    if record.state() == machine::State::Trial && !has_started && status.error.is_none() {
+        report.add(
+            Severity::Transient,
+            "Ostler is starting or waiting for a quorum; if this persists, see its log",
+        );
+    }
     drop(status);
     report.is_guarded = context.layout.is_held(Lock::Guard) == Ok(true);
     if report.progress.is_none() && (record.allows(Goal::Cut) || record.state() == machine::State::Following)

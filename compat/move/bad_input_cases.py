@@ -144,6 +144,19 @@ def jvm_property(deployment: Deployment) -> None:
     host.launch()
 
 
+def jvm_risks(deployment: Deployment) -> str:
+    """The case's `jute.maxbuffer` is only in zoo.cfg. Then an argument file hides a property."""
+    start(deployment)
+    [host] = deployment.hosts
+    expect_harmless_refusal(deployment, "ignores jute.maxbuffer")
+    arguments = host.directory / "jvm.args"
+    arguments.write_text("-Dzookeeper.skipACL=yes")
+    host.zookeeper.insert(1, f"@{arguments}")
+    set_guard(deployment, host, True)
+    expect_harmless_refusal(deployment, "options from a file")
+    return "both were refused"
+
+
 def short_timeout(deployment: Deployment) -> str:
     """With the case's long tick, the session outlives the test without pings."""
     start(deployment)

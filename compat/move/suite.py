@@ -62,6 +62,7 @@ CASES = {
     "bad-back-without-guard": Case(bad.back_without_guard, 1),
     "bad-full-disk": Case(bad.full_disk, 1, settings={"dataLogDir": "{host}/log", "snapCount": "1000000"}),
     "bad-jvm-property": Case(partial(bad.recover_from, bad.jvm_property), 1),
+    "bad-jvm-risks": Case(bad.jvm_risks, 1, settings={"jute.maxbuffer": "4000000"}),
     "bad-short-timeout": Case(bad.short_timeout, 1, settings={"tickTime": "10000000"}),
     "bad-two-operators": Case(partial(bad.recover_from, bad.two_operators)),
     "bad-cut-and-cancel": Case(partial(bad.recover_from, bad.cut_and_cancel)),

@@ -12,6 +12,8 @@ use crate::zookeeper::jvm::Jvm;
 /// Prefixes of properties that configure only the JVM's logging and JMX.
 const JVM_ONLY: [&str; 4] =
     ["zookeeper.log.", "zookeeper.root.logger", "zookeeper.jmx.", "zookeeper.console."];
+/// ZooKeeper's default for `jute.maxbuffer`, in bytes.
+const DEFAULT_MAX_BUFFER: u32 = 0xf_ffff;
 
 pub fn check(context: &Context, report: &mut HostReport) {
     report.require(Severity::Problem, Server::check_credentials(&context.config).map_err(Into::into));
@@ -22,9 +24,17 @@ pub fn check(context: &Context, report: &mut HostReport) {
         report.add(Severity::Note, note.to_string().replacen(&file, "configuration", 1));
     }
     let Some(jvm) = Jvm::find(&context.layout, &context.config_file) else {
-        let text = "ZooKeeper's JVM was not found; copy its -D properties to the configuration file yourself";
-        return report.add(Severity::Note, text);
+        let text = "ZooKeeper's JVM was not found, or reads options from a file; copy its -D properties to the \
+                    configuration file yourself";
+        return report.add(Severity::Risk, text);
     };
+    if !jvm.properties.contains_key("jute.maxbuffer")
+        && context.config.requests.max_frame_bytes.get() > DEFAULT_MAX_BUFFER
+    {
+        let text = "ZooKeeper ignores jute.maxbuffer in the configuration file, so after a rollback it may be unable \
+                    to load large znodes; pass it to the JVM too, or remove it";
+        report.add(Severity::Risk, text);
+    }
     report
         .findings
         .extend(jvm.properties.iter().filter_map(|(name, value)| property(context, &text, name, value)));

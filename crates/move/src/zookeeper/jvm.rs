@@ -43,7 +43,7 @@ impl Jvm {
     }
 }
 
-/// Finds a ZooKeeper server by its process id and its last argument.
+/// Finds a ZooKeeper server by its process id and its last argument. Skips one whose options are not all visible.
 fn search(is_wanted: impl Fn(Pid, &str) -> bool) -> Option<Jvm> {
     fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
         let pid = Pid::from_raw(process.file_name().to_str()?.parse().ok()?)?;
@@ -51,7 +51,9 @@ fn search(is_wanted: impl Fn(Pid, &str) -> bool) -> Option<Jvm> {
         // Start scripts also have the main class among their arguments.
         let is_server = arguments.first()?.ends_with("java")
             && arguments.iter().any(|word| word.starts_with("org.apache.zookeeper.server."));
-        (is_server && is_wanted(pid, arguments.last()?)).then(|| describe(pid, &arguments))
+        let has_file =
+            arguments.iter().any(|word| word.starts_with('@') || word.starts_with("-XX:VMOptionsFile="));
+        (is_server && !has_file && is_wanted(pid, arguments.last()?)).then(|| describe(pid, &arguments))
     })
 }
 

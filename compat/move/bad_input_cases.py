@@ -77,6 +77,20 @@ def restored_log(deployment: Deployment) -> str:
     return workload.summary()
 
 
+def other_directory(deployment: Deployment) -> str:
+    """Ostler follows files of an earlier ZooKeeper, which reached a higher zxid than the running one."""
+    start(deployment)
+    [host] = deployment.hosts
+    with Inspector(host.port) as inspector:
+        inspector.change("/")
+    other = host.directory / "zoo.cfg.other"
+    other.write_text(f"{host.config_file.read_text()}dataDir={host.directory}/other\n")
+    host.zookeeper[-1] = str(other)
+    set_guard(deployment, host, True)
+    expect_refusal(host, "cut", "its files end at")
+    return "refused"
+
+
 def host_down(deployment: Deployment) -> None:
     host = next(host for host in deployment.hosts if not host.leads)
     host.stop_service()

@@ -56,6 +56,7 @@ CASES = {
     "bad-purged-log": Case(partial(bad.recover_from, bad.purged_log), 1),
     "bad-damaged-log": Case(partial(bad.recover_from, bad.damaged_log), 1),
     "bad-restored-log": Case(bad.restored_log, 1),
+    "bad-other-directory": Case(bad.other_directory, 1),
     "bad-host-down": Case(partial(bad.recover_from, bad.host_down)),
     "bad-no-guard": Case(partial(bad.recover_from, bad.no_guard)),
     "bad-dead-guard": Case(partial(bad.recover_from, bad.dead_guard)),

@@ -3,17 +3,20 @@
 use std::time::{Duration, Instant};
 
 use ostler_tree::State;
+use ostler_types::Zxid;
 
-use super::srvr::ServerStats;
+use super::srvr::{self, ServerStats};
 use super::{HostReport, Severity, Tree};
 use crate::context::Context;
-use crate::error::Result;
+use crate::error::{Result, bail};
 use crate::machine::HostId;
 use crate::zookeeper::copy::{CONFIG_PATH, Copy};
 
-/// ZooKeeper reports a zxid before it has logged it. This is the limit on the wait for the log.
+/// ZooKeeper may report a zxid before or after it has logged it. This is the limit on the wait for the other.
 const LOG_DELAY: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// ZooKeeper may log each query.
+const QUERY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub fn check(context: &Context, server: Option<ServerStats>, report: &mut HostReport) {
     let inspected = inspect(context, server.as_ref(), report);
@@ -27,6 +30,7 @@ fn inspect(context: &Context, server: Option<&ServerStats>, report: &mut HostRep
         while follower.inspect(Copy::zxid)? < server.zxid && began.elapsed() < LOG_DELAY {
             std::thread::sleep(POLL_INTERVAL);
         }
+        wait_until_applied(context, follower.inspect(|copy| copy.import.last_zxid())?)?;
     }
     follower.inspect(|copy| {
         let state = copy.import.importer().state();
@@ -38,13 +42,25 @@ fn inspect(context: &Context, server: Option<&ServerStats>, report: &mut HostRep
     })
 }
 
+/// Detects files that ZooKeeper does not serve. They match their own digests, so no other check would.
+fn wait_until_applied(context: &Context, logged: Zxid) -> Result<()> {
+    let began = Instant::now();
+    while let Some(server) = srvr::query(&context.config)?.filter(|server| server.zxid < logged) {
+        if began.elapsed() > LOG_DELAY {
+            bail!("{}", other_end(server.zxid, logged));
+        }
+        std::thread::sleep(QUERY_INTERVAL);
+    }
+    Ok(())
+}
+
+fn other_end(served: Zxid, logged: Zxid) -> String {
+    format!("ZooKeeper is at zxid {served}, but its files end at {logged}; check dataDir and dataLogDir")
+}
+
 fn check_equality(copy: &Copy, server: Option<&ServerStats>, report: &mut HostReport) {
     if let Some(server) = server.filter(|server| server.zxid > copy.zxid()) {
-        let (served, logged) = (server.zxid, copy.zxid());
-        let text = format!(
-            "ZooKeeper is at zxid {served}, but its files end at {logged}; check dataDir and dataLogDir"
-        );
-        return report.add(Severity::Transient, text);
+        return report.add(Severity::Transient, other_end(server.zxid, copy.zxid()));
     }
     // ZooKeeper 3.4 may lack /zookeeper/config.
     let count = copy.import.importer().state().node_count();

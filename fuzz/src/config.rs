@@ -1,9 +1,10 @@
-//! `zoo.cfg`, the dynamic file it names, `myid`, and the server lines in both.
+//! `zoo.cfg`, the dynamic file it names, `myid`, the server lines in both, and the definitions of tenants.
 
 use std::io;
 use std::path::Path;
 
 use ostler_server::config::{self, Overrides};
+use ostler_tree::Tenant;
 use ostler_types::member::ServerSpec;
 
 /// The input is the configuration, and after a zero byte the dynamic file, and after another one `myid`. No real file is
@@ -29,6 +30,9 @@ pub fn config(data: &[u8]) {
             loaded.notes.iter().for_each(|note| one_line(&note.to_string()));
         }
         Err(error) => assert!(!error.to_string().is_empty()),
+    }
+    if let Ok(tenant) = Tenant::parse("name", file) {
+        assert_eq!(Tenant::parse("name", tenant.text().as_bytes()), Ok(tenant));
     }
     if let Ok(text) = std::str::from_utf8(file)
         && let Some(spec) = ServerSpec::parse(text)

@@ -3,6 +3,7 @@
 mod any;
 mod client_addresses;
 mod client_configuration;
+pub(crate) mod endpoint;
 mod listeners;
 pub(crate) mod local;
 mod properties;

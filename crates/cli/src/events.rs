@@ -1,6 +1,5 @@
 //! `ostler events`: prints the history of an ensemble, from `/api/v1/events`.
 
-mod endpoint;
 mod text;
 
 use std::collections::HashMap;
@@ -12,15 +11,15 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::endpoint::Endpoint;
 use self::text::Event;
-use crate::access::local::{AS_OWNER, LocalArgs, LocalError};
+use crate::access::endpoint::{Endpoint, EndpointError};
+use crate::access::local::{Found, LocalArgs};
 use crate::access::{AccessArgs, ServerErrors};
-use crate::auth_file::AuthFileError;
 use crate::http::{self, ApiError, NoAnswer};
 use crate::terminal;
 use crate::times::{DAY_MS, Period, Timestamp};
 
+const SUBJECT: &str = "events";
 /// Maximum number of events in a response.
 const PAGE: usize = 500;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,7 +28,7 @@ const EXAMPLES: &str = "\
 Kinds:
   server_started, server_down, leader_elected, quorum_lost, stall, slow_fsync,
   membership_changed, upgraded, repaired, memory_alarm, disk_alarm,
-  backup_failed, connections_refused, sessions_lost
+  backup_failed, connections_refused, sessions_lost, client_slowed
 
 Examples:
   sudo ostler events                   on a server's machine: the last 24 hours
@@ -78,24 +77,10 @@ pub struct EventsArgs {
 /// Error from `ostler events`.
 #[derive(Debug, thiserror::Error)]
 enum EventsError {
-    #[error("cannot get the events:{}", ServerErrors(.0))]
-    AllFailed(Vec<(String, String)>),
-    #[error(
-        "Permission denied: {}. {AS_OWNER} Otherwise use --auth-file or --client-configuration.",
-        .0.trim_start_matches("Permission denied: ").trim_end_matches('.')
-    )]
-    Denied(String),
-    #[error(
-        "Permission denied: only root and the owner of {} may use its local socket. Run this command with sudo, or \
-         give it an HTTP port that responds:{}", dir.display(), ServerErrors(.failed)
-    )]
-    NotOwner { dir: PathBuf, failed: Vec<(String, String)> },
-    #[error("{0}")]
-    Invalid(String),
     #[error(transparent)]
-    Local(#[from] LocalError),
+    Endpoint(#[from] EndpointError),
     #[error(transparent)]
-    AuthFile(#[from] AuthFileError),
+    Api(#[from] ApiError),
     #[error("cannot start: {0}")]
     Runtime(std::io::Error),
     #[error("cannot write the result: {0}")]
@@ -128,7 +113,7 @@ pub fn run(args: &EventsArgs) -> ExitCode {
 }
 
 async fn show(args: &EventsArgs) -> Result<()> {
-    let endpoint = Endpoint::find(args).await?;
+    let endpoint = find(args).await?;
     let Period { since, until } = args.period;
     let from_ms = since.map(|since| since.0).or(until.map(|until| until.0 - DAY_MS));
     let timeline = fetch(&endpoint, args, from_ms, args.limit.get()).await?;
@@ -163,6 +148,17 @@ async fn show(args: &EventsArgs) -> Result<()> {
     Ok(())
 }
 
+async fn find(args: &EventsArgs) -> Result<Endpoint, EndpointError> {
+    let denied = match args.local.find(&args.server, args.auth_file.is_some()).await? {
+        Found::Server(server) => return Ok(Endpoint::Local(server)),
+        Found::Denied(dir) | Found::DeniedElsewhere(dir) => Some(dir),
+        Found::Nothing => None,
+    };
+    let default = ["127.0.0.1".to_owned()];
+    let given = if args.server.is_empty() { &default[..] } else { &args.server };
+    Endpoint::http(given, args.auth_file.as_deref(), &args.access.get(), denied)
+}
+
 /// Polls until the process is ended. Each poll covers up to a day, because a server that returns brings old events.
 async fn follow(
     mut endpoint: Endpoint,
@@ -180,13 +176,15 @@ async fn follow(
                 (now_ms, is_failing) = (timeline.now_ms, false);
                 print(printed.news(&timeline.events, from_ms), args)?;
             }
-            Err(EventsError::AllFailed(failed) | EventsError::NotOwner { failed, .. }) => {
+            Err(EventsError::Endpoint(
+                EndpointError::AllFailed(_, failed) | EndpointError::NotOwner { failed, .. },
+            )) => {
                 if !std::mem::replace(&mut is_failing, true) {
-                    eprintln!("retrying: {}", EventsError::AllFailed(failed));
+                    eprintln!("retrying: {}", EndpointError::AllFailed(SUBJECT, failed));
                 }
                 // A socket stands for only one of the given servers. Without any, a new search could find another ensemble.
                 if !args.server.is_empty() && args.auth_file.is_none() {
-                    endpoint = Endpoint::find(args).await.unwrap_or(endpoint);
+                    endpoint = find(args).await.unwrap_or(endpoint);
                 }
             }
             Err(error) => return Err(error),
@@ -211,7 +209,7 @@ async fn fetch(
         ];
         let parameters: Vec<_> =
             parameters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-        endpoint.get(&http::target("events", &parameters)).await
+        Ok(endpoint.get(SUBJECT, &http::target("events", &parameters), Duration::MAX).await?)
     };
     let mut timeline = page(None, limit).await?;
     while timeline.events.len() < limit && timeline.next.is_some() {
@@ -228,9 +226,7 @@ fn print(events: Vec<&Value>, args: &EventsArgs) -> Result<()> {
             true => terminal::print(&format!("{event}\n")),
             false => {
                 let event = Event::deserialize(event).map_err(ApiError::from);
-                terminal::print_prose(
-                    &event.map_err(|error| EventsError::Invalid(error.to_string()))?.to_string(),
-                )
+                terminal::print_prose(&event?.to_string())
             }
         };
         printed.map_err(EventsError::Output)?;

@@ -13,6 +13,7 @@ use hyper_util::rt::TokioIo;
 use ostler_client::ServerAddress;
 use ostler_tls::rustls::ClientConfig;
 use ostler_tls::rustls::pki_types::ServerName;
+use ostler_types::text::OneLine;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -35,7 +36,7 @@ pub(crate) enum ApiError {
     #[error("no HTTP response: {0}")]
     NoResponse(Box<dyn std::error::Error + Send + Sync>),
     #[error("{message}")]
-    Refused { status: StatusCode, message: String },
+    Refused { status: StatusCode, message: String, code: String, remedy: String },
     #[error("invalid response: {0}")]
     Unreadable(#[from] serde_json::Error),
 }
@@ -108,23 +109,25 @@ pub(crate) async fn get<T: DeserializeOwned>(
     target: &str,
     identity: Option<&str>,
 ) -> Result<T, ApiError> {
-    call(Method::GET, connecting, server, target, identity).await
+    call(Method::GET, connecting, server, target, identity, None).await
 }
 
-/// Like [`get`], for any request without a body.
+/// Like [`get`], for any method, and with an optional body.
 pub(crate) async fn call<T: DeserializeOwned>(
     method: Method,
     connecting: impl Future<Output = io::Result<impl Connection>>,
     server: &ServerAddress,
     target: &str,
     identity: Option<&str>,
+    body: Option<&serde_json::Value>,
 ) -> Result<T, ApiError> {
     let request = Request::builder().method(method).uri(target).header(HOST, server.to_string());
     let mut request = request.header(CONTENT_TYPE, "application/json");
     if let Some(identity) = identity {
         request = request.header(AUTHORIZATION, format!("digest {identity}").into_bytes());
     }
-    let request = request.body(Full::default()).map_err(io::Error::other)?;
+    let body = body.map(ToString::to_string).unwrap_or_default();
+    let request = request.body(Full::from(body)).map_err(io::Error::other)?;
     let response =
         async { exchange(connecting.await?, request, MAX_BODY_BYTES).await.map_err(ApiError::NoResponse) };
     let (status, body) = timeout(REQUEST_TIMEOUT, response).await.map_err(|_| ApiError::TimedOut)??;
@@ -135,5 +138,7 @@ pub(crate) async fn call<T: DeserializeOwned>(
     let message = json["error"]["message"]
         .as_str()
         .map_or_else(|| format!("{status}: {:.200}", String::from_utf8_lossy(&body).trim()), str::to_owned);
-    Err(ApiError::Refused { status, message: ostler_types::text::OneLine(message).to_string() })
+    let [code, remedy] =
+        ["code", "remedy"].map(|key| OneLine(json["error"][key].as_str().unwrap_or_default()).to_string());
+    Err(ApiError::Refused { status, message: OneLine(message).to_string(), code, remedy })
 }

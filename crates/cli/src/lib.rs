@@ -25,6 +25,7 @@ pub mod shell;
 pub mod snapshot;
 pub mod status;
 pub mod super_user;
+pub mod tenant;
 mod text_file;
 mod times;
 pub mod tls;

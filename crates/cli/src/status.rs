@@ -3,6 +3,7 @@
 
 mod args;
 mod health;
+mod load;
 mod members;
 mod paths;
 mod stats;
@@ -19,6 +20,7 @@ use ostler_diagnosis::health::Scope;
 use serde::Serialize;
 
 use crate::access::Access;
+use crate::access::endpoint::EndpointError;
 use crate::four_letter;
 use crate::page::Page;
 
@@ -35,6 +37,8 @@ enum StatusError {
     Runtime(io::Error),
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
+    #[error(transparent)]
+    Load(#[from] EndpointError),
 }
 
 type Result<T, E = StatusError> = std::result::Result<T, E>;
@@ -165,7 +169,7 @@ pub fn upgrade_check(args: &UpgradeCheckArgs) -> ExitCode {
 
 /// Shows the status periodically, with request rates.
 ///
-/// Exit status 0, or 1 if the output cannot be written.
+/// Exit status 0, or 1 if the output cannot be written, credentials are refused, or `--load` gets no first response.
 pub fn top(args: &TopArgs) -> ExitCode {
     exit(block_on(top::run(args)).map(|()| true))
 }

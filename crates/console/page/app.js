@@ -6,6 +6,7 @@ import { Events } from "./events.js";
 import { moment, parseTime, second, zone } from "./format.js";
 import { Hot } from "./hot.js";
 import { html } from "./html.js";
+import { Load } from "./load.js";
 import { Login } from "./login.js";
 import { Members } from "./members.js";
 import { Overview } from "./overview.js";
@@ -15,6 +16,7 @@ import { Server } from "./server.js";
 import { Session } from "./session.js";
 import { Sessions } from "./sessions.js";
 import { choice, useStore } from "./store.js";
+import { Tenants } from "./tenants.js";
 import { Tree } from "./tree.js";
 
 /** @import { Resource } from "./api.js" */
@@ -26,7 +28,9 @@ const VIEWS = [
   ["events", "Events"],
   ["sessions", "Sessions"],
   ["tree", "Tree"],
+  ["load", "Load"],
   ["hot", "Hot spots"],
+  ["tenants", "Tenants"],
   ["members", "Members"],
 ];
 
@@ -70,7 +74,9 @@ function View({ view, rest, overview, isOutdated }) {
   if (view === "servers" && rest) return html`<${Server} key=${rest} id=${rest} members=${overview.data?.members} />`;
   if (view === "sessions") return rest ? html`<${Session} key=${rest} id=${rest} />` : html`<${Sessions} />`;
   if (view === "tree") return html`<${Tree} />`;
+  if (view === "load") return html`<${Load} />`;
   if (view === "hot") return html`<${Hot} />`;
+  if (view === "tenants") return html`<${Tenants} />`;
   if (view === "members") return html`<${Members} />`;
   return html`<${NotFound} />`;
 }

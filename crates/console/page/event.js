@@ -22,6 +22,7 @@ export const KINDS = {
   memory_alarm: "Memory alarm",
   disk_alarm: "Disk alarm",
   connections_refused: "Connections refused",
+  client_slowed: "Client slowed",
   backup_failed: "Backup failed",
   membership_changed: "Membership changed",
   upgraded: "Upgraded",

@@ -134,6 +134,7 @@ const CAUSES = {
   replaced_by_restart: { label: "replaced after its client restarted", side: "other" },
   reply_too_large: { label: "reply too large for the client", side: "client" },
   oversized_request: { label: "request too large", side: "client" },
+  slowed: { label: "slowed", side: "client" },
   contested: { label: "used by two clients", side: "client" },
   server_unreachable: { label: "server unreachable", side: "server" },
   server_stalled: { label: "server stalled", side: "server" },

@@ -24,6 +24,8 @@ import { to, toEventsAround, toServer } from "./route.js";
 
 /** Kinds of findings that a session's explanation covers. */
 const EXPLAINED = ["contested", "reply_too_large", "oversized_request"];
+/** A session counts as being slowed for this long after the last report, as in its explanation. */
+const SLOWED_MS = 5_000;
 
 /** @param {{ id: string }} properties */
 export function Session({ id }) {
@@ -39,7 +41,8 @@ export function Session({ id }) {
   const { end } = life;
   const { findings = [] } = data;
   const trouble = findings.find(({ kind, session }) => EXPLAINED.includes(kind) && session === life.session);
-  const cause = (diagnosis.cause === "alive" && trouble?.kind) || diagnosis.cause;
+  const isSlowed = life.now_ms - (life.notes?.slowed?.until_ms ?? 0) <= SLOWED_MS;
+  const cause = (diagnosis.cause === "alive" && (trouble?.kind ?? (isSlowed && "slowed"))) || diagnosis.cause;
   const side = cause === "alive" ? "well" : sideOf(cause);
   return html`
     ${back}

@@ -120,6 +120,7 @@ export type Sessions = { now_ms: number; total: number; offset: number; sessions
 
 export type LifeEvent = { at_ms: number; kind: string; server?: number; text: string };
 export type Life = {
+  notes?: { slowed?: { until_ms: number } };
   session: string;
   state: "live" | "ended";
   now_ms: number;
@@ -234,6 +235,26 @@ export type Subtree = {
 };
 export type Search = { found: { path: string; in: string; kind: Kind; bytes: number }[]; visited: number; next?: string };
 
+export type LoadRates = Record<
+  | `${"cost_ms" | "reads" | "writes" | "read_bytes" | "write_bytes" | "share_wait_ms" | "limit_wait_ms" | "refused"}_per_s`
+  | "connections"
+  | "slowed",
+  number
+>;
+export type LoadUsage = { used: number; limit?: number };
+export type LoadRow = LoadRates & {
+  tenant?: string;
+  namespace?: string;
+  address?: string;
+  limits?: { weight: number } & Record<"sessions" | "watches" | "writes_per_s" | "znodes" | "bytes", LoadUsage>;
+};
+export type Load = Record<"tenants" | "namespaces" | "addresses" | "clients", LoadRow[]> & {
+  total: LoadRates;
+  tenant_count: number;
+  is_redacted?: boolean;
+  no_answer?: NoAnswer[];
+};
+
 export type HotPath = { path: string; reads_per_s: number; writes_per_s: number; latency_avg_ms?: number; latency_max_ms?: number };
 export type HotClient = {
   session?: string;
@@ -297,3 +318,21 @@ export type WhoAmI = {
   may: { sessions?: boolean; end_sessions?: boolean; change_members?: boolean };
   logins: string[];
 };
+
+export interface Tenant {
+  name: string;
+  subtree: string;
+  weight: number;
+  identities: string[];
+  networks: string[];
+  used: Record<"znodes" | "bytes" | "sessions" | "watches" | "writes_per_s", number>;
+  limits: Partial<Tenant["used"]>;
+  warnings: string[];
+}
+
+export interface Tenants {
+  total: number;
+  may_change: boolean;
+  tenants: Tenant[];
+  next?: string;
+}

@@ -16,6 +16,7 @@ mod observation;
 mod observer;
 mod outages;
 mod recovery;
+mod slowed;
 #[cfg(test)]
 mod tests;
 
@@ -25,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::journal::{Journal, Sample, Update};
 pub use self::loss_group::{LossEvent, LostSession};
-pub use self::observation::{Alarm, AlarmKind, Burst, BurstKind, Witnesses};
+pub use self::observation::{Alarm, AlarmKind, Burst, BurstKind, SlowedClient, Witnesses};
 use self::observation::{Fact, Observation};
 pub use self::observer::{Member, Observer, Reading};
 use self::outages::Evidence;
@@ -52,6 +53,7 @@ pub enum Kind {
     BackupFailed,
     ConnectionsRefused,
     SessionsLost,
+    ClientSlowed,
 }
 
 /// The severity of an [`Event`].
@@ -160,6 +162,7 @@ pub fn timeline(journal: &Journal, now_ms: i64) -> Vec<Event> {
         Fact::Burst(burst) => Some(burst_event(observation, burst, evidence.span(observation))),
         _ => None,
     }));
+    events.extend(slowed::events(journal, &evidence));
     events.extend(journal.losses().map(loss_event));
     events.sort_by(|one, other| (other.at_ms, &other.id).cmp(&(one.at_ms, &one.id)));
     events

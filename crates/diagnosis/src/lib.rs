@@ -24,6 +24,7 @@ pub mod events;
 mod format;
 pub mod health;
 mod leaks;
+pub mod load;
 mod losses;
 mod record;
 mod search;
@@ -35,7 +36,7 @@ pub use leaks::{Finding, FindingKind, findings};
 pub use losses::{Loss, MassLoss, mass_losses};
 pub use record::{
     CameBack, Connection, End, Evidence, LateHeartbeats, Life, List, Listed, Notes, Packet, Parent, Record,
-    Series, Stall, State, VERSION, Witness, merge,
+    Series, Slowed, Stall, State, VERSION, Witness, merge,
 };
 pub use search::{ClientAddress, PathMatch};
 pub use timeline::{Event, EventKind, timeline};

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::format::seconds;
+
 /// Newest supported version of the record format.
 pub const VERSION: u32 = 1;
 
@@ -49,6 +51,35 @@ pub struct Notes {
     /// The disconnects that followed a large reply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejections: Option<Series>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slowed: Option<Slowed>,
+}
+
+/// The latest period in which a server delayed the session's requests.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct Slowed {
+    pub first_ms: i64,
+    pub until_ms: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// Time that the session waited for its fair share.
+    pub share_wait_ms: u32,
+    /// Time that it waited for its tenant's write rate.
+    pub limit_wait_ms: u32,
+}
+
+impl Slowed {
+    /// Describes the waiting: `3 s for the fair share of tenant kafka`.
+    pub(crate) fn waits(&self) -> String {
+        let of =
+            self.tenant.as_ref().map_or_else(|| "its client".to_owned(), |name| format!("tenant {name}"));
+        let all = [(self.limit_wait_ms, "write rate limit"), (self.share_wait_ms, "fair share")];
+        let waits = all
+            .iter()
+            .filter(|(ms, _)| *ms > 0)
+            .map(|&(ms, what)| format!("{} for the {what}", seconds(ms.into())));
+        format!("{} of {of}", waits.collect::<Vec<_>>().join(" and "))
+    }
 }
 
 /// The latest events of one kind that were at most a minute apart.
@@ -79,6 +110,7 @@ impl Notes {
         self.rejections = self.rejections.into_iter().chain(other.rejections).reduce(Series::merge);
         self.oversized_request = newer(self.oversized_request.take(), other.oversized_request);
         self.rejected_reply = newer(self.rejected_reply.take(), other.rejected_reply);
+        self.slowed = self.slowed.take().into_iter().chain(other.slowed).max_by_key(|slowed| slowed.until_ms);
     }
 }
 
@@ -368,7 +400,7 @@ pub struct Listed {
     /// Number of ephemeral znodes that the session owns, or that were deleted when it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ephemerals: Option<u32>,
-    /// Recent trouble of a live session: `reply_too_large`, `contested` or `oversized_request`.
+    /// Recent trouble of a live session: `reply_too_large`, `contested`, `oversized_request` or `slowed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
     /// Number of paths that a live session watches, if any.
@@ -391,7 +423,9 @@ pub fn merge(all: impl Iterator<Item = Listed>) -> Vec<Listed> {
         let known = merged.entry(listed.session.clone()).or_insert_with(|| listed.clone());
         // Only the server that opened the session records this time, and the session may have moved since.
         let opened_ms = known.opened_ms.or(listed.opened_ms);
-        let trouble = known.trouble.take().max(listed.trouble.clone());
+        // Waiting is the least serious trouble.
+        let troubles = known.trouble.take().into_iter().chain(listed.trouble.clone());
+        let trouble = troubles.max_by_key(|trouble| (trouble != "slowed", trouble.clone()));
         if rank(&listed) > rank(known) {
             *known = listed;
         }

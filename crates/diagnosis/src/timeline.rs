@@ -32,6 +32,8 @@ pub enum EventKind {
     Ended,
     /// The client reconnected after the session had ended.
     CameBack,
+    /// The server began to delay the session's requests.
+    Slowed,
 }
 
 /// Returns the session's events in chronological order.
@@ -42,6 +44,13 @@ pub fn timeline(life: &Life) -> Vec<Event> {
         kind: EventKind::Stalled,
         server: Some(stall.server),
         text: format!("server {} resumed after a stall of {}", stall.server, seconds(stall.for_ms.into())),
+    }));
+    events.extend(life.notes.slowed.iter().map(|slowed| Event {
+        // The beginning is an estimate.
+        at_ms: slowed.first_ms.max(life.connections.first().map_or(0, |first| first.opened_ms)),
+        kind: EventKind::Slowed,
+        server: None,
+        text: format!("slowed for {}: waited {}", seconds(slowed.until_ms - slowed.first_ms), slowed.waits()),
     }));
     if let Some(end) = &life.end {
         events.push(Event { at_ms: end.at_ms, kind: EventKind::Ended, server: None, text: ended(end) });

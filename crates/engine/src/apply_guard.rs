@@ -15,6 +15,8 @@ use crate::packed::PackedChanges;
 
 /// Changes are packed when their number, or the length of a path in bytes, exceeds this value.
 const PACK_FROM: usize = 1_024;
+/// Number of operations that take about a millisecond.
+const SLOW_WORK: usize = 512;
 
 /// Callback that runs between the steps of a long command, while the lock is released. A single-threaded caller runs
 /// its readers here.
@@ -71,6 +73,21 @@ impl<'l> ApplyGuard<'l> {
                     self.state.work_of_operation(&to_keeper_operation(writes)).max(1)
                 }
             },
+        }
+    }
+
+    /// Whether a command of this [cost](Self::work_of) may take a millisecond or more. The cost of a recursive delete or a subtree
+    /// restore is only a lower bound.
+    pub(crate) fn is_slow(command: &DecodedCommand<'_>, work: usize) -> bool {
+        match command {
+            DecodedCommand::Write { request: LoggedRequest::RestoreSubtree(_), .. } => true,
+            _ if work <= scaled(STEP) => false,
+            DecodedCommand::Write { request: LoggedRequest::Keeper(writes), .. }
+                if work > writes.paths().count() =>
+            {
+                true
+            }
+            _ => work > scaled(SLOW_WORK),
         }
     }
 

@@ -31,6 +31,7 @@ pub struct BatchBuilder {
     open: Vec<u8>,
     count: u32,
     closed: VecDeque<(Vec<u8>, u32)>,
+    appended: u64,
     is_urgent: bool,
     proposals: Proposals,
 }
@@ -65,8 +66,8 @@ impl Proposals {
 }
 
 impl BatchBuilder {
-    /// Adds encoded commands.
-    pub fn append(&mut self, commands: &[u8]) {
+    /// Adds encoded commands. Returns the number of all commands since the last [`clear`](Self::clear).
+    pub fn append(&mut self, commands: &[u8]) -> u64 {
         let mut rest = commands;
         // If an entry is full, the next command begins another one.
         while let Some(length) = rest.first_chunk::<4>() {
@@ -82,8 +83,10 @@ impl BatchBuilder {
             self.open.extend_from_slice(command);
             self.proposals.add(command.len());
             self.count += 1;
+            self.appended += 1;
             rest = tail;
         }
+        self.appended
     }
 
     /// Discards all commands and size statistics, and keeps the proposal count.
@@ -192,10 +195,12 @@ impl<'a> Batch<'a> {
 
     /// Whether the next command is large enough to be slow to decode.
     pub(crate) fn is_next_long(&self) -> bool {
-        self.count > 0
-            && Fields(self.rest)
-                .u32("command length")
-                .is_ok_and(|length| length as usize > scaled(LONG_COMMAND as usize))
+        self.next_len() > scaled(LONG_COMMAND as usize)
+    }
+
+    /// Size of the next command in bytes, or 0 at the end.
+    pub(crate) fn next_len(&self) -> usize {
+        Fields(self.rest).u32("command length").ok().filter(|_| self.count > 0).unwrap_or(0) as usize
     }
 
     /// Skips commands without decoding them.

@@ -92,6 +92,9 @@ pub fn parse_membership_context(context: &[u8]) -> Option<Slot> {
 pub struct CommandBuffer {
     bytes: Vec<u8>,
     count: u32,
+    pub(crate) tickets: crate::Tickets,
+    /// The memory of the outstanding requests of the frontend's open connections, including these commands.
+    pub(crate) held_bytes: usize,
     /// The writes before which the replica must pin the state. This is local to the server and not logged.
     pub(crate) pin_before: Vec<WriteId>,
     /// Requests for the frontends that hold these connections. They are not logged either.

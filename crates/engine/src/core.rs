@@ -2,7 +2,7 @@
 //! events and the time, and performs the [`CoreEffect`]s. A single server uses the same code path as a larger ensemble.
 //!
 //! * Commands of this server's clients stay in the replica until they are applied. Meanwhile they are forwarded to the
-//!   leader: into the local batch if this server leads, otherwise as a [`PeerFrame::Forward`]. When the leader or its
+//!   leader: into the local schedule if this server leads, otherwise as a [`PeerFrame::Forward`]. When the leader or its
 //!   term changes, or the link to it breaks, all of them are forwarded again.
 //! * Numbered reports list the active sessions for the leader. Its acknowledgements renew the lease under which this
 //!   server serves its clients ([`SessionReports`]).
@@ -20,14 +20,15 @@ mod leadership;
 mod leak_check;
 mod memory;
 mod removal;
+mod scheduling;
 mod session_reports;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use ostler_fairness::LogSchedule;
 use ostler_replication::{EntryKind, LogEntry, Nodes, Output, ProposeError, Replicator, SnapshotOffer};
 use ostler_tree::{Member, Settings, State};
-use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term};
 
@@ -38,7 +39,7 @@ use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 use crate::group_commit::GroupCommit;
 use crate::leader::Leader;
 use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame};
-use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd};
+use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd, SlowCommands};
 use crate::{BetweenSteps, FrontendId, Lease};
 use agreement::Agreement;
 use clock::LogClock;
@@ -56,11 +57,6 @@ pub use ostler_replication::HardState;
 const MAX_ROUNDS_IN_FLIGHT: usize = 2;
 /// Target size of a proposal in bytes, which bounds the I/O and memory of a round. A single entry may exceed it.
 const MAX_PROPOSAL_BYTES: usize = 16 << 20;
-/// Target size of a `Forward` frame in bytes. A single chunk of commands may exceed it.
-const FORWARD_BYTES: usize = 1 << 20;
-/// Maximum bytes of commands that are forwarded but not yet applied. A larger chunk is sent alone. The window keeps a
-/// new leader's heartbeats from queueing behind a follower's whole backlog.
-const FORWARD_WINDOW_BYTES: usize = 8 << 20;
 /// Number of apply slices after which the core yields so that messages to other servers are sent. A slice takes a
 /// fraction of a millisecond, so the total is well below the election timeout.
 const APPLY_BUDGET_SLICES: usize = 1_000;
@@ -280,6 +276,10 @@ pub struct Core {
     leader: Option<Leader>,
     /// On the leader: commands waiting to be proposed.
     batch: BatchBuilder,
+    /// On the leader: writes that wait for their share of the log.
+    schedule: LogSchedule<Bytes>,
+    /// Number of this leader's commands that are applied. The schedule's positions count commands.
+    applied_commands: u64,
     group_commit: GroupCommit,
     /// The last observed leader and term.
     known: (Option<NodeId>, Term),
@@ -340,6 +340,8 @@ impl Core {
             lease,
             leader: None,
             batch: BatchBuilder::default(),
+            schedule: LogSchedule::default(),
+            applied_commands: 0,
             group_commit: GroupCommit::default(),
             can_forward: false,
             links: BTreeMap::new(),
@@ -364,7 +366,7 @@ impl Core {
             has_leader_work: false,
             applied: LogIndex(0),
             committed: VecDeque::new(),
-            budget: ApplyBudget { slices: APPLY_BUDGET_SLICES, done: 0 },
+            budget: ApplyBudget::unlimited(),
             woken: Vec::new(),
             effects: Vec::new(),
             status: CoreStatus::default(),
@@ -398,6 +400,7 @@ impl Core {
             self.effects.push(CoreEffect::Notice(CoreNotice::DiskStalled { for_ms: stuck }));
         }
         self.retry_silent_fetchers(now);
+        self.share_load(now);
     }
 
     /// Marks round `number` and all earlier rounds as durable.
@@ -509,9 +512,9 @@ impl Core {
                     self.consensus(node, message)?;
                 }
             }
-            PeerFrame::Forward { term, commands } => {
+            PeerFrame::Forward { term, commands, tickets } => {
                 if self.replicator.is_leader() && self.replicator.term() == term {
-                    self.batch.append(&commands);
+                    tickets.runs(&commands).for_each(|run| self.schedule(run, now));
                 }
                 // A server that has stepped down never leads again in the same term. The sender forwards its commands
                 // again when it learns of the next leader, so the frame is dropped.
@@ -528,6 +531,8 @@ impl Core {
             PeerFrame::NotMember { index } => self.handle_not_member(index),
             PeerFrame::Time { wall_ms } => self.handle_clock_report(node, wall_ms, now),
             PeerFrame::Memory { is_short } => self.shortage.record_report(node, is_short, now),
+            PeerFrame::Usage(reports) => self.lease.sharing().meters.record_reports(node, reports, now),
+            PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
             PeerFrame::Findings(all) => self.handle_findings(all),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }
@@ -558,8 +563,8 @@ impl Core {
         self.advance_with(now, wall_ms, None, None)
     }
 
-    /// Like [`advance`](Self::advance), but applies at most `slices` slices of work, each a fraction of a millisecond.
-    /// [`has_backlog`](Self::has_backlog) returns whether more work is left.
+    /// Like [`advance`](Self::advance), but applies at most `slices` slices of work, each a fraction of a millisecond,
+    /// and no slow command. [`has_backlog`](Self::has_backlog) returns whether more work is left.
     pub fn advance_bounded(&mut self, now: MonoTime, wall_ms: i64, slices: usize) -> Result<(), CoreError> {
         self.advance_with(now, wall_ms, Some(slices), None)
     }
@@ -581,13 +586,17 @@ impl Core {
         self.campaign_if_due(now);
         self.has_leader_work = true;
         self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);
+        self.budget.slow = if slices.is_some() { SlowCommands::None } else { SlowCommands::OnlyFirst };
         self.apply(now, between_steps)?;
+        // The followers must learn of a commit first, so that they apply a slow command at the same time.
+        self.budget.slow = SlowCommands::None;
         loop {
             self.observe_leader(now);
             if std::mem::take(&mut self.has_leader_work) {
                 self.run_leader_tasks(now, wall_ms);
             }
-            self.forward_commands();
+            self.forward_commands(now);
+            self.schedule.release(now, |commands| self.batch.append(&commands));
             self.propose(now, wall_ms);
             self.report_clock(now, wall_ms);
             self.drive_reports(now);
@@ -620,7 +629,8 @@ impl Core {
         let backlog = (!self.committed.is_empty()).then_some(MonoTime::ZERO);
         let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
         let proposal = self.proposal_deadline_us().map(|at| MonoTime(at.div_ceil(1_000)));
-        let others = [self.contact.next_deadline(), self.replica.next_deadline()];
+        let others =
+            [self.contact.next_deadline(), self.replica.next_deadline(), self.schedule.next_deadline()];
         [leader, campaign, backlog, proposal].into_iter().chain(others).flatten().min()
     }
 
@@ -701,6 +711,14 @@ impl Core {
         self.effects.push(CoreEffect::Send { node, frame: frame.encode(), must_deliver });
     }
 
+    /// Sends a frame that may be dropped to all linked servers with at least this protocol version.
+    fn broadcast(&mut self, version: u16, frame: &PeerFrame) {
+        let frame = frame.encode();
+        for (&node, _) in self.links.iter().filter(|(_, link)| link.up && link.version >= version) {
+            self.effects.push(CoreEffect::Send { node, frame: frame.clone(), must_deliver: false });
+        }
+    }
+
     /// Handles a change of leader, of term, or of the link to the leader.
     fn observe_leader(&mut self, now: MonoTime) {
         let known = (self.replicator.leader(), self.replicator.term());
@@ -716,6 +734,7 @@ impl Core {
             }
             // Other servers forward their commands again when they learn of the change.
             self.batch.clear();
+            (self.schedule, self.applied_commands) = Default::default();
             self.agreement.restart();
             self.forward_again();
             if known.0 != had.0 {
@@ -739,37 +758,6 @@ impl Core {
         }
         self.replica.forward_again();
         self.contact.restart();
-    }
-
-    /// Forwards this server's new commands: to the local batch if it leads, otherwise to the leader.
-    fn forward_commands(&mut self) {
-        if !self.can_forward || !self.replica.has_new_commands() {
-            return;
-        }
-        if self.replicator.is_leader() {
-            for commands in self.replica.take_new_commands(usize::MAX) {
-                self.batch.append(&commands);
-            }
-            return;
-        }
-        let Some(leader) = self.known.0 else { return };
-        let term = self.known.1;
-        let mut frames = Vec::new();
-        let mut commands = Vec::new();
-        // Overflowing the send queue would break the link, and break it again after every reconnect.
-        let window = FORWARD_WINDOW_BYTES.min(self.settings.queue_bytes / 2);
-        for chunk in self.replica.take_new_commands(window) {
-            if !commands.is_empty() && commands.len() + chunk.len() > scaled(FORWARD_BYTES) {
-                frames.push(Bytes::from(std::mem::take(&mut commands)));
-            }
-            commands.extend_from_slice(&chunk);
-        }
-        if !commands.is_empty() {
-            frames.push(commands.into());
-        }
-        for commands in frames {
-            self.send(leader, &PeerFrame::Forward { term, commands }, true);
-        }
     }
 
     /// Whether Raft and the disk can accept another entry now.
@@ -845,10 +833,6 @@ impl Core {
                 "invariant 1: only committed entries are applied"
             );
             let at = (entry.term, entry.index);
-            if self.leader.is_some() && entry.kind == EntryKind::Normal && self.budget.done == 0 {
-                // The entry that opens a term has no commands.
-                self.status.commits += Batch::parse(&entry.data).map_or(0, |batch| batch.left().into());
-            }
             match entry.kind {
                 EntryKind::Normal => {
                     let is_complete = self
@@ -865,6 +849,13 @@ impl Core {
                     if !is_complete {
                         self.committed.push_front(entry);
                         break;
+                    }
+                    if self.known == (Some(self.replicator.node_id()), entry.term) {
+                        // The entry that opens a term has no commands.
+                        let commands = Batch::parse(&entry.data).map_or(0, |batch| batch.left().into());
+                        self.status.commits += commands;
+                        self.applied_commands += commands;
+                        self.schedule.applied(self.applied_commands, now);
                     }
                 }
                 EntryKind::Membership => self.apply_membership(&entry)?,

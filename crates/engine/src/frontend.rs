@@ -9,7 +9,7 @@
 //!
 //! [`request`] dispatches requests, [`ordering`] decides when each is served, and [`publication`] turns applied writes into
 //! replies and watch events. [`pipelined_reads`] serves reads after later writes have been applied. [`proxied`] and [`replay`]
-//! continue a session that has moved from another server.
+//! continue a session that has moved from another server. [`shares`] and [`tenants`] keep clients from slowing each other.
 
 mod acl_entries;
 mod assessment;
@@ -42,8 +42,10 @@ mod records;
 mod replay;
 mod request;
 mod set_watches;
+mod shares;
 mod snapshots;
 mod stats;
+mod tenants;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -52,15 +54,15 @@ use ostler_recorder::Recorder;
 use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ErrorCode, ServerId, SessionId, Zxid};
-use ostler_wire::{Limits, frame};
+use ostler_wire::{Limits, RequestHeader, frame};
 
 use crate::audit::Audit;
 use crate::auth::AuthSettings;
 use crate::command::CommandBuffer;
 use crate::inbox::Inbox;
 use crate::replica::{FrontendRequests, Handshake};
-use crate::watches::{Modes, WatchTable};
 use crate::{ConnId, ConnToken, FrontendId, Lease, SharedState};
+use ostler_watches::{Modes, WatchTable};
 
 use barriers::Barriers;
 use budget::Budget;
@@ -78,6 +80,7 @@ pub use namespaces::{Namespaces, Traffic};
 use path_stats::PathSampler;
 pub use path_stats::PathStats;
 pub use proxied::{Authenticator, Mac, ProxySupport};
+use shares::Clearance;
 pub use snapshots::{SnapshotName, SnapshotRead};
 pub use stats::{ConnectionInfo, FrontendStats, Gauge, WatchInfo};
 
@@ -209,6 +212,8 @@ pub struct Frontend {
     stats: Arc<FrontendStats>,
     connections: Connections,
     flow: FlowControl,
+    shares: shares::Shares,
+    tenants: tenants::TenantView,
     barriers: Barriers,
     heartbeats: Heartbeats,
     assessment: assessment::Assessment,
@@ -263,6 +268,8 @@ impl Frontend {
             stats,
             connections: Connections::default(),
             flow: FlowControl::default(),
+            shares: shares::Shares::default(),
+            tenants: tenants::TenantView::default(),
             barriers: Barriers::default(),
             heartbeats: Heartbeats::new(now),
             assessment: assessment::Assessment::new(),
@@ -317,7 +324,7 @@ impl Frontend {
         }
         let taken = if self.lease_holds(id, now) { self.take_fast_path_writes(id, bytes, now) } else { 0 };
         let mut bytes = &bytes[taken..];
-        if taken > 0 && bytes.is_empty() {
+        if taken > 0 && bytes.is_empty() && !self.flow.has_runnable() {
             return;
         }
         if taken == 0 && self.lease_holds(id, now) && self.take_long_write(id, bytes, now) {
@@ -346,6 +353,8 @@ impl Frontend {
     pub fn tick(&mut self, now: MonoTime) {
         self.enforce_lease(now);
         self.expire_read_only(now);
+        self.serve_turns(now);
+        self.resume_rate_limited(now);
         self.evict_stalled_input(now);
         if !self.watches.is_swept() {
             self.watches.sweep();
@@ -386,11 +395,16 @@ impl Frontend {
             self.assess_connections(now);
             self.proxy_support.count_sessions(&mut self.counted_sessions, self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
+            self.report_load(now);
             self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder);
-            self.heartbeats.take_report(&mut self.connections, self.flow.paused(), heard_through, now)
+            let touches =
+                self.heartbeats.take_report(&mut self.connections, self.flow.paused(), heard_through, now);
+            self.poll_for_pings(now);
+            touches
         } else {
             Vec::new()
         };
+        self.commands.held_bytes = self.flow.held_bytes();
         Some(FrontendRequests {
             frontend: self.id,
             commands: std::mem::take(&mut self.commands),
@@ -418,10 +432,14 @@ impl Frontend {
 
     /// Returns the time at which [`tick`](Self::tick) or [`take_requests`](Self::take_requests) next has work.
     pub fn next_deadline(&self) -> MonoTime {
-        if !self.watches.is_swept() || self.has_long_reply_work() || self.replays.is_paused {
+        if !self.watches.is_swept()
+            || self.has_long_reply_work()
+            || self.replays.is_paused
+            || self.shares.turns.has_waiting()
+        {
             return MonoTime::ZERO;
         }
-        let report = self.heartbeats.next_report();
+        let report = self.heartbeats.next_report().min(self.tenants.next_deadline());
         self.connections.next_handshake_deadline().map_or(report, |deadline| deadline.min(report))
     }
 
@@ -505,6 +523,7 @@ impl Frontend {
         let end = self.connections.get(id)?.end_unless_polling(end);
         self.assess_removed(id, end, now);
         self.path_sampler.connection_closed(id);
+        self.shares.connection_removed(id);
         let mut connection = self.flow.remove(&mut self.connections, id);
         let end = connection.end.take().unwrap_or(end);
         self.stats.close(end);
@@ -720,11 +739,13 @@ impl Frontend {
             if connection.flow.paused().is_some() || connection.discarding() {
                 break;
             }
-            if let Some(why) = self.pause_reason(id) {
+            let rest = &available[at..];
+            if let Some(why) =
+                self.pause_reason(id).filter(|&why| why != Pause::Capacity || !request::is_ping(rest))
+            {
                 self.pause(id, why);
                 break;
             }
-            let rest = &available[at..];
             match self.take_frame(id, rest, state, now) {
                 Some(used) => at += used,
                 None => break,
@@ -773,17 +794,26 @@ impl Frontend {
             return Some(rest.len());
         }
         if let Some((header, body_len)) = self.long_set_watches(rest) {
+            if self.clear_request(id, &rest[frame::LENGTH_BYTES..][..RequestHeader::BYTES], now)
+                == Clearance::Wait
+            {
+                return None;
+            }
             return self.begin_set_watches(id, header, body_len, state, now);
         }
         match frame::scan(rest, self.settings.max_frame) {
             frame::Scan::NeedMore(_) => None,
             frame::Scan::Frame(range) => {
-                if self.flow.is_too_large_now(range.len(), &self.settings) {
+                if self.flow.is_too_large_now(&self.connections[id], range.len(), &self.settings) {
                     self.pause(id, Pause::Capacity);
                     return None;
                 }
-                let end = range.end;
-                self.handle_request(id, &rest[range], state, now);
+                let (end, payload) = (range.end, &rest[range]);
+                match self.clear_request(id, payload, now) {
+                    Clearance::Serve => self.handle_request(id, payload, state, now),
+                    Clearance::Refuse(op, error) => self.refuse_uncleared(id, payload, (op, error), now),
+                    Clearance::Wait => return None,
+                }
                 Some(end)
             }
             frame::Scan::Negative(_) => {

@@ -70,6 +70,8 @@ pub enum Published {
     },
     /// An operator wants the session's connection closed.
     Disconnect(Disconnect),
+    /// A session's writes have waited this long in the leader's schedule.
+    Waited(SessionId, ostler_types::time::Millis),
     /// A session has ended.
     SessionEnded {
         session: SessionId,

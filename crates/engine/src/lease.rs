@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use ostler_fairness::Sharing;
 use ostler_types::time::{Millis, MonoTime};
 
 /// Safety margin for the frontends' polling interval, so that a lease expires early rather than late.
@@ -16,7 +17,7 @@ const MARGIN_MS: Millis = Millis(20);
 /// is at most H stale. No ended session is served: the sessions of a server that stops reporting survive for T, and for
 /// at least H.
 ///
-/// The lease also carries the core's knowledge of the other servers' capabilities to the frontends.
+/// The lease also carries the core's knowledge of the other servers' capabilities and load to the frontends.
 #[derive(Debug)]
 pub struct Lease {
     contact: AtomicU64,
@@ -27,6 +28,7 @@ pub struct Lease {
     /// Whether the applied entries count this server among the voters or learners.
     is_node: AtomicBool,
     is_draining: AtomicBool,
+    sharing: Sharing,
 }
 
 /// The contact value of a standalone server.
@@ -49,12 +51,18 @@ impl Lease {
             is_any_id_known,
             is_node,
             is_draining: AtomicBool::new(false),
+            sharing: Sharing::default(),
         }
     }
 
     /// Creates the lease of a standalone server, which never expires.
     pub fn alone() -> Lease {
         Lease { contact: AtomicU64::new(ALONE.get()), ..Lease::new(Millis::ZERO) }
+    }
+
+    /// The load of clients and tenants.
+    pub fn sharing(&self) -> &Sharing {
+        &self.sharing
     }
 
     /// Whether this server is the only one, so that its applied state is always the newest.

@@ -35,8 +35,8 @@ mod pending;
 mod replay;
 mod replica;
 mod reply;
+mod run;
 mod sender_clock;
-mod watches;
 
 pub use apply_guard::BetweenSteps;
 pub use audit::{Audit, AuditEntry, AuditResult, AuditedAct};
@@ -59,17 +59,14 @@ pub use ostler_recorder::{
     CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, Evidence, Finding, LargePacket, ListedSession,
     Recorder, RecorderSettings, parse_session,
 };
+pub use ostler_watches::{ConnId, Modes};
 pub use peer::{
-    EVIDENCE_VERSION, FrameError, LARGE_REMOVALS_VERSION, PeerFrame, Report, TIME_REPORT_VERSION,
-    VERSION as PEER_VERSION,
+    EVIDENCE_VERSION, FAIRNESS_VERSION, FrameError, LARGE_REMOVALS_VERSION, PeerFrame, Report,
+    TIME_REPORT_VERSION, VERSION as PEER_VERSION,
 };
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
-pub use watches::Modes;
-
-/// Index of a connection in its frontend. Indexes are reused; [`ConnToken`] identifies a connection uniquely.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ConnId(pub u32);
+pub use run::Tickets;
 
 /// Identifies a connection uniquely, even after its [`ConnId`] is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -1,15 +1,17 @@
 //! Encoding of the messages between the cores of two servers (format: `docs/reference/peer-protocol.md`, "Messages").
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use ostler_fairness::UsageReport;
 use ostler_replication::{MessageError, PeerMessage};
-use ostler_types::time::MonoTime;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, SessionId, Term};
 
 use crate::command::{CommandBuffer, CommandError, Fields};
 use crate::evidence::SessionEvidence;
+use crate::run::Tickets;
 
 /// Newest supported version of the peer protocol. The oldest is 1.
-pub const VERSION: u16 = 6;
+pub const VERSION: u16 = 7;
 /// First version in which reports carry the sender's clock.
 pub(crate) const REPORT_CLOCK_VERSION: u16 = 2;
 /// First version in which a removed server is notified with `NotMember`.
@@ -23,6 +25,8 @@ pub const TIME_REPORT_VERSION: u16 = 4;
 pub(crate) const MEMORY_REPORT_VERSION: u16 = 4;
 /// First version in which servers report that their log is out of space.
 pub(crate) const DISK_REPORT_VERSION: u16 = 5;
+/// First version with fair scheduling, and with the feature level of tenants.
+pub const FAIRNESS_VERSION: u16 = 7;
 /// First version with findings about sessions, and with the feature level
 /// [`Settings::EXPIRY_EVIDENCE`](ostler_tree::Settings::EXPIRY_EVIDENCE).
 pub const EVIDENCE_VERSION: u16 = 6;
@@ -32,11 +36,13 @@ pub(crate) const CERTIFICATES_VERSION: u16 = 4;
 /// First version that supports the feature level [`Settings::LARGE_REMOVALS`](ostler_tree::Settings::LARGE_REMOVALS).
 pub const LARGE_REMOVALS_VERSION: u16 = 5;
 
-/// Layout versions of frames. Only `Report` has more than one.
+/// Layout versions of frames. Only `Report` and `Forward` have more than one.
 mod layout {
     pub(super) const FIRST: u8 = 1;
     /// A report with its sender's clock.
     pub(super) const WITH_CLOCK: u8 = 2;
+    /// Forwarded commands with their tickets.
+    pub(super) const WITH_TICKETS: u8 = 2;
 }
 
 mod kind {
@@ -52,6 +58,8 @@ mod kind {
     pub(super) const MEMORY: u8 = 10;
     pub(super) const DISK: u8 = 11;
     pub(super) const FINDINGS: u8 = 12;
+    pub(super) const USAGE: u8 = 13;
+    pub(super) const WAITS: u8 = 14;
 }
 
 /// One frame between two cores.
@@ -65,6 +73,8 @@ pub enum PeerFrame {
         term: Term,
         /// The commands, as in a log entry.
         commands: Bytes,
+        /// Since version 7.
+        tickets: Tickets,
     },
     /// Rejects forwarded commands because the sender does not lead in that term. Sent only by servers with protocol
     /// version 1, and ignored.
@@ -109,6 +119,10 @@ pub enum PeerFrame {
     Disk { is_full: bool },
     /// The sender's findings about sessions without a working connection. Since version 6.
     Findings(Vec<SessionEvidence>),
+    /// The use of tenants by the sender's clients. Since version 7.
+    Usage(Vec<UsageReport>),
+    /// The time that sessions have waited in the leader's schedule since its last such frame. Since version 7.
+    Waits(Vec<(SessionId, Millis)>),
 }
 
 /// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
@@ -150,6 +164,7 @@ impl PeerFrame {
         let mut out = BytesMut::with_capacity(128);
         out.put_u8(match self {
             PeerFrame::Report(Report { clock: Some(_), .. }) => layout::WITH_CLOCK,
+            PeerFrame::Forward { tickets, .. } if !tickets.is_empty() => layout::WITH_TICKETS,
             _ => layout::FIRST,
         });
         match self {
@@ -157,10 +172,12 @@ impl PeerFrame {
                 out.put_u8(kind::CONSENSUS);
                 message.encode(&mut out);
             }
-            PeerFrame::Forward { term, commands } => {
-                out.reserve(9 + commands.len());
+            PeerFrame::Forward { term, commands, tickets } => {
                 out.put_u8(kind::FORWARD);
                 out.put_u64(term.0);
+                if !tickets.is_empty() {
+                    tickets.put(&mut out);
+                }
                 out.put_slice(commands);
             }
             PeerFrame::NotLeading { term } => {
@@ -219,6 +236,17 @@ impl PeerFrame {
                 out.put_u8(kind::FINDINGS);
                 all.iter().for_each(|found| found.put(&mut out));
             }
+            PeerFrame::Usage(reports) => {
+                out.put_u8(kind::USAGE);
+                reports.iter().for_each(|report| report.put(&mut out));
+            }
+            PeerFrame::Waits(waits) => {
+                out.put_u8(kind::WAITS);
+                for (session, waited) in waits {
+                    out.put_i64(session.0);
+                    out.put_u32(waited.get().try_into().unwrap_or(u32::MAX));
+                }
+            }
         }
         out.freeze()
     }
@@ -233,7 +261,7 @@ impl PeerFrame {
         }
         let (layout, kind) = (bytes.get_u8(), bytes.get_u8());
         let has_clock = match (layout, kind) {
-            (layout::FIRST, _) => false,
+            (layout::FIRST, _) | (layout::WITH_TICKETS, kind::FORWARD) => false,
             (layout::WITH_CLOCK, kind::REPORT) => true,
             _ => return Err(FrameError::Malformed("unknown version")),
         };
@@ -242,8 +270,16 @@ impl PeerFrame {
             kind::CONSENSUS => return Ok(PeerFrame::Consensus(PeerMessage::decode(bytes)?)),
             kind::FORWARD => {
                 let term = Term(bytes.try_get_u64().map_err(cut)?);
-                CommandBuffer::check_forwarded(&bytes)?;
-                return Ok(PeerFrame::Forward { term, commands: bytes });
+                let tickets = match layout {
+                    layout::WITH_TICKETS => Tickets::read(&mut bytes)
+                        .filter(|tickets| !tickets.is_empty())
+                        .ok_or(FrameError::Malformed("tickets"))?,
+                    _ => Tickets::default(),
+                };
+                tickets
+                    .ranges(bytes.len())
+                    .try_for_each(|(run, _)| CommandBuffer::check_forwarded(&bytes[run]))?;
+                return Ok(PeerFrame::Forward { term, commands: bytes, tickets });
             }
             kind::NOT_LEADING => PeerFrame::NotLeading { term: Term(bytes.try_get_u64().map_err(cut)?) },
             kind::REPORT => {
@@ -292,6 +328,10 @@ impl PeerFrame {
                     all.collect::<Result<_, _>>().map_err(|_| FrameError::Malformed("truncated finding"))?;
                 return Ok(PeerFrame::Findings(all));
             }
+            kind::USAGE => PeerFrame::Usage(read_all(&mut bytes, UsageReport::read)?),
+            kind::WAITS => PeerFrame::Waits(read_all(&mut bytes, |bytes| {
+                Some((SessionId(bytes.try_get_i64().ok()?), bytes.try_get_u32().ok()?.into()))
+            })?),
             _ => return Err(FrameError::Malformed("unknown kind")),
         };
         if bytes.has_remaining() {
@@ -301,9 +341,18 @@ impl PeerFrame {
     }
 }
 
+/// Reads records up to the end of a frame.
+fn read_all<T>(bytes: &mut Bytes, read: fn(&mut Bytes) -> Option<T>) -> Result<Vec<T>, FrameError> {
+    std::iter::from_fn(|| {
+        bytes.has_remaining().then(|| read(bytes).ok_or(FrameError::Malformed("cut short")))
+    })
+    .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ostler_fairness::{Class, TenantUse, Ticket};
     use ostler_tree::Command;
     use ostler_types::{ErrorCode, Generation, Sequence, WriteId};
 
@@ -319,8 +368,12 @@ mod tests {
             checkpoint: Some((LogIndex(8), 0xfeed)),
             touches: vec![(SessionId(1), 5), (SessionId(-2), 6)],
         };
+        let (commands, mut tickets) = (commands.take_bytes(), Tickets::default());
+        let class = Class { group: 1, member: 2, weight: 3 };
+        tickets.add(commands.len()..2 * commands.len(), Ticket { stream: 4, class, cost: 5 });
+        let used = TenantUse { sessions: 1, watches: 2, writes_per_second: 3 };
         vec![
-            PeerFrame::Forward { term: Term(3), commands: commands.take_bytes() },
+            PeerFrame::Forward { term: Term(3), commands: commands.clone(), tickets: Tickets::default() },
             PeerFrame::NotLeading { term: Term(3) },
             PeerFrame::Report(report.clone()),
             PeerFrame::Report(Report { clock: Some(MonoTime(u64::MAX - 1)), ..report }),
@@ -331,6 +384,9 @@ mod tests {
             PeerFrame::Time { wall_ms: -7 },
             PeerFrame::Memory { is_short: true },
             PeerFrame::Disk { is_full: true },
+            PeerFrame::Forward { term: Term(3), commands: commands.repeat(3).into(), tickets },
+            PeerFrame::Usage(vec![UsageReport { tenant: 9, used, is_limited: true }]),
+            PeerFrame::Waits(vec![(SessionId(-2), Millis(6))]),
         ]
     }
 
@@ -346,10 +402,17 @@ mod tests {
         for frame in frames() {
             let whole = frame.encode();
             for cut in 0..whole.len() {
-                // A truncated report or forward can still be valid, with fewer touches or commands.
+                // A truncated frame that ends with a list can still be valid, with fewer elements.
                 let read = PeerFrame::decode(whole.slice(..cut));
                 assert!(
-                    read.is_err() || matches!(read, Ok(PeerFrame::Report(_) | PeerFrame::Forward { .. }))
+                    read.is_err()
+                        || matches!(
+                            read,
+                            Ok(PeerFrame::Report(_)
+                                | PeerFrame::Forward { .. }
+                                | PeerFrame::Usage(_)
+                                | PeerFrame::Waits(_))
+                        )
                 );
             }
             for at in 0..whole.len() {

@@ -1,20 +1,30 @@
 //! The queue of local clients' commands that are numbered but not yet applied (invariant 6).
 //!
 //! A numbered command must reach apply even if the leader changes, so all pending commands are forwarded to each new
-//! leader, oldest first. Apply accepts each exactly once and in order, so commands leave from the front of the queue.
+//! leader, oldest first. Apply accepts each exactly once and in its session's order. The leader may reorder sessions, so each
+//! has a *stream*, and commands leave from the front of their stream. Urgent commands share one stream, and are forwarded before any
+//! later command.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
+use ostler_fairness::{FairQueue, Size, Ticket};
 use ostler_tree::{Command, EndCause, EndCondition};
 use ostler_types::threshold::scaled;
 use ostler_types::{Generation, SessionId, Slot, WriteId};
+use slab::Slab;
 
 use crate::command::{DecodedCommand, key_in_log};
+use crate::run::Run;
 use crate::{ConnToken, FrontendId};
 
 /// Target size of a chunk in bytes. A single command may exceed it.
 const CHUNK_BYTES: usize = 256 << 10;
+/// The stream of the commands without a ticket.
+const URGENT: u64 = SessionId::NONE.0.cast_unsigned();
 
 /// Identifies a pending command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,23 +93,38 @@ struct Chunk {
     at: usize,
     /// The connection that waits, if the chunk is a single handshake.
     waiter: Option<Waiter>,
+    ticket: Option<Ticket>,
+    serial: u64,
+    is_forwarded: bool,
+    /// The next chunk of the stream.
+    next: Option<usize>,
 }
+
+/// The serial number and index of a chunk. The chunk may be gone, because an earlier leader had accepted it.
+type ChunkRef = (u64, usize);
 
 /// The queue of pending commands. See the module documentation.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
-    chunks: VecDeque<Chunk>,
-    /// Number of chunks at the front that were forwarded to the current leader.
-    forwarded_chunks: usize,
+    chunks: Slab<Chunk>,
+    /// The first and last chunk of each stream.
+    streams: HashMap<u64, (usize, usize), FixedState>,
+    /// The chunks that were not forwarded to the current leader: the urgent ones, those that have found the window full, and the
+    /// newest.
+    urgent: VecDeque<ChunkRef>,
+    delayed: FairQueue<ChunkRef>,
+    fresh: VecDeque<(Ticket, ChunkRef)>,
+    serial: u64,
     /// Total size of the forwarded chunks in bytes.
     forwarded_bytes: usize,
+    /// Bytes that have overtaken the first of `delayed`.
+    overtaking_bytes: usize,
     bytes: usize,
 }
 
 impl Pending {
-    /// Adds numbered commands. Many of them are split into several chunks of whole commands.
+    /// Adds urgent commands. Many of them are split into several chunks of whole commands.
     pub(crate) fn push(&mut self, mut bytes: Bytes, waiter: Option<Waiter>) {
-        self.bytes += bytes.len();
         while !bytes.is_empty() {
             let mut end = 0;
             while end < bytes.len() && (end == 0 || end < scaled(CHUNK_BYTES)) {
@@ -107,80 +132,152 @@ impl Pending {
                     key_in_log(&bytes[end..]).expect("numbered commands are whole and have keys");
                 end += length;
             }
-            let chunk = bytes.split_to(end);
-            self.chunks.push_back(Chunk { bytes: chunk, at: 0, waiter });
+            self.push_chunk(bytes.split_to(end), None, waiter);
         }
     }
 
-    /// Returns the commands not yet forwarded to the current leader, oldest first, and marks them as forwarded. At most
-    /// `window_bytes`, or a single chunk, are in flight at a time.
-    pub(crate) fn take_new(&mut self, window_bytes: usize) -> impl Iterator<Item = Bytes> {
-        let from = self.forwarded_chunks;
-        while let Some(chunk) = self.chunks.get(self.forwarded_chunks)
-            && (self.forwarded_chunks == 0 || self.forwarded_bytes + chunk.bytes.len() <= window_bytes)
-        {
-            self.forwarded_bytes += chunk.bytes.len();
-            self.forwarded_chunks += 1;
+    pub(crate) fn push_run(&mut self, Run { ticket, commands }: Run) {
+        if ticket.is_some() { self.push_chunk(commands, ticket, None) } else { self.push(commands, None) }
+    }
+
+    fn push_chunk(&mut self, bytes: Bytes, ticket: Option<Ticket>, waiter: Option<Waiter>) {
+        (self.bytes, self.serial) = (self.bytes + bytes.len(), self.serial + 1);
+        let serial = self.serial;
+        let index = self.chunks.insert(Chunk {
+            bytes,
+            at: 0,
+            waiter,
+            ticket,
+            serial,
+            is_forwarded: false,
+            next: None,
+        });
+        let (_, last) =
+            self.streams.entry(ticket.map_or(URGENT, |ticket| ticket.stream)).or_insert((index, index));
+        if *last != index {
+            self.chunks[std::mem::replace(last, index)].next = Some(index);
         }
-        self.assert_consistent();
-        self.chunks.range(from..self.forwarded_chunks).map(|chunk| chunk.bytes.slice(chunk.at..))
+        self.queue((serial, index));
+    }
+
+    fn queue(&mut self, chunk: ChunkRef) {
+        self.chunks[chunk.1].is_forwarded = false;
+        match self.chunks[chunk.1].ticket {
+            Some(ticket) => self.fresh.push_back((ticket, chunk)),
+            None => self.urgent.push_back(chunk),
+        }
+    }
+
+    /// Returns the next commands for the current leader, and marks them as forwarded. When the window is full, the sessions share
+    /// it fairly.
+    pub(crate) fn next_to_forward(&mut self, window_bytes: usize) -> Option<Run> {
+        loop {
+            let next = if let Some(&next) = self.urgent.front() {
+                self.fits(next, window_bytes).then(|| self.urgent.pop_front())??
+            } else if self.delayed.is_empty() && self.fits(self.fresh.front()?.1, window_bytes) {
+                self.fresh.pop_front()?.1
+            } else {
+                self.fresh
+                    .drain(..)
+                    .for_each(|(ticket, chunk)| self.delayed.push(ticket, Size::Short, chunk));
+                self.pop_delayed(window_bytes)?
+            };
+            if let Some(chunk) = self.chunks.get_mut(next.1).filter(|chunk| chunk.serial == next.0) {
+                debug_assert!(!chunk.is_forwarded, "invariant 6a: the window counts each chunk once");
+                chunk.is_forwarded = true;
+                self.forwarded_bytes += chunk.bytes.len();
+                return Some(Run { ticket: chunk.ticket, commands: chunk.bytes.slice(chunk.at..) });
+            }
+        }
+    }
+
+    /// Takes the delayed chunk that is due. While that does not fit, small ones overtake it, up to a quarter of the window.
+    fn pop_delayed(&mut self, window: usize) -> Option<ChunkRef> {
+        let heads = || self.delayed.heads(Size::Short).map(|(ticket, &chunk)| (ticket.class.group, chunk));
+        let small = |(group, next)| {
+            let bytes = self.overtaking_bytes + self.chunk(next)?.bytes.len();
+            (bytes <= window / 4 && self.may_overtake(next, window) && self.fits(next, window))
+                .then_some((group, bytes))
+        };
+        let due = heads().next().filter(|&(_, first)| self.fits(first, window));
+        let (group, overtaking_bytes) =
+            due.map(|(group, _)| (group, 0)).or_else(|| heads().find_map(small))?;
+        self.overtaking_bytes = overtaking_bytes;
+        self.delayed.pop_from(group, Size::Short).map(|(_, chunk)| chunk)
+    }
+
+    fn chunk(&self, (serial, index): ChunkRef) -> Option<&Chunk> {
+        self.chunks.get(index).filter(|chunk| chunk.serial == serial)
+    }
+
+    /// Whether a chunk is urgent, or is a small write of a session with no earlier ones.
+    fn may_overtake(&self, next: ChunkRef, window: usize) -> bool {
+        self.chunk(next).is_some_and(|chunk| match chunk.ticket {
+            Some(ticket) => chunk.bytes.len() <= window / 64 && self.streams[&ticket.stream].0 == next.1,
+            None => self.streams.len() > 1,
+        })
+    }
+
+    /// Whether a chunk may be forwarded now. A single one may exceed the window. The leader may hold back the writes that fill
+    /// it, so another quarter is kept for the chunks that [may overtake](Self::may_overtake).
+    fn fits(&self, next: ChunkRef, window: usize) -> bool {
+        let Some(chunk) = self.chunk(next) else { return true };
+        let excess = (self.forwarded_bytes + chunk.bytes.len()).saturating_sub(window);
+        excess == 0 || self.forwarded_bytes == 0 || excess <= window / 4 && self.may_overtake(next, window)
     }
 
     pub(crate) fn has_new(&self) -> bool {
-        self.forwarded_chunks < self.chunks.len()
+        !(self.urgent.is_empty() && self.delayed.is_empty() && self.fresh.is_empty())
     }
 
     /// Marks all commands as not forwarded, because the leader has changed or may not have received them.
     pub(crate) fn forward_again(&mut self) {
-        (self.forwarded_chunks, self.forwarded_bytes) = (0, 0);
+        (self.urgent, self.delayed, self.fresh, self.forwarded_bytes) = Default::default();
+        let mut all: Vec<ChunkRef> = self.chunks.iter().map(|(index, chunk)| (chunk.serial, index)).collect();
+        all.sort_unstable();
+        all.into_iter().for_each(|chunk| self.queue(chunk));
     }
 
-    /// Removes the first pending command if it has this key, after apply has processed it. Returns `None` if the key
-    /// does not match, otherwise the waiting connection, if any.
+    /// Removes the first command of a stream if it has this key, after apply has processed it. Returns `None` if no key
+    /// matches, otherwise the waiting connection, if any.
     pub(crate) fn complete(&mut self, key: Key) -> Option<Option<Waiter>> {
-        let chunk = self.chunks.front_mut()?;
-        let rest = &chunk.bytes[chunk.at..];
-        let (found, length) = key_in_log(rest)?;
+        match key {
+            _ if self.chunks.is_empty() => None,
+            Key::Write(id) if let Some(waiter) = self.complete_in(id.session.0.cast_unsigned(), key) => {
+                Some(waiter)
+            }
+            _ => self.complete_in(URGENT, key),
+        }
+    }
+
+    fn complete_in(&mut self, stream: u64, key: Key) -> Option<Option<Waiter>> {
+        let Entry::Occupied(mut stream) = self.streams.entry(stream) else { return None };
+        let chunk = &mut self.chunks[stream.get().0];
+        let (found, length) = key_in_log(&chunk.bytes[chunk.at..])?;
         if found != key {
             return None;
         }
         let waiter = chunk.waiter;
         chunk.at += length;
         if chunk.at == chunk.bytes.len() {
-            let length = chunk.bytes.len();
+            let Chunk { at: length, is_forwarded, next, .. } = self.chunks.remove(stream.get().0);
             self.bytes -= length;
-            self.chunks.pop_front();
-            if self.forwarded_chunks > 0 {
-                self.forwarded_chunks -= 1;
-                self.forwarded_bytes -= length;
+            self.forwarded_bytes -= if is_forwarded { length } else { 0 };
+            match next {
+                Some(next) => stream.get_mut().0 = next,
+                None => drop(stream.remove()),
             }
         }
-        self.assert_consistent();
+        debug_assert!(
+            self.chunks.is_empty() == (self.bytes == 0) && self.forwarded_bytes <= self.bytes,
+            "invariant 6: the byte counts match the pending commands"
+        );
         Some(waiter)
     }
 
     /// Discards all commands without a reply. Returns the connections that were waiting for a session.
     pub(crate) fn discard_all(&mut self) -> Vec<Waiter> {
-        let waiters = self.chunks.drain(..).filter_map(|chunk| chunk.waiter).collect();
-        (self.forwarded_chunks, self.forwarded_bytes, self.bytes) = (0, 0, 0);
-        waiters
-    }
-
-    fn assert_consistent(&self) {
-        debug_assert!(
-            self.forwarded_chunks <= self.chunks.len() && self.forwarded_bytes <= self.bytes,
-            "invariant 6a: the forwarded commands are a prefix of the pending ones"
-        );
-        debug_assert_eq!(
-            self.forwarded_chunks == 0,
-            self.forwarded_bytes == 0,
-            "invariant 6a: the window counts exactly the forwarded chunks"
-        );
-        debug_assert_eq!(
-            self.chunks.is_empty(),
-            self.bytes == 0,
-            "invariant 6: the byte count matches the pending commands"
-        );
+        std::mem::take(self).chunks.drain().filter_map(|chunk| chunk.waiter).collect()
     }
 
     /// Size of all pending commands in bytes.
@@ -204,7 +301,14 @@ impl Pending {
 mod tests {
     use super::*;
     use crate::command::CommandBuffer;
+    use ostler_fairness::Class;
     use ostler_types::{ErrorCode, Sequence};
+
+    impl Pending {
+        pub(crate) fn take_new(&mut self, window: usize) -> impl Iterator<Item = Bytes> {
+            std::iter::from_fn(move || self.next_to_forward(window)).map(|run| run.commands)
+        }
+    }
 
     fn refused(numbers: std::ops::RangeInclusive<u64>) -> Bytes {
         let mut buffer = CommandBuffer::default();
@@ -288,6 +392,34 @@ mod tests {
             assert_eq!(pending.complete(key(number)), Some(None));
         }
         assert_eq!(pending.bytes(), 0);
+    }
+
+    /// Adds a write of a session that has a group of its own.
+    fn push_write(pending: &mut Pending, session: u64, number: u64) -> (Key, Bytes) {
+        let id = WriteId { session: SessionId(session.cast_signed()), ..id(number) };
+        let mut buffer = CommandBuffer::default();
+        buffer.push_command(&Command::Refused { id, error: ErrorCode::BadArguments });
+        let (class, commands) = (Class { group: session, member: 0, weight: 1 }, buffer.take_bytes());
+        let ticket = Some(Ticket { stream: session, class, cost: 7 });
+        pending.push_run(Run { ticket, commands: commands.clone() });
+        (Key::Write(id), commands)
+    }
+
+    #[test]
+    fn a_small_write_passes_a_full_window_and_completes_before_other_sessions() {
+        let (mut pending, window) = (Pending::default(), 100 * refused(1..=1).len());
+        for number in 1..=200 {
+            push_write(&mut pending, 1, number);
+            push_write(&mut pending, 2, number);
+        }
+        assert_eq!(pending.take_new(window).count(), 100);
+        pending.complete(key(1)).unwrap();
+        assert_eq!(pending.take_new(window).count(), 1);
+        for number in 1..=5 {
+            let (other, commands) = push_write(&mut pending, 3, number);
+            assert_eq!(pending.take_new(window).collect::<Vec<_>>(), [commands]);
+            assert_eq!((pending.complete(other), pending.complete(key(3))), (Some(None), None));
+        }
     }
 
     #[test]

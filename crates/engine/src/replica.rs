@@ -11,7 +11,6 @@ pub(crate) mod restore_subtree;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use ostler_recorder::{Ended, Recorder};
@@ -33,6 +32,7 @@ use crate::leader::Leader;
 use crate::packed::PackedChanges;
 use crate::pending::{Key, Pending, Waiter};
 use crate::reply;
+use crate::run::Run;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};
 use crate::{Evidence, Finding};
 
@@ -40,10 +40,15 @@ use crate::{Evidence, Finding};
 /// an ending session counts as one. They take one to three microseconds each, so readers wait a fraction of a
 /// millisecond.
 const SLICE: usize = incremental_apply::STEP;
+/// A command above this size counts as slow before it is decoded.
+const SLOW_COMMAND_BYTES: usize = 256 << 10;
 /// Maximum number of sessions per boot. The number takes 32 bits of a session id.
 const LANE_NUMBERS: u64 = u32::MAX as u64;
 /// A ConnectRequest that has waited longer than this, or a third of its timeout, is discarded (invariant 5a).
 const STALE_HANDSHAKE_MS: Millis = Millis(5_000);
+/// Handshakes wait while closed connections have left more bytes of writes than this. They overtake writes, so a client could
+/// otherwise evade its limit on outstanding requests by reconnecting.
+const MAX_ABANDONED_BYTES: usize = 8 << 20;
 /// Servers compare their digests after entries whose index is a multiple of this.
 const CHECKPOINT_ENTRIES: u64 = 64;
 /// Checkpoints kept for comparison.
@@ -162,12 +167,31 @@ pub(crate) struct ApplyBudget {
     pub(crate) slices: usize,
     /// Number of commands already applied from a partly applied entry.
     pub(crate) done: u32,
+    pub(crate) slow: SlowCommands,
+}
+
+/// The slow commands that may be applied. A command cannot be interrupted, so a slow one must not run on a thread that has other
+/// work, or before the results of earlier commands have been sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SlowCommands {
+    All,
+    OnlyFirst,
+    None,
 }
 
 impl ApplyBudget {
     /// An unlimited budget.
     pub(crate) fn unlimited() -> ApplyBudget {
-        ApplyBudget { slices: usize::MAX, done: 0 }
+        ApplyBudget { slices: usize::MAX, done: 0, slow: SlowCommands::All }
+    }
+
+    /// Returns whether the next command must wait for another call, and then ends the budget.
+    fn stops_before(&mut self, is_slow: bool) -> bool {
+        let stops = is_slow && self.slow == SlowCommands::None;
+        if stops {
+            self.slices = 0;
+        }
+        stops
     }
 }
 
@@ -221,7 +245,9 @@ pub struct Replica {
     /// Memory for old znodes that the running snapshot keeps, as of the last entry.
     stash_bytes: u64,
     /// Writes of clients that wait for the running snapshot, oldest first.
-    held_back: VecDeque<Bytes>,
+    held_back: VecDeque<Run>,
+    /// The last [`CommandBuffer::held_bytes`] of each frontend.
+    held_bytes: Vec<usize>,
     snapshot_threshold: u64,
 }
 
@@ -241,6 +267,7 @@ impl Replica {
     /// Creates a replica from a recovered state, with one inbox per frontend.
     pub fn new(settings: ReplicaSettings, state: SharedState, inboxes: Vec<Arc<Inbox>>) -> Self {
         let published = inboxes.iter().map(|_| Vec::new()).collect();
+        let held_bytes = vec![0; inboxes.len()];
         let mut replica = Replica {
             settings,
             state,
@@ -269,6 +296,7 @@ impl Replica {
             is_snapshot_running: false,
             stash_bytes: 0,
             held_back: VecDeque::new(),
+            held_bytes,
             snapshot_threshold: 0,
         };
         let shared = replica.state.clone();
@@ -326,17 +354,19 @@ impl Replica {
         if installs != self.installs {
             return;
         }
+        self.held_bytes[frontend.0 as usize] = commands.held_bytes;
         self.pin_before.extend(commands.pin_before.drain(..));
         for disconnect in commands.disconnects.drain(..) {
             if let Some(&(_, holder)) = self.attached.get(&disconnect.session) {
                 self.published[holder.0 as usize].push(Published::Disconnect(disconnect));
             }
         }
-        if !commands.is_empty() {
+        let bytes = commands.take_bytes();
+        for run in commands.tickets.runs(&bytes) {
             if self.is_snapshot_behind() {
-                self.held_back.push_back(commands.take_bytes());
+                self.held_back.push_back(run);
             } else {
-                self.pending.push(commands.take_bytes(), None);
+                self.pending.push_run(run);
             }
         }
         for handshake in handshakes {
@@ -348,6 +378,8 @@ impl Replica {
     /// Numbers waiting handshakes while the lane is open.
     fn number_handshakes(&mut self, now: MonoTime) {
         while self.is_registered()
+            && !self.early.is_empty()
+            && self.pending.bytes() <= self.held_bytes.iter().sum::<usize>() + MAX_ABANDONED_BYTES
             && let Some((frontend, handshake)) = self.early.pop_front()
         {
             self.number_handshake(frontend, handshake, now);
@@ -397,9 +429,9 @@ impl Replica {
         self.push_pending(&Command::RegisterBoot { server, boot: boot + 1, nonce }, None);
     }
 
-    /// Takes the numbered commands that have not been forwarded to the current leader.
-    pub(crate) fn take_new_commands(&mut self, window_bytes: usize) -> impl Iterator<Item = Bytes> {
-        self.pending.take_new(window_bytes)
+    /// Takes the next numbered commands that have not been forwarded to the current leader.
+    pub(crate) fn next_to_forward(&mut self, window_bytes: usize) -> Option<Run> {
+        self.pending.next_to_forward(window_bytes)
     }
 
     pub(crate) fn has_new_commands(&self) -> bool {
@@ -426,6 +458,15 @@ impl Replica {
         if self.published.iter().any(|items| !items.is_empty()) {
             let shared = self.state.clone();
             self.publish(&shared.write(), woken);
+        }
+    }
+
+    /// Notifies the frontends of the sessions whose writes have waited on the leader.
+    pub(crate) fn publish_waits(&mut self, waits: &[(SessionId, Millis)]) {
+        for &(session, waited) in waits {
+            if let Some(&(_, frontend)) = self.attached.get(&session) {
+                self.published[frontend.0 as usize].push(Published::Waited(session, waited));
+            }
         }
     }
 
@@ -458,15 +499,27 @@ impl Replica {
         batch.skip(budget.done)?;
         let inboxes = self.inboxes.clone();
         let mut begun = budget.done > 0;
-        if !begun {
-            self.bytes_since_snapshot += data.len() as u64;
-            self.replayed_bytes += data.len() as u64 + ENTRY_BYTES;
-        }
-        let mut next = batch.next(&mut self.auth_cache)?;
+        let mut next = None;
         loop {
+            if next.is_none() {
+                if budget.stops_before(batch.next_len() > scaled(SLOW_COMMAND_BYTES)) {
+                    return Ok(false);
+                }
+                next = batch.next(&mut self.auth_cache)?;
+            }
             let mut guard = ApplyGuard::new(&shared, &inboxes, between_steps);
+            if budget.stops_before(
+                next.as_ref().is_some_and(|next| ApplyGuard::is_slow(next, guard.work_of(next))),
+            ) {
+                return Ok(false);
+            }
+            if budget.slow == SlowCommands::OnlyFirst {
+                budget.slow = SlowCommands::None;
+            }
             if !begun {
                 begun = true;
+                self.bytes_since_snapshot += data.len() as u64;
+                self.replayed_bytes += data.len() as u64 + ENTRY_BYTES;
                 match batch.witnessed_ms {
                     None => guard.state.begin_entry(term, index, batch.time_ms),
                     Some(witnessed_ms) => {
@@ -506,9 +559,6 @@ impl Replica {
             drop(guard);
             if budget.slices == 0 {
                 return Ok(false);
-            }
-            if next.is_none() {
-                next = batch.next(&mut self.auth_cache)?;
             }
         }
         budget.done = 0;
@@ -998,8 +1048,8 @@ impl Replica {
     /// Records that a snapshot has started, or has completed or failed, and releases the writes that waited for it.
     pub(crate) fn set_snapshot_running(&mut self, is_running: bool) {
         (self.is_snapshot_running, self.stash_bytes) = (is_running, 0);
-        for commands in self.held_back.drain(..) {
-            self.pending.push(commands, None);
+        for run in self.held_back.drain(..) {
+            self.pending.push_run(run);
         }
     }
 

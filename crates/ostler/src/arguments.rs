@@ -38,6 +38,7 @@ Examples:
                                        `ostler top` monitors it
   ostler upgrade-check zk2:2181        check that a server is safe to stop
   ostler rebalance --dry-run           plan an even spread of the clients
+  ostler tenant list                   show tenants and their limits
   ostler watches zk1:2181              show the most watched paths
   ostler session explain 0x1000001a2   explain why a session ended
   ostler events --since 1h             show outages, elections and losses
@@ -119,6 +120,7 @@ pub(crate) enum Command {
     Reconfig(Box<ostler_cli::membership::ReconfigArgs>),
     Session(ostler_cli::session::SessionArgs),
     Rebalance(ostler_cli::rebalance::RebalanceArgs),
+    Tenant(Box<ostler_cli::tenant::TenantArgs>),
     Events(ostler_cli::events::EventsArgs),
     /// Keep the ensemble membership in sync with a Kubernetes StatefulSet.
     ///

@@ -48,6 +48,7 @@ pub(crate) fn run(arguments: Arguments) -> ExitCode {
         Some(Command::Reconfig(reconfig)) => ostler_cli::membership::reconfig(&reconfig),
         Some(Command::Session(session)) => ostler_cli::session::run(&session),
         Some(Command::Rebalance(rebalance)) => ostler_cli::rebalance::run(&rebalance),
+        Some(Command::Tenant(tenant)) => ostler_cli::tenant::run(&tenant),
         Some(Command::Events(events)) => ostler_cli::events::run(&events),
         Some(Command::Kubernetes(command)) => ostler_cli::kubernetes::run(&command),
         Some(Command::Shell(shell)) => ostler_cli::shell::run(&shell),

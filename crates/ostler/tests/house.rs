@@ -12,8 +12,20 @@ use std::path::{Path, PathBuf};
 use toml::Table;
 
 /// Deterministic crates: no clock, no randomness, no I/O, and no iteration order that depends on a random seed.
-const PURE: [&str; 10] =
-    ["types", "wire", "tree", "recorder", "engine", "replication", "node", "causes", "reference", "sim"];
+const PURE: [&str; 12] = [
+    "types",
+    "wire",
+    "tree",
+    "recorder",
+    "watches",
+    "fairness",
+    "engine",
+    "replication",
+    "node",
+    "causes",
+    "reference",
+    "sim",
+];
 /// The deterministic parts of the client, the live migration and the proxy. Random choices use a seed that the caller provides.
 const PURE_PARTS: [&str; 3] =
     ["crates/client/src/machine", "crates/move/src/machine", "crates/proxy/src/machine"];

@@ -2,6 +2,7 @@
 
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId};
+use serde::Serialize;
 
 use super::connection::Connection;
 use super::{MAX_PATH_BYTES, Recorder, Records, clamp};
@@ -15,6 +16,8 @@ const IN_FLIGHT_MS: i64 = 250;
 const SERIES_MS: i64 = 60_000;
 /// Number of displaced connections on one server from which a session is listed as contested.
 const CONTESTED: u32 = 3;
+/// A session is listed as slowed for this long after the last report. Reports come once a second.
+const SLOWED_MS: i64 = 5_000;
 
 /// A request or reply that exceeds a size limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +86,19 @@ pub(super) struct Incidents {
     pub(super) rejected: Option<(LargePacket, Series)>,
     /// The last large reply, with its connection and time.
     pub(super) reply: Option<(LargePacket, u32, i64)>,
+    /// Not saved: it changes every second, and never ends a session.
+    pub(super) slowed: Option<Slowed>,
+}
+
+/// The latest period in which the session's requests were delayed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) struct Slowed {
+    first_ms: i64,
+    until_ms: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tenant: Option<Box<str>>,
+    share_wait_ms: u32,
+    limit_wait_ms: u32,
 }
 
 impl Incidents {
@@ -95,6 +111,7 @@ impl Incidents {
             (is_rejected, "reply_too_large"),
             (self.displaced.recent(now_ms) >= CONTESTED, "contested"),
             (is_oversized, "oversized_request"),
+            (self.slowed.as_ref().is_some_and(|slowed| now_ms - slowed.until_ms <= SLOWED_MS), "slowed"),
         ];
         all.into_iter().find_map(|(holds, code)| holds.then_some(code))
     }
@@ -117,6 +134,33 @@ impl Recorder {
         self.records
             .lock()
             .note(session, |notes| notes.incidents.get_or_insert_default().oversized = oversized);
+    }
+
+    /// Records that the session has `waited` since the previous call: for its tenant's write rate if `by_limit` is set, and
+    /// otherwise for its fair share.
+    pub fn slowed(
+        &self,
+        session: SessionId,
+        tenant: Option<&str>,
+        by_limit: bool,
+        waited: Millis,
+        now: MonoTime,
+    ) {
+        let (at_ms, waited_ms) = (self.wall_ms(now), clamp(waited.get()));
+        let records = &mut *self.records.lock();
+        if !records.histories.contains_key(&session) {
+            return;
+        }
+        let known = &mut records.notes.entry(session).or_default().incidents.get_or_insert_default().slowed;
+        known.take_if(|known| at_ms - known.until_ms > SERIES_MS || known.tenant.as_deref() != tenant);
+        let slowed = known.get_or_insert_with(|| Slowed {
+            first_ms: at_ms - i64::from(waited_ms),
+            tenant: tenant.map(Box::from),
+            ..Slowed::default()
+        });
+        slowed.until_ms = at_ms;
+        let total_ms = if by_limit { &mut slowed.limit_wait_ms } else { &mut slowed.share_wait_ms };
+        *total_ms = total_ms.saturating_add(waited_ms);
     }
 
     /// Records a reply that some clients reject.

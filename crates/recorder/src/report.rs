@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::connection::{Connection, end_name};
 use super::ended::Ended;
 use super::identities::IdentityTable;
-use super::notes::{LargePacket, Notes, Series};
+use super::notes::{LargePacket, Notes, Series, Slowed};
 use super::{Recorder, Records, Stall, clamp};
 
 /// Version of the documents.
@@ -61,6 +61,8 @@ struct NotesReport<'a> {
     rejected_reply: Option<PacketReport<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rejections: Option<SeriesReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    slowed: Option<&'a Slowed>,
 }
 
 #[derive(Serialize)]
@@ -252,7 +254,7 @@ pub struct ListedSession<'a> {
     pub ended_ms: Option<i64>,
     /// Number of ephemeral znodes that the session owns or owned.
     pub ephemerals: u32,
-    /// Recent trouble of a live session on this server: `reply_too_large`, `contested` or `oversized_request`.
+    /// Recent trouble of a live session on this server: `reply_too_large`, `contested`, `oversized_request` or `slowed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trouble: Option<&'static str>,
     /// Number of watched paths, if the client is connected to this server and has any.
@@ -527,6 +529,7 @@ impl Notes {
             oversized_request: oversized.map(|(request, at_ms)| request.report(*at_ms)),
             rejected_reply: rejected.map(|(reply, series)| reply.report(series.last_ms)),
             rejections: rejected.and_then(|(_, series)| series.report()),
+            slowed: incidents.and_then(|incidents| incidents.slowed.as_ref()),
         }
     }
 }

@@ -290,7 +290,7 @@ fn put_notes(out: &mut Vec<u8>, Notes { requested_ms, stalled_ms, are_xids_exhau
     put_count(out, *requested_ms as usize);
     put_count(out, *stalled_ms as usize);
     out.push((*are_xids_exhausted).into());
-    put_option(out, incidents.as_deref(), |out, Incidents { displaced, oversized, rejected, reply: _ }| {
+    put_option(out, incidents.as_deref(), |out, Incidents { displaced, oversized, rejected, .. }| {
         put_series(out, displaced);
         put_option(out, oversized.as_ref(), |out, (request, at_ms)| {
             put_packet(out, request);
@@ -314,6 +314,7 @@ fn notes(fields: &mut &[u8]) -> Result<Notes, LoadError> {
                 oversized: option(fields, |fields| Ok((packet(fields)?, fields.try_get_i64()?)))?,
                 rejected: option(fields, |fields| Ok((packet(fields)?, series(fields)?)))?,
                 reply: None,
+                slowed: None,
             }))
         })?,
     })

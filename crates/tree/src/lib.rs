@@ -9,6 +9,7 @@
 //! * `tree` has the undoable primitives of a transaction, which maintain digests, sizes and ephemerals.
 //! * `znodes` is the in-memory znode store.
 //! * `session` validates the sequence numbers of writes. `membership` tracks members and membership changes.
+//! * `tenants` indexes and protects the znodes that define tenants.
 //! * `incremental_apply` applies large commands in steps, so that readers are not blocked.
 //! * `snapshot` writes the state at one log index concurrently with apply, and restores it.
 //! * `change_log` and `write_pins` keep the recent past, so that a session can continue on another server.
@@ -60,6 +61,7 @@ mod session;
 mod settings;
 pub mod snapshot;
 mod state;
+mod tenants;
 mod transaction;
 mod tree;
 mod view;
@@ -89,5 +91,6 @@ pub use scan::ScanCursor;
 pub use session::{NextSecret, SecretChange, Session, session_id};
 pub use settings::Settings;
 pub use state::{State, TreeDigest};
+pub use tenants::{SizeLimits, TENANTS_ROOT, Tenant, TenantError, TenantWrite, Tenants};
 pub use view::{View, ZnodeKey};
 pub use znodes::Owner;

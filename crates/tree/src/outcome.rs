@@ -237,7 +237,7 @@ pub struct QuotaExceeded {
     pub path: Box<str>,
     /// The limited resource.
     pub resource: QuotaResource,
-    /// Whether the limit is hard: with `enforce_quota` the write then failed.
+    /// Whether the limit is hard: with `enforce_quota`, or in a tenant's subtree, the write then failed.
     pub hard: bool,
     pub limit: i64,
     /// The subtree's usage after the write, or the usage that a rejected write would have caused.

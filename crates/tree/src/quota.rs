@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use crate::tree::Tree;
+use crate::znodes::ZnodeId;
+
 /// Root of the quota znodes.
 pub(crate) const QUOTA_ROOT: &str = "/zookeeper/quota";
 /// Name of the znode with the limits of a subtree.
-const LIMITS: &str = "zookeeper_limits";
+pub(crate) const LIMITS: &str = "zookeeper_limits";
 /// Name of the znode with the statistics of a subtree.
-const STATS: &str = "zookeeper_stats";
+pub(crate) const STATS: &str = "zookeeper_stats";
 
 /// The kind of a quota znode, with the subtree that it applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,12 +39,25 @@ impl<'a> QuotaNode<'a> {
 
 /// Path of the limits of a subtree.
 pub(crate) fn limits_path(subtree: &str) -> String {
-    format!("{QUOTA_ROOT}{subtree}/{LIMITS}")
+    [QUOTA_ROOT, subtree, "/", LIMITS].concat()
 }
 
 /// Path of the statistics of a subtree.
 pub(crate) fn stats_path(subtree: &str) -> String {
-    format!("{QUOTA_ROOT}{subtree}/{STATS}")
+    [QUOTA_ROOT, subtree, "/", STATS].concat()
+}
+
+impl Tree {
+    /// The limits and the statistics of a subtree.
+    pub(crate) fn quota_znodes(&self, subtree: &str) -> [Option<ZnodeId>; 2] {
+        let mut names = QUOTA_ROOT.split('/').skip(1).chain(subtree.split('/').skip(1));
+        let parent = names.try_fold(ZnodeId::ROOT, |id, name| self.znodes.child(id, name));
+        [LIMITS, STATS].map(|name| self.znodes.child(parent?, name))
+    }
+
+    pub(crate) fn quota_text(&self, id: Option<ZnodeId>) -> QuotaText {
+        QuotaText::parse(id.and_then(|id| self.znodes.get(id).data.as_deref()))
+    }
 }
 
 /// The subtrees that have limits.
@@ -92,6 +108,10 @@ pub(crate) struct QuotaText {
 impl QuotaText {
     pub(crate) fn new(count: i64, bytes: i64) -> Self {
         QuotaText { count, bytes, count_hard_limit: None, byte_hard_limit: None }
+    }
+
+    pub(crate) fn with_hard_limits(self, count: Option<i64>, bytes: Option<i64>) -> Self {
+        QuotaText { count_hard_limit: count, byte_hard_limit: bytes, ..self }
     }
 
     /// -1 is no limit.

@@ -3,7 +3,6 @@
 use ostler_types::{Acl, AuthId, LogIndex, Perms, SessionId, Slot, Stat, Term, Zxid};
 
 use crate::acl::AclList;
-use crate::quota::{QuotaText, limits_path, stats_path};
 use crate::session::Session;
 use crate::settings::Settings;
 use crate::state::{State, TreeDigest};
@@ -132,8 +131,7 @@ impl State {
     }
 
     fn quota_on<'p>(&self, subtree: &'p str) -> Quota<'p> {
-        let text = |path: String| QuotaText::parse(self.lookup(&path).and_then(|znode| znode.data()));
-        let (limits, stats) = (text(limits_path(subtree)), text(stats_path(subtree)));
+        let [limits, stats] = self.tree.quota_znodes(subtree).map(|id| self.tree.quota_text(id));
         let first = |hard: i64, soft: i64| if hard > -1 { hard } else { soft };
         Quota {
             subtree,

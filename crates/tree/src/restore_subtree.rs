@@ -78,7 +78,7 @@ impl Transaction<'_, '_> {
         requester: Requester<'_>,
         step: &RestoreStep<'_>,
     ) -> Result<OpResult, ErrorCode> {
-        if !requester.auth.iter().any(|id| id.scheme == "super") {
+        if !requester.is_super() {
             return Err(ErrorCode::NoAuth);
         }
         let path = step.path();

@@ -35,6 +35,12 @@ impl Settings {
     pub const LARGE_REMOVALS: u32 = 3;
     /// The feature level from which the log carries the cause of each expiry.
     pub const EXPIRY_EVIDENCE: u32 = 4;
+    /// The feature level from which there are [`Tenant`](crate::Tenant)s.
+    pub const TENANTS: u32 = 5;
+
+    pub(crate) fn has_tenants(&self) -> bool {
+        self.feature_level >= Settings::TENANTS
+    }
 }
 
 impl Default for Settings {

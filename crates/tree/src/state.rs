@@ -210,7 +210,10 @@ impl State {
             }
             Command::Clean { path, czxid, mzxid } => self.clean(path, *czxid, *mzxid, changes),
             Command::Configure(settings) => {
-                self.settings = *settings;
+                let before = std::mem::replace(&mut self.settings, *settings);
+                if before.has_tenants() != settings.has_tenants() {
+                    self.derive_tenants();
+                }
                 Outcome::Configured
             }
             Command::Bootstrap { zxid } => {

@@ -17,7 +17,8 @@ use crate::acl::{self, AclId};
 use crate::change_log::{ChangeKind, ChangeLog};
 use crate::command::{AclEntry, Operation};
 use crate::outcome::{Change, MultiResult, OpResult, QuotaExceeded, QuotaResource};
-use crate::quota::{QuotaNode, QuotaText, limits_path, stats_path};
+use crate::quota::{QuotaNode, QuotaText, stats_path};
+use crate::tenants::{Edit, definition_acl};
 use crate::tree::Tree;
 use crate::znodes::{Meta, Owner, ZnodeId};
 
@@ -50,6 +51,12 @@ pub(crate) struct Transaction<'t, 'c> {
 pub(crate) struct Requester<'a> {
     pub(crate) session: SessionId,
     pub(crate) auth: &'a [AuthId],
+}
+
+impl Requester<'_> {
+    pub(crate) fn is_super(self) -> bool {
+        self.auth.iter().any(|id| id.scheme == "super")
+    }
 }
 
 impl Transaction<'_, '_> {
@@ -148,8 +155,12 @@ impl Transaction<'_, '_> {
         if let Owner::Ephemeral(_) = self.tree.znodes.get(parent).meta.owner {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
+        let tenant = self.check_tenants(requester, path, Edit::Create(owner, data))?;
         self.check_quota(path, 1, data.map_or(0, <[u8]>::len) as i64)?;
-        Ok(self.insert(path, parent, owner, acl, data))
+        let acl = tenant.as_ref().map_or(acl, definition_acl);
+        let created = self.insert(path, parent, owner, acl, data);
+        self.index_tenant(path, tenant);
+        Ok(created)
     }
 
     /// The number that the next sequential child of `parent` gets.
@@ -216,7 +227,9 @@ impl Transaction<'_, '_> {
         if znode.child_count() > 0 {
             return Err(ErrorCode::NotEmpty);
         }
+        self.check_tenants(requester, path, Edit::Delete)?;
         self.delete_node(path, id);
+        self.index_tenant(path, None);
         Ok(OpResult::Deleted)
     }
 
@@ -234,6 +247,11 @@ impl Transaction<'_, '_> {
         let growth = data.map_or(0, <[u8]>::len) as i64 - old_len as i64;
         self.check_quota(path, 0, growth)?;
         expect_version(current, version)?;
+        let tenant = self.check_tenants(requester, path, Edit::SetData(id, data))?;
+        if let Some(acl) = tenant.as_ref().map(definition_acl).filter(|acl| self.tree.acl(id)[..] != *acl) {
+            let acl = self.tree.acls.intern(acl);
+            self.tree.set_acl(id, acl, self.tree.znodes.get(id).meta.aversion.wrapping_add(1));
+        }
 
         let (zxid, time_ms) = (self.zxid, self.time_ms);
         self.tree.set_data(path, id, data.map(Into::into), |meta| {
@@ -243,6 +261,7 @@ impl Transaction<'_, '_> {
         });
         let stat = self.tree.znodes.get(id).stat();
         self.charge(path, 0, growth);
+        self.index_tenant(path, tenant);
         self.note(ChangeKind::Event(EventType::NodeDataChanged), path, id);
         Ok(OpResult::DataSet(stat))
     }
@@ -260,6 +279,7 @@ impl Transaction<'_, '_> {
         self.permit(id, Perms::ADMIN, requester)?;
         let aversion = self.tree.znodes.get(id).meta.aversion;
         expect_version(aversion, version)?;
+        self.check_tenants(requester, path, Edit::SetAcl)?;
 
         let acl = self.tree.acls.intern(acl);
         self.tree.set_acl(id, acl, aversion.wrapping_add(1));
@@ -334,13 +354,14 @@ impl Transaction<'_, '_> {
     /// (Apache ZooKeeper checks the state before the multi.)
     pub(crate) fn check_quota(&mut self, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
         let Some(subtree) = self.tree.quotas.governing(path) else { return Ok(()) };
-        let text = |path: String| {
-            let id = self.tree.znodes.lookup(&path)?;
-            Some(QuotaText::parse(self.tree.znodes.get(id).data.as_deref()))
-        };
-        let (Some(limits), Some(used)) = (text(limits_path(subtree)), text(stats_path(subtree))) else {
+        // A tenant that is above a limit must be able to shrink.
+        let is_tenant = self.tree.tenants.of_path(subtree).is_some();
+        let (count, bytes) = if is_tenant { (count.max(0), bytes.max(0)) } else { (count, bytes) };
+        if (count, bytes) == (0, 0) {
             return Ok(());
-        };
+        }
+        let znodes @ [Some(_), Some(_)] = self.tree.quota_znodes(subtree) else { return Ok(()) };
+        let [limits, used] = znodes.map(|id| self.tree.quota_text(id));
         for (resource, change, used, soft, hard) in [
             (QuotaResource::Count, count, used.count, limits.count, limits.count_hard_limit()),
             (QuotaResource::Bytes, bytes, used.bytes, limits.bytes, limits.byte_hard_limit()),
@@ -349,7 +370,7 @@ impl Transaction<'_, '_> {
             let value = used.saturating_add(change);
             if change != 0 && limit > -1 && value > limit {
                 self.over_quota.push(QuotaExceeded { path: subtree.into(), resource, hard, limit, value });
-                if hard && self.settings.enforce_quota {
+                if hard && (is_tenant || self.settings.enforce_quota) {
                     return Err(ErrorCode::QuotaExceeded);
                 }
             }
@@ -360,6 +381,10 @@ impl Transaction<'_, '_> {
     /// Updates the usage of the governing quota. The data is edited in place, without changing zxids or versions.
     fn charge(&mut self, path: &str, count: i64, bytes: i64) {
         let Some(subtree) = self.tree.quotas.governing(path) else { return };
+        // Other statistics may hold a client's text, which even this write normalizes on servers of every release.
+        if (count, bytes) == (0, 0) && self.tree.tenants.of_path(subtree).is_some() {
+            return;
+        }
         let stats_path = stats_path(subtree);
         let Some(id) = self.tree.znodes.lookup(&stats_path) else { return };
         let mut used = QuotaText::parse(self.tree.znodes.get(id).data.as_deref());

@@ -4,12 +4,14 @@
 mod bulk;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ostler_types::{Acl, Perms, SessionId, Zxid};
 
 use crate::acl::{AclCache, AclId, AclList};
 use crate::digest::{self, ContentHash, Sums};
 use crate::quota::QuotaPaths;
+use crate::tenants::{Tenant, Tenants};
 use crate::transaction::CONFIG_PATH;
 use crate::znodes::{Meta, Owner, Znode, ZnodeId, ZnodeStore};
 
@@ -24,6 +26,7 @@ pub(crate) struct Tree {
     /// Containers and TTL znodes.
     cleanable: BTreeSet<ZnodeId>,
     pub(crate) quotas: QuotaPaths,
+    pub(crate) tenants: Arc<Tenants>,
     /// Undo records since [`Tree::begin_undoable`], newest last.
     undo: Vec<Undo>,
     undoable: bool,
@@ -38,6 +41,8 @@ enum Undo {
     Data { id: ZnodeId, meta: Meta, data: Option<Box<[u8]>>, content: ContentHash },
     QuotaAdded(Box<str>),
     QuotaRemoved(Box<str>),
+    Tenant { name: Box<str>, before: Option<Arc<Tenant>> },
+    Tenants(Arc<Tenants>),
 }
 
 /// The undo records of a transaction, oldest first.
@@ -55,6 +60,7 @@ impl Tree {
             ephemeral_count: 0,
             cleanable: BTreeSet::new(),
             quotas: QuotaPaths::default(),
+            tenants: Arc::default(),
             undo: Vec::new(),
             undoable: false,
         }
@@ -215,6 +221,17 @@ impl Tree {
         self.remember(Undo::QuotaRemoved(subtree.into()));
     }
 
+    /// Follows a change of a tenant's definition.
+    pub(crate) fn set_tenant(&mut self, name: &str, tenant: Option<Arc<Tenant>>) {
+        let before = Arc::make_mut(&mut self.tenants).replace(name, tenant);
+        self.remember(Undo::Tenant { name: name.into(), before });
+    }
+
+    pub(crate) fn set_tenants(&mut self, tenants: Tenants) {
+        let before = std::mem::replace(&mut self.tenants, Arc::new(tenants));
+        self.remember(Undo::Tenants(before));
+    }
+
     /// Starts recording undo records.
     pub(crate) fn begin_undoable(&mut self) {
         debug_assert!(!self.undoable && self.undo.is_empty());
@@ -282,7 +299,9 @@ impl Tree {
             | Undo::Meta { .. }
             | Undo::Data { .. }
             | Undo::QuotaAdded(_)
-            | Undo::QuotaRemoved(_) => {}
+            | Undo::QuotaRemoved(_)
+            | Undo::Tenant { .. }
+            | Undo::Tenants(_) => {}
         }
     }
 
@@ -316,6 +335,10 @@ impl Tree {
             }
             Undo::QuotaAdded(subtree) => self.quotas.remove(&subtree),
             Undo::QuotaRemoved(subtree) => self.quotas.add(&subtree),
+            Undo::Tenant { name, before } => {
+                Arc::make_mut(&mut self.tenants).replace(&name, before);
+            }
+            Undo::Tenants(before) => self.tenants = before,
         }
     }
 

@@ -273,6 +273,7 @@ fn configurations(seeds: &mut Seeds) -> io::Result<()> {
         ]
         .concat(),
     )?;
+    seeds.add("config", "tenant", b"subtree=/a\nweight=3\nmaxWatches=9\nidentity=sasl:u\nnetwork=::1/64")?;
     seeds.add("config", "line", b"a:2888:3888:participant;127.0.0.1:2181")?;
     let mut every = Vec::new();
     for section in ostler_server::config::sections() {
@@ -307,7 +308,9 @@ fn peers(seeds: &mut Seeds) -> io::Result<()> {
         software: "Ostler".into(),
     };
     let frames = [
-        PeerFrame::Forward { term: Term(3), commands: Default::default() },
+        PeerFrame::Forward { term: Term(3), commands: Default::default(), tickets: Default::default() },
+        PeerFrame::Usage(Vec::new()),
+        PeerFrame::Waits(Vec::new()),
         PeerFrame::NotLeading { term: Term(3) },
         PeerFrame::Report(Report {
             number: 1,

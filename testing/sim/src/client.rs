@@ -9,6 +9,7 @@ mod proxied;
 mod workload;
 
 use std::collections::VecDeque;
+use std::net::Ipv4Addr;
 
 use ostler_types::{AuthId, SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyHeader, Request, SetWatches, frame};
@@ -39,8 +40,8 @@ const CREDENTIALS: [(&str, &str); 3] = [
 ];
 /// Identity of the super user.
 pub(crate) const SUPER: &str = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=";
-/// IP address of every client.
-const ADDRESS: &str = "127.0.1.1";
+/// The last byte of the IP address of programs, and of clients outside floods.
+const HOST: u8 = 1;
 /// Failed connection attempts after which a client that allows read-only mode abandons its session.
 const ATTEMPTS: u32 = 2;
 
@@ -119,6 +120,10 @@ pub(crate) struct Client {
     doubts: in_doubt::Doubts,
     /// Set if the client only keeps its session alive.
     idler: Option<idlers::Idler>,
+    /// Set if the client takes part in floods.
+    role: Option<workload::Role>,
+    /// The last byte of its IP address.
+    host: u8,
 }
 
 impl Client {
@@ -159,6 +164,8 @@ impl Client {
             misbehaviour: misbehaviour::Misbehaviour::new(random),
             doubts: in_doubt::Doubts::default(),
             idler: None,
+            role: None,
+            host: HOST,
         };
         client.table = Table::of(client.who());
         client
@@ -180,7 +187,11 @@ impl Client {
     fn who(&self) -> Vec<AuthId> {
         let own = self.credential.map(|at| AuthId::new("digest", CREDENTIALS[at].1));
         let all = self.is_super().then(|| AuthId::new("super", ""));
-        [AuthId::new("ip", ADDRESS)].into_iter().chain(all).chain(own).collect()
+        [AuthId::new("ip", address(self.host).to_string().as_str())]
+            .into_iter()
+            .chain(all)
+            .chain(own)
+            .collect()
     }
 
     fn is_super(&self) -> bool {
@@ -218,12 +229,17 @@ impl Client {
 
     /// Returns whether the client may send a reconfig request now.
     pub(crate) fn may_reconfigure(&self) -> bool {
-        self.is_up() && !self.is_read_only && self.pending.len() < PIPELINE && !self.is_closing()
+        self.is_up()
+            && !self.is_read_only
+            && self.pending.len() < PIPELINE
+            && !self.is_closing()
+            && !self.is_away()
     }
 
     /// Returns whether the client is blocked until the next response arrives.
     fn awaits_answer(&self) -> bool {
-        self.pending.len() >= PIPELINE || self.has_blocking_request()
+        let most = if self.is_in_floods() { 1 } else { PIPELINE };
+        self.pending.len() >= most || self.has_blocking_request()
     }
 
     /// Returns whether a request is pending that no other may follow.
@@ -249,6 +265,11 @@ impl Client {
 }
 
 impl World {
+    /// Returns the IP address of a client or program.
+    pub(crate) fn address_of(&self, client: usize) -> Ipv4Addr {
+        address(self.clients.get(client).map_or(HOST, |client| client.host))
+    }
+
     /// Schedules the client's next iteration, and cancels the previous schedule.
     pub(crate) fn client_at(&mut self, client: usize, at: Micros) {
         self.clients[client].turn += 1;
@@ -283,6 +304,8 @@ impl World {
                     }
                     if self.clients[client].idler.is_some() {
                         self.idle(client);
+                    } else if let Some(role) = self.clients[client].role {
+                        self.play_role(client, role);
                     } else {
                         self.work(client);
                     }
@@ -345,7 +368,7 @@ impl World {
     /// Timeouts are negotiated anew on every connection, within the servers' limits.
     fn next_timeout(&mut self, client: usize) -> u32 {
         let now = self.clients[client].timeout_ms;
-        let shortest = self.options.scenario.shortest_timeout_ms();
+        let shortest = self.shortest_timeout_ms(client);
         if !self.random.chance(25) {
             return now.max(shortest);
         }
@@ -405,6 +428,9 @@ impl World {
 
     /// Handles the loss of the client's connection, for any reason, and schedules a reconnect.
     pub(crate) fn client_leaves(&mut self, client: usize, retry: Micros) {
+        if self.clients[client].is_in_floods() {
+            self.check(self.promises.fairness.disconnected(client));
+        }
         let state = &mut self.clients[client];
         state.attempts += u32::from(matches!(state.link, Link::Asking { .. }));
         state.link = Link::Down { retry };
@@ -636,6 +662,10 @@ impl World {
         };
         self.send(client, Xid::SET_WATCHES.0, &request);
     }
+}
+
+fn address(host: u8) -> Ipv4Addr {
+    Ipv4Addr::new(127, 0, 1, host)
 }
 
 /// Encodes a ConnectRequest frame.

@@ -75,6 +75,8 @@ pub struct Options {
     pub clients: usize,
     /// Number of additional clients that only keep a session alive.
     pub idlers: usize,
+    /// Number of additional clients that flood the servers. Two quiet clients come with them.
+    pub greedy: usize,
     /// Number of programs that use the Rust client.
     pub programs: usize,
     /// Whether the servers' limits are low enough for a few clients to reach.
@@ -112,6 +114,7 @@ impl Options {
             frontends: 1 + (seed % 2) as usize,
             clients: 6,
             idlers: 0,
+            greedy: 0,
             programs: if seed.is_multiple_of(3) { 0 } else { 3 },
             is_tight: false,
             is_proxied: false,
@@ -150,10 +153,14 @@ impl Options {
         let (clients, faults_ms) = (scenario.clients(), scenario.faults_ms());
         // Every third rotation of the scenarios.
         let is_proxied = seed / Scenario::ALL.len() as u64 % 3 == 2;
+        let is_tight = random.chance(25);
+        // At one request per slow commit, a flood would last for hours.
+        let has_floods = seed % 5 == 4 && !(is_tight && scenario.commit_us() > 0);
         Options {
             servers,
             clients,
-            is_tight: random.chance(25),
+            is_tight,
+            greedy: if has_floods { random.pick(&[3, 8, 20]) } else { 0 },
             is_proxied,
             faults_ms,
             scenario,
@@ -190,6 +197,9 @@ impl std::fmt::Display for Options {
         }
         if self.idlers != usual.idlers {
             write!(f, " --idlers {}", self.idlers)?;
+        }
+        if self.greedy != usual.greedy {
+            write!(f, " --greedy {}", self.greedy)?;
         }
         if *programs != usual.programs {
             write!(f, " --programs {programs}")?;

@@ -87,6 +87,9 @@ struct Arguments {
     /// Additional clients that only keep a session alive. Default: none; in a search, derived from the seed.
     #[arg(long, help_heading = "Simulation")]
     idlers: Option<u16>,
+    /// Additional clients that flood the servers, beside two quiet ones. Default: 3 to 20 for one of five seeds.
+    #[arg(long, help_heading = "Simulation")]
+    greedy: Option<u8>,
     /// Programs that use the Rust client, `ostler-client`. Default: 3 for two of three seeds, otherwise none.
     #[arg(long, help_heading = "Simulation")]
     programs: Option<usize>,
@@ -148,7 +151,7 @@ struct Arguments {
     /// testing/sim/planted/run.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "", conflicts_with_all = [
         "seed", "search", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only", "without",
-        "most_faults", "aim", "turns", "pressure", "idlers", "tight", "proxied", "snap_count", "soak", "keep_going", "tail", "json",
+        "most_faults", "aim", "turns", "pressure", "idlers", "greedy", "tight", "proxied", "snap_count", "soak", "keep_going", "tail", "json",
     ])]
     planted: Option<String>,
     /// With --planted: print a seed for each bug, in the format of testing/sim/src/plant/seeds.txt.
@@ -159,7 +162,7 @@ struct Arguments {
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u64).range(1..=1_000),
         conflicts_with_all = [
         "seed", "seeds", "kept", "planted", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only",
-        "without", "most_faults", "aim", "turns", "pressure", "idlers", "tight", "proxied", "snap_count", "soak", "keep_going", "tail", "json", "shrink", "new_seeds",
+        "without", "most_faults", "aim", "turns", "pressure", "idlers", "greedy", "tight", "proxied", "snap_count", "soak", "keep_going", "tail", "json", "shrink", "new_seeds",
     ])]
     rare: Option<u64>,
 }
@@ -321,6 +324,7 @@ impl Plan {
         options.servers = servers.unwrap_or(options.servers);
         options.frontends = frontends.unwrap_or(options.frontends);
         options.clients = clients.unwrap_or(options.clients);
+        options.greedy = self.arguments.greedy.map_or(options.greedy, usize::from);
         options.idlers = self.arguments.idlers.map_or(options.idlers, usize::from);
         options.is_tight = self.arguments.tight.unwrap_or(options.is_tight);
         options.is_proxied = self.arguments.proxied.unwrap_or(options.is_proxied);

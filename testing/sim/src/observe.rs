@@ -29,6 +29,15 @@ impl World {
         self.judge_new_expiries();
     }
 
+    /// Returns the time until which a server's responses stay in the network. The model reads whole entries, so it cannot check the
+    /// first responses to a long entry before some server has applied the rest.
+    pub(crate) fn unobserved_until(&self, server: usize) -> Micros {
+        let is_ahead = self.servers[server].process.as_ref().is_some_and(|process| {
+            process.core.has_backlog() && process.state.read().last_zxid().0 > self.promises.model.zxid
+        });
+        if is_ahead { self.now + 50 } else { 0 }
+    }
+
     fn check_iteration(&mut self, server: usize) -> CheckResult {
         let (now, owners) = (self.now, self.servers.len() as u8);
         // An old or corrupt disk may lack entries that its server had acknowledged.
@@ -49,7 +58,9 @@ impl World {
                 time_ms: state.time_ms(),
             });
         }
-        let is_first = checkers.committed.is_known(status.committed.0, now);
+        // A server without peers needs no barrier, because nobody can see an entry before that server has applied it.
+        let is_alone = status.membership.voters.len() + status.membership.learners.len() == 1;
+        let is_first = checkers.committed.is_known(if is_alone { applied } else { status.committed.0 }, now);
         let voters = || status.membership.voters.iter().map(|node| node.0);
         let before = voters().ne(process.voters.iter().copied()).then(|| {
             process.voters_since = now;
@@ -192,6 +203,7 @@ impl Checkers {
                     self.exactly_once.applied(mark, *zxid)?;
                     self.moved.applied(mark, *zxid)?;
                     self.fifo.applied(at.session, mark)?;
+                    self.fairness.applied(mark)?;
                     self.client_answers.applied(mark, *zxid)?;
                 }
             }

@@ -32,6 +32,9 @@ impl World {
         let is_pressed = self.options.pressure > 0;
         let afterwards = if is_pressed { AFTER_PRESSURE } else { AFTERWARDS };
         self.run_until(faults + afterwards);
+        if self.options.greedy > 0 {
+            self.judge_flood();
+        }
         // Continue until every checker has checked something.
         while self.failure.is_none()
             && self.now < faults + AFTERWARDS + DRILLS

@@ -4,7 +4,7 @@ mod product;
 
 use bytes::Bytes;
 
-use ostler_engine::Persist;
+use ostler_engine::{PeerFrame, Persist};
 use ostler_types::time::Millis;
 use ostler_types::{EventType, NodeId};
 use ostler_wire::{ReplyHeader, WatchEvent};
@@ -90,10 +90,12 @@ pub struct Bug {
     pub programs: usize,
     /// Whether clients connect through a proxy.
     pub is_proxied: bool,
+    /// Number of greedy clients.
+    pub greedy: usize,
 }
 
 const fn bug(plant: Plant, promise: Promise, scenario: Scenario) -> Bug {
-    Bug { plant, promise, scenario, servers: 3, programs: 0, is_proxied: false }
+    Bug { plant, promise, scenario, servers: 3, programs: 0, is_proxied: false, greedy: 0 }
 }
 
 /// A bug of the Rust client.
@@ -104,6 +106,11 @@ const fn bug_of_programs(plant: Plant, promise: Promise) -> Bug {
 /// A bug of the proxy, or of the servers' support for it.
 const fn bug_of_proxies(planted: Planted, promise: Promise) -> Bug {
     Bug { is_proxied: true, ..bug(Plant::Inside(planted), promise, Scenario::Chaos) }
+}
+
+/// A bug that appears during a flood.
+const fn bug_of_floods(planted: Planted) -> Bug {
+    Bug { greedy: 12, ..bug(Plant::Inside(planted), Promise::Fairness, Scenario::Calm) }
 }
 
 /// A bug that appears on a single server.
@@ -187,6 +194,9 @@ pub const BUGS: &[Bug] = &[
     bug_of_proxies(Planted::SilentClientAttached, Promise::ProxySilence),
     bug_of_proxies(Planted::RecursiveWatchNotReplayed, Promise::Watches),
     bug_of_proxies(Planted::WriteNotPinned, Promise::ProxyMoves),
+    bug_of_floods(Planted::NoWindow),
+    bug_of_floods(Planted::SharePerSession),
+    bug_of_floods(Planted::RunsReordered),
 ];
 
 /// Bugs that need a coincidence. They serve as a benchmark for the search.
@@ -230,8 +240,8 @@ impl Bug {
     /// Returns the options of a run without the bug.
     pub fn clean(&self, seed: u64) -> Options {
         let new = Options::new(seed);
-        let Bug { scenario, servers, programs, is_proxied, .. } = *self;
-        Options { scenario, servers, programs, is_proxied, faults_ms: FAULTS_MS, ..new }
+        let Bug { scenario, servers, programs, is_proxied, greedy, .. } = *self;
+        Options { scenario, servers, programs, is_proxied, greedy, faults_ms: FAULTS_MS, ..new }
     }
 
     /// Returns the options of the same run with the bug.
@@ -356,8 +366,6 @@ const SHORT_MS: Millis = Millis(30);
 const CONSENSUS: u8 = 1;
 const VOTE_ANSWER: u8 = 6;
 const REFUSAL_AT: usize = 4;
-/// Bytes before the commands of a forwarded frame: version, kind, term.
-const FORWARD_HEADER: usize = 10;
 /// Command kind of a client's write, in the log and in forwarded frames.
 const WRITE: u8 = 5;
 /// Offset of a write's sequence number: after length, kind, session and generation.
@@ -365,7 +373,10 @@ const BEFORE_SEQUENCE: usize = 4 + 1 + 8 + 8;
 
 /// Returns a forwarded frame with its last write repeated under the next sequence number.
 pub(crate) fn renumbered(frame: &Bytes) -> Bytes {
-    let mut rest = &frame[FORWARD_HEADER..];
+    let Ok(PeerFrame::Forward { commands, .. }) = PeerFrame::decode(frame.clone()) else {
+        return frame.clone();
+    };
+    let mut rest = &commands[..];
     let mut last = None;
     while let Some(length) = rest.first_chunk::<4>() {
         let (command, behind) = rest.split_at(4 + u32::from_be_bytes(*length) as usize);

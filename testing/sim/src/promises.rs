@@ -24,6 +24,7 @@ pub(crate) mod durable;
 pub(crate) mod ephemerals;
 pub(crate) mod exactly_once;
 pub(crate) mod expiry;
+pub(crate) mod fairness;
 pub(crate) mod fencing;
 pub(crate) mod fifo;
 pub(crate) mod freshness;
@@ -158,6 +159,8 @@ promises! {
     ProxyMoves = "proxy-moves", "decision 19, P2";
     /// A proxy keeps neither a frozen client's session alive, nor a cut-off client's trust in its session.
     ProxySilence = "proxy-silence", "decision 19, P3";
+    /// During a flood every client progresses and keeps its connection, and quiet ones wait for little.
+    Fairness = "fairness", "docs/manual/fairness.md, decision 20";
     /// Idle servers hold only their state and the resources of their clients' sessions.
     AtRest = "at-rest", "docs/reference/semantics.md, limits and back-pressure";
     /// After a server fails, the ensemble soon accepts writes again.
@@ -224,6 +227,7 @@ pub(crate) struct Checkers {
     pub(crate) ephemerals: ephemerals::Ephemerals,
     pub(crate) exactly_once: exactly_once::ExactlyOnce,
     pub(crate) expiry: expiry::Expiry,
+    pub(crate) fairness: fairness::Fairness,
     pub(crate) fencing: fencing::Fencing,
     pub(crate) fifo: fifo::Fifo,
     pub(crate) freshness: freshness::Freshness,
@@ -296,6 +300,7 @@ impl Checkers {
             Promise::Fencing => self.fencing.checks,
             Promise::ProxyMoves => self.proxy_moves.checks,
             Promise::ProxySilence => self.proxy_silence.checks,
+            Promise::Fairness => self.fairness.checks,
             Promise::Available => self.available.checks,
         })
     }
@@ -438,6 +443,7 @@ fn may_be_idle(promise: Promise, options: &Options) -> bool {
         | Promise::Continuity
         | Promise::Fencing => options.programs == 0,
         Promise::ProxyMoves | Promise::ProxySilence => !options.is_proxied,
+        Promise::Fairness => options.greedy == 0,
         _ => false,
     }
 }
@@ -451,7 +457,8 @@ mod tests {
         let checkers = Checkers::default();
         let all: Vec<Promise> = checkers.checks().into_keys().collect();
         for &scenario in Scenario::ALL {
-            let options = Options { servers: 3, programs: 3, is_proxied: true, ..Options::of(scenario, 0) };
+            let options =
+                Options { servers: 3, programs: 3, greedy: 3, is_proxied: true, ..Options::of(scenario, 0) };
             let has_read_only = scenario == Scenario::NoQuorum;
             let must_work = |promise| match promise {
                 Promise::ReadOnly => has_read_only,

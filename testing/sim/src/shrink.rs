@@ -98,14 +98,15 @@ fn time(options: &Options, outcome: &Outcome) -> Vec<Options> {
 }
 
 fn clients(options: &Options, _: &Outcome) -> Vec<Options> {
-    let Options { clients, idlers, programs, .. } = *options;
+    let Options { clients, idlers, greedy, programs, .. } = *options;
     let fewer = |now: usize, least: usize| {
         [least, now / 2, now.saturating_sub(1)].into_iter().filter(move |few| (least..now).contains(few))
     };
     let clients = fewer(clients, 1).map(|clients| Options { clients, ..options.clone() });
     let idlers = fewer(idlers, 0).map(|idlers| Options { idlers, ..options.clone() });
     let programs = fewer(programs, 0).map(|programs| Options { programs, ..options.clone() });
-    idlers.chain(clients).chain(programs).collect()
+    let greedy = fewer(greedy, 0).map(|greedy| Options { greedy, ..options.clone() });
+    greedy.chain(idlers).chain(clients).chain(programs).collect()
 }
 
 fn servers(options: &Options, _: &Outcome) -> Vec<Options> {

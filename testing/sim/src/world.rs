@@ -18,6 +18,9 @@ use crate::proxy::Proxy;
 use crate::server::{CLUSTER, Server};
 use crate::{Failure, Micros, Options, Outcome, Random, Scenario, Trace};
 
+/// The usual capacity of the send queue for a peer.
+pub(crate) const QUEUE_BYTES: usize = 64 << 20;
+
 /// An event in the queue.
 pub(crate) enum Event {
     /// Run an iteration of a server's core.
@@ -58,6 +61,8 @@ pub(crate) enum Event {
     ProxyTurn { local: usize, number: u64 },
     /// The expiry checker polls all sessions.
     PollSessions,
+    /// The greedy clients send a backlog.
+    Flood,
     /// A fault begins or ends.
     Fault(Fault),
 }
@@ -132,6 +137,8 @@ pub(crate) struct World {
     pub(crate) is_quiet: bool,
     /// The end of the last fault of servers or their network.
     pub(crate) trouble_until: Micros,
+    /// The earliest time of the next flood during faults.
+    pub(crate) next_flood: Micros,
     pub(crate) reach: Coverage,
     pub(crate) outcome: Outcome,
 }
@@ -145,7 +152,7 @@ impl World {
             .map(|id| Server::new(id, ServerLimits::of(&options), &mut random))
             .collect();
         // Usually ample, sometimes small enough to fill up.
-        let queue_bytes = random.pick(&[64 << 20, 64 << 20, 64 << 10]);
+        let queue_bytes = random.pick(&[QUEUE_BYTES, QUEUE_BYTES, 64 << 10]);
         let window = random.pick(&[256 << 10, 16 << 10, 4 << 10]);
         // Usually small, so that requests of maximum size are cheap to simulate.
         let max_frame =
@@ -180,6 +187,7 @@ impl World {
             is_calm: false,
             is_quiet: false,
             trouble_until: 0,
+            next_flood: 2_000_000,
             reach: Coverage::default(),
             outcome: Outcome::default(),
             options,
@@ -230,11 +238,11 @@ impl World {
             let is_remembered = self.options.seed.is_multiple_of(2) && number.is_multiple_of(2);
             let worker = if is_remembered { Client::remembered } else { Client::new };
             let new = if number < self.options.clients { worker } else { Client::idler };
-            let mut client = new(number, &mut self.random);
-            client.set_shortest_timeout(self.options.scenario.shortest_timeout_ms());
-            self.clients.push(client);
-            let first = self.random.between(1, 2_000_000);
-            self.client_at(number, first);
+            let client = new(number, &mut self.random);
+            self.add_client(client);
+        }
+        for client in Client::for_floods(self.clients.len(), &self.options, &mut self.random) {
+            self.add_client(client);
         }
         for number in 0..self.options.programs {
             let program = Program::new(&mut self.random, self.options.plant);
@@ -242,6 +250,13 @@ impl World {
             let first = self.random.between(1, 2_000_000);
             self.program_at(number, first);
         }
+    }
+
+    fn add_client(&mut self, mut client: Client) {
+        client.set_shortest_timeout(self.options.scenario.shortest_timeout_ms());
+        self.clients.push(client);
+        let first = self.random.between(1, 2_000_000);
+        self.client_at(self.clients.len() - 1, first);
     }
 
     /// Runs until `end`, or until a promise is violated.
@@ -357,6 +372,7 @@ impl World {
             Event::ProgramTurn { program, number } => self.program_turn(program, number),
             Event::ProxyTurn { local, number } => self.proxy_turn(local, number),
             Event::PollSessions => self.poll_sessions(),
+            Event::Flood => self.flood_during_faults(),
             Event::Fault(fault) => self.fault(fault),
         }
     }

@@ -1,6 +1,6 @@
 //! A few short runs of every scenario. `cargo run -p ostler-sim --profile checked -- --seeds 1000 --jobs 2` runs more.
 
-use ostler_sim::{Kind, Options, Scenario, TriggeredFault, run};
+use ostler_sim::{Kind, Options, Promise, Scenario, TriggeredFault, run};
 
 /// Executes a run and returns its trace hash. Panics with the end of the trace if a promise is violated.
 fn keeps_its_promises(options: Options) -> u64 {
@@ -73,6 +73,16 @@ fn proxies_move_sessions_and_replay_their_requests() {
     let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
     for what in ["moved: connection_lost", "moved: rebalanced", "replayed reads", "replayed writes"] {
         assert!(outcome.proxies[what] > 0, "{what}: {:?}", outcome.proxies);
+    }
+}
+
+#[test]
+fn no_client_starves_during_floods() {
+    for (scenario, is_tight) in [(Scenario::Calm, true), (Scenario::Chaos, false)] {
+        let options = Options { greedy: 12, is_tight, faults_ms: 12_000, ..Options::of(scenario, 17) };
+        let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
+        assert!(outcome.checks[&Promise::Fairness] > 0);
+        assert_eq!(outcome.rare.contains_key("floods during faults"), scenario == Scenario::Chaos);
     }
 }
 

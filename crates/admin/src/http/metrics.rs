@@ -15,6 +15,7 @@ pub(super) fn add(routes: &mut Routes, process: bool) {
 
 fn exposition(context: &Context, process: bool) -> Response {
     let mut rows = context.server.metrics.table();
+    rows.extend(context.server.metrics.load_table());
     if process {
         rows.extend(context.server.metrics.process());
     }

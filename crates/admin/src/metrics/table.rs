@@ -91,6 +91,10 @@ impl Metrics {
         Metrics { sources, started, started_unix_ms, serving_since, startup, startup_snapshot, namespaces }
     }
 
+    pub(crate) fn tenant_use(&self, name: &str) -> ostler_fairness::TenantUse {
+        self.sources.lease.sharing().tenant_use(name, clock::now())
+    }
+
     /// Records the time taken to load the snapshot at startup.
     pub fn snapshot_loaded(&self, took: Duration) {
         self.startup_snapshot.record(took);

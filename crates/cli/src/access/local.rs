@@ -83,6 +83,10 @@ pub(crate) fn or_default(servers: &[String]) -> Vec<String> {
 }
 
 impl LocalArgs {
+    pub(crate) fn has_directory(&self) -> bool {
+        self.data_dir.is_some()
+    }
+
     /// Returns `servers` or the default, for a command that must never choose the only local server instead.
     pub(crate) fn or_default(&self, servers: &[String]) -> Vec<String> {
         if self.data_dir.is_some() { servers.to_vec() } else { or_default(servers) }
@@ -248,17 +252,17 @@ impl LocalServer {
 
     /// Reads the JSON at `target`.
     pub(crate) async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T, ApiError> {
-        self.call(Method::GET, target).await
+        self.call(Method::GET, target, None).await
     }
 
-    /// Sends a request without a body.
     pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
         target: &str,
+        body: Option<&serde_json::Value>,
     ) -> Result<T, ApiError> {
         let host = ServerAddress { host: "localhost".to_owned(), port: 80 };
-        http::call(method, self.dial(), &host, target, None).await
+        http::call(method, self.dial(), &host, target, None, body).await
     }
 
     async fn dial(&self) -> io::Result<UnixStream> {

@@ -171,7 +171,7 @@ impl Ensemble {
         let cause = match self {
             Ensemble::Local(server) => {
                 let target = http::target(&format!("connections/{session}"), &[("kind", kind.to_owned())]);
-                match server.call::<IgnoredAny>(Method::DELETE, &target).await {
+                match server.call::<IgnoredAny>(Method::DELETE, &target, None).await {
                     Ok(_) => return Ok(true),
                     Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => return Ok(false),
                     Err(error) => error.to_string(),

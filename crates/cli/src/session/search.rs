@@ -89,7 +89,11 @@ impl Search {
             let is_live = listed.state == State::Live;
             // A close deletes ephemerals as an expiry does.
             let went_wrong = match is_live {
-                true => found.is_none() && findings.iter().any(|finding| finding.concerns(listed)),
+                true => {
+                    found.is_none()
+                        && (listed.trouble.is_some()
+                            || findings.iter().any(|finding| finding.concerns(listed)))
+                }
                 false => found.is_some() || listed.cause.as_deref() != Some("closed"),
             };
             let distance = self.at.zip(listed.ended_ms).map(|(at, ended_ms)| ended_ms.abs_diff(at.0));

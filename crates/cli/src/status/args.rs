@@ -1,5 +1,6 @@
 //! Arguments of `ostler status`, `members`, `upgrade-check`, `top` and `watches`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -7,6 +8,7 @@ use ostler_client::{ConnectString, PathError};
 use ostler_types::ZnodePath;
 
 use crate::access::AccessArgs;
+use crate::access::local::LocalArgs;
 
 /// Show the status of servers
 ///
@@ -63,9 +65,13 @@ pub struct UpgradeCheckArgs {
     pub access: AccessArgs,
 }
 
-/// Monitor an ensemble: roles, lag, request rates, busiest clients and paths
+/// Monitor an ensemble: roles, lag, and the load by tenant, client and path
 ///
-/// The client list requires the four-letter word `cons`. The busiest and slowest paths require Ostler servers that
+/// The load, waiting time and limits of tenants and clients come from an Ostler server's API. On a server's machine, root
+/// and the owner of the data directory need no options. Other users pass --http. LOAD is the share of the servers'
+/// estimated work. SLOWED counts the connections that mostly wait, for their fair share or their tenant's write limit.
+///
+/// The list of connections requires the four-letter word `cons`. The busiest and slowest paths require Ostler servers that
 /// allow `path`.
 ///
 /// Press q or Ctrl-C to quit. If standard output is not a terminal, the tables are printed repeatedly.
@@ -79,6 +85,22 @@ pub struct TopArgs {
     /// Exit after this many refreshes
     #[arg(long, short = 'n', value_name = "N")]
     pub count: Option<u64>,
+    /// Show only the load, also summed by top-level znode and by address. In a pipe or with --json, print it once unless
+    /// --count is given; the JSON is that of /api/v1/load
+    #[arg(long)]
+    pub load: bool,
+    /// Maximum number of rows per table of the load
+    #[arg(long, value_name = "LINES", default_value = "5", value_parser = clap::value_parser!(u16).range(1..=500))]
+    pub limit: u16,
+    /// HTTP ports of members, optionally after http:// or https://. The first that responds reports the load
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', conflicts_with = "data_dir")]
+    pub http: Vec<String>,
+    /// File whose first line holds digest credentials as USER:PASSWORD. Over HTTP, only the super user and the users in
+    /// ostler.admins see client addresses
+    #[arg(long, value_name = "FILE", requires = "http", conflicts_with = "data_dir")]
+    pub auth_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) local: LocalArgs,
 }
 
 /// Show watches by server, path and session

@@ -9,15 +9,18 @@ use crossterm::terminal::{
     self, Clear, ClearType, DisableLineWrap, EnableLineWrap, EnterAlternateScreen, LeaveAlternateScreen,
 };
 use crossterm::{cursor, execute, queue};
+use ostler_types::text::escape_lines;
 use serde::Serialize;
 
 use super::health;
+use super::load::{Report, Source};
 use super::members::{self, Member};
 use super::paths::{self, PathStats};
 use super::stats::{Connection, ServerStats};
 use super::table::{self, Rate, Table};
 use super::{Result, ServerStatus, TopArgs, ask};
 use crate::access::Access;
+use crate::access::endpoint::EndpointError;
 use crate::four_letter;
 use crate::page::Page;
 
@@ -54,6 +57,11 @@ struct JsonLine<'a> {
     busiest_connections: Vec<&'a ConnectionRate<'a>>,
     /// The busiest first.
     paths: &'a [PathStats],
+    /// The load of the whole ensemble, in the first line of each sample.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    load: Option<&'a Report>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    load_error: Option<&'a String>,
 }
 
 /// A connection and its request rate.
@@ -67,31 +75,50 @@ struct ConnectionRate<'a> {
 }
 
 pub(super) async fn run(args: &TopArgs) -> Result<()> {
+    let source = Source::find(args).await?;
+    if args.load { show_load(args, source).await } else { show_all(args, source).await }
+}
+
+async fn show_load(args: &TopArgs, mut source: Source<'_>) -> Result<()> {
+    let mut first = Some(source.fetch().await?);
+    refresh(args, args.count.or((!is_full_screen(args)).then_some(1)), async || {
+        let report = match first.take() {
+            Some(first) => Ok(first),
+            None => fetch(&mut source).await?,
+        };
+        Ok(match report {
+            Ok(report) if args.status.json => json_line(&report)?,
+            Err(error) if args.status.json => json_line(&serde_json::json!({ "load_error": error }))?,
+            report => load_text(&report, true),
+        })
+    })
+    .await
+}
+
+async fn show_all(args: &TopArgs, mut source: Source<'_>) -> Result<()> {
     let time_limit = args.status.time_limit();
     let access = args.status.access.get();
-    let (members, are_all) = members::of(&access, &args.status.connect, time_limit).await;
-    let interval = Duration::from_secs(args.interval.into());
-    let mut screen = match io::stdout().is_terminal() && !args.status.json {
-        true => Some(Screen::enter()?),
-        false => None,
-    };
+    let (members, are_all) = members::of(&access, &source.connect(), time_limit).await;
     let mut before = None;
-    let mut samples = 0;
-    loop {
+    refresh(args, args.count, async || {
         let now = sample(&access, &members, time_limit).await;
+        let has_ostler =
+            now.answers.iter().filter_map(|answer| answer.state.stats()).any(ServerStats::is_ostler);
+        let load = if has_ostler || !args.http.is_empty() { Some(fetch(&mut source).await?) } else { None };
         let rates = rates(before.as_ref(), &now);
         let busiest = busiest(before.as_ref(), &now);
         let text = match args.status.json {
-            true => json(&now, &rates, &busiest)?,
+            true => json(&now, &rates, &busiest, load.as_ref())?,
             false => {
                 let page = Page::of_stdout();
                 let servers = table::servers(&now.answers, &rates).fit(page.width, &SPARE);
                 let parts = [
                     servers.lines(page).join("\n") + "\n",
-                    match screen.is_some() {
+                    match is_full_screen(args) {
                         true => health::text(&now.answers, health::scope(are_all), page),
                         false => String::new(),
                     },
+                    load.map(|load| load_text(&load, false)).unwrap_or_default(),
                     clients(&busiest, page),
                     paths::tables(now.details.iter().flat_map(|details| &details.paths), page),
                     page.prose(&refused(&now.details)),
@@ -99,8 +126,44 @@ pub(super) async fn run(args: &TopArgs) -> Result<()> {
                 parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
             }
         };
+        before = Some(now);
+        Ok(text)
+    })
+    .await
+}
+
+/// Returns the load, or the reason why it is missing. Refused credentials are fatal, because servers throttle failed logins.
+async fn fetch(source: &mut Source<'_>) -> Result<Result<Report, String>> {
+    match source.fetch().await {
+        Err(error @ EndpointError::Denied(_)) => Err(error.into()),
+        report => Ok(report.map_err(|error| error.to_string())),
+    }
+}
+
+fn load_text(report: &Result<Report, String>, is_full: bool) -> String {
+    match report {
+        Ok(report) => report.text(is_full, Page::of_stdout()),
+        Err(error) => Page::of_stdout().prose(&escape_lines(error)) + "\n",
+    }
+}
+
+fn is_full_screen(args: &TopArgs) -> bool {
+    io::stdout().is_terminal() && !args.status.json
+}
+
+/// Shows the result of `render` at every interval, until the user quits or `count` is reached.
+async fn refresh(
+    args: &TopArgs,
+    count: Option<u64>,
+    mut render: impl AsyncFnMut() -> Result<String>,
+) -> Result<()> {
+    let interval = Duration::from_secs(args.interval.into());
+    let mut screen = is_full_screen(args).then(Screen::enter).transpose()?;
+    let mut samples = 0;
+    loop {
+        let text = render().await?;
         samples += 1;
-        let is_last = args.count.is_some_and(|count| samples >= count);
+        let is_last = count.is_some_and(|count| samples >= count);
         match &mut screen {
             Some(screen) => {
                 screen.draw(&text)?;
@@ -116,7 +179,6 @@ pub(super) async fn run(args: &TopArgs) -> Result<()> {
                 tokio::time::sleep(interval).await;
             }
         }
-        before = Some(now);
     }
 }
 
@@ -224,20 +286,31 @@ fn refused(details: &[Details]) -> String {
     }
 }
 
-fn json(now: &Sample, rates: &[Option<Rate>], busiest: &[ConnectionRate<'_>]) -> Result<String> {
+fn json(
+    now: &Sample,
+    rates: &[Option<Rate>],
+    busiest: &[ConnectionRate<'_>],
+    mut load: Option<&Result<Report, String>>,
+) -> Result<String> {
     let mut text = String::new();
     for ((answer, rate), details) in now.answers.iter().zip(rates).zip(&now.details) {
         let here = busiest.iter().filter(|busy| busy.server == &answer.member);
+        let load = load.take().map(Result::as_ref);
         let line = JsonLine {
             answer,
             rate: *rate,
             busiest_connections: here.take(BUSIEST).collect(),
             paths: &details.paths,
+            load: load.and_then(Result::ok),
+            load_error: load.and_then(Result::err),
         };
-        text += &serde_json::to_string(&line).map_err(io::Error::from)?;
-        text.push('\n');
+        text += &json_line(&line)?;
     }
     Ok(text)
+}
+
+fn json_line(value: &impl Serialize) -> Result<String> {
+    Ok(serde_json::to_string(value).map_err(io::Error::from)? + "\n")
 }
 
 /// Full-screen terminal mode. Restores the terminal on drop.

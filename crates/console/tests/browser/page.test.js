@@ -16,8 +16,10 @@ const VIEWS = [
   "#/sessions?show=lost",
   "#/sessions/0x10000003a0b0001",
   "#/tree?path=/app/config",
+  "#/load",
   "#/hot",
   "#/members",
+  "#/tenants",
 ];
 
 /** @type {Browser} */
@@ -92,6 +94,19 @@ test("in an outage the servers are on the first screen, below one statement", as
       assert.ok(box && box.y + box.height <= visible, `${part} at ${width}: ${JSON.stringify(box)}`);
     }
   }
+  assert.deepEqual(errors, []);
+});
+
+test("the load view shows who is slowed and why, with names as text", async () => {
+  const { page, errors } = await open({ at: "#/load" });
+  const table = (/** @type {string} */ name) => page.getByRole("table", { name });
+  await table("Tenants")
+    .getByRole("row", { name: /kafka.*2 slowed: write limit/ })
+    .waitFor();
+  await table("Top-level znodes")
+    .getByRole("row", { name: /<img src=x.*98 %.*16 slowed: fair share/ })
+    .waitFor();
+  assert.deepEqual(await table("Use and limits").locator(".warning").allInnerTexts(), ["500 of 500"]);
   assert.deepEqual(errors, []);
 });
 

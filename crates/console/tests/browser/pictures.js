@@ -19,6 +19,7 @@ const VIEWS = {
   tree: "#/tree?path=/app/config",
   strange: "#/tree?path=/strange/%3Cscript%3Ealert(1)",
   vanished: "#/tree?path=/brokers/ids/1",
+  load: "#/load",
   hot: "#/hot",
   members: "#/members",
 };

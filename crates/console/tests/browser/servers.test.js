@@ -180,6 +180,34 @@ test("hot spots and members are shown, and the super user may change the members
   assert.deepEqual(errors, []);
 });
 
+test("the super user adds, changes and removes a tenant", { skip }, async () => {
+  const click = (/** @type {string} */ name) => page.getByRole("button", { name, exact: true }).click();
+  const save = async (/** @type {Record<string, string>} */ fields) => {
+    for (const [label, value] of Object.entries(fields)) await page.getByRole("dialog").getByLabel(label).fill(value);
+    await click("Save");
+  };
+  await openView("Tenants");
+  await click("Add tenant");
+  await save({ Name: "ci", Subtree: "/<script>alert(2)", Znodes: "1000", Sessions: "20", Networks: "nowhere" });
+  await page.getByText('Invalid network "nowhere"').waitFor();
+  await picture("tenant-form");
+  await save({ Networks: "10.8.0.0/16" });
+  const row = page.locator(".tenants tr", { hasText: "/<script>alert(2)" });
+  await row.getByText("of 1,000").waitFor();
+  await picture("tenants");
+  await click("Change ci");
+  await save({ Znodes: "", Weight: "7" });
+  await row.getByRole("cell", { name: "7", exact: true }).waitFor();
+  assert.deepEqual(await row.locator("small, div.code").allTextContents(), ["10.8.0.0/16", " of 20"]);
+  await page.getByLabel("Search tenants").fill("other");
+  await page.getByText("No tenant matches.").waitFor();
+  await page.getByLabel("Search tenants").fill("script");
+  await click("Remove ci");
+  await click("Remove tenant");
+  await page.getByText("No tenants.").waitFor();
+  assert.deepEqual(errors, []);
+});
+
 test("a crash of the leader and a lost quorum are events, and leave earlier verdicts unchanged", { skip }, async () => {
   const { leader, follower, survivor } = roles;
   const verdicts = async () => {

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use super::Cause;
 use crate::format::{Several, counted, seconds, size, times};
-use crate::record::{Connection, End, Life, Notes, Packet, Series};
+use crate::record::{Connection, End, Life, Notes, Packet, Series, Slowed};
 
 /// Number of displaced connections that shows a second client. One client displaces its own when it changes servers.
 pub(super) const MOVES: u32 = 4;
+/// A session counts as being slowed for this long after the last report, as in the lists of sessions.
+const SLOWED_MS: i64 = 5_000;
 
 /// Describes a packet: `getChildren of /a (1.27 MB)`.
 fn describe(Packet { operation, path, bytes, .. }: &Packet) -> String {
@@ -46,6 +48,22 @@ pub(super) fn contest(life: &Life, Series { times, first_ms, until_ms }: Series)
     )
 }
 
+fn slowing(life: &Life, slowed: &Slowed) -> String {
+    let when = match life.now_ms - slowed.until_ms {
+        ..=SLOWED_MS if life.end.is_none() => "is being slowed".to_owned(),
+        ago_ms => format!("was slowed until {} ago", seconds(ago_ms)),
+    };
+    let remedy = match slowed.limit_wait_ms > slowed.share_wait_ms {
+        true => "Write less, or raise the limit with `ostler tenant set`.",
+        false => "Clients asked for more than the servers could do: `ostler top` shows their load.",
+    };
+    format!(
+        " The session {when}: within {}, it waited {}. {remedy}",
+        seconds(slowed.until_ms - slowed.first_ms),
+        slowed.waits()
+    )
+}
+
 /// Returns sentences about additional findings, each with its remedy.
 pub(super) fn remarks(life: &Life, cause: Cause) -> String {
     let sum = |count: fn(&Connection) -> u32| life.connections.iter().map(count).sum::<u32>();
@@ -57,7 +75,9 @@ pub(super) fn remarks(life: &Life, cause: Cause) -> String {
         oversized_request,
         rejected_reply: reply,
         rejections,
+        slowed,
     } = &life.notes;
+    remarks.extend(slowed.as_ref().map(|slowed| slowing(life, slowed)));
     if let Some(requested_ms) = requested_timeout_ms {
         remarks.push_str(&format!(
             " The client requested a timeout of {}, but maxSessionTimeout limits it to {}. For a longer timeout, raise \

@@ -250,3 +250,30 @@ fn a_deliberate_move_by_a_proxy_is_not_a_lost_connection() {
         assert!(cause == Cause::Alive && explanation.contains("through a proxy"), "{explanation}");
     }
 }
+
+#[test]
+fn the_latest_waiting_of_a_session_is_explained() {
+    let slowed = |server, until_ms: i64, tenant: Option<&str>, share_wait_ms: u32, limit_wait_ms: u32| {
+        let slowed = json!({
+            "first_ms": until_ms - 9_000, "until_ms": until_ms, "tenant": tenant,
+            "share_wait_ms": share_wait_ms, "limit_wait_ms": limit_wait_ms,
+        });
+        record(server, json!({ "state": "live", "end": null, "notes": { "slowed": slowed } }))
+    };
+    let (past, current) = (slowed(2, 20_000, None, 8_000, 0), slowed(1, 59_500, Some("kafka"), 0, 7_000));
+    for (records, expected) in [
+        (
+            vec![past.clone()],
+            "was slowed until 40 s ago: within 9 s, it waited 8 s for the fair share of its client. Clients",
+        ),
+        (
+            vec![current, past],
+            "is being slowed: within 9 s, it waited 7 s for the write rate limit of tenant kafka. Write",
+        ),
+    ] {
+        let life = Life::of("0x1".to_owned(), records).unwrap();
+        let explanation = diagnose(&life).explanation;
+        assert!(explanation.contains(expected), "{explanation}");
+        assert_eq!(crate::timeline(&life)[0].kind, crate::EventKind::Slowed);
+    }
+}

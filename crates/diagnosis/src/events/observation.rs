@@ -56,6 +56,7 @@ pub(super) enum Fact {
     },
     Alarm(Alarm),
     Burst(Burst),
+    Slowed(SlowedClient),
     /// A fact of a later release.
     #[serde(other)]
     Unknown,
@@ -128,6 +129,25 @@ impl Burst {
     }
 }
 
+/// A client that has been slowed for several seconds.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct SlowedClient {
+    pub tenant: Option<String>,
+    pub address: IpAddr,
+    /// The top-level znode, or empty.
+    pub namespace: String,
+    /// Whether it waits for its tenant's write rate rather than for its fair share.
+    pub by_limit: bool,
+}
+
+impl SlowedClient {
+    /// Whether both belong to one event: they have the same cause, and the same tenant or else address and top-level znode.
+    pub(super) fn is_same(&self, other: &SlowedClient) -> bool {
+        (self.by_limit, &self.tenant) == (other.by_limit, &other.tenant)
+            && (self.tenant.is_some() || (self.address, &self.namespace) == (other.address, &other.namespace))
+    }
+}
+
 impl Observation {
     pub(super) fn key(&self) -> (i64, i64, u64) {
         (self.server, self.run_ms, self.number)
@@ -155,7 +175,8 @@ impl Fact {
             Fact::Repair { .. } => (5, 0),
             Fact::Alarm(alarm) => (6, alarm.kind as u8),
             Fact::Burst(burst) => (7, burst.kind as u8),
-            Fact::Unknown => (8, 0),
+            Fact::Slowed(client) => (8, client.by_limit.into()),
+            Fact::Unknown => (9, 0),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::journal::{Journal, Update};
-use super::observation::{Alarm, AlarmKind, Burst, BurstKind, Fact, Observation, Witnesses};
+use super::observation::{Alarm, AlarmKind, Burst, BurstKind, Fact, Observation, SlowedClient, Witnesses};
 
 /// Longer periods without contact interrupt an observation of the quorum. An ordinary election is shorter.
 pub(super) const QUORUM_GAP_MS: i64 = 2_000;
@@ -13,6 +13,10 @@ const FIRST_LINK_MS: i64 = 5_000;
 const COALESCE_MS: i64 = 60_000;
 /// Interval at which open observations are extended, which protects them from eviction.
 const RENEW_MS: i64 = 600_000;
+/// Number of slowed clients that are followed for each cause. A place is reused only after [`COALESCE_MS`].
+const SLOWED_PLACES: u8 = 4;
+/// A client appears in [`Reading::slowed`], and disappears from it, about this much later than the fact.
+const SLOWED_LAG_MS: i64 = 3_000;
 
 /// The state of a server at one instant.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +45,8 @@ pub struct Reading {
     pub alarms: Vec<Alarm>,
     /// The faults since the previous reading.
     pub bursts: Vec<Burst>,
+    /// Costliest first.
+    pub slowed: Vec<SlowedClient>,
 }
 
 /// A member of the ensemble.
@@ -63,6 +69,7 @@ enum Topic {
     Peer(i64),
     Alarm(AlarmKind),
     Burst(BurstKind),
+    Slowed { by_limit: bool, place: u8 },
 }
 
 /// Records the observations of one run of a server.
@@ -125,6 +132,7 @@ impl Observer {
         self.members(reading);
         self.peers(reading);
         self.alarms(&reading.alarms);
+        self.slowed(&reading.slowed);
         reading.bursts.iter().for_each(|&burst| self.burst(burst));
         let is_due = |seen: &Observation| seen.is_open && reading.now_ms - seen.until_ms >= RENEW_MS;
         for topic in self.topics(|_, seen| is_due(seen)) {
@@ -250,6 +258,33 @@ impl Observer {
                     self.extend(topic, self.now_ms, |seen| seen.is_open = true);
                 }
                 _ => self.begin(topic, self.now_ms, true, Fact::Alarm(alarm.clone())),
+            }
+        }
+    }
+
+    fn slowed(&mut self, clients: &[SlowedClient]) {
+        let at_ms = self.now_ms - SLOWED_LAG_MS;
+        let is_about =
+            |seen: &Observation, client| matches!(&seen.fact, Fact::Slowed(known) if known.is_same(client));
+        let is_over =
+            |seen: &Observation| seen.is_open && !clients.iter().any(|client| is_about(seen, client));
+        for topic in self.topics(|topic, seen| matches!(topic, Topic::Slowed { .. }) && is_over(seen)) {
+            self.extend(topic, at_ms, |seen| seen.is_open = false);
+        }
+        for client in clients {
+            let places =
+                || (0..SLOWED_PLACES).map(|place| Topic::Slowed { by_limit: client.by_limit, place });
+            let holder = |topic: &Topic| {
+                self.current.get(topic).filter(|seen| seen.is_open || at_ms - seen.until_ms <= COALESCE_MS)
+            };
+            if let Some(topic) =
+                places().find(|topic| holder(topic).is_some_and(|seen| is_about(seen, client)))
+            {
+                if self.open(topic).is_none() {
+                    self.extend(topic, at_ms, |seen| seen.is_open = true);
+                }
+            } else if let Some(topic) = places().find(|topic| holder(topic).is_none()) {
+                self.begin(topic, at_ms, true, Fact::Slowed(client.clone()));
             }
         }
     }

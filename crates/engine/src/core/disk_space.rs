@@ -27,10 +27,7 @@ impl Core {
     /// Returns the new draining state if it has changed.
     pub fn update_disk_space(&mut self, is_full: bool, now: MonoTime) -> Option<bool> {
         if self.disk_space.shortage.should_report(is_full, now) {
-            let up = self.links.iter().filter(|(_, link)| link.up && link.version >= DISK_REPORT_VERSION);
-            for node in up.map(|(&node, _)| node).collect::<Vec<_>>() {
-                self.send(node, &PeerFrame::Disk { is_full }, false);
-            }
+            self.broadcast(DISK_REPORT_VERSION, &PeerFrame::Disk { is_full });
         }
         let (own, voters) = (self.replicator.node_id(), &self.membership.voters);
         let is_reported = |node: NodeId| self.disk_space.shortage.is_reported_by(node, now);

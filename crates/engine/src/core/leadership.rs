@@ -10,7 +10,7 @@ use ostler_types::{ErrorCode, LogIndex, NodeId, ServerId, Slot};
 use super::Core;
 use crate::command::membership_context;
 use crate::leader::Leader;
-use crate::peer::{CERTIFICATES_VERSION, EVIDENCE_VERSION, LARGE_REMOVALS_VERSION};
+use crate::peer::{CERTIFICATES_VERSION, EVIDENCE_VERSION, FAIRNESS_VERSION, LARGE_REMOVALS_VERSION};
 
 /// Maximum lag, in entries, at which a learner may be promoted to voter.
 const CAUGHT_UP_ENTRIES: u64 = 1_024;
@@ -54,6 +54,7 @@ impl Core {
         let own = self.replicator.node_id();
         let Nodes { voters, learners } = &self.membership;
         let level_of = |node: &NodeId| match self.links.get(node).map(|link| link.version) {
+            Some(FAIRNESS_VERSION..) => Settings::TENANTS,
             Some(EVIDENCE_VERSION..) => Settings::EXPIRY_EVIDENCE,
             Some(LARGE_REMOVALS_VERSION..) => Settings::LARGE_REMOVALS,
             Some(CERTIFICATES_VERSION..) => Settings::CERTIFICATES,

@@ -18,6 +18,8 @@ impl Core {
             lease: _,
             leader,
             batch,
+            schedule,
+            applied_commands: _,
             known: _,
             can_forward: _,
             // At most one entry per server.
@@ -54,6 +56,7 @@ impl Core {
             leader.as_ref().map_or(sessions, |leader| leader.expiry.deadlines(MonoTime::ZERO).len());
         let own = [
             ("commands to be proposed", usize::from(!batch.is_empty())),
+            ("scheduled writes", usize::from(!schedule.is_empty())),
             ("deadlines too many or too few", expiring.abs_diff(sessions)),
             ("findings about ended sessions", findings.obsolete(&replica.state().read())),
             ("barriers", contact.barriers()),

@@ -59,10 +59,7 @@ impl Core {
     /// tick.
     pub fn update_memory_shortage(&mut self, is_short: bool, now: MonoTime) {
         if self.shortage.should_report(is_short, now) {
-            let up = self.links.iter().filter(|(_, link)| link.up && link.version >= MEMORY_REPORT_VERSION);
-            for node in up.map(|(&node, _)| node).collect::<Vec<_>>() {
-                self.send(node, &PeerFrame::Memory { is_short }, false);
-            }
+            self.broadcast(MEMORY_REPORT_VERSION, &PeerFrame::Memory { is_short });
         }
         self.shortage.others.retain(|_, at| now.since(*at) <= REPORT_TTL_MS);
     }

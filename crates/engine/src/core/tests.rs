@@ -605,13 +605,13 @@ fn commands_forwarded_for_another_term_are_dropped() {
     world.muted.insert(2);
     world.settle();
     let forward = world.sent.iter().find_map(|(_, _, frame)| match frame {
-        PeerFrame::Forward { term, commands } => Some((*term, commands.clone())),
+        PeerFrame::Forward { term, commands, .. } => Some((*term, commands.clone())),
         _ => None,
     });
     let (term, commands) = forward.unwrap();
     let (before, now) = (Term(term.0 - 1), world.now);
     for (term, is_taken) in [(before, false), (term, true)] {
-        let frame = PeerFrame::Forward { term, commands: commands.clone() };
+        let frame = PeerFrame::Forward { term, commands: commands.clone(), tickets: Default::default() };
         world.core(1).frame(NodeId(2), frame.encode(), now).unwrap();
         assert_eq!(!world.core(1).batch.is_empty(), is_taken);
     }

@@ -1,10 +1,12 @@
 //! Memory budgets for watches and sessions. Clients can create any number of both without making the tree larger.
 
 use ostler_tree::State;
-use ostler_types::WatcherKind;
+use ostler_types::{ErrorCode, WatcherKind};
 use ostler_wire::Request;
 
-use super::Frontend;
+use super::request::RequestContext;
+use super::tenants::LIMIT_REACHED;
+use super::{Frontend, RESOURCES_EXHAUSTED};
 use crate::ConnId;
 
 /// Memory of a session on one server, bytes: its row, its deadline, its record and the copies made to save them.
@@ -61,17 +63,26 @@ impl Frontend {
         self.settings.admission.headroom() < self.watches.bytes() as u64 / 2 + RESTORED_WATCHES
     }
 
-    /// Whether this request sets a single watch for which there is no memory. Such a request gets an error; other
-    /// requests close the connection in [`watch`](Self::watch).
+    /// Returns the error for a request that sets a single watch beyond its tenant's limit, or for which there is no memory. Other
+    /// requests without memory close the connection in [`watch`](Self::watch).
     #[inline]
-    pub(super) fn refuses_watch(&mut self, id: ConnId, request: &Request<'_>) -> bool {
+    pub(super) fn watch_refusal(
+        &mut self,
+        cx: RequestContext<'_>,
+        request: &Request<'_>,
+    ) -> Option<ErrorCode> {
         match request {
             Request::Exists { path, watch: true }
             | Request::GetData { path, watch: true }
             | Request::GetChildren { path, watch: true }
             | Request::GetChildren2 { path, watch: true }
-            | Request::AddWatch { path, .. } => !self.admits_watch(id, path),
-            _ => false,
+            | Request::AddWatch { path, .. } => {
+                if self.exceeds_watch_limit(cx.id, path, &mut 0, cx.now) {
+                    return Some(LIMIT_REACHED);
+                }
+                (!self.admits_watch(cx.id, path)).then_some(RESOURCES_EXHAUSTED)
+            }
+            _ => None,
         }
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ostler_fairness::{Holder, Turn};
 use ostler_recorder::Recorder;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ErrorCode, Generation, Sequence, SessionId, WriteId, Xid, Zxid};
@@ -20,6 +21,7 @@ use super::long_reply::LongRequest;
 use super::proxied::Resumable;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
+use super::tenants::Tenancy;
 pub use ostler_recorder::ConnectionEnd;
 
 use crate::ConnToken;
@@ -116,6 +118,8 @@ pub(super) enum Pause {
     /// A long setWatches waits for the connection's earlier requests or for a partially applied command, or a long
     /// multiRead waits for memory.
     LongRequest,
+    /// The next request waits for the connection's turn, or for its tenant's write rate.
+    Share,
     /// The connection closes for this reason once its requests are answered. It never resumes.
     Closing(ConnectionEnd),
 }
@@ -349,6 +353,14 @@ pub(super) struct Connection {
     pub(super) encoded_auth: EncodedAuth,
     pub(super) login: Login,
     pub(super) flow: ConnectionFlow,
+    pub(super) holder: Holder,
+    pub(super) turn: Turn,
+    /// Set by the first request while tenants exist.
+    pub(super) tenancy: Option<Box<Tenancy>>,
+    /// Moving average of the watch events that a write of this connection causes on this frontend.
+    pub(super) events_per_write: u64,
+    /// The frontend's version of the tenants when the session was created, or 0 if that was on another connection.
+    pub(super) tenants_at_creation: u64,
     pub(super) barrier: ConnectionBarrier,
     pub(super) activity: Activity,
     /// The zxid of the latest reply to a write.
@@ -406,6 +418,11 @@ impl Connection {
             auth,
             login: Login::NotStarted,
             flow: ConnectionFlow::default(),
+            holder: Holder::default(),
+            turn: Turn::default(),
+            tenancy: None,
+            events_per_write: 0,
+            tenants_at_creation: 0,
             barrier: ConnectionBarrier::default(),
             activity: Activity::new(now),
             #[cfg(debug_assertions)]

@@ -8,6 +8,7 @@ mod input;
 
 use std::collections::VecDeque;
 
+use ostler_fairness::{Accounts, Held, Holder};
 use ostler_types::ErrorCode;
 use ostler_types::time::MonoTime;
 
@@ -75,6 +76,7 @@ pub(super) struct ConnectionFlow {
     was_paused: bool,
     is_runnable: bool,
     is_in_capacity_queue: bool,
+    is_in_large_queue: bool,
     is_in_output_queue: bool,
     /// Set while deferred requests wait only because the client does not read its output.
     waits_for_output: bool,
@@ -162,11 +164,16 @@ pub(super) struct FlowControl {
     /// Connections that wait for the frontend to hold fewer requests, oldest first. A connection that closes or resumes for
     /// another reason stays here until it reaches the front.
     capacity_queue: VecDeque<ConnToken>,
+    /// Those of them that have nothing outstanding, and so wait only for the memory of a large request. They resume before all
+    /// others, which would otherwise keep the frontend at its limit for ever.
+    large_queue: VecDeque<ConnToken>,
     /// Connections that wait for the total of unsent output to fall, oldest first.
     output_queue: VecDeque<ConnToken>,
     /// Connections whose deferred requests or buffered input may be ready to be served.
     runnable: Vec<ConnId>,
     input: InputBudget,
+    /// The outstanding requests and the load, by client.
+    pub(super) accounts: Accounts,
 }
 
 /// Accounting.
@@ -175,7 +182,6 @@ impl FlowControl {
         self.outstanding
     }
 
-    #[cfg(test)]
     pub(super) fn held_bytes(&self) -> usize {
         self.held_bytes
     }
@@ -190,7 +196,7 @@ impl FlowControl {
             in_flight.back().is_none_or(|last| last.sequence.next() == write.sequence),
             "sequence numbers are consecutive"
         );
-        self.charge(write.bytes);
+        self.charge(&mut connection.holder, write.bytes);
         in_flight.push_back(write);
     }
 
@@ -198,7 +204,7 @@ impl FlowControl {
     pub(super) fn pop_in_flight(&mut self, connection: &mut Connection) -> Option<InFlight> {
         let flow = &mut connection.flow;
         let write = flow.in_flight.pop_front()?;
-        self.release(1, write.bytes);
+        self.release(&mut connection.holder, 1, write.bytes);
         debug_assert!(
             flow.pipelined.front().is_none_or(|read| read.after >= write.sequence),
             "invariant 7b: the reads before a write are served before it is answered"
@@ -214,7 +220,7 @@ impl FlowControl {
     }
 
     pub(super) fn push_pipelined(&mut self, connection: &mut Connection, read: PipelinedRead) {
-        self.charge(read.request.bytes());
+        self.charge(&mut connection.holder, read.request.bytes());
         self.estimates.add(read.estimate);
         connection.flow.estimates.add(read.estimate);
         connection.flow.pipelined.push_back(read);
@@ -222,7 +228,7 @@ impl FlowControl {
 
     pub(super) fn pop_pipelined(&mut self, connection: &mut Connection) -> Option<PipelinedRead> {
         let read = connection.flow.pipelined.pop_front()?;
-        self.release(1, read.request.bytes());
+        self.release(&mut connection.holder, 1, read.request.bytes());
         self.estimates.subtract(read.estimate);
         connection.flow.estimates.subtract(read.estimate);
         Some(read)
@@ -234,25 +240,29 @@ impl FlowControl {
 
     /// Queues a pipelined read that has been served by reserving the next position in the output.
     pub(super) fn push_reserved(&mut self, connection: &mut Connection, request: Deferred) {
-        self.charge(request.bytes());
+        self.charge(&mut connection.holder, request.bytes());
         connection.flow.deferred.insert(connection.output.reserved(), request);
         connection.output.hold_back();
     }
 
     /// Queues a request that has just arrived.
     pub(super) fn push_deferred(&mut self, connection: &mut Connection, request: Deferred) {
-        self.charge(request.bytes());
+        self.charge(&mut connection.holder, request.bytes());
         connection.flow.deferred.push_back(request);
     }
 
     /// Queues a request that was next to be served and has to wait after all.
     pub(super) fn push_deferred_front(&mut self, connection: &mut Connection, request: Deferred) {
-        self.charge(request.bytes());
+        self.charge(&mut connection.holder, request.bytes());
         connection.flow.deferred.push_front(request);
     }
 
     pub(super) fn pop_deferred(&mut self, connection: &mut Connection) -> Option<Deferred> {
-        connection.flow.deferred.pop_front().inspect(|request| self.release(1, request.bytes()))
+        connection
+            .flow
+            .deferred
+            .pop_front()
+            .inspect(|request| self.release(&mut connection.holder, 1, request.bytes()))
     }
 
     /// Stores the result of the snapshot read at the front of the queue. Returns `false` if no such read is pending.
@@ -263,7 +273,9 @@ impl FlowControl {
     ) -> bool {
         let front = connection.flow.deferred.front_mut();
         let Some(Deferred { kind: DeferredKind::Snapshot(slot @ None), .. }) = front else { return false };
-        self.held_bytes += result.as_ref().map_or(0, Vec::len);
+        let bytes = result.as_ref().map_or(0, Vec::len);
+        self.held_bytes += bytes;
+        self.accounts.hold(&mut connection.holder, Held { requests: 0, bytes });
         *slot = Some(result);
         true
     }
@@ -280,11 +292,14 @@ impl FlowControl {
     pub(super) fn remove(&mut self, connections: &mut Connections, id: ConnId) -> Connection {
         self.unpause(connections, id);
         self.release_input(&mut connections[id]);
-        let connection = connections.remove(id);
-        self.release(connection.flow.outstanding(), connection.flow.held_bytes());
+        let mut connection = connections.remove(id);
+        self.release(&mut connection.holder, connection.flow.outstanding(), connection.flow.held_bytes());
+        self.accounts.close(&mut connection.holder);
         connection.flow.pipelined.iter().for_each(|read| self.estimates.subtract(read.estimate));
         self.unsent -= connection.flow.unsent;
-        for queue in [&mut self.capacity_queue, &mut self.output_queue, &mut self.input.queue] {
+        for queue in
+            [&mut self.capacity_queue, &mut self.large_queue, &mut self.output_queue, &mut self.input.queue]
+        {
             if queue.len() > 2 * connections.len() + QUEUE_SLACK {
                 queue.retain(|&token| connections.is_current(token));
             }
@@ -292,16 +307,18 @@ impl FlowControl {
         connection
     }
 
-    fn charge(&mut self, bytes: usize) {
+    fn charge(&mut self, holder: &mut Holder, bytes: usize) {
+        self.accounts.hold(holder, Held { requests: 1, bytes });
         self.outstanding += 1;
         self.held_bytes += bytes;
     }
 
-    fn release(&mut self, requests: usize, bytes: usize) {
+    fn release(&mut self, holder: &mut Holder, requests: usize, bytes: usize) {
         debug_assert!(
             requests <= self.outstanding && bytes <= self.held_bytes,
             "released more than was charged"
         );
+        self.accounts.release(holder, Held { requests, bytes });
         self.outstanding -= requests;
         self.held_bytes -= bytes;
     }
@@ -331,7 +348,10 @@ impl FlowControl {
             Some(Pause::Output)
         } else if self.is_over_output_limit(settings) {
             Some(Pause::SharedOutput)
-        } else if connection.flow.outstanding() > 0 && !self.has_capacity(settings, long_replies) {
+        } else if connection.flow.outstanding() > 0
+            && !self.has_capacity(settings, long_replies)
+            && !self.is_within_share(connection, 0, settings)
+        {
             Some(Pause::Capacity)
         } else {
             None
@@ -340,8 +360,27 @@ impl FlowControl {
 
     /// Whether a request of `len` bytes must wait for memory. This applies even to a connection without outstanding
     /// requests, because there may be thousands of such connections.
-    pub(super) fn is_too_large_now(&self, len: usize, settings: &FrontendSettings) -> bool {
-        len > LARGE_REQUEST && self.held_bytes >= held_limit(settings).saturating_mul(LARGE_REQUEST_FACTOR)
+    pub(super) fn is_too_large_now(
+        &self,
+        connection: &Connection,
+        len: usize,
+        settings: &FrontendSettings,
+    ) -> bool {
+        len > LARGE_REQUEST
+            && !self.fits_large_request(settings)
+            && !self.is_within_share(connection, len, settings)
+    }
+
+    /// Whether a connection's client would hold less than its share of the limits with another request of `bytes`. It then
+    /// proceeds even if other clients have used them up. The totals exceed the limits only until those have fallen to their shares.
+    pub(super) fn is_within_share(
+        &self,
+        connection: &Connection,
+        bytes: usize,
+        settings: &FrontendSettings,
+    ) -> bool {
+        let limit = Held { requests: settings.outstanding_limit, bytes: held_limit(settings) };
+        self.accounts.is_within_share(&connection.holder, bytes, limit)
     }
 
     /// Whether the output has capacity for the reply to another pipelined read. Half of the shared limit is left to others.
@@ -377,7 +416,12 @@ impl FlowControl {
         !self.is_over_output_limit(settings)
             && (!self.output_queue.is_empty()
                 || (!self.capacity_queue.is_empty() && self.has_capacity(settings, long_replies))
+                || (!self.large_queue.is_empty() && self.fits_large_request(settings))
                 || self.can_grant_input(connections, settings))
+    }
+
+    fn fits_large_request(&self, settings: &FrontendSettings) -> bool {
+        self.held_bytes < held_limit(settings).saturating_mul(LARGE_REQUEST_FACTOR)
     }
 
     fn has_capacity(&self, settings: &FrontendSettings, long_replies: usize) -> bool {
@@ -418,11 +462,14 @@ impl FlowControl {
             flow.paused_at = self.paused.len();
             self.paused.push(token.id);
         }
+        if why == Pause::Capacity && flow.outstanding() == 0 {
+            enqueue_once(&mut self.large_queue, &mut flow.is_in_large_queue, *token);
+        }
         match why {
             Pause::Capacity => enqueue_once(&mut self.capacity_queue, &mut flow.is_in_capacity_queue, *token),
             Pause::Input => enqueue_once(&mut self.input.queue, &mut flow.input.is_queued, *token),
             Pause::SharedOutput => self.wait_for_shared_output(connection),
-            Pause::Output | Pause::Session | Pause::LongRequest | Pause::Closing(_) => {}
+            Pause::Output | Pause::Session | Pause::LongRequest | Pause::Share | Pause::Closing(_) => {}
         }
     }
 
@@ -485,8 +532,8 @@ impl FlowControl {
         !self.runnable.is_empty()
     }
 
-    /// Dequeues the next connection that can make progress. Runnable connections are first, then those that wait for the
-    /// output limit, for an input reservation, and for request capacity.
+    /// Dequeues the next connection that can make progress. Large requests are first, then runnable connections, then those
+    /// that wait for the output limit, for an input reservation, and for request capacity.
     pub(super) fn next_ready(
         &mut self,
         connections: &mut Connections,
@@ -495,6 +542,15 @@ impl FlowControl {
         now: MonoTime,
     ) -> Option<Ready> {
         loop {
+            if !self.large_queue.is_empty() && self.fits_large_request(settings) {
+                let token = self.large_queue.pop_front()?;
+                let Some(connection) = connections.by_token_mut(token) else { continue };
+                connection.flow.is_in_large_queue = false;
+                if waits_for(connection, Pause::Capacity) {
+                    return Some(Ready::Input(token.id));
+                }
+                continue;
+            }
             if let Some(id) = self.runnable.pop() {
                 let Some(connection) = connections.get_mut(id) else { continue };
                 connection.flow.is_runnable = false;
@@ -574,7 +630,7 @@ impl FlowControl {
     }
 
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 11] {
+    pub(super) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 12] {
         let FlowControl {
             outstanding,
             reported: _,
@@ -584,17 +640,20 @@ impl FlowControl {
             unsent,
             paused,
             capacity_queue,
+            large_queue,
             output_queue,
             runnable,
             input,
+            accounts,
         } = self;
         let buffered = connections.iter().map(Connection::buffered).sum();
         [
             ("paused connections", paused.len()),
-            ("connections in the capacity queue", capacity_queue.len()),
+            ("connections in the capacity queue", capacity_queue.len() + large_queue.len()),
             ("connections in the output queue", output_queue.len()),
             ("bytes of output", *unsent),
             ("requests", *outstanding),
+            ("clients with requests", accounts.busy_groups()),
             ("bytes of requests", *held_bytes),
             ("estimates of pipelined reads", estimates.reply_bytes + estimates.watching),
             ("bytes reserved for unfinished requests", input.reserved),

@@ -24,6 +24,8 @@ const OPERATION_BYTES: u64 = 800;
 const REMOVAL_BYTES: u64 = 500;
 /// Copies of the data that a leader holds at once: the entry, the log's buffer, and a message for each of two followers.
 const COPIES: u64 = 4;
+/// Maximum number of znodes that are visited to estimate the work of the recursive deletes of one request.
+const ESTIMATED_REMOVALS: u64 = 4_096;
 
 /// A write in either protocol.
 #[derive(Clone, Copy)]
@@ -32,13 +34,15 @@ pub(super) enum WriteRequest<'r> {
     Keeper(&'r Writes<'r>),
 }
 
-/// Upper bounds for the memory of a write, in bytes.
+/// Upper bounds for the memory of a write, in bytes, and an estimate of its work.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cost {
     /// Memory that stays in the tree.
     pub(super) kept: u64,
     /// Additional memory that is needed while the write is applied.
     pub(super) transient: u64,
+    /// Number of znodes that the write changes or checks.
+    pub(super) znodes: u64,
 }
 
 /// The effect of one operation on memory.
@@ -159,10 +163,40 @@ impl<'r> WriteRequest<'r> {
                 Step::Delete { .. } | Step::TryDelete { .. } | Step::Check => (0, 0, None),
             };
             let acl = acl.map_or(0, |entries| of_acl(entries, auth));
+            cost.znodes += 1;
             cost.kept += znode + data + acl;
             cost.transient += OPERATION_BYTES + acl + COPIES * data;
         });
         cost
+    }
+
+    /// Estimates the number of znodes that recursive deletes remove. If `may_appear` is set, writes in flight may still create a
+    /// missing subtree.
+    pub(super) fn removals(self, state: &State, may_appear: bool) -> u64 {
+        let mut znodes = 0;
+        self.for_each(|step| {
+            if let Step::DeleteSubtree { path, limit } = step {
+                let most = ESTIMATED_REMOVALS.saturating_sub(znodes).min(limit.into());
+                let children = state.lookup(path).map(|top| top.children().len() as u64);
+                znodes += match children {
+                    Some(children) if children >= most => children.min(limit.into()),
+                    None | Some(0) if may_appear => most,
+                    _ => state.subtree_size(path, most as usize) as u64,
+                };
+            }
+        });
+        znodes
+    }
+
+    /// Whether the write creates a znode, or replaces its data or ACL, at a path that satisfies `is_match`.
+    pub(super) fn stores_at(self, mut is_match: impl FnMut(&str) -> bool) -> bool {
+        let mut has_match = false;
+        self.for_each(|step| match step {
+            Step::Create(create) => has_match |= is_match(&create.path),
+            Step::SetData { path, .. } | Step::SetAcl { path, .. } => has_match |= is_match(path),
+            Step::Delete { .. } | Step::TryDelete { .. } | Step::DeleteSubtree { .. } | Step::Check => {}
+        });
+        has_match
     }
 
     /// Whether the write may make the tree larger. This expands ACLs, so check the [cost](Self::cost) first.

@@ -293,6 +293,7 @@ impl Frontend {
         connection.timeout_ms = timeout_ms;
         connection.activity.restart(now);
         connection.record_client(recorder);
+        connection.tenants_at_creation = if connecting.attach { 0 } else { self.tenants.version };
         connection.is_fresh_client = !connecting.attach && connecting.last_zxid_seen == Zxid::ZERO;
         // Another attach by the same client may have been applied, with a different offered secret. The old secret
         // stays valid in any case.

@@ -18,6 +18,8 @@ impl Frontend {
             stats: _,
             connections,
             flow,
+            shares,
+            tenants,
             barriers,
             heartbeats,
             // Bounded.
@@ -53,6 +55,8 @@ impl Frontend {
             ("publications in the inbox", usize::from(inbox.is_waiting())),
             ("watches without their connection", watches.watches().filter(|(id, ..)| !is_there(id)).count()),
             ("connections whose watches are being removed", usize::from(!watches.is_swept())),
+            ("connections that wait for a turn", usize::from(shares.turns.has_waiting())),
+            ("connections that wait for a rate", tenants.waiting.len()),
             ("commands", commands.len()),
             ("handshakes", handshakes.len()),
             ("effects", effects.len()),

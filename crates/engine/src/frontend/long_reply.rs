@@ -214,11 +214,19 @@ impl Frontend {
             ErrorCode::MarshallingError
         } else {
             self.connections[id].is_keeper |= outline.form == ReplyForm::Keeper;
+            let (reads, mut new) = (Reads { code: outline.code, body, limits: self.settings.limits }, 0);
+            let mut watching = outline.watching.iter().filter_map(|&offset| reads.at(offset).ok().flatten());
             // All watches are set in one step, so they have the limit of any other request.
-            if outline.watch_bytes <= self.settings.max_frame {
+            if outline.watch_bytes > self.settings.max_frame {
+                ErrorCode::BadArguments
+            } else if self.tenants.applies_to(&self.connections[id])
+                && watching.any(|(read, _)| self.exceeds_watch_limit(id, read.path(), &mut new, cx.now))
+            {
+                self.count_refusal(id);
+                super::tenants::LIMIT_REACHED
+            } else {
                 return true;
             }
-            ErrorCode::BadArguments
         };
         self.answer_refused(cx, &DeferredKind::Refused(op, error));
         false

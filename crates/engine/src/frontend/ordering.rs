@@ -112,7 +112,12 @@ impl Frontend {
 
     /// Defers the write that is being served if reads are pipelined. Returns whether it was deferred.
     pub(super) fn wait_for_reads(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) -> bool {
-        let must_wait = !self.connections[cx.id].flow.pipelined().is_empty();
+        !self.connections[cx.id].flow.pipelined().is_empty() && self.wait_for_writes(cx, op, body)
+    }
+
+    /// Defers the write that is being served until all earlier requests are answered. Returns whether it was deferred.
+    pub(super) fn wait_for_writes(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) -> bool {
+        let must_wait = self.connections[cx.id].must_wait_for_writes(true);
         if must_wait {
             self.defer_at_front(cx, DeferredKind::AfterReads(op, body.into()));
         }
@@ -166,13 +171,19 @@ impl Frontend {
                 return self.flow.wait_for_shared_output(connection);
             }
             if estimate.is_none() && connection.must_keep_waiting(&first.kind) {
-                // A pause for output is over. A pause for capacity is not: other connections have waited longer.
-                if matches!(connection.flow.paused(), Some(Pause::Output | Pause::SharedOutput)) {
+                // Other pauses may be over. A pause for capacity is not: other connections have waited longer.
+                if matches!(
+                    connection.flow.paused(),
+                    Some(Pause::Output | Pause::SharedOutput | Pause::Share)
+                ) {
                     self.resume_input(id, state, now);
                 }
                 return;
             }
-            let request = self.flow.pop_deferred(connection).expect("checked above");
+            if estimate.is_none() && can_share_barrier(&first.kind) && self.wait_for_turn(id, now) {
+                return;
+            }
+            let request = self.flow.pop_deferred(&mut self.connections[id]).expect("checked above");
             if let Some(estimate) = estimate {
                 self.pipeline_read(id, request, estimate);
             } else {
@@ -184,9 +195,13 @@ impl Frontend {
             }
         }
         self.close_if_stopped(id);
-        // A connection that waits for capacity keeps its position in the queue, unless it has no outstanding requests.
-        let flow = &self.connections[id].flow;
-        if flow.paused() != Some(Pause::Capacity) || flow.outstanding() == 0 {
+        // A connection that waits for capacity keeps its position in the queue, unless it has no outstanding requests or
+        // is within its share.
+        let connection @ Connection { flow, .. } = &self.connections[id];
+        if flow.paused() != Some(Pause::Capacity)
+            || flow.outstanding() == 0
+            || self.flow.is_within_share(connection, 0, &self.settings)
+        {
             self.resume_input(id, state, now);
         }
     }

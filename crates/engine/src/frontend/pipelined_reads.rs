@@ -100,7 +100,7 @@ impl Frontend {
         );
         may_be_long
             && (!self.can_reply_at_once(cx.id) || self.is_long_list(request, cx.view))
-            && !self.refuses_watch(cx.id, request)
+            && self.watch_refusal(cx, request).is_none()
     }
 
     /// Whether the reply to a pipelined read may be added to the output now. After one long reply, no work is spent on finding

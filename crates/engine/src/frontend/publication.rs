@@ -1,15 +1,16 @@
 //! Turns the replica's publications into replies and watch events, preserving their order (invariants 7 and 7a).
 
 use ostler_tree::acl::AclList;
-use ostler_tree::{Change, EndCause, OpResult, State, Verdict};
-use ostler_types::time::MonoTime;
+use ostler_tree::{Change, EndCause, MultiResult, OpResult, State, Verdict};
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, EventType, Perms, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::proxy::{Notice, WatchModes};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
 use super::connection::{ConnectionEnd, InFlight, Pause, Phase};
-use super::request::RequestContext;
+use super::request::{RequestContext, is_read};
 use super::set_watches::CATCH_UP_ZXID;
+use super::tenants::LIMIT_REACHED;
 use super::{Frontend, OUTPUT_LIMIT};
 use crate::command::CommandBuffer;
 use crate::inbox::Published;
@@ -26,6 +27,7 @@ impl Frontend {
             }
         }
         self.published = state.last_zxid();
+        self.tenants.refresh(state, || self.settings.admission.headroom(), now);
     }
 
     fn handle_published(&mut self, item: Published, zxid: Zxid, state: &State, now: MonoTime) {
@@ -82,6 +84,11 @@ impl Frontend {
             Published::ProgramStarted { session, generation } => {
                 self.program_started(session, generation, state);
             }
+            Published::Waited(session, waited) => {
+                if let Some(id) = self.connections.of_session(session) {
+                    self.count_wait(id, waited, Millis::ZERO);
+                }
+            }
             Published::Disconnect(disconnect) => self.disconnect(disconnect, now),
             Published::SessionEnded { session, cause, zxid, closed_by } => {
                 self.end_session(session, cause, zxid, closed_by, now);
@@ -115,6 +122,7 @@ impl Frontend {
         let mut notified = std::mem::take(&mut self.notified);
         self.watches.trigger(change.event, &change.path, &mut notified);
         if !notified.is_empty() {
+            self.shares.count_events(change.zxid, notified.len());
             self.stats.record_notified(change.event, notified.len(), now);
             self.watching_changed();
         }
@@ -153,6 +161,7 @@ impl Frontend {
         state: &State,
         now: MonoTime,
     ) {
+        self.count_watch(id, path);
         let Some(connection) = self.connections.get_mut(id).filter(|connection| connection.end.is_none())
         else {
             return;
@@ -223,9 +232,19 @@ impl Frontend {
         };
         let code = if connection.has_keepers_codes() { keeper::error_code } else { ErrorCode::code };
         encode_result(connection.output.bytes(), xid, zxid, &result, code);
+        connection.events_per_write = (3 * connection.events_per_write + self.shares.events_of(zxid)) / 4;
+        let is_refused = match &result {
+            Ok(OpResult::Multi(results)) => results.contains(&MultiResult::Failed(LIMIT_REACHED)),
+            result => matches!(result, Err(LIMIT_REACHED)),
+        };
+        if is_refused {
+            self.count_refusal(id);
+        }
         self.answered(id, op, xid, zxid, received, now);
         let connection = &self.connections[id];
-        if connection.due_read().is_some() {
+        let may_resume = connection.flow.paused() == Some(Pause::Capacity)
+            && self.flow.is_within_share(connection, 0, &self.settings);
+        if may_resume || connection.due_read().is_some() {
             self.make_runnable(id);
         } else if connection.flow.in_flight().is_empty() {
             if !connection.flow.deferred().is_empty()
@@ -299,6 +318,9 @@ impl Frontend {
         received: MonoTime,
         now: MonoTime,
     ) {
+        if is_read(op) {
+            self.charge_reply(id, op, bytes, now);
+        }
         let latency = now.since(received);
         self.stats.answered(op, latency, now);
         self.path_sampler.answered(id, xid, bytes, now);

@@ -1,6 +1,7 @@
 //! Serves reads from this server's tree. The caller holds the state's read lock, so the read, its watch and the
 //! position of its reply in the output are consistent.
 
+use ostler_fairness::cost;
 use ostler_recorder::display_name;
 use ostler_tree::{View, ZnodeKey};
 use ostler_types::{Acl, AuthId, ErrorCode, Perms, Stat};
@@ -12,13 +13,16 @@ use super::request::RequestContext;
 use super::set_watches::CATCH_UP_ZXID;
 use super::{ConnectionEnd, Frontend, RESOURCES_EXHAUSTED};
 use crate::ConnId;
-use crate::watches::Modes;
+use ostler_watches::Modes;
 
 impl Frontend {
     pub(super) fn serve_read(&mut self, cx: RequestContext<'_>, request: &Request<'_>) {
         let RequestContext { id, xid, state, view, .. } = cx;
-        if self.refuses_watch(id, request) {
-            self.connections[id].reply_error(xid, view.zxid(), RESOURCES_EXHAUSTED);
+        if let Some(error) = self.watch_refusal(cx, request) {
+            if error != RESOURCES_EXHAUSTED {
+                self.count_refusal(id);
+            }
+            self.connections[id].reply_error(xid, view.zxid(), error);
             return self.answered_locally(cx, request.op());
         }
         let read = match self.try_read(&cx, request) {
@@ -80,6 +84,7 @@ impl Frontend {
             Request::GetAllChildrenNumber { path } => {
                 self.readable(id, path, view)?;
                 let count = cx.state.all_descendants_count(path).ok_or(ErrorCode::NoNode)?;
+                self.charge_read(id, if path == "/" { 0 } else { cost::of_visits(count) }, cx.now);
                 self.begin_reply(cx).int(i32::try_from(count).unwrap_or(i32::MAX));
             }
             Request::GetAcl { path } => {
@@ -91,6 +96,7 @@ impl Frontend {
                 // Java's `trim`: control characters too, but none beyond ASCII.
                 let all = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
                 let paths = cx.state.ephemerals_of(self.connections[id].session);
+                self.charge_read(id, cost::of_visits(paths.len()), cx.now);
                 let shown = paths.iter().filter(|path| all || path.starts_with(prefix));
                 self.begin_reply(cx).strings(shown);
             }
@@ -136,6 +142,7 @@ impl Frontend {
                 }
                 self.connections[id]
                     .notify_proxy(&Notice::Unwatched { modes: (*kind).into(), path: path.clone() });
+                self.count_watch(id, path);
                 self.watching_changed();
             }
             _ => unreachable!("only reads are served from the tree"),
@@ -184,6 +191,7 @@ impl Frontend {
             return self.close(id, ConnectionEnd::Throttled);
         }
         self.watches.add(id, path, modes);
+        self.count_watch(id, path);
         let connection = &mut self.connections[id];
         // At the start of a replay, the proxy sets the watches that it knows already.
         if connection.is_proxied() && connection.replay().is_none_or(|replay| replay.pin.is_some()) {

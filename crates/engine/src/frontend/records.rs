@@ -328,9 +328,9 @@ impl Frontend {
         })
     }
 
-    /// Submits the end of `victim`, followed by a no-op write of the operator's own session. When that write is
+    /// Submits the end of `victim`. A no-op write of the operator's own session must follow. When that write is
     /// answered, the victim has ended.
-    pub(super) fn push_kill(&mut self, id: ConnId, xid: Xid, victim: SessionId, state: &State) {
+    pub(super) fn push_kill(&mut self, victim: SessionId, state: &State) {
         self.commands.push_command(&Command::EndSession {
             session: victim,
             condition: EndCondition::Always,
@@ -339,7 +339,6 @@ impl Frontend {
             last_heard_ms: state.time_ms(),
             owner: state.session(victim).map_or(Slot::NONE, |row| row.server),
         });
-        self.push_virtual_delete(id, xid);
     }
 
     /// Submits the no-op write that answers the delete of a virtual znode.

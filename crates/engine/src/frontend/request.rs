@@ -16,6 +16,8 @@ use super::flow_control::LARGE_REQUEST;
 use super::growth::{Cost, WriteRequest};
 use super::read_only::is_read_only_id;
 use super::records::RecordsWrite;
+use super::shares::Clearance;
+use super::tenants::LIMIT_REACHED;
 use super::{Frontend, acl_entries};
 use crate::ConnId;
 use crate::command::NumberedWrite;
@@ -26,6 +28,8 @@ use crate::replica::restore_subtree;
 const OWN_SCHEME: &str = "ostler";
 /// Bytes of a request's frame before its body: length, xid, opcode.
 const FRAME_HEAD: usize = 12;
+/// The close of a session with more ephemeral znodes than this is scheduled like a write.
+const URGENT_EPHEMERALS: usize = 256;
 /// The zxid in replies to unknown operations.
 const NO_ZXID: Zxid = Zxid(-1);
 
@@ -110,6 +114,12 @@ pub(super) fn is_write(op: OpCode) -> bool {
 /// Whether an operation is served from this server's tree.
 pub(super) fn is_read(op: OpCode) -> bool {
     kind(op) == Kind::Read
+}
+
+/// Whether the input starts with a complete ping.
+pub(super) fn is_ping(input: &[u8]) -> bool {
+    matches!(frame::scan(input, RequestHeader::BYTES), frame::Scan::Frame(range)
+        if RequestHeader::decode(&input[range.clone()]).is_ok_and(|(header, _)| header.op == OpCode::Ping.code()))
 }
 
 /// Whether a write only deletes, and so frees disk space.
@@ -208,10 +218,22 @@ impl Frontend {
         }
         let header = rest.get(frame::LENGTH_BYTES..frame::LENGTH_BYTES + RequestHeader::BYTES)?;
         let (header, _) = RequestHeader::decode(header).expect("a whole header");
-        if header.op == OpCode::MultiRead.code()
-            && let ControlFlow::Break(taken) = self.begin_long_request(id, header.xid, len, now)
-        {
-            return taken;
+        if header.op == OpCode::MultiRead.code() {
+            let start = &rest[frame::LENGTH_BYTES..];
+            match self.clear_request(id, start, now) {
+                Clearance::Serve
+                    if let ControlFlow::Break(taken) = self.begin_long_request(id, header.xid, len, now) =>
+                {
+                    return taken;
+                }
+                Clearance::Serve => {}
+                Clearance::Refuse(op, error) => {
+                    self.connections[id].start_discarding(len - RequestHeader::BYTES);
+                    self.refuse_uncleared(id, start, (op, error), now);
+                    return Some(FRAME_HEAD);
+                }
+                Clearance::Wait => return None,
+            }
         }
         self.stats.received.add(1);
         self.stats.oversized.add(1);
@@ -226,15 +248,30 @@ impl Frontend {
         self.settings.recorder.oversized(connection.session, request, now);
         self.record_refused(id, count);
         let op = OpCode::from_code(header.op).unwrap_or(OpCode::Ping);
-        if is_write(op) {
-            self.audit_refused(id, op, None, ErrorCode::BadArguments);
-        }
-        self.defer(id, header.xid, DeferredKind::Refused(op, ErrorCode::BadArguments), now);
-        self.make_runnable_if_idle(id);
+        self.queue_refusal(id, header.xid, (op, ErrorCode::BadArguments), now);
         Some(frame::LENGTH_BYTES + RequestHeader::BYTES)
     }
 
-    fn make_runnable_if_idle(&mut self, id: ConnId) {
+    /// Rejects a request at its tenant's limit.
+    pub(super) fn refuse_uncleared(
+        &mut self,
+        id: ConnId,
+        payload: &[u8],
+        refusal: (OpCode, ErrorCode),
+        now: MonoTime,
+    ) {
+        let (header, _) = RequestHeader::decode(payload).expect("the request was classified");
+        self.stats.received.add(1);
+        self.connections[id].stats.received += 1;
+        self.count_refusal(id);
+        self.queue_refusal(id, header.xid, refusal, now);
+    }
+
+    fn queue_refusal(&mut self, id: ConnId, xid: Xid, (op, error): (OpCode, ErrorCode), now: MonoTime) {
+        if is_write(op) {
+            self.audit_refused(id, op, None, error);
+        }
+        self.defer(id, xid, DeferredKind::Refused(op, error), now);
         if self.connections[id].flow.in_flight().is_empty() {
             self.make_runnable(id);
         }
@@ -276,7 +313,9 @@ impl Frontend {
             }
             _ => match Request::decode(op, body, self.settings.limits) {
                 Ok(request) if !is_settled(&request, state) => self.block_read(cx, waiting()),
-                Ok(request) if self.is_long_list(&request, cx.view) && !self.refuses_watch(id, &request) => {
+                Ok(request)
+                    if self.is_long_list(&request, cx.view) && self.watch_refusal(cx, &request).is_none() =>
+                {
                     self.serve_reads(cx, (op, op.code(), false), body, waiting);
                 }
                 Ok(request) => self.serve_read(cx, &request),
@@ -297,8 +336,8 @@ impl Frontend {
         }
         let to_records =
             decoded.as_ref().ok().and_then(|request| self.validate_records_write(id, request, state));
-        // The command that kills a session precedes the numbered write, so a pin before that write would come too late.
-        if matches!(to_records, Some(Ok(RecordsWrite::Kill(_)))) && self.wait_for_reads(cx, op, body) {
+        // The command that kills a session is urgent, and would overtake the earlier requests.
+        if matches!(to_records, Some(Ok(RecordsWrite::Kill(_)))) && self.wait_for_writes(cx, op, body) {
             return;
         }
         let write = decoded.as_ref().ok().map(WriteRequest::ZooKeeper);
@@ -325,15 +364,18 @@ impl Frontend {
             self.audit_refused(id, op, decoded.as_ref().ok(), error);
             return self.refuse(cx, DeferredKind::Refused(op, error));
         }
+        if let Some(Ok(RecordsWrite::Kill(victim))) = to_records {
+            self.push_kill(victim, state);
+        }
         let before = self.assign_sequence(id);
         match decoded {
             Ok(_) if to_records == Some(Ok(RecordsWrite::RestoreSubtree)) => {
                 let write = self.connections[id].numbered_write(xid, op);
                 self.commands.push_restore_subtree(&write, body);
             }
-            Ok(request) if let Some(Ok(RecordsWrite::Kill(victim))) = to_records => {
+            Ok(request) if let Some(Ok(RecordsWrite::Kill(_))) = to_records => {
                 self.audit_kill(id, &request);
-                self.push_kill(id, xid, victim, state);
+                self.push_virtual_delete(id, xid);
             }
             Ok(request) if let Some(Ok(RecordsWrite::Disconnect(disconnect))) = to_records => {
                 self.audit_kill(id, &request);
@@ -355,7 +397,7 @@ impl Frontend {
         write.cost(&self.connections[id].auth, state)
     }
 
-    fn can_apply(&self, Cost { kept, transient }: Cost) -> bool {
+    fn can_apply(&self, Cost { kept, transient, .. }: Cost) -> bool {
         self.settings.admission.can_apply(kept, transient)
     }
 
@@ -386,7 +428,11 @@ impl Frontend {
         let has_log = admission.writes_allowed() || only_deletes && admission.deletes_allowed();
         let grows = || write.is_some_and(|write| write.grows(&self.connections[id].auth, state));
         if has_log && self.can_apply(cost) && (cost.kept == 0 || admission.growth_allowed() || !grows()) {
-            return None;
+            if !(write.is_some_and(|write| self.tenants.is_over_memory_share(write, state)) && grows()) {
+                return None;
+            }
+            self.count_refusal(id);
+            return Some(LIMIT_REACHED);
         }
         self.stats.refused_full.add(1);
         let connection = &mut self.connections[id];
@@ -438,6 +484,7 @@ impl Frontend {
         // Measured memory does not include writes in flight, so a write that expands a lot is charged its expanded
         // size.
         let bytes = if cost.kept > LARGE_REQUEST as u64 { logged.max(cost.kept as usize) } else { logged };
+        self.charge_write(id, before, cost.znodes, received);
         let connection = &mut self.connections[id];
         let write = InFlight { xid, op, sequence: connection.sequence, received, bytes };
         self.flow.push_in_flight(connection, write);
@@ -487,10 +534,15 @@ impl Frontend {
             let (payload, end) = (&bytes[at..][range.clone()], range.end);
             let Ok((header, body)) = RequestHeader::decode(payload) else { break };
             let Some(op) = OpCode::from_code(header.op).filter(|&op| kind(op) == Kind::Write) else { break };
-            let has_capacity = !self.flow.is_too_large_now(payload.len(), &self.settings);
+            let has_capacity =
+                !self.flow.is_too_large_now(&self.connections[id], payload.len(), &self.settings);
             let admission = &self.settings.admission;
             // Whether a write makes the tree larger depends on the state.
-            if !has_capacity || !admission.writes_allowed() || !admission.growth_allowed() {
+            if !has_capacity
+                || !admission.writes_allowed()
+                || !admission.growth_allowed()
+                || self.tenants.is_memory_scarce()
+            {
                 break;
             }
             let decoded = Request::decode(op, body, self.settings.limits);
@@ -500,6 +552,14 @@ impl Frontend {
             let cost = self.cost_of(id, WriteRequest::ZooKeeper(&request), None);
             if !self.can_apply(cost) {
                 break;
+            }
+            match self.clear_request(id, payload, now) {
+                Clearance::Serve => {}
+                Clearance::Refuse(op, error) => {
+                    self.refuse_uncleared(id, payload, (op, error), now);
+                    return at + end;
+                }
+                Clearance::Wait => break,
             }
             self.stats.received.add(1);
             self.connections[id].stats.received += 1;
@@ -539,7 +599,7 @@ impl Frontend {
     fn submit_close(&mut self, cx: RequestContext<'_>) {
         let RequestContext { id, xid, received, state, .. } = cx;
         self.assess_xids(id);
-        self.assign_sequence(id);
+        let before = self.assign_sequence(id);
         let connection = &mut self.connections[id];
         let sequence = connection.sequence;
         let owner = state.session(connection.session).map_or(Slot::NONE, |row| row.server);
@@ -551,8 +611,13 @@ impl Frontend {
             last_heard_ms: state.time_ms(),
             owner,
         });
+        // A close is urgent unless it must follow writes, or is a large delete.
+        let ephemerals = state.ephemeral_count_of(connection.session);
+        if !connection.flow.in_flight().is_empty() || ephemerals > URGENT_EPHEMERALS {
+            self.charge_write(id, before, ephemerals as u64, cx.now);
+        }
         self.flow.push_in_flight(
-            connection,
+            &mut self.connections[id],
             InFlight { xid, op: OpCode::CloseSession, sequence, received, bytes: 0 },
         );
     }

@@ -19,7 +19,7 @@ use super::Frontend;
 use super::connection::{ConnectionEnd, Pause};
 use super::request::RequestContext;
 use crate::ConnId;
-use crate::watches::Modes;
+use ostler_watches::Modes;
 
 /// zxid of events found while serving setWatches: no single transaction caused them.
 pub(super) const CATCH_UP_ZXID: Zxid = Zxid(-1);

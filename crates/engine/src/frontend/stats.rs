@@ -13,7 +13,7 @@ use super::connection::ConnectionEnd;
 use super::histogram::Histogram;
 use super::namespaces::Namespaces;
 use super::request::is_write;
-use crate::watches::Modes;
+use ostler_watches::Modes;
 
 /// A number that one thread writes and other threads read.
 #[derive(Debug, Default)]

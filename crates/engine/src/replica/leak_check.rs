@@ -36,6 +36,7 @@ impl Replica {
             is_snapshot_running: _,
             stash_bytes: _,
             held_back,
+            held_bytes: _,
             snapshot_threshold: _,
         } = self;
         let state = state.read();

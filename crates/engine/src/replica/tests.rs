@@ -12,6 +12,7 @@ use crate::ConnId;
 use crate::audit::AuditEntry;
 use crate::batch::BatchBuilder;
 use crate::command::{EncodedAuth, NumberedWrite};
+use bytes::Bytes;
 use ostler_types::{Perms, Sequence, Slot, Xid};
 use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request};
 
@@ -68,7 +69,7 @@ impl World {
 
     fn entry(&self, commands: &[Bytes]) -> Bytes {
         let mut batch = BatchBuilder::default();
-        commands.iter().for_each(|commands| batch.append(commands));
+        batch.append(&commands.concat());
         let [entry] = batch.take(usize::MAX, self.time_ms, None).try_into().unwrap();
         entry
     }
@@ -84,7 +85,8 @@ impl World {
         self.index += 1;
         let (at, mut done) = ((Term(1), LogIndex(self.index)), Vec::new());
         loop {
-            let mut budget = ApplyBudget { slices, done: done.last().copied().unwrap_or(0) };
+            let mut budget =
+                ApplyBudget { slices, done: done.last().copied().unwrap_or(0), ..ApplyBudget::unlimited() };
             if self
                 .replica
                 .apply(at, entry, (&mut budget, None), self.leader.as_mut(), NOW, &mut Vec::new())
@@ -123,7 +125,7 @@ impl World {
     }
 
     fn take_new(&mut self) -> Vec<Bytes> {
-        self.replica.take_new_commands(usize::MAX).collect()
+        self.replica.pending.take_new(usize::MAX).collect()
     }
 
     /// Applies all commands that the replica passes on.
@@ -262,6 +264,24 @@ fn a_boot_has_a_number_of_its_own() {
     world.ask_session();
     world.settle();
     assert_eq!(world.replica.state.read().sessions().len(), 1);
+}
+
+#[test]
+fn a_handshake_waits_for_a_large_backlog_of_closed_connections() {
+    let (mut world, mut client) = World::with_client();
+    let large = Request::SetData { path: "/".into(), data: Some(&[0; 1 << 20]), version: -1 };
+    (0..9).for_each(|_| world.replica.pending.push(client.write(OpCode::SetData, &large), None));
+    world.ask_session();
+    assert_eq!(world.replica.early.len(), 1);
+    world.settle();
+    assert_eq!(world.replica.state.read().sessions().len(), 2);
+
+    (0..9).for_each(|_| world.replica.pending.push(client.write(OpCode::SetData, &large), None));
+    world.ask_session();
+    let mut commands = CommandBuffer::default();
+    commands.held_bytes = 9 << 20;
+    world.replica.receive(FrontendId(0), commands, Vec::new(), 0, NOW);
+    assert!(world.replica.early.is_empty(), "the writes belong to an open connection");
 }
 
 #[test]

@@ -618,7 +618,7 @@ impl World {
                 }
             }
         }
-        self.busy |= !self.at_disk.is_empty() && !self.hold_disk;
+        self.busy |= self.core.has_backlog() || !self.at_disk.is_empty() && !self.hold_disk;
     }
 
     // Shorthands for tests.
@@ -642,6 +642,10 @@ impl World {
     pub fn call_raw(&mut self, peer: Peer, op: i32, body: &[u8]) -> Frame {
         self.ask_raw(peer, 78, op, body);
         self.settle();
+        // A long write may wait for the gap after the previous one.
+        if !self.core.is_settled() {
+            self.advance(Millis(100));
+        }
         let mut frames = self.frames(peer);
         assert_eq!((frames.len(), frames[0].xid), (1, 78), "{frames:?}");
         frames.remove(0)

@@ -18,7 +18,7 @@ const SUPER: &str = "Authorization: digest super:secret\r\n";
 const OUTAGES: &str = "kind=server_started,server_down,leader_elected,quorum_lost";
 
 /// Starts servers, and returns the HTTP ports of those in `with_http`.
-fn form(count: u8, with_http: &[u8], settings: &str) -> (Ensemble, Ports) {
+pub(crate) fn form(count: u8, with_http: &[u8], settings: &str) -> (Ensemble, Ports) {
     let (mut ensemble, ports) = (Ensemble::new(count), Ports::reserve(count.into()).unwrap());
     let members: Vec<_> = (1..=count).map(|id| (id, "participant")).collect();
     for id in 1..=count {
@@ -34,7 +34,7 @@ fn form(count: u8, with_http: &[u8], settings: &str) -> (Ensemble, Ports) {
 }
 
 /// Returns the body of a response, or null while the server is starting.
-fn get(http: &Ports, id: u8, target: &str, headers: &str) -> Value {
+pub(crate) fn get(http: &Ports, id: u8, target: &str, headers: &str) -> Value {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, http[usize::from(id) - 1]));
     let Ok(mut stream) = TcpStream::connect(address) else { return Value::Null };
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
@@ -53,7 +53,7 @@ fn events(http: &Ports, id: u8, query: &str) -> Vec<Value> {
 }
 
 /// Waits for an event that has `text` in its JSON, and returns the newest.
-fn wait_for_event(http: &Ports, id: u8, query: &str, text: &str) -> Value {
+pub(crate) fn wait_for_event(http: &Ports, id: u8, query: &str, text: &str) -> Value {
     let (mut found, mut shown) = (None, Vec::new());
     wait_for(&format!("{text} in the events of server {id}"), || {
         let all = events(http, id, query);

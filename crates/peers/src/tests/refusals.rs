@@ -54,7 +54,7 @@ fn nothing_in_common() {
         concat!(
             "server 1 (ostler ",
             env!("CARGO_PKG_VERSION"),
-            ") speaks the peer protocol 1 to 6, but server 2 (ostler ",
+            ") speaks the peer protocol 1 to 7, but server 2 (ostler ",
             env!("CARGO_PKG_VERSION"),
             ") speaks 8 to 9; remedy: upgrade through a release that speaks both"
         ),

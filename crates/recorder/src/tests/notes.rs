@@ -102,3 +102,20 @@ fn an_ended_session_is_found_by_the_path_of_an_ephemeral() {
         [Some(false), None, None, None, None]
     );
 }
+
+#[test]
+fn the_latest_period_of_waiting_is_noted_without_causing_a_save() {
+    let recorder = recorder(10);
+    connect(&recorder, 1, 1, MonoTime(1_000));
+    let changes = recorder.changes();
+    for (by_limit, at) in [(true, 2_000), (false, 71_000), (true, 72_000), (true, 73_000)] {
+        recorder.slowed(SESSION, Some("kafka"), by_limit, Millis(900), MonoTime(at));
+    }
+    recorder.slowed(SessionId(2), None, false, Millis(900), MonoTime(73_000));
+    assert_eq!(recorder.changes(), changes);
+    assert_eq!(recorder.records.lock().notes.len(), 1);
+    assert_eq!(
+        notes(&recorder)["slowed"],
+        json!({ "first_ms": T0 + 69_100, "until_ms": T0 + 72_000, "tenant": "kafka", "share_wait_ms": 900, "limit_wait_ms": 1_800 })
+    );
+}

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_config::{EnsembleConfig, is_everywhere};
-use ostler_engine::{EVIDENCE_VERSION, LARGE_REMOVALS_VERSION, SharedState, TIME_REPORT_VERSION};
+use ostler_engine::{
+    EVIDENCE_VERSION, FAIRNESS_VERSION, LARGE_REMOVALS_VERSION, SharedState, TIME_REPORT_VERSION,
+};
 use ostler_peers::{Hello, KnownServers, PeerAddress, PeerStatus, PeerTarget, Peers, Refusal, RefusalCode};
 use ostler_tree::{PendingChange, Settings, State};
 use ostler_types::member::ServerSpec;
@@ -174,6 +176,7 @@ fn quorum_addresses(spec: &ServerSpec) -> Vec<PeerAddress> {
 /// The oldest version of the peer protocol whose servers can apply every entry that the log has, or may get at any time.
 fn oldest_version(state: &State) -> u16 {
     match state.settings().feature_level {
+        Settings::TENANTS.. => FAIRNESS_VERSION,
         Settings::EXPIRY_EVIDENCE.. => EVIDENCE_VERSION,
         Settings::LARGE_REMOVALS.. => LARGE_REMOVALS_VERSION,
         Settings::CERTIFICATES.. => TIME_REPORT_VERSION,
@@ -356,14 +359,17 @@ pub(crate) mod tests {
             };
             assert!(reason.starts_with("server 3 (ostler 0.1.0) cannot read the log"), "{reason}");
         }
-        let newest = SharedState::default();
-        newest.write().apply(
-            &Command::Configure(Settings { feature_level: Settings::LARGE_REMOVALS, ..settings }),
-            None,
-        );
-        address_book.set_state(newest);
-        let is_admitted = |version| address_book.standing(&hello(version)).is_ok();
-        assert_eq!([LARGE_REMOVALS_VERSION - 1, LARGE_REMOVALS_VERSION].map(is_admitted), [false, true]);
+        for (feature_level, oldest) in [
+            (Settings::LARGE_REMOVALS, LARGE_REMOVALS_VERSION),
+            (Settings::EXPIRY_EVIDENCE, EVIDENCE_VERSION),
+            (Settings::TENANTS, FAIRNESS_VERSION),
+        ] {
+            let state = SharedState::default();
+            state.write().apply(&Command::Configure(Settings { feature_level, ..settings }), None);
+            address_book.set_state(state);
+            let is_admitted = |version| address_book.standing(&hello(version)).is_ok();
+            assert_eq!([oldest - 1, oldest].map(is_admitted), [false, true]);
+        }
     }
 
     #[test]

@@ -47,6 +47,8 @@ fn the_documentation_shows_what_servers_answer() {
     let world = World::new("");
     let create = json!({ "path": "/app", "text": "{\"debug\":true}" });
     assert_eq!(world.ask("POST", "znode", &[], &create).status, 201);
+    let tenant = json!({ "name": "ci", "subtree": "/ci", "limits": { "znodes": 1, "writes_per_s": 1 } });
+    assert_eq!(world.ask("POST", "tenants", &[SUPER], &tenant).status, 201);
     let examples = examples();
     // Fields that are not always present.
     let optional = [
@@ -79,7 +81,9 @@ fn the_documentation_shows_what_servers_answer() {
         ("znode/subtree?path=/app", "znode/subtree"),
         ("search?text=app", "search"),
         ("hot", "hot"),
+        ("load", "load"),
         ("members", "members"),
+        ("tenants", "tenants"),
         ("whoami", "whoami"),
     ] {
         let answer = world.get(target, &[SUPER]);

@@ -1,5 +1,6 @@
 //! Scheme `ip`: an address, or in ACLs a network as `address/bits`.
 
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ostler_types::{AuthId, java};
@@ -14,8 +15,8 @@ pub fn ip_auth_id(address: IpAddr) -> AuthId {
     AuthId::new("ip", id)
 }
 
-/// An IP network: an address and a prefix length.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// An IP network: its first address and a prefix length.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Network(IpAddr, u32);
 
 impl Network {
@@ -26,25 +27,32 @@ impl Network {
             None => (id, None),
         };
         let address = address(text)?;
-        let width = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.unwrap_or(width);
-        (bits <= width).then_some(Network(address, bits))
+        Network::around(address, bits.unwrap_or(if address.is_ipv4() { 32 } else { 128 }))
     }
 
     /// Whether the network contains `address`. An IPv6 network never contains an IPv4 address.
     pub fn has(self, address: IpAddr) -> bool {
-        let Network(network, bits) = self;
-        match (address.to_canonical(), network) {
-            (IpAddr::V4(own), IpAddr::V4(network)) => {
-                let mask = u32::MAX.checked_shl(32 - bits).unwrap_or(0);
-                own.to_bits() & mask == network.to_bits() & mask
-            }
-            (IpAddr::V6(own), IpAddr::V6(network)) => {
-                let mask = u128::MAX.checked_shl(128 - bits).unwrap_or(0);
-                own.to_bits() & mask == network.to_bits() & mask
-            }
-            _ => false,
-        }
+        Network::around(address, self.bits()) == Some(self)
+    }
+
+    /// The network of the first `bits` bits of `address`, if it has that many.
+    pub(crate) fn around(address: IpAddr, bits: u32) -> Option<Network> {
+        let mask = |width: u32| Some(u128::MAX.checked_shl(width.checked_sub(bits)?).unwrap_or(0));
+        let first = match address.to_canonical() {
+            IpAddr::V4(v4) => Ipv4Addr::from_bits(v4.to_bits() & mask(32)? as u32).into(),
+            IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() & mask(128)?).into(),
+        };
+        Some(Network(first, bits))
+    }
+
+    pub(crate) fn bits(self) -> u32 {
+        self.1
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.0, self.1)
     }
 }
 

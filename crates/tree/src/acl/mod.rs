@@ -68,7 +68,7 @@ impl From<Vec<Acl>> for AclList {
 
 /// Whether any client can match the entry, which requires a provider for its scheme.
 pub(crate) fn has_provider(entry: &AuthId) -> bool {
-    entry.scheme == "world" || Scheme::named(&entry.scheme).is_some()
+    matches!(&*entry.scheme, "world" | "super") || Scheme::named(&entry.scheme).is_some()
 }
 
 fn names(entry: &AuthId, auth: &[AuthId]) -> bool {

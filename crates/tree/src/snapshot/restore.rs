@@ -156,6 +156,7 @@ impl Restorer {
         for &acl in self.acls.values() {
             self.state.tree.acls.release(acl);
         }
+        self.state.derive_tenants();
         let state = self.state;
         if footer.sessions != state.sessions.len() as u64 {
             return Err(RestoreError::Inconsistent("the number of sessions does not match the footer"));

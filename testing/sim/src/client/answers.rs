@@ -71,6 +71,7 @@ impl World {
                 if matches!(sent.what, Purpose::Write(_)) && !may_be_refused {
                     checkers.fifo.placed(client, zxid, previous)?;
                 }
+                checkers.fairness.answered(client, may_be_refused, self.now)?;
                 self.outcome.answers += 1;
                 self.answered(client, &sent, header, body)?;
                 // The pipeline has a free slot for the next request.

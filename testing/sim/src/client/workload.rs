@@ -13,12 +13,14 @@ use crate::world::World;
 mod any;
 mod bursts;
 mod clickhouse;
+mod floods;
 mod keeper;
 mod members;
 mod operator;
 mod special;
 
 use any::ANYTHING;
+pub(super) use floods::Role;
 pub(super) use keeper::Keeper;
 
 /// Create flags.
@@ -262,6 +264,7 @@ impl World {
         let is_free = |state: &Client| {
             matches!(state.link, Link::Up { socket: own } if own == socket)
                 && state.idler.is_none()
+                && !state.is_in_floods()
                 && !state.awaits_answer()
         };
         if !self.is_quiet

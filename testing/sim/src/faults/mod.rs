@@ -267,6 +267,7 @@ impl World {
                 } else {
                     self.faults.between(shortest, longest)
                 };
+                self.flood_before_fault(pause / level);
                 self.at(pause / level, Event::Fault(Fault::Next));
             }
             Fault::Aimed { aim, server } => self.aimed(aim, server),

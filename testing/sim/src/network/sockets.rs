@@ -382,6 +382,7 @@ impl World {
     /// Lets a worker read a socket on which data has arrived.
     pub(crate) fn read_socket(&mut self, number: usize) {
         let (at, deaf_until) = (self.now, self.deaf_until(self.sockets[number].client));
+        let address = self.address_of(self.sockets[number].client);
         let Socket { server, frontend, at_server, is_open, .. } = self.sockets[number];
         (self.sockets[number].is_ready, self.sockets[number].held_at) = (false, at);
         let now = self.servers[server].clock.now(at);
@@ -391,7 +392,7 @@ impl World {
         let id = match at_server {
             Some(id) => ConnId(id),
             None if is_open && !process.stopping => {
-                let id = worker.frontend.open(std::net::SocketAddr::from(([127, 0, 1, 1], 4_000)), now);
+                let id = worker.frontend.open(std::net::SocketAddr::from((address, 4_000)), now);
                 worker.sockets.insert(id.0, number);
                 socket.at_server = Some(id.0);
                 id
@@ -446,6 +447,7 @@ impl World {
             }
             let is_deaf = at_client && proxy.is_none();
             let held = if is_deaf { blocked_until.max(self.deaf_until(client)) } else { blocked_until };
+            let held = held.max(self.unobserved_until(self.sockets[socket].server));
             let pipe = &mut self.sockets[socket].to_client;
             let Some(&(at, _)) = pipe.in_flight.front() else {
                 pipe.is_watched = false;

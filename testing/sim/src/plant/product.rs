@@ -107,6 +107,12 @@ pub enum Planted {
     RecursiveWatchNotReplayed,
     /// Servers do not keep the state before a write that follows an unanswered read.
     WriteNotPinned,
+    /// The leader appends writes to the log as they arrive.
+    NoWindow,
+    /// Each session gets the share of a client address.
+    SharePerSession,
+    /// A session's waiting writes leave the fair queue in reverse order. Apply rejects them, so they are never answered.
+    RunsReordered,
     /// A restarted server accepts an acknowledgement that was meant for its previous process.
     OldAcknowledgement,
     /// A fetched snapshot that consensus has rejected stays queued for installation.

@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use ostler_types::{AuthId, ErrorCode, SessionId, Xid, Zxid};
+use ostler_wire::multi::{OpResult, WriteOp};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Response};
 
 use super::caller::Caller;
@@ -71,10 +72,27 @@ impl Session {
         }
     }
 
-    /// Executes a write to the znode at `path`. For a multi, the caller must check the per-operation results.
+    /// Executes a write to the znode at `path`.
     pub(super) fn change(&mut self, request: &Request<'_>, path: &str) -> Result<Response> {
         let answer = self.call(request, Instant::now() + WRITE_TIMEOUT).map_err(ApiError::unknown)?;
         answer.map_err(|code| ApiError::refused(code, path))
+    }
+
+    /// Executes a multi on znodes at or near `path`. If it fails, returns the index and the error of the operation.
+    pub(super) fn multi(
+        &mut self,
+        operations: Vec<WriteOp<'_>>,
+        path: &str,
+    ) -> Result<Option<(usize, ErrorCode)>> {
+        let Response::Multi { results } = self.change(&Request::Multi(operations), path)? else {
+            return Ok(None);
+        };
+        Ok(results.iter().enumerate().find_map(|(at, result)| match result {
+            OpResult::Error(code) if *code != 0 => {
+                Some((at, ErrorCode::from_code(*code).unwrap_or(ErrorCode::RuntimeInconsistency)))
+            }
+            _ => None,
+        }))
     }
 
     /// Sends a request and waits for its reply. The outer error is a transport failure, the inner error the server's.

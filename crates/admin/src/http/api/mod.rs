@@ -21,6 +21,7 @@ mod events;
 mod history;
 mod hot;
 mod journal;
+mod load;
 mod local_session;
 mod logins;
 mod losses;
@@ -32,6 +33,7 @@ mod query;
 mod servers;
 mod sessions;
 mod subtree_sizes;
+mod tenants;
 mod tree;
 
 use std::future::ready;
@@ -76,6 +78,8 @@ static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("events", Method::GET, Need::Nothing, events::get),
     ("history", Method::GET, Need::Nothing, |call, _, context| history::get(call, context)),
     ("hot", Method::GET, Need::Admin, |call, _, context| hot::get(call, context)),
+    // The handler leaves out the addresses unless the caller is an administrator.
+    ("load", Method::GET, Need::Nothing, load::get),
     ("login", Method::POST, Need::Nothing, caller::login),
     ("logout", Method::POST, Need::Nothing, caller::logout),
     ("losses", Method::GET, Need::Admin, |call, _, context| losses::get(call, context)),
@@ -93,6 +97,10 @@ static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("sessions/*", Method::DELETE, Need::Super, |call, caller, context| {
         sessions::end(call.id(), caller, context)
     }),
+    ("tenants", Method::GET, Need::Admin, tenants::list),
+    ("tenants", Method::POST, Need::Super, tenants::changes::add),
+    ("tenants", Method::PUT, Need::Super, tenants::changes::set),
+    ("tenants", Method::DELETE, Need::Super, tenants::changes::remove),
     ("whoami", Method::GET, Need::Nothing, caller::whoami),
     ("znode", Method::GET, Need::Znodes, tree::znode::get),
     ("znode", Method::POST, Need::Znodes, tree::changes::create),
@@ -204,6 +212,7 @@ pub struct Api {
     sessions: Cached<sessions::EnsembleSessions>,
     losses: Cached<losses::EnsembleLosses>,
     hot: Cached<hot::EnsembleLoad>,
+    load: Cached<peer_query::Replies<ostler_diagnosis::load::Breakdown>>,
     watched: Cached<Vec<hot::Watched>>,
     sizes: Cached<subtree_sizes::Sizes>,
 }
@@ -228,6 +237,7 @@ impl Default for Api {
             sessions: Cached::new(seconds(1)),
             losses: Cached::new(seconds(2)),
             hot: Cached::new(seconds(2)),
+            load: Cached::fixed(seconds(1)),
             watched: Cached::new(seconds(30)),
             sizes: Cached::new(seconds(60)),
         }

@@ -14,7 +14,7 @@ use super::history::History;
 use super::journal::{self, Cursor};
 use super::member_status::MemberStatus;
 use super::servers::Details;
-use super::{connections, hot, sessions, tree};
+use super::{connections, hot, load, sessions, tree};
 use crate::http::Context;
 
 /// Timeout for a peer's reply. It is below the handshake's 2 s, so that a frozen peer fails with [`AskError::Late`].
@@ -36,6 +36,8 @@ pub(super) enum PeerQuery {
     Losses,
     /// The server's busiest paths and clients.
     Hot,
+    /// The load of the server's clients.
+    Load,
     /// The server's clients that watch this path.
     Watchers(String),
     /// The changes of the server's journal after its cursor, or all of it.
@@ -104,6 +106,7 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
             serde_json::to_vec(&(context.server.server_id(), context.api.lost.refresh(context)))
         }
         Ok(PeerQuery::Hot) => serde_json::to_vec(&hot::ServerLoad::gather(context)),
+        Ok(PeerQuery::Load) => serde_json::to_vec(&load::own(context)),
         Ok(PeerQuery::Watchers(path)) => serde_json::to_vec(&tree::watchers::local(&path, context)),
         Ok(PeerQuery::Journal(cursors)) => serde_json::to_vec(&journal::answer(&cursors, context)),
         Ok(PeerQuery::Announce(update)) => {

@@ -8,7 +8,7 @@ use super::error::{ApiError, Result};
 
 /// Default number of rows per page.
 const DEFAULT_LIMIT: usize = 100;
-const MAX_LIMIT: usize = 500;
+pub(super) const MAX_LIMIT: usize = 500;
 
 pub(super) struct Query {
     given: Vec<(String, String)>,

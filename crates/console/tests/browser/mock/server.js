@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { SCENARIOS, history, lines, listEvents, overview, serverDetail } from "./ensemble.js";
+import { load } from "./load.js";
 import { eventsOfLosses, sessionDetail, listLosses, listSessions, makeSessions, withoutClients } from "./sessions.js";
 import { below, childOf, makeChanges, makeTree, znodeOf } from "./tree.js";
 
@@ -198,7 +199,16 @@ const RESOURCES = {
     world.tree.find(path.slice(0, cut))?.children.delete(node.name);
     return { deleted: below(path, node).length };
   },
+  "GET load": load,
   "GET hot": (world) => hot(world),
+  "GET tenants": (world) => {
+    requireLogin(world);
+    const used = { znodes: 120_400, bytes: 31_000_000, sessions: 212, watches: 4_100, writes_per_s: 480 };
+    const kafka = { name: "kafka", subtree: "/kafka", weight: 3, identities: ["sasl:kafka"], networks: [], limits: {}, used, warnings: [] };
+    const warnings = ["Above the limit on znodes: 120400 of 100000. They are kept, but more are refused."];
+    const ci = { ...kafka, name: "ci", subtree: "/ci", identities: [], limits: { znodes: 100_000, writes_per_s: 500 }, warnings };
+    return { total: 2, may_change: true, tenants: [ci, kafka] };
+  },
   "GET members": (world) => ({
     version: "100000003",
     members: world.scenario.servers > 1 ? lines(world.scenario, Date.now()) : [],

@@ -1,5 +1,6 @@
 //! Forwarding of commands to the leader, and replication of its entries.
 
+use ostler_fairness::{Class, Ticket};
 use ostler_wire::Request;
 
 use super::clients::write;
@@ -122,4 +123,66 @@ fn commands_are_forwarded_again_if_the_same_server_leads_in_a_new_term() {
     world.dead.clear();
     world.pass(Millis(200));
     assert_eq!(world.sessions(1), 2);
+}
+
+/// Submits a long write of the only client of `node`.
+fn write_with_ticket(world: &mut World, node: u64, sequence: u64) {
+    let session = super::clients::session_of(world, node);
+    let id = WriteId { session, generation: Generation(1), sequence: Sequence(sequence) };
+    let mut commands = CommandBuffer::default();
+    commands.push_command(&Command::Refused { id, error: ErrorCode::BadArguments });
+    let class = Class { group: node, member: 0, weight: 1 };
+    commands
+        .tickets
+        .add(0..commands.len(), Ticket { stream: session.0.cast_unsigned(), class, cost: 50_000 });
+    super::clients::receive(world, node, commands);
+}
+
+#[test]
+fn tickets_are_sent_only_to_a_leader_that_knows_them() {
+    for (version, has_tickets) in [(crate::FAIRNESS_VERSION - 1, false), (crate::FAIRNESS_VERSION, true)] {
+        let mut world = World::led_by_first(2);
+        world.link(1, 2, version);
+        world.ask_session(2);
+        world.settle();
+        write_with_ticket(&mut world, 2, 1);
+        world.settle();
+        let is_match =
+            |frame: &PeerFrame| matches!(frame, PeerFrame::Forward { tickets, .. } if !tickets.is_empty());
+        assert_eq!(frames(&world, 2, 1).any(is_match), has_tickets);
+        assert!(world.core(2).is_settled());
+    }
+}
+
+#[test]
+fn writes_that_wait_in_the_schedule_survive_a_broken_link_and_a_new_leader() {
+    let mut world = World::led_by_first(3);
+    (1..=2).for_each(|node| world.ask_session(node));
+    world.settle();
+    world.stuck.extend([2, 3]);
+    (1..=10).for_each(|sequence| (1..=2).for_each(|node| write_with_ticket(&mut world, node, sequence)));
+    world.settle();
+    world.link(1, 2, PEER_VERSION);
+    world.settle();
+    assert!(world.core(1).hand_over());
+    world.stuck.clear();
+    world.pass(Millis(3_000));
+    assert!(!world.core(1).is_leader());
+    assert!((1..=3).all(|node| world.core(node).is_settled() && world.core(node).schedule.is_empty()));
+}
+
+#[test]
+fn a_slow_command_is_left_to_the_cores_own_thread() {
+    let mut world = World::led_by_first(2);
+    world.ask_session(1);
+    world.settle();
+    world.behind.insert(2);
+    let check = ostler_wire::multi::WriteOp::Check { path: "/".into(), version: -1 };
+    write(&mut world, 1, 1, &Request::Multi(vec![check; 1_000]));
+    world.settle();
+    let (now, core) = (world.now, world.core(2));
+    core.advance_bounded(now, now.get() as i64, 1_000).unwrap();
+    assert!(core.has_backlog() && core.replica.state().read().applied_index() == core.applied());
+    core.advance(now, now.get() as i64).unwrap();
+    assert!(!core.has_backlog());
 }

@@ -16,6 +16,8 @@ use crate::{ConnId, ConnToken};
 
 /// The reservations of a frontend may take the headroom divided by this number.
 const RESERVED_HEADROOM_DIVISOR: u64 = 8;
+/// A request of at most this fraction of that limit may overtake the queue.
+const OVERTAKING_DIVISOR: usize = 256;
 /// A client that is idle for this long in the middle of a request is disconnected if others wait for its reservation.
 pub(in crate::frontend) const STALLED_MS: Millis = Millis(1_000);
 /// Interval of the check for stalled clients.
@@ -63,7 +65,7 @@ impl InputShare {
 }
 
 impl Connection {
-    pub(super) fn buffered(&self) -> usize {
+    pub(in crate::frontend) fn buffered(&self) -> usize {
         self.input.len() + self.transport.as_ref().map_or(0, |transport| transport.kept())
     }
 
@@ -83,7 +85,18 @@ impl Connection {
     }
 }
 
+fn reservation_limit(settings: &FrontendSettings) -> usize {
+    let share =
+        usize::try_from(settings.admission.headroom() / RESERVED_HEADROOM_DIVISOR).unwrap_or(usize::MAX);
+    settings.held_limit.saturating_mul(LARGE_REQUEST_FACTOR).min(share)
+}
+
 impl FlowControl {
+    /// Whether connections wait for a reservation.
+    pub(in crate::frontend) fn is_input_scarce(&self) -> bool {
+        !self.input.queue.is_empty()
+    }
+
     /// Returns the maximum number of bytes to read from a connection at once.
     pub(in crate::frontend) fn read_limit(
         &self,
@@ -114,7 +127,12 @@ impl FlowControl {
             return self.reserve_input(connection, required, since);
         }
         if required > 0 && connection.flow.paused.is_none() {
-            if self.input.queue.is_empty() && self.can_reserve(required, settings) {
+            let limit = reservation_limit(settings);
+            // The moderate request of a client with little load does not queue behind large ones.
+            let may_overtake = required <= limit / OVERTAKING_DIVISOR
+                && self.input.reserved + required <= limit.saturating_add(limit / 8)
+                && self.is_within_share(connection, required, settings);
+            if may_overtake || self.input.queue.is_empty() && self.can_reserve(required, settings) {
                 return self.reserve_input(connection, required, now);
             }
             self.pause(connection, Pause::Input);
@@ -139,10 +157,7 @@ impl FlowControl {
 
     /// Whether `bytes` fit the budget. The first reservation always fits, however large.
     fn can_reserve(&self, bytes: usize, settings: &FrontendSettings) -> bool {
-        let share =
-            usize::try_from(settings.admission.headroom() / RESERVED_HEADROOM_DIVISOR).unwrap_or(usize::MAX);
-        let limit = settings.held_limit.saturating_mul(LARGE_REQUEST_FACTOR).min(share);
-        self.input.reserved == 0 || self.input.reserved + bytes <= limit
+        self.input.reserved == 0 || self.input.reserved + bytes <= reservation_limit(settings)
     }
 
     /// Whether the first entry can leave the queue: its reservation fits, or it no longer waits for one.

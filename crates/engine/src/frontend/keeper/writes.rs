@@ -14,6 +14,9 @@ use crate::frontend::growth::{Cost, WriteRequest};
 use crate::frontend::records::is_record;
 use crate::frontend::request::RequestContext;
 
+/// Bytes of writes in flight that can create about a thousand znodes.
+const LARGE_BACKLOG_BYTES: usize = 64 << 10;
+
 impl Frontend {
     /// Assigns a sequence number to a write and submits it, or rejects it.
     pub(in crate::frontend) fn submit_keeper_write(
@@ -63,7 +66,10 @@ impl Frontend {
             return Err(if is_super { ErrorCode::Unimplemented } else { ErrorCode::NoAuth });
         }
         let write = WriteRequest::Keeper(&writes);
-        let cost = self.cost_of(id, write, Some(state));
+        let mut cost = self.cost_of(id, write, Some(state));
+        // Only large writes can create a large subtree.
+        let may_appear = self.connections[id].holder.bytes() > LARGE_BACKLOG_BYTES;
+        cost.znodes += write.removals(state, may_appear);
         let refusal = self.check_write_capacity(id, writes.only_deletes(), Some(write), cost, state);
         refusal.map_or(Ok((writes, cost)), Err)
     }

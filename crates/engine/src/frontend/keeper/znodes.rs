@@ -12,7 +12,7 @@ use crate::ConnId;
 use crate::command::ProgramAnnouncement;
 use crate::frontend::request::RequestContext;
 use crate::frontend::{Frontend, FrontendSettings};
-use crate::watches::Modes;
+use ostler_watches::Modes;
 
 /// The parent, which does not exist.
 const ROOT: &str = "/keeper";

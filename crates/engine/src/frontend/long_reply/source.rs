@@ -10,7 +10,7 @@ use super::outline::Outline;
 use crate::frontend::FrontendSettings;
 use crate::frontend::keeper::znodes;
 use crate::frontend::records::is_record;
-use crate::watches::Modes;
+use ostler_watches::Modes;
 
 /// The inputs of a reply. Results may depend on `state` only through `view`, because a reply is measured before it is sent.
 pub(super) struct Source<'s, 'b> {

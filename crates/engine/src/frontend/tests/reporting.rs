@@ -75,7 +75,10 @@ fn the_leak_check_lists_a_request_until_it_is_answered() {
     frontend.receive(id, &request[6..], START);
     assert_eq!(frontend.connections[id].input.capacity(), 0);
     // The barrier is counted twice until it is requested from the core.
-    assert_eq!(frontend.leak_check(START), [("requests", 1), ("bytes of requests", 5), ("barriers", 2)]);
+    assert_eq!(
+        frontend.leak_check(START),
+        [("requests", 1), ("clients with requests", 1), ("bytes of requests", 5), ("barriers", 2)]
+    );
     let ticket = frontend.take_requests(START, START).unwrap().barrier.unwrap();
     publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
     assert_eq!(frontend.leak_check(START), [("bytes of output", 25), ("effects", 1)]);

@@ -46,7 +46,9 @@ impl World {
     /// Returns the session of another client that is not a program, or no session.
     fn some_session(&mut self, client: usize) -> SessionId {
         let other = self.random.below(self.clients.len() as u64) as usize;
-        let session = if other == client { None } else { self.clients[other].session() };
+        // The fairness checker would take a kill for an effect of the load.
+        let is_spared = other == client || self.is_calm && self.clients[other].is_in_floods();
+        let session = if is_spared { None } else { self.clients[other].session() };
         session.unwrap_or(SessionId(7))
     }
 

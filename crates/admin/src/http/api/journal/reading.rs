@@ -1,7 +1,8 @@
 //! Reads the state of this server for the journal.
 
-use ostler_diagnosis::events::{Alarm, AlarmKind, Member, Reading, Witnesses};
+use ostler_diagnosis::events::{Alarm, AlarmKind, Member, Reading, SlowedClient, Witnesses};
 use ostler_engine::CoreStatus;
+use ostler_fairness::{Client, Load};
 use ostler_platform::clock;
 use ostler_tree::Membership;
 use ostler_types::ServerId;
@@ -47,12 +48,22 @@ pub(super) fn read(context: &Context) -> Reading {
         refusing: faults.refusing(),
         alarms: alarms(&server.metrics),
         bursts: faults.take(),
+        slowed: server.metrics.load().slowed(now).into_iter().map(slowed_client).collect(),
     }
 }
 
 /// Returns the id of the leader.
 pub(in super::super) fn leader(status: &CoreStatus, membership: &Membership) -> Option<i64> {
     Some(membership.id_of(membership.server_of(status.leader?)?).get())
+}
+
+fn slowed_client((client, load): (Client, Load)) -> SlowedClient {
+    SlowedClient {
+        tenant: client.tenant.as_deref().map(str::to_owned),
+        address: client.address.to_canonical(),
+        namespace: client.namespace.replace(char::is_control, "?"),
+        by_limit: load.limit_wait_ms > load.share_wait_ms,
+    }
 }
 
 fn alarms(metrics: &Metrics) -> Vec<Alarm> {

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::StatusCode;
 use ostler_types::{CreateMode, ErrorCode};
-use ostler_wire::multi::{OpResult, WriteOp};
+use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, Create, CreateForm, Request, Response};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
@@ -238,16 +238,9 @@ fn delete_all(top: &str, caller: &Caller, context: &Context) -> Result<ApiRespon
 /// Deletes a batch in one multi, or znode by znode if some were deleted concurrently. Returns the number deleted.
 fn delete_batch(session: &mut Session, batch: &[&str]) -> Result<usize> {
     let all = batch.iter().map(|&path| WriteOp::Delete { path: path.into(), version: ANY_VERSION });
-    let request = Request::Multi(all.collect());
-    let Response::Multi { results } = session.change(&request, batch[0])? else { return Ok(batch.len()) };
-    let skipped = ErrorCode::RuntimeInconsistency.code();
-    let failed = results.iter().zip(batch).find_map(|(result, path)| match result {
-        OpResult::Error(code) if *code != 0 && *code != skipped => Some((ErrorCode::from_code(*code), *path)),
-        _ => None,
-    });
-    match failed {
+    match session.multi(all.collect(), batch[0])? {
         None => Ok(batch.len()),
-        Some((Some(ErrorCode::NoNode), _)) => {
+        Some((_, ErrorCode::NoNode)) => {
             let mut deleted = 0;
             for path in batch {
                 let request = Request::Delete { path: (*path).into(), version: ANY_VERSION };
@@ -259,7 +252,7 @@ fn delete_batch(session: &mut Session, batch: &[&str]) -> Result<usize> {
             }
             Ok(deleted)
         }
-        Some((code, path)) => Err(ApiError::refused(code.unwrap_or(ErrorCode::RuntimeInconsistency), path)),
+        Some((at, code)) => Err(ApiError::refused(code, batch[at])),
     }
 }
 

@@ -49,7 +49,7 @@ fn child(parent: &str, name: &str) -> String {
 }
 
 /// Locks the state for reading, after waiting until no partially applied command is visible at `path`.
-fn settled<'f>(context: &'f Context, path: &str) -> RwLockReadGuard<'f, State> {
+pub(super) fn settled<'f>(context: &'f Context, path: &str) -> RwLockReadGuard<'f, State> {
     let began = Instant::now();
     loop {
         let state = context.server.state.read();

@@ -55,7 +55,11 @@ fn an_entry_that_cannot_be_applied_ends_the_server_and_its_data_stays() {
     server.configure_with_others();
     let mut commands = end(SessionId(1), EndCause::Killed).commands.take_bytes().to_vec();
     commands.iter_mut().rev().take(12).for_each(|byte| *byte = 0xff);
-    let frame = PeerFrame::Forward { term: server.status().term, commands: commands.into() };
+    let frame = PeerFrame::Forward {
+        term: server.status().term,
+        commands: commands.into(),
+        tickets: Default::default(),
+    };
     server.core.core.frame(node(2), frame.encode(), clock::now()).unwrap();
     assert_eq!(exit_code(|| server.settle()), Some(EXIT_DATA));
     assert!(!server.has_discarded_its_data());

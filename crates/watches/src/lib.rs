@@ -16,8 +16,11 @@ use ostler_wire::proxy::WatchModes;
 use slab::Slab;
 use smallvec::SmallVec;
 
-use crate::ConnId;
 use paths::{PathId, Paths};
+
+/// Index of a connection in its frontend. Indexes are reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConnId(pub u32);
 
 /// Number of watches of closed connections that are removed in one step. A step takes a fraction of a millisecond, even
 /// if a client watched millions of znodes.
@@ -291,7 +294,7 @@ impl WatchTable {
     }
 
     /// The connections whose one-shot watches [`trigger`](Self::trigger) would consume.
-    pub(crate) fn consumers(&self, event: EventType, path: &str) -> Vec<ConnId> {
+    pub fn consumers(&self, event: EventType, path: &str) -> Vec<ConnId> {
         let mut connections = Vec::new();
         if let Some(path) = self.paths.find(path) {
             self.collect(path, Modes::consumed_by(event), &mut SmallVec::new(), &mut connections);
@@ -300,7 +303,7 @@ impl WatchTable {
     }
 
     /// Exempts the present and future watches of a connection from [`trigger`](Self::trigger), or ends that.
-    pub(crate) fn set_suspended(&mut self, connection: ConnId, is_suspended: bool) {
+    pub fn set_suspended(&mut self, connection: ConnId, is_suspended: bool) {
         if is_suspended {
             self.suspended.insert(connection);
         } else {
@@ -309,7 +312,7 @@ impl WatchTable {
     }
 
     /// Triggers the watches of one connection. Returns `None` if it gets no event, and otherwise whether a one-shot watch was consumed.
-    pub(crate) fn trigger_for(&mut self, connection: ConnId, event: EventType, path: &str) -> Option<bool> {
+    pub fn trigger_for(&mut self, connection: ConnId, event: EventType, path: &str) -> Option<bool> {
         let watcher = *self.by_connection.get(&connection)?;
         let held = |path, modes| {
             let id = self.paths.find(path)?;
@@ -362,17 +365,23 @@ impl WatchTable {
     }
 
     /// Estimated memory of all watches.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.paths.bytes() + self.count() * WATCH_BYTES
     }
 
     /// The number of paths that a connection watches.
-    pub(crate) fn paths_of(&self, connection: ConnId) -> usize {
+    pub fn paths_of(&self, connection: ConnId) -> usize {
         self.by_connection.get(&connection).map_or(0, |&watcher| self.watchers[watcher as usize].paths.len())
     }
 
+    /// The paths that a connection watches.
+    pub fn watched_by(&self, connection: ConnId) -> impl Iterator<Item = String> {
+        let watcher = self.by_connection.get(&connection).map(|&watcher| &self.watchers[watcher as usize]);
+        watcher.into_iter().flat_map(|watcher| &watcher.paths).map(|&path| self.paths.text(path))
+    }
+
     /// Estimates from a sample how many of a connection's paths satisfy `holds`. `None` if it has only few.
-    pub(crate) fn estimate(&self, connection: ConnId, holds: impl Fn(&str) -> bool) -> Option<usize> {
+    pub fn estimate(&self, connection: ConnId, holds: impl Fn(&str) -> bool) -> Option<usize> {
         const SAMPLE: usize = 32;
         let paths = &self.watchers[*self.by_connection.get(&connection)? as usize].paths;
         // The square keeps the sample from following a period in the client's paths.

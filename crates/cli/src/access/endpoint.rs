@@ -1,22 +1,52 @@
-//! Selects the way to the API: the local socket, or the HTTP ports of members.
+//! The way to the API: the local socket, or the HTTP ports of members.
 
-use std::path::PathBuf;
+mod change;
+
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyper::StatusCode;
 use ostler_client::ServerAddress;
 use ostler_tls::rustls::ClientConfig;
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
-use super::{EventsArgs, EventsError, Result};
-use crate::access::local::{Found, LocalServer};
-use crate::auth_file;
+use super::local::{AS_OWNER, LocalError, LocalServer};
+use super::{Access, ServerErrors};
+use crate::auth_file::{self, AuthFileError};
 use crate::http::{self, ApiError};
 
 /// The default of `admin.serverPort`.
 const HTTP_PORT: u16 = 8080;
 
-pub(super) enum Endpoint {
+/// Error from reaching the API.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EndpointError {
+    #[error("cannot get the {}:{}", .0, ServerErrors(.1))]
+    AllFailed(&'static str, Vec<(String, String)>),
+    #[error(
+        "Permission denied: {}. {AS_OWNER} Otherwise use --auth-file or --client-configuration.",
+        .0.trim_start_matches("Permission denied: ").trim_end_matches('.')
+    )]
+    Denied(String),
+    #[error(
+        "Permission denied: only root and the owner of {} may use its local socket. Run this command with sudo, or \
+         give it an HTTP port that responds:{}", dir.display(), ServerErrors(.failed)
+    )]
+    NotOwner { dir: PathBuf, failed: Vec<(String, String)> },
+    #[error("{0}")]
+    Invalid(String),
+    #[error(transparent)]
+    Local(#[from] LocalError),
+    #[error(transparent)]
+    AuthFile(#[from] AuthFileError),
+}
+
+type Result<T> = std::result::Result<T, EndpointError>;
+
+pub(crate) enum Endpoint {
     Local(LocalServer),
     Http {
         ports: Vec<HttpPort>,
@@ -27,37 +57,45 @@ pub(super) enum Endpoint {
     },
 }
 
-pub(super) struct HttpPort {
+pub(crate) struct HttpPort {
     address: ServerAddress,
     tls: Option<Arc<ClientConfig>>,
 }
 
 impl Endpoint {
-    pub(super) async fn find(args: &EventsArgs) -> Result<Endpoint> {
-        let denied = match args.local.find(&args.server, args.auth_file.is_some()).await? {
-            Found::Server(server) => return Ok(Endpoint::Local(server)),
-            Found::Denied(dir) | Found::DeniedElsewhere(dir) => Some(dir),
-            Found::Nothing => None,
-        };
-        let tls = args.access.get().https().map_err(|error| EventsError::Invalid(error.to_string()))?;
-        let default = ["127.0.0.1".to_owned()];
-        let given = if args.server.is_empty() { &default[..] } else { &args.server };
-        let ports = given.iter().map(|text| HttpPort::parse(text, tls.as_ref())).collect::<Result<_>>()?;
-        Ok(Endpoint::Http { ports, identity: auth_file::identity(args.auth_file.as_deref())?, denied })
+    /// `denied` is the data directory of a local server that has refused this user.
+    pub(crate) fn http(
+        ports: &[String],
+        auth_file: Option<&Path>,
+        access: &Access,
+        denied: Option<PathBuf>,
+    ) -> Result<Endpoint> {
+        let tls = access.https().map_err(|error| EndpointError::Invalid(error.to_string()))?;
+        let ports = ports.iter().map(|text| HttpPort::parse(text, tls.as_ref())).collect::<Result<_>>()?;
+        Ok(Endpoint::Http { ports, identity: auth_file::identity(auth_file)?, denied })
     }
 
-    /// Returns the response of the first server that has one.
-    pub(super) async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T> {
+    /// Returns the response of the first server that has one within `time_limit`. `subject` names the resource in errors.
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        subject: &'static str,
+        target: &str,
+        time_limit: Duration,
+    ) -> Result<T> {
+        let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
         let mut failed = Vec::new();
         match self {
-            Endpoint::Local(server) => match server.get(target).await {
-                Ok(response) => return Ok(response),
-                Err(error) => failed.push((server.address(), describe(error)?)),
-            },
+            Endpoint::Local(server) => {
+                match timeout(time_limit, server.get(target)).await.unwrap_or_else(late) {
+                    Ok(response) => return Ok(response),
+                    Err(error) => failed.push((server.address(), describe(error)?)),
+                }
+            }
             Endpoint::Http { ports, identity, denied } => {
                 for HttpPort { address, tls } in ports {
                     let connecting = http::connect(&address.host, address.port, tls.as_ref());
-                    let error = match http::get(connecting, address, target, identity.as_deref()).await {
+                    let request = http::get(connecting, address, target, identity.as_deref());
+                    let error = match timeout(time_limit, request).await.unwrap_or_else(late) {
                         Ok(response) => return Ok(response),
                         Err(error) => error,
                     };
@@ -73,22 +111,22 @@ impl Endpoint {
                     failed.push((address.to_string(), describe(error)? + &hint));
                 }
                 if let Some(dir) = denied {
-                    return Err(EventsError::NotOwner { dir: dir.clone(), failed });
+                    return Err(EndpointError::NotOwner { dir: dir.clone(), failed });
                 }
             }
         }
-        Err(EventsError::AllFailed(failed))
+        Err(EndpointError::AllFailed(subject, failed))
     }
 }
 
 /// Describes the failure of one server. Fails if the other servers would respond in the same way.
 fn describe(error: ApiError) -> Result<String> {
     match error.status() {
-        Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => Err(EventsError::Denied(error.to_string())),
-        Some(StatusCode::BAD_REQUEST) => Err(EventsError::Invalid(error.to_string())),
-        Some(StatusCode::NOT_FOUND) => {
-            Ok("no event history: not an Ostler server, or an older release".to_owned())
+        Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+            Err(EndpointError::Denied(error.to_string()))
         }
+        Some(StatusCode::BAD_REQUEST) => Err(EndpointError::Invalid(error.to_string())),
+        Some(StatusCode::NOT_FOUND) => Ok("not an Ostler server, or an older release".to_owned()),
         _ => Ok(error.to_string()),
     }
 }
@@ -96,7 +134,7 @@ fn describe(error: ApiError) -> Result<String> {
 impl HttpPort {
     /// Without a scheme, the port is reached with TLS if the client configuration enables it.
     fn parse(text: &str, tls: Option<&Arc<ClientConfig>>) -> Result<HttpPort> {
-        let invalid = |why: &str| EventsError::Invalid(format!("{text}: {why}"));
+        let invalid = |why: &str| EndpointError::Invalid(format!("{text}: {why}"));
         let (tls, authority) = match text.trim_end_matches('/').split_once("://") {
             Some(("http", authority)) => (None, authority),
             Some(("https", authority)) if tls.is_some() => (tls, authority),

@@ -1,0 +1,152 @@
+"""Runs floods and a quiet client against servers, with the generator in `fairness.d`."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import socket
+import statistics
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import client_programs
+import floods
+import toolchain
+
+WORK = toolchain.WORK / "fairness"
+SOURCE = Path(__file__).resolve().parent.parent / "fairness.d" / "replay.c"
+# For a reply during set-up, and for a generator's sessions.
+LIMIT_S = 60
+NUMBERS = itertools.count()
+
+
+def _generator() -> Path:
+    def build(directory: Path) -> None:
+        toolchain.run([toolchain.tool("gcc"), "-std=gnu11", "-O2", "-Wall", SOURCE, "-o", directory / "replay"])
+
+    return Path(toolchain.once(WORK / "generator", SOURCE.read_text(), build)) / "replay"
+
+
+def call(port: int, requests: list[floods.Request]) -> list[float]:
+    """Sends requests one at a time in a new session. Returns the milliseconds that the handshake and each of them took."""
+    handshake = floods.encode(floods.encode(0, 0, 0, 30_000, 0, 0, bytes(16)) + b"\0")
+    times = []
+    with socket.create_connection(("127.0.0.1", port), LIMIT_S) as connection, connection.makefile("rb") as replies:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for request in [None, *requests, (floods.CLOSE, b"")]:
+            frame = floods.frames([request]) if request else handshake
+            begun = time.perf_counter()
+            connection.sendall(frame)
+            reply = replies.read(int.from_bytes(replies.read(4), "big"))
+            times.append((time.perf_counter() - begun) * 1000)
+            if not reply:
+                raise toolchain.SetupError("the server closed the connection during set-up")
+            if request and (any(reply[12:16]) or (request[0] == floods.MULTI and reply[16:20] == floods.encode(-1))):
+                raise toolchain.SetupError(f"operation {request[0]} failed during set-up; its reply starts with {reply[:32].hex()}")
+    return times[:-1]
+
+
+def new_znode(port: int, parent: str = "") -> str:
+    """Creates a znode with an unused name."""
+    path = f"{parent}/f{next(NUMBERS)}"
+    call(port, [floods.create(path)])
+    return path
+
+
+def largest_command_ms(flood: floods.Flood, kind: str, port: int) -> float:
+    """The latency of a flood's slowest request on idle servers: the median of three passes."""
+    root = new_znode(port)
+    script = flood.script(root, kind)
+    call(port, script.set_up)
+    with Clients() as clients:
+        clients.watch(root, port, "127.0.0.1", flood.watchers)
+        passes = [call(port, list(dict.fromkeys(script.repeated))) for _ in range(3)]
+    handshake, *requests = (statistics.median(times) for times in zip(*passes))
+    return float(max(requests, default=handshake))
+
+
+@dataclass
+class Generator:
+    """A running generator and its latest figures."""
+
+    program: client_programs.Program
+    figures: dict[str, Any]
+    requests_per_unit: int = 1
+
+    def percentile(self, share: float) -> float:
+        """Of the latencies in milliseconds; infinite without any."""
+        latencies = sorted(self.figures["latencies_ms"]) or ["inf"]
+        return float(latencies[int(len(latencies) * share)])
+
+
+def rate(generators: list[Generator]) -> float:
+    """Their units of work per second."""
+    return float(sum(generator.figures["rate"] / generator.requests_per_unit for generator in generators))
+
+
+class Clients(contextlib.ExitStack):
+    """Generators that run until the `with` is over."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.generators: list[Generator] = []
+
+    def _start(self, mode: str, requests: list[floods.Request], *arguments: str | int) -> Generator:
+        binary, file = _generator(), WORK / f"frames-{next(NUMBERS)}"
+        log = file.with_suffix(".log")
+        file.write_bytes(floods.frames(requests))
+        for temporary in (file, log):
+            self.callback(temporary.unlink, missing_ok=True)
+        program = self.enter_context(client_programs.Program([str(word) for word in (binary, mode, file, *arguments)], log))
+        limit = threading.Timer(LIMIT_S, program.process.kill)
+        limit.start()
+        try:
+            program.hear()
+        finally:
+            limit.cancel()
+        self.generators.append(Generator(program, {}))
+        return self.generators[-1]
+
+    def watch(self, path: str, port: int, source: str, sessions: int) -> None:
+        """Starts sessions that watch a znode."""
+        if sessions:
+            self._start("watch", [floods.watch(path)], source, port, sessions, 1)
+
+    def flood(self, flood: floods.Flood, kind: str, top: str, ports: list[int], source: str) -> list[Generator]:
+        """Starts a flood below the znode `top`, with one generator for each server."""
+        # All watchers watch the same znode.
+        scripts = [flood.script(top if flood.watchers else new_znode(port, top), kind) for port in ports]
+        for port, script in zip(ports, scripts):
+            call(port, script.set_up)
+            self.watch(top, port, source, flood.watchers // len(ports))
+        started = []
+        for index, (port, script) in enumerate(zip(ports, scripts)):
+            connections = max(1, (flood.connections + index) // len(ports))
+            started.append(self._start(flood.mode, script.repeated, source, port, connections, flood.outstanding))
+            started[-1].requests_per_unit = len(script.repeated) if flood.counts_passes else 1
+        return started
+
+    def quiet(self, path: str, port: int, source: str, outstanding: int) -> list[Generator]:
+        """Starts a reader and a writer. They have a session each, because a read waits for its session's writes."""
+        return [self._start("quiet", [request], source, port, 1, outstanding) for request in (floods.read(path), floods.write(path))]
+
+    def measure(self, seconds: float) -> None:
+        """Warms up for a quarter of the time, and then renews the figures of all generators."""
+        for duration in (seconds / 4, seconds):
+            time.sleep(duration)
+            for generator in self.generators:
+                generator.program.go_on()
+            for generator in self.generators:
+                generator.figures = json.loads(generator.program.hear())
+
+    def failures(self) -> str:
+        """What has failed since the generators started."""
+        figures = [generator.figures for generator in self.generators]
+        found = [f"{each['failed']:,} requests failed (code {each['error']})" for each in figures if each["failed"]]
+        if lost := sum(each["lost"] for each in figures):
+            found.append(f"{lost:,} connections lost")
+        return ", ".join(found)

@@ -1,0 +1,102 @@
+//! `tenants`: lists tenants with their limits and their use.
+
+pub(super) mod changes;
+
+use std::collections::BTreeMap;
+
+use ostler_tree::{TENANTS_ROOT, Tenant};
+use ostler_types::AuthId;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::caller::Caller;
+use super::error::Result;
+use super::tree::settled;
+use super::{ApiResponse, Call};
+use crate::http::Context;
+
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "snake_case")]
+enum Resource {
+    Znodes,
+    Bytes,
+    Sessions,
+    Watches,
+    #[serde(rename = "writes_per_s")]
+    WritesPerSecond,
+}
+
+#[derive(Serialize)]
+struct TenantJson<'t> {
+    name: &'t str,
+    subtree: &'t str,
+    weight: u32,
+    identities: Vec<String>,
+    networks: Vec<String>,
+    limits: BTreeMap<Resource, u64>,
+    used: BTreeMap<Resource, u64>,
+    warnings: Vec<String>,
+}
+
+pub(super) fn list(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+    let mut query = call.query();
+    let [text, after] = ["text", "after"].map(|name| query.text(name).unwrap_or_default());
+    let limit = query.limit()?;
+    query.finish()?;
+    let all = settled(context, TENANTS_ROOT).tenants().clone();
+    let later = all.iter().skip_while(|tenant| *tenant.name <= *after);
+    let mut found = later.filter(|tenant| tenant.name.contains(&text) || tenant.subtree.contains(&text));
+    let page: Vec<_> = found.by_ref().take(limit).map(|tenant| describe(tenant, caller, context)).collect();
+    let mut list = json!({ "total": all.len(), "may_change": caller.is_super(), "tenants": page });
+    if let Some(last) = found.next().and(page.last()) {
+        list["next"] = last.name.into();
+    }
+    ApiResponse::json(&list)
+}
+
+fn describe<'t>(tenant: &'t Tenant, caller: &Caller, context: &Context) -> TenantJson<'t> {
+    let Tenant { name, subtree, weight, .. } = tenant;
+    let live = context.server.metrics.tenant_use(name);
+    let ((znodes, bytes), size) = {
+        let state = context.server.state.read();
+        (state.tenant_size(tenant), state.size_limits(subtree))
+    };
+    let resources = [
+        (Resource::Znodes, znodes, size.znodes),
+        (Resource::Bytes, bytes, size.bytes),
+        (Resource::Sessions, live.sessions, tenant.max_sessions),
+        (Resource::Watches, live.watches, tenant.max_watches),
+        (Resource::WritesPerSecond, live.writes_per_second, tenant.max_writes_per_second),
+    ];
+    let missing = (znodes == 0)
+        .then(|| format!("{subtree} does not exist. Create it before clients use it as a chroot."));
+    let exceeded = resources.iter().filter_map(|&(resource, used, limit)| excess(resource, used, limit?));
+    let shown = |id: &AuthId| match id.id.split_once(':') {
+        Some((user, _)) if id.scheme == "digest" && !caller.is_super() => format!("digest:{user}:x"),
+        _ => format!("{}:{}", id.scheme, id.id),
+    };
+    TenantJson {
+        name,
+        subtree,
+        weight: *weight,
+        identities: tenant.identities.iter().map(shown).collect(),
+        networks: tenant.networks.iter().map(ToString::to_string).collect(),
+        limits: resources.iter().filter_map(|&(resource, _, limit)| Some((resource, limit?))).collect(),
+        used: resources.iter().map(|&(resource, used, _)| (resource, used)).collect(),
+        warnings: missing.into_iter().chain(exceeded).collect(),
+    }
+}
+
+fn excess(resource: Resource, used: u64, limit: u64) -> Option<String> {
+    let unit = match resource {
+        Resource::Znodes => "znodes",
+        Resource::Bytes => "bytes",
+        Resource::Sessions => "sessions",
+        Resource::Watches => "watches",
+        // The rate of a tenant that is being slowed fluctuates around its limit.
+        Resource::WritesPerSecond => return None,
+    };
+    (used > limit).then(|| {
+        format!("Above the limit on {unit}: {used} of {limit}. They are kept, but more are refused.")
+    })
+}

@@ -1,0 +1,59 @@
+//! Sends a request that changes the ensemble. Unlike a read, it goes to the next server only if it had no effect.
+
+use hyper::{Method, StatusCode};
+use serde_json::Value;
+
+use super::{Endpoint, EndpointError, HttpPort, Result};
+use crate::access::ServerErrors;
+use crate::http::{self, ApiError};
+
+impl Endpoint {
+    pub(crate) async fn change(&self, method: Method, target: &str, body: &Value) -> Result<Value> {
+        let mut failed = Vec::new();
+        match self {
+            Endpoint::Local(server) => match server.call(method, target, Some(body)).await {
+                Ok(response) => return Ok(response),
+                Err(error) => failed.push((server.address(), describe_if_unapplied(error)?)),
+            },
+            Endpoint::Http { ports, identity, .. } => {
+                for HttpPort { address, tls } in ports {
+                    let connecting = http::connect(&address.host, address.port, tls.as_ref());
+                    match http::call(
+                        method.clone(),
+                        connecting,
+                        address,
+                        target,
+                        identity.as_deref(),
+                        Some(body),
+                    )
+                    .await
+                    {
+                        Ok(response) => return Ok(response),
+                        Err(error) => failed.push((address.to_string(), describe_if_unapplied(error)?)),
+                    }
+                }
+            }
+        }
+        Err(EndpointError::Invalid(format!("no server accepted the change:{}", ServerErrors(&failed))))
+    }
+}
+
+/// Describes the failure of one server. Fails if no other server should be tried.
+fn describe_if_unapplied(error: ApiError) -> Result<String> {
+    match error {
+        ApiError::Connect(error) => Ok(error.to_string()),
+        ApiError::Refused { status, message, code, remedy } => match status {
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(EndpointError::Denied(message)),
+            StatusCode::SERVICE_UNAVAILABLE => Ok(format!("{message} {remedy}")),
+            _ if matches!(&*code, "" | "not_found") && status.is_client_error() => {
+                Ok("not an Ostler server, or an older release".to_owned())
+            }
+            _ => Err(EndpointError::Invalid(format!("{message} {remedy}"))),
+        },
+        ApiError::TimedOut | ApiError::NoResponse(_) | ApiError::Unreadable(_) => {
+            Err(EndpointError::Invalid(format!(
+                "{error}. Check that the address is an HTTP port (admin.serverPort), and whether the change was applied."
+            )))
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! `ostler tenant`: adds, changes, lists and removes tenants through `/api/v1/tenants`.
+
+mod args;
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use hyper::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+pub use self::args::TenantArgs;
+use self::args::{Action, BYTE_UNITS, Options};
+use crate::access::endpoint::{Endpoint, EndpointError};
+use crate::access::local::{Found, LocalError};
+use crate::page::Page;
+use crate::status::Table;
+use crate::{http, terminal};
+
+const SUBJECT: &str = "tenants";
+const NO_SERVER: &str = "no server found: give the HTTP port of a running server with --server, or its data directory \
+                         with --data-dir and without --auth-file";
+/// Maximum number of tenants in a response.
+const PAGE: usize = 500;
+/// The keys of `limits` and `used`.
+const RESOURCES: [&str; 5] = ["znodes", "bytes", "sessions", "watches", "writes_per_s"];
+
+#[derive(Debug, thiserror::Error)]
+enum TenantError {
+    #[error("nothing to change: give an option such as --weight or --max-znodes")]
+    NoChange,
+    #[error(transparent)]
+    Endpoint(#[from] EndpointError),
+    #[error("invalid response: {0}")]
+    Unreadable(#[from] serde_json::Error),
+    #[error("cannot start: {0}")]
+    Runtime(std::io::Error),
+    #[error("cannot write the result: {0}")]
+    Output(#[from] std::io::Error),
+}
+
+/// Tenants stay JSON, so that `--json` keeps the fields of later releases.
+#[derive(Deserialize, Serialize)]
+struct List {
+    tenants: Vec<Value>,
+    #[serde(skip_serializing)]
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Tenant {
+    name: String,
+    subtree: String,
+    weight: u32,
+    identities: Vec<String>,
+    networks: Vec<String>,
+    limits: BTreeMap<String, u64>,
+    used: BTreeMap<String, u64>,
+    warnings: Vec<String>,
+}
+
+/// Runs the command; see [`TenantArgs`].
+pub fn run(args: &TenantArgs) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let result = runtime.map_err(TenantError::Runtime).and_then(|runtime| runtime.block_on(perform(args)));
+    result.inspect_err(|error| eprintln!("error: {error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+async fn perform(args: &TenantArgs) -> Result<(), TenantError> {
+    let endpoint = find(args).await?;
+    let change = async |method, body| endpoint.change(method, &http::target(SUBJECT, &[]), &body).await;
+    let response = match &args.action {
+        Action::Add { name, subtree, options } => {
+            change(Method::POST, options.body(name, Some(subtree))).await?
+        }
+        Action::Set { options, .. } if *options == Options::default() => return Err(TenantError::NoChange),
+        Action::Set { name, options } => change(Method::PUT, options.body(name, None)).await?,
+        Action::Remove { name } => change(Method::DELETE, json!({ "name": name })).await?,
+        Action::List => json!(list(&endpoint).await?),
+    };
+    match &args.action {
+        _ if args.json => terminal::print(&format!("{response}\n"))?,
+        Action::Remove { name } => {
+            terminal::print_prose(&format!("Removed tenant {name}. Its znodes are kept.\n"))?
+        }
+        Action::List => print(&Vec::deserialize(&response["tenants"])?)?,
+        Action::Add { .. } | Action::Set { .. } => print(&[Tenant::deserialize(response)?])?,
+    }
+    Ok(())
+}
+
+/// The default HTTP port is not tried, because it may belong to another ensemble.
+async fn find(args: &TenantArgs) -> Result<Endpoint, EndpointError> {
+    match args.local.find(&args.server, args.auth_file.is_some()).await? {
+        Found::Server(server) => Ok(Endpoint::Local(server)),
+        Found::Denied(dir) | Found::DeniedElsewhere(dir) => Err(LocalError::Denied(dir).into()),
+        Found::Nothing if args.server.is_empty() => Err(EndpointError::Invalid(NO_SERVER.to_owned())),
+        Found::Nothing => Endpoint::http(&args.server, args.auth_file.as_deref(), &args.access.get(), None),
+    }
+}
+
+async fn list(endpoint: &Endpoint) -> Result<List, EndpointError> {
+    let mut all = List { tenants: Vec::new(), next: Some(String::new()) };
+    while let Some(after) = all.next.take() {
+        let target = http::target(SUBJECT, &[("after", after.clone()), ("limit", PAGE.to_string())]);
+        let page: List = endpoint.get(SUBJECT, &target, Duration::MAX).await?;
+        all.next = page.next.filter(|next| *next > after);
+        all.tenants.extend(page.tenants);
+    }
+    Ok(all)
+}
+
+fn print(tenants: &[Tenant]) -> std::io::Result<()> {
+    if tenants.is_empty() {
+        return terminal::print_prose("No tenants. `ostler tenant add NAME SUBTREE` adds one.\n");
+    }
+    let heading =
+        ["TENANT", "SUBTREE", "WEIGHT", "ZNODES", "BYTES", "SESSIONS", "WATCHES", "WRITES/S", "CLIENTS"];
+    let mut table = Table::new(&heading, 2).last_left();
+    tenants.iter().for_each(|tenant| table.row(tenant.cells()));
+    terminal::print_styled(&(table.lines(Page::of_stdout()).join("\n") + "\n"))?;
+    for Tenant { name, warnings, .. } in tenants {
+        warnings.iter().for_each(|warning| eprintln!("warning: {name}: {warning}"));
+    }
+    Ok(())
+}
+
+impl Tenant {
+    fn cells(&self) -> Vec<String> {
+        let mut cells = vec![self.name.clone(), self.subtree.clone(), self.weight.to_string()];
+        cells.extend(RESOURCES.map(|key| {
+            let amounts = self.used.get(key).into_iter().chain(self.limits.get(key));
+            let shown = amounts.map(|&amount| if key == "bytes" { size(amount) } else { amount.to_string() });
+            shown.collect::<Vec<_>>().join("/")
+        }));
+        let clients = [&self.identities[..], &self.networks].concat();
+        cells.push(if clients.is_empty() { "-".to_owned() } else { clients.join(" ") });
+        cells
+    }
+}
+
+fn size(bytes: u64) -> String {
+    let power = (bytes.max(1).ilog(1_024) as usize).min(BYTE_UNITS.len() - 1);
+    let number = format!("{:.1}", bytes as f64 / (1u64 << (10 * power)) as f64);
+    format!("{}{}", number.trim_end_matches(".0"), BYTE_UNITS[power])
+}

@@ -1,0 +1,192 @@
+//! Attributes requests to clients, and shares the frontend's time among them (decision 20).
+
+use std::collections::BTreeMap;
+
+use ostler_fairness::{Ticket, Turns, cost};
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ErrorCode, Zxid};
+use ostler_wire::keeper::KeeperOp;
+use ostler_wire::{OpCode, RequestHeader};
+
+use super::Frontend;
+use super::assessment::first_path;
+use super::connection::Pause;
+use super::request::{is_read, is_write};
+use crate::{ConnId, ConnToken};
+
+/// Interval of the load reports.
+const REPORT_MS: Millis = Millis(1_000);
+
+/// The decision about a request that has arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Clearance {
+    Serve,
+    /// The request stays in the input, and the connection is paused.
+    Wait,
+    Refuse(OpCode, ErrorCode),
+}
+
+#[derive(Default)]
+pub(super) struct Shares {
+    pub(super) turns: Turns<ConnToken>,
+    /// For each connection that has waited since the last report: the time for its share, and for its tenant's rate.
+    waits: BTreeMap<ConnId, (Millis, Millis)>,
+    next_report: MonoTime,
+    /// The newest transaction with watch events, and their number.
+    events: (Zxid, u64),
+}
+
+impl Shares {
+    pub(super) fn count_events(&mut self, zxid: Zxid, events: usize) {
+        self.events = (zxid, self.events_of(zxid) + events as u64);
+    }
+
+    pub(super) fn events_of(&self, zxid: Zxid) -> u64 {
+        if self.events.0 == zxid { self.events.1 } else { 0 }
+    }
+
+    pub(super) fn connection_removed(&mut self, id: ConnId) {
+        self.waits.remove(&id);
+    }
+}
+
+impl Frontend {
+    /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every read and write
+    /// passes here. Pings, authentication and closes are always served.
+    #[inline]
+    pub(super) fn clear_request(&mut self, id: ConnId, payload: &[u8], now: MonoTime) -> Clearance {
+        let Ok((header, body)) = RequestHeader::decode(payload) else { return Clearance::Serve };
+        let (op, writes) = match OpCode::from_code(header.op) {
+            Some(op) if is_read(op) || is_write(op) => (op, is_write(op)),
+            None if let Some(op) = KeeperOp::from_code(header.op) => (op.nearest(), op.is_write()),
+            _ => return Clearance::Serve,
+        };
+        let connection = &mut self.connections[id];
+        if self.tenants.applies_to(connection) {
+            let clearance = self.clear_for_tenant(id, (op, writes), body, now);
+            if clearance != Clearance::Serve {
+                return clearance;
+            }
+        } else {
+            let path = first_path(op.code(), body);
+            if !self.flow.accounts.covers(&connection.holder, path) {
+                self.flow.accounts.assign(&mut connection.holder, None, connection.peer.ip(), path);
+            }
+        }
+        if !writes && !self.connections[id].must_defer(true) && self.wait_for_turn(id, now) {
+            self.pause(id, Pause::Share);
+            return Clearance::Wait;
+        }
+        if !writes && cost::of_paths(body.len()) > 0 {
+            self.charge_read(id, cost::of_paths(body.len()), now);
+        }
+        Clearance::Serve
+    }
+
+    /// Queues a connection for a turn unless it may be served a read now. Returns whether it must wait.
+    #[inline]
+    pub(super) fn wait_for_turn(&mut self, id: ConnId, now: MonoTime) -> bool {
+        let (connection, turns) = (&self.connections[id], &mut self.shares.turns);
+        let must_wait = !turns.may_read(connection.token.serial);
+        if must_wait {
+            turns.wait(
+                connection.token.serial,
+                &connection.turn,
+                connection.holder.class(),
+                connection.token,
+                now,
+            );
+        }
+        must_wait
+    }
+
+    /// Starts an iteration's budget, and serves the connections whose turn it is.
+    pub(super) fn serve_turns(&mut self, now: MonoTime) {
+        self.shares.turns.begin_iteration(now);
+        while let Some((token, waited)) = self.shares.turns.next(now) {
+            if self.connections.is_open(token) {
+                self.count_wait(token.id, waited, Millis::ZERO);
+                self.make_runnable(token.id);
+                self.resume(now);
+            }
+        }
+    }
+
+    /// Charges a connection for the reply to a read.
+    #[inline]
+    pub(super) fn charge_reply(&mut self, id: ConnId, op: OpCode, bytes: usize, now: MonoTime) {
+        self.flow.accounts.count(&self.connections[id].holder, |load| {
+            load.reads += 1;
+            load.read_bytes += bytes as u64;
+        });
+        self.charge_read(id, cost::of_read(bytes, op != OpCode::GetData), now);
+    }
+
+    #[inline]
+    pub(super) fn charge_read(&mut self, id: ConnId, cost: u64, now: MonoTime) {
+        let connection = &mut self.connections[id];
+        self.flow.accounts.count(&connection.holder, |load| load.read_cost += cost);
+        self.shares.turns.charge(&mut connection.turn, connection.holder.class(), cost, now);
+    }
+
+    /// Gives the command at offset `before` a ticket for the leader's schedule. The write is expected to trigger as many
+    /// watches as the connection's recent ones.
+    pub(super) fn charge_write(&mut self, id: ConnId, before: usize, znodes: u64, now: MonoTime) {
+        let (connection, range) = (&mut self.connections[id], before..self.commands.len());
+        let cost = cost::of_write(range.len(), znodes) + cost::of_events(connection.events_per_write);
+        self.flow.accounts.count(&connection.holder, |load| {
+            load.writes += 1;
+            load.write_bytes += range.len() as u64;
+            load.write_cost += cost;
+        });
+        let (stream, class) = (connection.session.0.cast_unsigned(), connection.holder.class());
+        self.shares.turns.charge(&mut connection.turn, class, 0, now);
+        self.commands.tickets.add(range, Ticket { stream, class, cost: cost.try_into().unwrap_or(u32::MAX) });
+    }
+
+    pub(super) fn count_wait(&mut self, id: ConnId, for_share: Millis, for_limit: Millis) {
+        if for_share + for_limit > Millis::ZERO {
+            let waits = self.shares.waits.entry(id).or_default();
+            *waits = (waits.0 + for_share, waits.1 + for_limit);
+            self.flow.accounts.count(&self.connections[id].holder, |load| {
+                load.share_wait_ms += for_share.get();
+                load.limit_wait_ms += for_limit.get();
+            });
+        }
+    }
+
+    pub(super) fn count_refusal(&mut self, id: ConnId) {
+        self.flow.accounts.count(&self.connections[id].holder, |load| load.refused += 1);
+    }
+
+    /// Reports the load of the clients, and the sessions that have waited for most of the interval.
+    pub(super) fn report_load(&mut self, now: MonoTime) {
+        if now < self.shares.next_report {
+            return;
+        }
+        self.shares.next_report = now + REPORT_MS;
+        for (id, (for_share, for_limit)) in std::mem::take(&mut self.shares.waits) {
+            let (connection, waited) = (&self.connections[id], for_share + for_limit);
+            if waited >= REPORT_MS / 2 {
+                self.flow.accounts.count_slowed(&connection.holder);
+                let tenant = connection.tenant().map(|tenant| &*tenant.name);
+                self.settings.recorder.slowed(connection.session, tenant, for_limit > for_share, waited, now);
+            }
+        }
+        self.settings.lease.sharing().load.record(self.id.0, self.flow.accounts.take_report(), now);
+    }
+
+    /// Lets connections that have long waited for capacity be read once more, so that their pings are answered.
+    pub(super) fn poll_for_pings(&mut self, now: MonoTime) {
+        let is_due = |&id: &ConnId| {
+            let connection = &self.connections[id];
+            connection.flow.paused() == Some(Pause::Capacity)
+                && connection.buffered() == 0
+                && now.since(connection.activity.last_heard()) > Millis::from(connection.timeout_ms) / 6
+        };
+        for id in self.flow.paused().iter().copied().filter(is_due).collect::<Vec<_>>() {
+            self.flow.resume(&mut self.connections, id, now);
+            self.effects.push(super::Effect::Resume(id));
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! Enforces the limits of tenants that apply cannot check: sessions, watches, the write rate and the share of memory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ostler_fairness::{Membership, Meters};
+use ostler_tree::{State, Tenant, Tenants, footprint};
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ErrorCode, WatcherKind};
+use ostler_wire::OpCode;
+use ostler_wire::keeper::{KeeperOp, Writes};
+
+use super::Frontend;
+use super::assessment::first_path;
+use super::connection::{Connection, Pause};
+use super::flow_control::LARGE_REQUEST;
+use super::growth::WriteRequest;
+use super::request::is_read;
+use super::shares::Clearance;
+use crate::{ConnId, ConnToken};
+
+/// The error at a tenant's limit. More clients know it than THROTTLEDOP.
+pub(super) const LIMIT_REACHED: ErrorCode = ErrorCode::QuotaExceeded;
+/// A write waits for its tenant's rate for at most this long, and a sixth of the session timeout. Pings wait behind it.
+const MAX_WAIT_MS: Millis = Millis(2_000);
+/// A backlog has ended if no write was above the rate for this long.
+const BACKLOG_GAP_MS: Millis = Millis(100);
+/// After a change, the tenants are not fetched again for one millisecond per this many. Each fetch makes apply copy them.
+const TENANTS_PER_MS: usize = 50;
+
+/// A frontend's copy of the tenants, for the writes that take no lock.
+#[derive(Default)]
+pub(super) struct TenantView {
+    tenants: Arc<Tenants>,
+    pub(super) version: u64,
+    next_refresh: MonoTime,
+    /// The version since which each tenant has had a limit on sessions.
+    limited_since: BTreeMap<Arc<str>, u64>,
+    /// Whether a tenant has a limit on sessions or on its write rate.
+    has_limits: bool,
+    /// The largest size of the tree so far. The allocator keeps freed memory, so the tree can reach it again.
+    peak_bytes: u64,
+    /// The size that the tree can reach, while it has three quarters of that.
+    scarce_memory: Option<u64>,
+    /// Connections that wait for their tenant's rate, by deadline and serial number.
+    pub(super) waiting: BTreeMap<(MonoTime, u64), ConnId>,
+}
+
+/// A connection's relation to the tenants.
+#[derive(Debug, Default)]
+pub(super) struct Tenancy {
+    /// The version of the tenants and the number of identities for which `own` was determined.
+    checked: (u64, usize),
+    /// The tenant of the client's identities or address.
+    own: Option<Arc<Tenant>>,
+    /// The tenant of the latest request.
+    current: Option<Arc<Tenant>>,
+    memberships: BTreeMap<Arc<str>, Membership>,
+    /// Number of watched paths at the last count.
+    watched: usize,
+    /// The time at which the write at the front of the input proceeds, and whether it is served or refused then.
+    reservation: Option<(MonoTime, bool)>,
+    /// The start and the end of the latest period in which pipelined writes were above the rate.
+    backlog: Option<(MonoTime, MonoTime)>,
+}
+
+impl Tenancy {
+    fn tenant_of<'t>(&'t self, path: &str, tenants: &'t Tenants) -> Option<&'t Arc<Tenant>> {
+        self.own.as_ref().or_else(|| tenants.of_path(path))
+    }
+
+    fn tenant_of_watch<'t>(&'t self, path: &str, tenants: &'t Tenants) -> Option<&'t Arc<Tenant>> {
+        self.tenant_of(path, tenants).filter(|_| !is_system_path(path.as_bytes()))
+    }
+
+    fn membership(&mut self, name: &Arc<str>, meters: &Meters) -> &mut Membership {
+        self.memberships.entry(name.clone()).or_insert_with(|| meters.open(name))
+    }
+
+    fn add_watches(&mut self, path: &str, change: i64, tenants: &Tenants, meters: &Meters) {
+        if let Some(name) = self.tenant_of_watch(path, tenants).map(|tenant| tenant.name.clone()) {
+            self.membership(&name, meters).add_watches(change);
+        }
+    }
+}
+
+/// Client libraries read and watch these paths to start or continue a session, so no limit applies.
+fn is_system_path(path: &[u8]) -> bool {
+    path.starts_with(b"/zookeeper/") || path.starts_with(b"/keeper/")
+}
+
+impl Connection {
+    pub(super) fn tenant(&self) -> Option<&Arc<Tenant>> {
+        self.tenancy.as_ref()?.current.as_ref()
+    }
+}
+
+impl TenantView {
+    #[inline]
+    pub(super) fn applies_to(&self, connection: &Connection) -> bool {
+        connection.tenancy.is_some() || !self.tenants.is_empty()
+    }
+
+    pub(super) fn is_memory_scarce(&self) -> bool {
+        self.scarce_memory.is_some()
+    }
+
+    pub(super) fn next_deadline(&self) -> MonoTime {
+        self.waiting.first_key_value().map_or(MonoTime::MAX, |(&(at, _), _)| at)
+    }
+
+    #[inline]
+    pub(super) fn refresh(&mut self, state: &State, headroom: impl FnOnce() -> u64, now: MonoTime) {
+        if !Arc::ptr_eq(&self.tenants, state.tenants()) && now >= self.next_refresh && state.is_settled() {
+            self.replace(state.tenants().clone(), now);
+        }
+        self.scarce_memory = None;
+        if !self.tenants.is_empty() {
+            let used = state.footprint();
+            self.peak_bytes = self.peak_bytes.max(used);
+            let capacity = used.saturating_add(headroom()).max(self.peak_bytes);
+            self.scarce_memory = (used > capacity / 4 * 3).then_some(capacity);
+        }
+    }
+
+    fn replace(&mut self, tenants: Arc<Tenants>, now: MonoTime) {
+        self.version += 1;
+        self.has_limits = tenants.iter().any(|it| it.max_sessions.or(it.max_writes_per_second).is_some());
+        let since = |name: &Arc<str>| (name.clone(), *self.limited_since.get(name).unwrap_or(&self.version));
+        self.limited_since =
+            tenants.iter().filter(|it| it.max_sessions.is_some()).map(|it| since(&it.name)).collect();
+        self.next_refresh = now + Millis((tenants.len() / TENANTS_PER_MS) as u64);
+        self.tenants = tenants;
+    }
+
+    /// Whether memory is scarce and a write stores data in a tenant that has more than its share. The znodes outside all tenants
+    /// have the weight 1.
+    pub(super) fn is_over_memory_share(&self, write: WriteRequest<'_>, state: &State) -> bool {
+        let Some(capacity) = self.scarce_memory else { return false };
+        let (share, mut checked) = (capacity / (self.tenants.total_weight() + 1), None);
+        write.stores_at(|path| {
+            self.tenants.of_path(path).filter(|it| checked.replace(&it.name) != Some(&it.name)).is_some_and(
+                |tenant| {
+                    let (znodes, bytes) = state.tenant_size(tenant);
+                    znodes.saturating_mul(footprint::ZNODE).saturating_add(bytes)
+                        > share * u64::from(tenant.weight)
+                },
+            )
+        })
+    }
+}
+
+impl Frontend {
+    /// The part of [`clear_request`](Self::clear_request) for ensembles with tenants. If it returns [`Clearance::Wait`], it is
+    /// called again for the same request.
+    pub(super) fn clear_for_tenant(
+        &mut self,
+        id: ConnId,
+        (op, writes): (OpCode, bool),
+        body: &[u8],
+        now: MonoTime,
+    ) -> Clearance {
+        let reserved = self.connections[id].tenancy.as_mut().and_then(|tenancy| tenancy.reservation.take());
+        let (at, is_served) = reserved.unwrap_or_else(|| {
+            let (mut at, mut is_served) = (now, true);
+            for (tenant, operations) in self.classify(id, op, body) {
+                is_served = is_served && self.join_tenant(id, &tenant, now);
+                if is_served && writes {
+                    let reserved = self.reserve_rate(id, &tenant, operations, body.len(), now);
+                    (at, is_served) = (at.max(reserved.0), reserved.1);
+                }
+            }
+            self.count_wait(id, Millis::ZERO, at.since(now));
+            (at, is_served)
+        });
+        let connection = &mut self.connections[id];
+        if at > now {
+            connection.tenancy.get_or_insert_default().reservation = Some((at, is_served));
+            self.tenants.waiting.insert((at, connection.token.serial), id);
+            self.pause(id, Pause::Share);
+            return Clearance::Wait;
+        }
+        if is_served { Clearance::Serve } else { Clearance::Refuse(op, LIMIT_REACHED) }
+    }
+
+    /// Assigns a connection to the account of a request. Returns the tenants whose limits apply, each with its number of operations.
+    fn classify(
+        &mut self,
+        id: ConnId,
+        op: OpCode,
+        body: &[u8],
+    ) -> impl Iterator<Item = (Arc<Tenant>, u64)> + use<> {
+        let (connection, TenantView { tenants, version, .. }) = (&mut self.connections[id], &self.tenants);
+        let (tenancy, address) = (connection.tenancy.get_or_insert_default(), connection.peer.ip());
+        if tenancy.checked != (*version, connection.auth.len()) {
+            tenancy.checked = (*version, connection.auth.len());
+            tenancy.own = tenants.of_client(&connection.auth, address).cloned();
+            tenancy.memberships.retain(|name, _| tenants.get(name).is_some());
+            // The watches may now belong to other tenants.
+            tenancy.memberships.values_mut().for_each(Membership::clear_watches);
+            tenancy.watched = self.watches.paths_of(id);
+            let meters = &self.settings.lease.sharing().meters;
+            self.watches.watched_by(id).for_each(|path| tenancy.add_watches(&path, 1, tenants, meters));
+        }
+        let path = first_path(op.code(), body);
+        let is_exempt = is_read(op) && op != OpCode::MultiRead && (path.is_empty() || is_system_path(path));
+        let mut tenant = tenancy.tenant_of(&String::from_utf8_lossy(path), tenants);
+        let mut of_multi = BTreeMap::new();
+        if op == OpCode::Multi
+            && (self.tenants.has_limits || tenant.is_none() && !tenants.is_empty())
+            && let Ok(writes) = Writes::decode(KeeperOp::Multi, body, self.settings.limits)
+        {
+            for other in writes.paths().filter_map(|path| tenancy.tenant_of(path, tenants)) {
+                of_multi.entry(&*other.name).or_insert((other, 0)).1 += 1;
+                tenant = tenant.or(Some(other));
+            }
+        }
+        let of_multi: Vec<_> = of_multi.into_values().map(|(it, count)| (it.clone(), count)).collect();
+        let is_same = tenant.map(Arc::as_ptr) == tenancy.current.as_ref().map(Arc::as_ptr);
+        let applies = tenant.is_some() && !is_exempt;
+        let only = tenant.filter(|_| applies && of_multi.is_empty()).map(|it| (it.clone(), 1));
+        if !self.flow.accounts.covers(&connection.holder, path) || !is_same && (applies || !path.is_empty()) {
+            self.flow.accounts.assign(&mut connection.holder, tenant.map(|it| &**it), address, path);
+            tenancy.current = tenant.cloned();
+        }
+        only.into_iter().chain(of_multi)
+    }
+
+    /// Counts a session for a tenant. Returns `false` if the tenant has too many.
+    fn join_tenant(&mut self, id: ConnId, tenant: &Tenant, now: MonoTime) -> bool {
+        let connection = &mut self.connections[id];
+        let (is_super, created) = (connection.is_super(), connection.tenants_at_creation);
+        // A session that may already own znodes there keeps its access.
+        let is_older = || self.tenants.limited_since.get(&tenant.name).is_some_and(|&since| created < since);
+        let limit = || tenant.max_sessions.filter(|_| !is_super && !is_older());
+        let meters = &self.settings.lease.sharing().meters;
+        connection.tenancy.get_or_insert_default().membership(&tenant.name, meters).admit(limit, now)
+    }
+
+    /// Returns the time at which a write proceeds under its tenant's rate, and whether it is served or refused then.
+    fn reserve_rate(
+        &mut self,
+        id: ConnId,
+        tenant: &Tenant,
+        operations: u64,
+        bytes: usize,
+        now: MonoTime,
+    ) -> (MonoTime, bool) {
+        let connection = &mut self.connections[id];
+        let (is_keeper, is_super) = (connection.has_keepers_codes(), connection.is_super());
+        let Tenancy { memberships, backlog, .. } = &mut **connection.tenancy.get_or_insert_default();
+        let max_wait = MAX_WAIT_MS.min(Millis::from(connection.timeout_ms) / 6);
+        let is_pipelined = connection.flow.outstanding() > 0;
+        // ClickHouse ends its session if any request has waited for 10 s, so the limit applies to its whole backlog.
+        let continues = |&(start, end): &(MonoTime, MonoTime)| {
+            is_keeper && now <= end + BACKLOG_GAP_MS && (is_pipelined || end >= start + max_wait)
+        };
+        let start = backlog.filter(continues).map_or(now, |(start, _)| start);
+        // A large write would wait with a reservation that other clients need.
+        let latest = if bytes > LARGE_REQUEST && self.flow.is_input_scarce() {
+            now
+        } else {
+            now.max(start + max_wait)
+        };
+        let rate = tenant.max_writes_per_second.filter(|_| !is_super);
+        let granted = memberships[&tenant.name].reserve(operations, rate, latest, now);
+        let at = granted.unwrap_or(latest);
+        if granted != Some(now) {
+            *backlog = Some((start, at));
+        }
+        (at, granted.is_some())
+    }
+
+    /// Resumes the connections whose wait for their tenant's rate is over.
+    pub(super) fn resume_rate_limited(&mut self, now: MonoTime) {
+        while self.tenants.next_deadline() <= now
+            && let Some(((_, serial), id)) = self.tenants.waiting.pop_first()
+        {
+            if self.connections.is_open(ConnToken { id, serial }) {
+                self.make_runnable(id);
+                self.resume(now);
+            }
+        }
+    }
+
+    /// Whether a watch at `path` would exceed the limit of its tenant. `new` counts the limited watches of the same request.
+    pub(super) fn exceeds_watch_limit(&self, id: ConnId, path: &str, new: &mut u64, now: MonoTime) -> bool {
+        let connection = &self.connections[id];
+        let tenant =
+            connection.tenancy.as_ref().and_then(|it| it.tenant_of_watch(path, &self.tenants.tenants));
+        let Some((tenant, limit)) = tenant.and_then(|tenant| Some((tenant, tenant.max_watches?))) else {
+            return false;
+        };
+        if connection.is_super()
+            || connection.is_proxied() && connection.replay().is_some()
+            || self.watches.holds(id, path, WatcherKind::Any)
+        {
+            return false;
+        }
+        *new += 1;
+        self.settings.lease.sharing().tenant_use(&tenant.name, now).watches + *new > limit
+    }
+
+    /// Updates the tenant's count after a connection's watch at `path` may have been set or removed.
+    #[inline]
+    pub(super) fn count_watch(&mut self, id: ConnId, path: &str) {
+        let Some(tenancy) = self.connections.get_mut(id).and_then(|it| it.tenancy.as_mut()) else { return };
+        let watched = self.watches.paths_of(id);
+        let change = watched as i64 - std::mem::replace(&mut tenancy.watched, watched) as i64;
+        if change != 0 {
+            tenancy.add_watches(path, change, &self.tenants.tenants, &self.settings.lease.sharing().meters);
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! A client that floods does not take the share of others.
+
+use ostler_types::Xid;
+use ostler_types::time::Millis;
+use ostler_wire::Request;
+use ostler_wire::multi::WriteOp;
+
+use crate::world::{EPHEMERAL, Options, Peer, World, create, create_with, delete, get, set};
+
+/// A world with one frontend, and clients that have written `/flood` and `/quiet`.
+fn two_clients(outstanding_limit: usize) -> (World, Peer, Peer) {
+    let mut world = World::with(&Options { frontends: 1, outstanding_limit, ..Options::default() });
+    let [flood, quiet] = [(); 2].map(|()| world.connect(0, 6_000).peer);
+    world.must(flood, &create_with("/flood", &[0; 20_000], 0));
+    world.must(quiet, &create("/quiet", 0));
+    (world, flood, quiet)
+}
+
+fn queue_long_multis(world: &mut World, peer: Peer) {
+    world.hold_disk = true;
+    let multi = Request::Multi(vec![WriteOp::Check { path: "/flood".into(), version: -1 }; 2_000]);
+    (0..10).for_each(|xid| world.ask(peer, xid, &multi));
+    world.settle();
+}
+
+fn release_disk(world: &mut World) {
+    world.settle();
+    world.hold_disk = false;
+    world.advance(Millis(2_000));
+}
+
+#[test]
+fn a_small_write_a_handshake_and_a_close_follow_one_long_write() {
+    let (mut world, flood, quiet) = two_clients(1_000);
+    let leaving = world.connect(0, 6_000).peer;
+    queue_long_multis(&mut world, flood);
+    world.ask(flood, 10, &set("/quiet", b"keeps its place in the session"));
+    world.ask(quiet, 1, &set("/quiet", b""));
+    world.ask(leaving, 1, &Request::CloseSession);
+    let arriving = world.open(0);
+    world.ask_session(arriving, 6_000, None);
+    release_disk(&mut world);
+    let replies = world.frames(flood);
+    assert!(replies.iter().map(|reply| (reply.xid, reply.err)).eq((0..=10).map(|xid| (xid, 0))));
+    assert_eq!(replies[1].zxid - replies[0].zxid, 4, "three transactions are between them");
+}
+
+#[test]
+fn a_kill_does_not_overtake_the_earlier_writes_of_its_sender() {
+    let (mut world, ..) = two_clients(1_000);
+    let (victim, operator) =
+        (world.connect(0, 6_000), crate::records::connect_as(&mut world, b"super:admin"));
+    world.must(victim.peer, &create("/e", EPHEMERAL));
+    queue_long_multis(&mut world, operator);
+    world.ask(operator, 10, &set("/e", b""));
+    world.ask(operator, 11, &delete(&crate::records::path(&victim)));
+    release_disk(&mut world);
+    assert!(world.frames(operator).iter().map(|reply| reply.err).eq([0; 12]));
+    assert!(!world.exists("/e"));
+}
+
+#[test]
+fn a_client_has_its_share_of_the_request_limit_while_another_exceeds_it() {
+    let (mut world, flood, quiet) = two_clients(100);
+    world.hold_disk = true;
+    for (peer, path, outstanding) in [(flood, "/flood", 100), (quiet, "/quiet", 150)] {
+        (0..500).for_each(|xid| world.ask(peer, xid, &set(path, b"")));
+        world.settle();
+        assert_eq!(world.stats[0].outstanding.get(), outstanding);
+    }
+    release_disk(&mut world);
+    assert_eq!([flood, quiet].map(|peer| world.frames(peer).len()), [500; 2]);
+}
+
+#[test]
+fn a_connection_that_waits_for_capacity_gets_its_pings_answered() {
+    let (mut world, flood, _) = two_clients(2);
+    world.hold_disk = true;
+    (0..2).for_each(|xid| world.ask(flood, xid, &set("/flood", b"")));
+    for _ in 0..5 {
+        world.advance(Millis(2_000));
+        assert_eq!(world.call(flood, Xid::PING.0, &Request::Ping).len(), 1);
+    }
+}
+
+#[test]
+fn a_read_does_not_wait_for_the_reads_of_many_other_connections() {
+    let (mut world, _, quiet) = two_clients(1_000);
+    let flood: Vec<Peer> = (0..20).map(|_| world.connect(0, 6_000).peer).collect();
+    for &peer in &flood {
+        (0..100).for_each(|xid| world.ask(peer, xid, &get("/flood", false)));
+    }
+    (0..25).for_each(|_| world.turn_frontend(0));
+    let served = |world: &mut World| flood.iter().map(|&peer| world.frames(peer).len()).sum::<usize>();
+    let before = served(&mut world);
+    world.ask(quiet, 1, &get("/quiet", false));
+    world.turn_frontend(0);
+    let meanwhile = served(&mut world);
+    assert!(world.frames(quiet).len() == 1 && (1..=50).contains(&meanwhile), "{before} {meanwhile}");
+    world.settle();
+    assert_eq!(before + meanwhile + served(&mut world), 2_000);
+}

@@ -1,0 +1,42 @@
+//! Shares a server's capacity among its clients. Like the engine, it does no I/O and reads no clock.
+//!
+//! * Each request has a [`Class`] and an estimated [`cost`].
+//! * [`LogSchedule`] orders writes on the leader, and [`Turns`] orders reads on each I/O thread. Both use a [`FairQueue`].
+//! * [`Accounts`] divides a frontend's limits on outstanding requests, and reports the load to the [`LoadTable`].
+//! * [`Meters`] counts the use of each tenant against its limits.
+
+mod accounts;
+mod class;
+pub mod cost;
+mod load;
+mod log_schedule;
+mod meters;
+mod queue;
+mod turns;
+
+use hashbrown::HashMap;
+use ostler_types::time::MonoTime;
+
+pub use accounts::{Accounts, Held, Holder};
+pub use class::Class;
+pub use load::{Client, ClientLoad, Load, LoadTable, TenantUse, Totals};
+pub use log_schedule::LogSchedule;
+pub use meters::{Membership, Meters, UsageReport};
+pub use queue::{FairQueue, Size, Ticket};
+pub use turns::{Turn, Turns};
+
+type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
+
+/// The state that all threads of a server share.
+#[derive(Debug, Default)]
+pub struct Sharing {
+    pub load: LoadTable,
+    pub meters: Meters,
+}
+
+impl Sharing {
+    /// Returns a tenant's use on all servers.
+    pub fn tenant_use(&self, name: &str, now: MonoTime) -> TenantUse {
+        self.meters.total(name, now)
+    }
+}

@@ -1,0 +1,256 @@
+//! Decides when the leader lets clients' writes into the log (decision 20).
+//!
+//! The log is a FIFO queue, so fairness must come before it. The cost between release and apply is limited to a *window*, and the
+//! rest waits in a [`FairQueue`]. While one client writes alone the window is wide. Under contention it is narrow, and holds one
+//! *long* write besides. [`demand`] and [`gap`] leave capacity unused for a moment where that is necessary to keep a share.
+
+mod demand;
+mod gap;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+
+use ostler_types::threshold::scaled;
+use ostler_types::time::{Millis, MonoTime};
+
+use crate::Map;
+use crate::queue::{FairQueue, Size, Ticket};
+use demand::Demand;
+use gap::Gap;
+
+/// The window under contention on fast disks and links, in microseconds of [cost](crate::cost): about 600 small writes.
+const WINDOW_US: usize = 4_000;
+/// Bounds of the window. It grows to the latency of a commit, so that slow disks and links keep their throughput.
+const WINDOW_BOUNDS_US: (u64, u64) = (128, 100_000);
+/// Without contention the window is this many times as wide, and holds at least [`LONG_WRITES_ALONE`] long writes.
+const ALONE_FACTOR: u64 = 8;
+const LONG_WRITES_ALONE: usize = 3;
+/// Contention is assumed for this long after it was last observed.
+const CONTENTION_MS: Millis = Millis(1_500);
+/// Minimum time for which a client that has been answered is expected to send its next write.
+const RETURN_MS: Millis = Millis(3);
+/// Interval at which waiting times are reported.
+const WAITS_INTERVAL_MS: Millis = Millis(100);
+
+/// The part of the window that a write occupies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    /// An additional quarter for groups with little demand, which skip the queue.
+    Light,
+    Short,
+    Long,
+}
+
+#[derive(Debug)]
+struct Waiting<T> {
+    value: T,
+    /// The time of arrival, unless the write was the only one of its class. Only a backlog counts as being slowed.
+    since: Option<MonoTime>,
+    /// Whether [`Demand`] counts the write.
+    is_counted: bool,
+}
+
+#[derive(Debug)]
+struct Released {
+    ticket: Ticket,
+    part: Part,
+    is_counted: bool,
+    /// The position in the log after the write.
+    end: u64,
+    at: MonoTime,
+    /// Whether the window was empty before it.
+    is_first: bool,
+}
+
+/// See the module documentation. `append` adds a write to the log and returns the position after it, in any increasing unit.
+#[derive(Debug)]
+pub struct LogSchedule<T> {
+    queue: FairQueue<Waiting<T>>,
+    released: VecDeque<Released>,
+    /// The cost of `released`, by [`Part`].
+    in_log: [u64; 3],
+    long_writes: usize,
+    /// Moving average of the time from release to apply while the log is nearly empty, in microseconds.
+    latency_us: u64,
+    last_arrival: Option<(Ticket, MonoTime)>,
+    /// The stream of the last write that was not small, and its arrival.
+    last_large: Option<(u64, MonoTime)>,
+    contended_until: MonoTime,
+    demand: Demand,
+    gap: Gap,
+    /// For each stream, the time through which its wait is counted, and the sum since the last report.
+    waits: Map<u64, (MonoTime, Millis)>,
+    next_waits: MonoTime,
+    deadline: Option<MonoTime>,
+}
+
+impl<T> Default for LogSchedule<T> {
+    fn default() -> Self {
+        LogSchedule {
+            queue: FairQueue::new(scaled(WINDOW_US) as u64),
+            released: VecDeque::new(),
+            in_log: [0; 3],
+            long_writes: 0,
+            latency_us: 0,
+            last_arrival: None,
+            last_large: None,
+            contended_until: MonoTime::ZERO,
+            demand: Demand::default(),
+            gap: Gap::default(),
+            waits: Map::default(),
+            next_waits: MonoTime::ZERO,
+            deadline: None,
+        }
+    }
+}
+
+impl<T> LogSchedule<T> {
+    /// Takes consecutive writes of one session. They are appended at once or by a later [`release`](Self::release).
+    pub fn submit(&mut self, ticket: Ticket, value: T, now: MonoTime, append: impl FnOnce(T) -> u64) {
+        let (window, cost) = (self.window(), u64::from(ticket.cost));
+        self.detect_contention(ticket, window, now);
+        let size = if cost > window / 2 { Size::Long } else { Size::Short };
+        let is_counted = now < self.contended_until;
+        let is_heavy = is_counted && self.demand.arrived(ticket, window, now);
+        if size == Size::Short && !is_heavy {
+            if self.queue.is_empty() && self.has_space(size, now) {
+                return self.record(ticket, Part::Short, is_counted, append(value), now);
+            }
+            let fits = self.in_log[Part::Light as usize] + cost <= window / 4;
+            if is_counted && fits && !self.queue.has_stream(ticket.stream) {
+                return self.record(ticket, Part::Light, is_counted, append(value), now);
+            }
+        }
+        let is_backlog = is_counted && (size == Size::Long || self.queue.has_class(ticket.class));
+        self.queue.push(ticket, size, Waiting { value, since: is_backlog.then_some(now), is_counted });
+    }
+
+    /// Appends the queued writes that are due.
+    pub fn release(&mut self, now: MonoTime, mut append: impl FnMut(T) -> u64) {
+        self.deadline = self.gap.observe(now);
+        while !self.queue.is_empty()
+            && let Some((group, size)) = [Size::Short, Size::Long]
+                .into_iter()
+                .find_map(|size| Some((self.next_group(size, now)?, size)))
+            && let Some((ticket, waiting)) = self.queue.pop_from(group, size)
+        {
+            if let Some(since) = waiting.since.filter(|&since| since < now) {
+                let (through, sum) = self.waits.entry(ticket.stream).or_insert((since, Millis::ZERO));
+                *sum += now.since(since.max(std::mem::replace(through, now)));
+            }
+            self.demand.progressed(group, now);
+            let part = if size == Size::Long { Part::Long } else { Part::Short };
+            self.record(ticket, part, waiting.is_counted, append(waiting.value), now);
+        }
+    }
+
+    /// Frees the window of the writes up to a position.
+    pub fn applied(&mut self, position: u64, now: MonoTime) {
+        while let Some(write) = self.released.pop_front_if(|write| write.end <= position) {
+            let took = now.since(write.at);
+            if write.is_first && self.in_log.iter().sum::<u64>() <= WINDOW_US as u64 / 8 {
+                // A stall must not pass for the usual latency.
+                let took_us = (took.get() * 1_000).min(2 * self.window());
+                self.latency_us = (3 * self.latency_us + took_us) / 4;
+            }
+            self.in_log[write.part as usize] -= u64::from(write.ticket.cost);
+            if write.is_counted {
+                self.demand.applied(write.ticket, took, now);
+            }
+            if write.part == Part::Long {
+                self.long_writes -= 1;
+                self.gap.long_applied(write.ticket.stream, write.at, now);
+            } else {
+                self.gap.short_applied(write.ticket.stream, now);
+            }
+        }
+    }
+
+    /// Returns the time at which [`release`](Self::release) must be called even if nothing is submitted or applied.
+    pub fn next_deadline(&self) -> Option<MonoTime> {
+        self.deadline
+    }
+
+    /// Returns how long each stream has waited under contention since the last report, if a report is due.
+    pub fn take_waits(&mut self, now: MonoTime) -> Vec<(u64, Millis)> {
+        let mut report = Vec::new();
+        if !self.waits.is_empty() && now >= self.next_waits {
+            self.next_waits = now + WAITS_INTERVAL_MS;
+            self.waits.retain(|&stream, (_, sum)| {
+                report.extend((*sum > Millis::ZERO).then_some((stream, std::mem::take(sum))));
+                self.queue.has_stream(stream)
+            });
+        }
+        report
+    }
+
+    /// Whether no write is queued or awaits its apply.
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty() && self.released.is_empty()
+    }
+
+    fn window(&self) -> u64 {
+        self.latency_us.max(scaled(WINDOW_US) as u64).clamp(WINDOW_BOUNDS_US.0, WINDOW_BOUNDS_US.1)
+    }
+
+    /// There is contention if sessions of two classes write, or if one session's small writes meet another's large ones.
+    fn detect_contention(&mut self, ticket: Ticket, window: u64, now: MonoTime) {
+        let is_rival = |last: Ticket| last.class != ticket.class && last.stream != ticket.stream;
+        let last = self.last_arrival.replace((ticket, now));
+        let mut rival = last.filter(|&(last, _)| is_rival(last)).map(|(_, at)| at);
+        if u64::from(ticket.cost) > window / 16 {
+            self.last_large = Some((ticket.stream, now));
+        } else if u64::from(ticket.cost) <= window / 64 && !self.queue.has_stream(ticket.stream) {
+            rival =
+                rival.max(self.last_large.filter(|&(stream, _)| stream != ticket.stream).map(|(_, at)| at));
+        }
+        if let Some(at) = rival {
+            self.contended_until = self.contended_until.max(at + CONTENTION_MS);
+        }
+    }
+
+    fn has_space(&self, size: Size, now: MonoTime) -> bool {
+        let [_, short, long] = self.in_log;
+        match (size, now < self.contended_until) {
+            (Size::Short, true) => short < self.window(),
+            (Size::Short, false) => short < ALONE_FACTOR * self.window(),
+            (Size::Long, true) => self.long_writes == 0,
+            (Size::Long, false) => {
+                self.long_writes < LONG_WRITES_ALONE || long < ALONE_FACTOR * self.window()
+            }
+        }
+    }
+
+    /// Returns the group whose write of this size is due. If only time keeps one back, sets the deadline.
+    fn next_group(&mut self, size: Size, now: MonoTime) -> Option<u64> {
+        if !self.has_space(size, now) {
+            return None;
+        }
+        let mut groups = self.queue.heads(size).map(|(ticket, _)| ticket.class.group).peekable();
+        if now >= self.contended_until || groups.peek().is_none() {
+            return groups.next();
+        }
+        let window = self.window();
+        let mut wait_until = |until: MonoTime| {
+            if until > now {
+                self.deadline = Some(self.deadline.map_or(until, |deadline| deadline.min(until)));
+            }
+            until > now
+        };
+        if size == Size::Long && wait_until(self.gap.end(!self.released.is_empty(), now)) {
+            return None;
+        }
+        groups.find(|&group| !wait_until(self.demand.held_until((group, size), &self.queue, window, now)))
+    }
+
+    fn record(&mut self, ticket: Ticket, part: Part, is_counted: bool, end: u64, at: MonoTime) {
+        self.in_log[part as usize] += u64::from(ticket.cost);
+        self.long_writes += usize::from(part == Part::Long);
+        if is_counted {
+            self.demand.released(ticket);
+        }
+        let is_first = self.released.is_empty();
+        self.released.push_back(Released { ticket, part, is_counted, end, at, is_first });
+    }
+}

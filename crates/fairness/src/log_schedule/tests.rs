@@ -1,0 +1,160 @@
+//! Clients that keep a number of writes outstanding, against a log with a commit latency and an apply rate.
+
+use super::*;
+use crate::Class;
+
+#[derive(Clone, Copy)]
+struct Client {
+    class: Class,
+    sessions: u64,
+    depth: u64,
+    cost: u32,
+}
+
+fn client(group: u64, weight: u32, (sessions, depth): (u64, u64), cost: u32) -> Client {
+    Client { class: Class { group, member: 0, weight }, sessions, depth, cost }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Outcome {
+    /// Percentage of the time that was spent on the client's writes.
+    share: u64,
+    writes: u64,
+    slowest_ms: u64,
+    waited_ms: u64,
+}
+
+/// Returns the outcomes of four seconds, after one to settle. `release` is called only after events and at its deadline.
+fn run<const N: usize>(commit_ms: u64, clients: [Client; N]) -> [Outcome; N] {
+    let (mut schedule, mut outcomes) = (LogSchedule::default(), [Outcome::default(); N]);
+    let mut arriving = Vec::new();
+    for (number, Client { class, sessions, depth, cost }) in clients.into_iter().enumerate() {
+        let streams = (0..sessions * depth).map(|write| write % sessions * N as u64 + number as u64);
+        arriving.extend(streams.map(|stream| Ticket { stream, class, cost }));
+    }
+    let (mut log, mut appended, mut applied, mut apply_us) = (VecDeque::<(Ticket, u64, u64)>::new(), 0, 0, 0);
+    for ms in 0..5_000 {
+        let (now, arrived) = (MonoTime(ms + 1), std::mem::take(&mut arriving));
+        apply_us = if log.front().is_some_and(|write| write.2 <= ms) { apply_us + 1_000 } else { 0 };
+        while let Some((ticket, sent, _)) =
+            log.pop_front_if(|write| write.2 <= ms && write.0.cost <= apply_us)
+        {
+            (applied, apply_us) = (applied + 1, apply_us - ticket.cost);
+            arriving.push(ticket);
+            let outcome = &mut outcomes[ticket.stream as usize % N];
+            outcome.writes += u64::from(ms >= 1_000);
+            outcome.slowest_ms = outcome.slowest_ms.max(if sent >= 1_000 { ms - sent } else { 0 });
+        }
+        schedule.applied(applied, now);
+        let mut append = |(ticket, sent)| {
+            log.push_back((ticket, sent, ms + commit_ms));
+            appended += 1;
+            appended
+        };
+        arrived.iter().for_each(|&ticket| schedule.submit(ticket, (ticket, ms), now, &mut append));
+        if arrived.len() + arriving.len() > 0 || schedule.next_deadline().is_some_and(|at| at <= now) {
+            schedule.release(now, append);
+        }
+        for (stream, waited) in schedule.take_waits(now) {
+            outcomes[stream as usize % N].waited_ms += waited.get();
+        }
+    }
+    std::array::from_fn(|at| Outcome {
+        share: outcomes[at].writes * u64::from(clients[at].cost) / 40_000,
+        ..outcomes[at]
+    })
+}
+
+#[test]
+fn a_client_alone_gets_everything_and_is_not_reported_as_slowed() {
+    for (shape, cost) in [((16, 200), 7), ((1, 16), 4_000), ((4, 4), 30_000)] {
+        let [alone] = run(10, [client(1, 1, shape, cost)]);
+        assert!(alone.share >= 98 && alone.waited_ms == 0, "{alone:?}");
+    }
+}
+
+#[test]
+fn a_quiet_client_waits_for_one_window_or_one_long_write() {
+    for (shape, cost, most_ms) in [((1_000, 5), 7, 6), ((100, 1), 1_000, 7), ((8, 2), 30_000, 32)] {
+        let [flood, quiet] = run(1, [client(1, 1, shape, cost), client(2, 1, (1, 1), 7)]);
+        assert!(quiet.slowest_ms <= most_ms && quiet.writes > 500 && quiet.waited_ms == 0, "{quiet:?}");
+        assert!(flood.share >= 45 && flood.waited_ms > 2_500, "{flood:?}");
+    }
+}
+
+#[test]
+fn a_quiet_session_is_protected_from_the_long_writes_of_its_own_class() {
+    let [_, quiet] = run(1, [client(1, 1, (50, 2), 30_000), client(1, 1, (1, 1), 7)]);
+    assert!(quiet.slowest_ms <= 32, "{quiet:?}");
+}
+
+#[test]
+fn tenants_share_by_weight_whatever_their_pipelines_and_sizes() {
+    for (first, second) in [
+        (((1, 64), 7), ((1, 64), 7)),
+        (((1, 256), 7), ((1_000, 2), 7)),
+        (((1, 1), 30_000), ((1, 1), 30_000)),
+        (((1, 4), 4_000), ((4, 256), 7)),
+        (((4, 256), 7), ((1, 4), 30_000)),
+    ] {
+        let [a, b] = run(1, [client(1, 3, first.0, first.1), client(2, 1, second.0, second.1)]);
+        let tenths = 10 * a.writes * u64::from(first.1) / (b.writes * u64::from(second.1));
+        assert!((28..=32).contains(&tenths), "{first:?} {second:?}: {a:?} {b:?}");
+    }
+}
+
+#[test]
+fn without_overload_no_client_is_held_to_the_rate_of_another() {
+    let [a, b] = run(5, [client(1, 1, (1, 256), 7), client(2, 1, (1, 64), 7)]);
+    assert!(a.writes > 3 * b.writes && a.waited_ms == 0, "{a:?} {b:?}");
+}
+
+#[test]
+fn a_groups_short_writes_do_not_starve_its_long_ones() {
+    let [_, long, _] =
+        run(1, [client(1, 1, (4, 256), 7), client(1, 1, (1, 1), 4_000), client(2, 1, (1, 8), 4_000)]);
+    assert!(long.writes > 20 && long.slowest_ms < 100, "{long:?}");
+}
+
+#[test]
+fn the_lowest_weight_keeps_getting_replies() {
+    let [_, low] = run(1, [client(1, 100, (4, 256), 7), client(2, 1, (1, 1), 30_000)]);
+    assert!(low.writes > 0 && low.slowest_ms < 600, "{low:?}");
+}
+
+#[test]
+fn the_window_grows_to_the_latency_of_a_commit() {
+    let mut schedule = LogSchedule::default();
+    let ticket = Ticket { stream: 1, class: Class { group: 1, member: 1, weight: 1 }, cost: 7 };
+    let mut write = |position: u64, took_ms| {
+        schedule.submit(ticket, (), MonoTime(position * 10_000), |()| position);
+        schedule.applied(position, MonoTime(position * 10_000 + took_ms));
+        schedule.window()
+    };
+    assert_eq!(write(1, 5_000), 4_000, "one stall");
+    assert_eq!((2..40).map(|position| write(position, 30)).max().unwrap().div_ceil(1_000), 30);
+}
+
+#[test]
+fn a_session_that_alternates_between_tenants_does_not_wait_for_itself() {
+    let ticket =
+        |stream, (group, weight)| Ticket { stream, class: Class { group, member: 0, weight }, cost: 7 };
+    for has_neighbour in [false, true] {
+        let (mut schedule, mut appended) = (LogSchedule::default(), 0);
+        for round in 1..=20 {
+            let now = MonoTime(round * 10);
+            schedule.applied(appended, now);
+            let mut append = |()| {
+                appended += 1;
+                appended
+            };
+            let neighbour = has_neighbour.then_some(ticket(2, (3, 1)));
+            let own = [(1, 3), (2, 1)].repeat(32).into_iter().map(|tenant| ticket(1, tenant));
+            own.chain(neighbour).for_each(|ticket| schedule.submit(ticket, (), now, &mut append));
+            schedule.release(now, append);
+            assert_eq!(now < schedule.contended_until, has_neighbour);
+            // Only the last write may wait, for the heavier tenant's writes in the log.
+            assert!(appended + 1 >= round * (64 + u64::from(has_neighbour)), "round {round}: {appended}");
+        }
+    }
+}

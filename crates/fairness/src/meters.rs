@@ -1,0 +1,300 @@
+//! Measures each tenant's sessions, watches and write rate over the whole ensemble.
+//!
+//! A server counts its own clients exactly, and adds what the other servers have last reported.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut};
+use ostler_types::NodeId;
+use ostler_types::time::{Millis, MonoTime};
+use parking_lot::Mutex;
+
+use crate::TenantUse;
+use crate::class::hash;
+
+const REPORT_INTERVAL_MS: Millis = Millis(100);
+/// Validity period of a report. A server that is down cannot withdraw it.
+const REPORT_TTL_MS: Millis = Millis(2_000);
+/// Period over which the write rate is measured.
+const RATE_PERIOD_MS: Millis = Millis(1_000);
+/// An idle tenant may send the writes of this many nanoseconds at once.
+const BURST_NS: u64 = 200 * NS_PER_MS;
+const NS_PER_MS: u64 = 1_000_000;
+
+/// One server's report about one tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UsageReport {
+    /// Hash of the tenant's name.
+    pub tenant: u64,
+    pub used: TenantUse,
+    /// Whether writes have recently waited for the tenant's rate.
+    pub is_limited: bool,
+}
+
+impl UsageReport {
+    pub fn put(&self, out: &mut impl BufMut) {
+        let TenantUse { sessions, watches, writes_per_second } = self.used;
+        out.put_u64(self.tenant);
+        for count in [sessions, watches, writes_per_second] {
+            out.put_u32(count.try_into().unwrap_or(u32::MAX));
+        }
+        out.put_u8(self.is_limited.into());
+    }
+
+    /// Returns `None` if the input is truncated.
+    pub fn read(input: &mut impl Buf) -> Option<UsageReport> {
+        let tenant = input.try_get_u64().ok()?;
+        let mut count = || input.try_get_u32().ok().map(u64::from);
+        let used = TenantUse { sessions: count()?, watches: count()?, writes_per_second: count()? };
+        Some(UsageReport { tenant, used, is_limited: input.try_get_u8().ok()? != 0 })
+    }
+}
+
+#[derive(Debug, Default)]
+struct Meter {
+    local: TenantUse,
+    remote: BTreeMap<NodeId, (UsageReport, MonoTime)>,
+    /// Operations written since `period_start`.
+    written: u64,
+    period_start: MonoTime,
+    /// The time, in nanoseconds, by which the rate will have covered all granted writes (generic cell rate algorithm).
+    covered_at_ns: u64,
+    /// The limit for which that time was computed.
+    rate: u64,
+    limited_until: MonoTime,
+    /// Whether the last report showed any use.
+    was_used: bool,
+}
+
+impl Meter {
+    fn reports(&self, now: MonoTime) -> impl Iterator<Item = &UsageReport> {
+        self.remote.values().filter(move |(_, at)| now.since(*at) < REPORT_TTL_MS).map(|(report, _)| report)
+    }
+
+    fn total(&self, now: MonoTime) -> TenantUse {
+        self.reports(now).fold(self.local, |sum, UsageReport { used, .. }| TenantUse {
+            sessions: sum.sessions + used.sessions,
+            watches: sum.watches + used.watches,
+            writes_per_second: sum.writes_per_second + used.writes_per_second,
+        })
+    }
+
+    /// Nanoseconds between two operations on this server. The servers that are at the limit divide what the others leave,
+    /// and get at least an equal part.
+    fn interval_ns(&self, now: MonoTime) -> u64 {
+        let (mut left, mut limited, mut writing) = (self.rate, 1, 1);
+        for report in self.reports(now).filter(|it| it.is_limited || it.used.writes_per_second > 0) {
+            writing += 1;
+            if report.is_limited {
+                limited += 1;
+            } else {
+                left = left.saturating_sub(report.used.writes_per_second);
+            }
+        }
+        let interval =
+            |servers: u64, rate| (servers * 1_000 * NS_PER_MS).checked_div(rate).unwrap_or(u64::MAX);
+        interval(limited, left).min(interval(writing, self.rate))
+    }
+}
+
+/// The meters of the tenants that are in use.
+#[derive(Debug, Default)]
+pub struct Meters {
+    meters: Mutex<BTreeMap<u64, Arc<Mutex<Meter>>>>,
+    next_report: Mutex<MonoTime>,
+}
+
+impl Meters {
+    /// Returns a connection's empty part of a tenant's use.
+    pub fn open(&self, tenant: &str) -> Membership {
+        let meter = self.meters.lock().entry(hash(tenant.as_bytes())).or_default().clone();
+        Membership { meter, is_admitted: false, watches: 0 }
+    }
+
+    pub(crate) fn total(&self, tenant: &str, now: MonoTime) -> TenantUse {
+        self.meters
+            .lock()
+            .get(&hash(tenant.as_bytes()))
+            .map(|meter| meter.lock().total(now))
+            .unwrap_or_default()
+    }
+
+    /// Returns this server's reports if they are due, and drops unused meters.
+    pub fn take_reports(&self, now: MonoTime) -> Vec<UsageReport> {
+        let (mut reports, mut next_report) = (Vec::new(), self.next_report.lock());
+        if now < *next_report {
+            return reports;
+        }
+        *next_report = now + REPORT_INTERVAL_MS;
+        self.meters.lock().retain(|&tenant, shared| {
+            let mut meter = shared.lock();
+            let period = now.since(meter.period_start);
+            if period >= RATE_PERIOD_MS {
+                meter.local.writes_per_second = (meter.written * 1_000).div_ceil(period.get());
+                (meter.written, meter.period_start) = (0, now);
+            }
+            meter.remote.retain(|_, (_, at)| now.since(*at) < REPORT_TTL_MS);
+            // A debt outlives the connections, so that reconnecting does not evade the rate.
+            let has_debt = meter.covered_at_ns / NS_PER_MS > now.get();
+            let is_used = meter.local != TenantUse::default() || meter.written > 0 || has_debt;
+            if std::mem::replace(&mut meter.was_used, is_used) || is_used {
+                reports.push(UsageReport {
+                    tenant,
+                    used: meter.local,
+                    is_limited: now < meter.limited_until,
+                });
+            }
+            is_used || !meter.remote.is_empty() || Arc::strong_count(shared) > 1
+        });
+        reports
+    }
+
+    /// Records another server's reports.
+    pub fn record_reports(&self, node: NodeId, reports: Vec<UsageReport>, now: MonoTime) {
+        let mut meters = self.meters.lock();
+        for report in reports {
+            meters.entry(report.tenant).or_default().lock().remote.insert(node, (report, now));
+        }
+    }
+}
+
+/// One connection's part of a tenant's use. Dropping it releases the session and its watches.
+#[derive(Debug)]
+pub struct Membership {
+    meter: Arc<Mutex<Meter>>,
+    is_admitted: bool,
+    watches: u64,
+}
+
+impl Membership {
+    /// Counts the session, unless the tenant has `limit` others. Returns whether it is counted.
+    pub fn admit(&mut self, limit: impl FnOnce() -> Option<u64>, now: MonoTime) -> bool {
+        if !self.is_admitted {
+            let mut meter = self.meter.lock();
+            self.is_admitted = limit().is_none_or(|limit| meter.total(now).sessions < limit);
+            meter.local.sessions += u64::from(self.is_admitted);
+        }
+        self.is_admitted
+    }
+
+    pub fn clear_watches(&mut self) {
+        self.meter.lock().local.watches -= std::mem::take(&mut self.watches);
+    }
+
+    pub fn add_watches(&mut self, change: i64) {
+        let watches = self.watches.saturating_add_signed(change);
+        let local = &mut self.meter.lock().local;
+        local.watches = local.watches - std::mem::replace(&mut self.watches, watches) + watches;
+    }
+
+    /// Returns the time at which a write may proceed under `rate` operations per second, and counts it. Returns `None`
+    /// without counting it if that time is after `latest`.
+    pub fn reserve(
+        &self,
+        operations: u64,
+        rate: Option<u64>,
+        latest: MonoTime,
+        now: MonoTime,
+    ) -> Option<MonoTime> {
+        let (mut meter, mut at) = (self.meter.lock(), now);
+        if let Some(rate) = rate {
+            // A raised limit takes effect at once.
+            if std::mem::replace(&mut meter.rate, rate) < rate {
+                meter.covered_at_ns = 0;
+            }
+            let start_ns = meter.covered_at_ns.max(now.get().saturating_mul(NS_PER_MS));
+            at = at.max(MonoTime(start_ns.saturating_sub(BURST_NS).div_ceil(NS_PER_MS)));
+            if at > now {
+                meter.limited_until = at + RATE_PERIOD_MS / 2;
+            }
+            if at > latest {
+                return None;
+            }
+            meter.covered_at_ns = start_ns.saturating_add(operations.saturating_mul(meter.interval_ns(now)));
+        }
+        meter.written += operations;
+        Some(at)
+    }
+}
+
+impl Drop for Membership {
+    fn drop(&mut self) {
+        let local = &mut self.meter.lock().local;
+        local.sessions -= u64::from(self.is_admitted);
+        local.watches -= self.watches;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: MonoTime = MonoTime(10_000);
+
+    impl Meters {
+        fn join(&self, tenant: &str, limit: Option<u64>, now: MonoTime) -> Option<Membership> {
+            let mut membership = self.open(tenant);
+            membership.admit(|| limit, now).then_some(membership)
+        }
+    }
+
+    fn exchange(servers: &[Meters], now: MonoTime) {
+        for (from, sender) in servers.iter().enumerate() {
+            let reports = sender.take_reports(now);
+            for (_, receiver) in servers.iter().enumerate().filter(|&(to, _)| to != from) {
+                receiver.record_reports(NodeId(from as u64), reports.clone(), now);
+            }
+        }
+    }
+
+    /// Writes per second of each server under a limit of 300, if its client tries one write every so many milliseconds.
+    fn rates(every_ms: [u64; 3]) -> [u64; 3] {
+        let servers: [Meters; 3] = Default::default();
+        let members = servers.each_ref().map(|server| server.join("a", None, START).unwrap());
+        let (mut next, mut written) = ([START; 3], [0; 3]);
+        for ms in 0..15_000 {
+            let now = START + Millis(ms);
+            exchange(&servers, now);
+            for server in (0..3).filter(|&server| next[server] <= now).collect::<Vec<_>>() {
+                let at = members[server].reserve(1, Some(300), MonoTime::MAX, now).unwrap();
+                next[server] = at + Millis(every_ms[server]);
+                written[server] += u64::from(ms >= 5_000);
+            }
+        }
+        written.map(|count| (count + 5) / 10)
+    }
+
+    #[test]
+    fn servers_divide_a_rate_by_demand() {
+        assert_eq!(rates([1, 1, 1]), [100, 100, 100]);
+        assert_eq!(rates([1, 100_000, 100_000]), [300, 0, 0]);
+        assert_eq!(rates([1, 1, 50]), [140, 140, 20]);
+    }
+
+    #[test]
+    fn sessions_count_over_all_servers_until_they_or_their_server_are_gone() {
+        let servers: [Meters; 2] = Default::default();
+        let join = |server: usize, ms| servers[server].join("a", Some(2), START + Millis(ms));
+        let (first, _second) = (join(0, 0).unwrap(), join(0, 0).unwrap());
+        exchange(&servers, START);
+        assert!(join(0, 0).is_none() && join(1, 0).is_none());
+        drop(first);
+        exchange(&servers, START + Millis(100));
+        let _third = join(1, 100).unwrap();
+        assert!(join(1, 2_099).is_none() && join(1, 2_100).is_some());
+    }
+
+    #[test]
+    fn a_debt_outlives_its_connection_but_not_a_raised_limit() {
+        let meters = Meters::default();
+        let write =
+            |operations, rate, now| meters.join("a", None, now)?.reserve(operations, Some(rate), now, now);
+        assert_eq!(write(100, 10, START), Some(START));
+        (0..5).for_each(|second| drop(meters.take_reports(START + Millis(second * 1_000))));
+        let later = START + Millis(5_000);
+        assert_eq!((write(1, 10, later), write(1, 11, later)), (None, Some(later)));
+        (6..9).for_each(|second| drop(meters.take_reports(START + Millis(second * 1_000))));
+        assert!(meters.meters.lock().is_empty());
+    }
+}

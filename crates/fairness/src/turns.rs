@@ -1,0 +1,113 @@
+//! Shares the time of one I/O thread among the connections that read.
+//!
+//! Each iteration of the thread has a budget. Once that is spent, connections queue for a *turn*, which lasts until they have no more
+//! reads or the budget is spent again. The cost of a read is known only afterwards, so a connection is charged for its previous
+//! turn when it queues for the next.
+
+use ostler_types::threshold::scaled;
+use ostler_types::time::{Millis, MonoTime};
+
+use crate::queue::{FairQueue, Size, Ticket};
+use crate::{Class, cost};
+
+/// The budget of an iteration, in microseconds of [cost], while several classes are active, and otherwise.
+const BUDGET_US: (usize, usize) = (400, 2_000);
+/// Contention is assumed for this long after it was last observed.
+const CONTENTION_MS: Millis = Millis(2_000);
+
+/// The turns of one connection.
+#[derive(Debug, Default)]
+pub struct Turn {
+    /// The last iteration in which the connection was served, and the cost of that.
+    iteration: u64,
+    cost: u64,
+}
+
+/// See the module documentation. Connections are identified by streams.
+#[derive(Debug)]
+pub struct Turns<T> {
+    /// Each connection with the time since which it has waited, if it counts as slowed.
+    queue: FairQueue<(T, Option<MonoTime>)>,
+    iteration: u64,
+    spent: u64,
+    current: Option<u64>,
+    last_class: Option<Class>,
+    contended_until: MonoTime,
+    is_contended: bool,
+}
+
+impl<T> Default for Turns<T> {
+    fn default() -> Self {
+        Turns {
+            queue: FairQueue::new(BUDGET_US.0 as u64),
+            iteration: 1,
+            spent: 0,
+            current: None,
+            last_class: None,
+            contended_until: MonoTime::ZERO,
+            is_contended: false,
+        }
+    }
+}
+
+impl<T> Turns<T> {
+    /// Renews the budget.
+    pub fn begin_iteration(&mut self, now: MonoTime) {
+        (self.iteration, self.spent) = (self.iteration + 1, 0);
+        self.is_contended = now < self.contended_until;
+    }
+
+    /// Whether a connection may be served another read now.
+    #[inline]
+    pub fn may_read(&self, stream: u64) -> bool {
+        self.spent < self.budget() && (self.queue.is_empty() || self.current == Some(stream))
+    }
+
+    /// Charges a connection for work that has been done. A cost of 0 only records that its class is active.
+    #[inline]
+    pub fn charge(&mut self, turn: &mut Turn, class: Class, mut cost: u64, now: MonoTime) {
+        if turn.iteration != self.iteration {
+            *turn = Turn { iteration: self.iteration, cost: 0 };
+            if self.last_class.replace(class).is_some_and(|last| last != class) {
+                self.contended_until = now + CONTENTION_MS;
+            }
+            // With this charge, many connections with one read each wait here instead of in the order of their sockets.
+            if self.is_contended && cost > 0 {
+                cost += cost::SOCKET;
+            }
+        }
+        turn.cost += cost;
+        self.spent += cost;
+    }
+
+    /// Queues a connection, unless it is queued already.
+    pub fn wait(&mut self, stream: u64, turn: &Turn, class: Class, connection: T, now: MonoTime) {
+        if !self.queue.has_stream(stream) {
+            let is_slowed =
+                self.is_contended && (turn.cost >= self.budget() / 2 || self.queue.has_class(class));
+            let ticket = Ticket { stream, class, cost: turn.cost.try_into().unwrap_or(u32::MAX) };
+            self.queue.push(ticket, Size::Short, (connection, is_slowed.then_some(now)));
+        }
+    }
+
+    /// Ends the current turn. If budget is left, returns the next connection and the time by which it was slowed.
+    pub fn next(&mut self, now: MonoTime) -> Option<(T, Millis)> {
+        self.current = None;
+        if self.queue.is_empty() || self.spent >= self.budget() {
+            return None;
+        }
+        let (ticket, (connection, since)) = self.queue.pop(Size::Short)?;
+        self.current = Some(ticket.stream);
+        Some((connection, since.map_or(Millis::ZERO, |since| now.since(since))))
+    }
+
+    #[inline]
+    pub fn has_waiting(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    #[inline]
+    fn budget(&self) -> u64 {
+        scaled(if self.is_contended { BUDGET_US.0 } else { BUDGET_US.1 }) as u64
+    }
+}

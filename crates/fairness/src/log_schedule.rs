@@ -36,7 +36,7 @@ const WAITS_INTERVAL_MS: Millis = Millis(100);
 /// The part of the window that a write occupies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
-    /// An additional quarter for groups with little demand, which skip the queue.
+    /// An additional quarter for classes with little demand, which skip the queue.
     Light,
     Short,
     Long,
@@ -88,7 +88,7 @@ pub struct LogSchedule<T> {
 impl<T> Default for LogSchedule<T> {
     fn default() -> Self {
         LogSchedule {
-            queue: FairQueue::new(scaled(WINDOW_US) as u64),
+            queue: FairQueue::new(2 * scaled(WINDOW_US) as u64),
             released: VecDeque::new(),
             in_log: [0; 3],
             long_writes: 0,
@@ -121,6 +121,16 @@ impl<T> LogSchedule<T> {
             if is_counted && fits && !self.queue.has_stream(ticket.stream) {
                 return self.record(ticket, Part::Light, is_counted, append(value), now);
             }
+        }
+        // A quiet application may share its address or tenant with a flood, and must not be held back with it.
+        if is_heavy
+            && !self.queue.has_class(ticket.class)
+            && !self.queue.has_stream(ticket.stream)
+            && self.in_log[Part::Light as usize] + cost <= window / 4
+            && self.demand.may_skip_queue(ticket)
+        {
+            self.queue.charge(ticket);
+            return self.record(ticket, Part::Light, is_counted, append(value), now);
         }
         let is_backlog = is_counted && (size == Size::Long || self.queue.has_class(ticket.class));
         self.queue.push(ticket, size, Waiting { value, since: is_backlog.then_some(now), is_counted });
@@ -156,7 +166,7 @@ impl<T> LogSchedule<T> {
             }
             self.in_log[write.part as usize] -= u64::from(write.ticket.cost);
             if write.is_counted {
-                self.demand.applied(write.ticket, took, now);
+                self.demand.applied(write.ticket, write.part, took, self.window(), now);
             }
             if write.part == Part::Long {
                 self.long_writes -= 1;
@@ -248,7 +258,7 @@ impl<T> LogSchedule<T> {
         self.in_log[part as usize] += u64::from(ticket.cost);
         self.long_writes += usize::from(part == Part::Long);
         if is_counted {
-            self.demand.released(ticket);
+            self.demand.released(ticket, part);
         }
         let is_first = self.released.is_empty();
         self.released.push_back(Released { ticket, part, is_counted, end, at, is_first });

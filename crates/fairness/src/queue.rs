@@ -139,6 +139,13 @@ impl<T> FairQueue<T> {
         self.enter(item, VecDeque::new(), 0);
     }
 
+    /// Counts the cost of an item that has bypassed the queue.
+    pub fn charge(&mut self, Ticket { class, cost, .. }: Ticket) {
+        if let Some(group) = self.groups.get_mut(&class.group) {
+            group.served += per_weight(cost.into(), class);
+        }
+    }
+
     /// Returns the next item of each group, in the order in which the groups are due.
     pub fn heads(&self, size: Size) -> impl Iterator<Item = (Ticket, &T)> {
         self.order[size as usize].iter().filter_map(move |(_, group)| {

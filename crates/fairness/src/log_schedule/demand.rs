@@ -7,7 +7,7 @@
 
 use ostler_types::time::{Millis, MonoTime};
 
-use super::RETURN_MS;
+use super::{Part, RETURN_MS};
 use crate::Map;
 use crate::queue::{FairQueue, Size, Ticket};
 
@@ -15,6 +15,8 @@ use crate::queue::{FairQueue, Size, Ticket};
 const MIN_HEAVY_US: u64 = 96;
 /// A heavy group also has this fraction of all outstanding cost, or of the window.
 const HEAVY_DIVISOR: u64 = 8;
+/// Up to this fraction of a heavy group's outstanding cost may skip the queue.
+const SKIPPING_DIVISOR: u64 = 16;
 /// Only this many heavy groups can hold others back. With more, the queue is never empty for long.
 const MAX_RIVALS: usize = 8;
 /// A peak is remembered for one to two such periods.
@@ -51,6 +53,8 @@ struct Group {
     outstanding: Outstanding,
     /// The part of the outstanding cost that is in the log.
     in_log: u64,
+    /// The part of that which has skipped the queue.
+    skipped: u64,
     weight: u32,
     /// The last release, or the last arrival while nothing was outstanding.
     progressed: MonoTime,
@@ -87,9 +91,18 @@ impl Demand {
         is_heavy
     }
 
-    pub(super) fn released(&mut self, ticket: Ticket) {
+    /// Whether a write of a heavy group is small enough, together with earlier such writes, to leave the shares unaffected.
+    pub(super) fn may_skip_queue(&self, ticket: Ticket) -> bool {
+        self.groups.get(&ticket.class.group).is_some_and(|group| {
+            group.skipped + u64::from(ticket.cost)
+                <= MIN_HEAVY_US.min(group.outstanding.peak() / SKIPPING_DIVISOR)
+        })
+    }
+
+    pub(super) fn released(&mut self, ticket: Ticket, part: Part) {
         if let Some(group) = self.groups.get_mut(&ticket.class.group) {
             group.in_log += u64::from(ticket.cost);
+            group.skipped += if part == Part::Light { u64::from(ticket.cost) } else { 0 };
         }
     }
 
@@ -100,14 +113,19 @@ impl Demand {
     }
 
     /// `took` is the time from the write's release until its apply began.
-    pub(super) fn applied(&mut self, ticket: Ticket, took: Millis, now: MonoTime) {
-        let cost = u64::from(ticket.cost);
+    pub(super) fn applied(&mut self, ticket: Ticket, part: Part, took: Millis, window: u64, now: MonoTime) {
+        let (cost, heavy) = (u64::from(ticket.cost), self.heavy(window));
         self.total.cost -= cost;
         if let Some(group) = self.groups.get_mut(&ticket.class.group) {
             group.outstanding.cost -= cost;
             group.in_log -= cost;
-            // The write is applied, and a similar one takes about as long to build and receive.
-            group.expected_until = now + (took + Millis(2 * cost / 1_000)).clamp(RETURN_MS, MAX_RETURN_MS);
+            group.skipped -= if part == Part::Light { cost } else { 0 };
+            // A group that now sends little would leave the log idle. Its writes may even wait behind the held ones, on a follower.
+            if group.outstanding.cost + cost >= heavy {
+                // The client's server applies the write later, and a similar one takes about as long to build and forward.
+                group.expected_until =
+                    now + Millis(2 * took.get() + 2 * cost / 1_000).clamp(RETURN_MS, MAX_RETURN_MS);
+            }
         }
     }
 
@@ -132,7 +150,7 @@ impl Demand {
             let is_blocked = rival.outstanding.cost > rival.in_log && !queue.has_group(*other);
             let is_behind = queue.served(*other) < queue.rank(key, size);
             (peak >= heavy && (is_overloaded || outweighs) && is_behind && !is_blocked)
-                .then_some(if rival.outstanding.cost > 0 { MonoTime::MAX } else { rival.expected_until })
+                .then_some(if rival.outstanding.cost >= heavy { MonoTime::MAX } else { rival.expected_until })
         });
         holds.max().map_or(now, |until| until.min(own.progressed + MAX_HOLD_MS))
     }

@@ -89,6 +89,13 @@ fn a_quiet_session_is_protected_from_the_long_writes_of_its_own_class() {
 }
 
 #[test]
+fn a_quiet_client_is_not_held_back_with_a_flood_of_its_group() {
+    let quiet = Client { class: Class { group: 1, member: 1, weight: 1 }, ..client(1, 1, (1, 1), 7) };
+    let [_, _, quiet] = run(1, [client(1, 1, (4, 2), 30_000), client(2, 3, (4, 256), 7), quiet]);
+    assert!(quiet.slowest_ms <= 37, "{quiet:?}");
+}
+
+#[test]
 fn tenants_share_by_weight_whatever_their_pipelines_and_sizes() {
     for (first, second) in [
         (((1, 64), 7), ((1, 64), 7)),
@@ -157,4 +164,22 @@ fn a_session_that_alternates_between_tenants_does_not_wait_for_itself() {
             assert!(appended + 1 >= round * (64 + u64::from(has_neighbour)), "round {round}: {appended}");
         }
     }
+}
+
+#[test]
+fn a_group_that_has_ended_its_burst_holds_nobody_back() {
+    let ticket = |group, cost| Ticket { stream: group, class: Class { group, member: 0, weight: 1 }, cost };
+    let (mut schedule, mut appended) = (LogSchedule::default(), 0);
+    for ms in 1..=40 {
+        let now = MonoTime(ms);
+        schedule.applied(appended, now);
+        let mut append = |()| {
+            appended += 1;
+            appended
+        };
+        let burst = [ticket(1, 1_000); 50].into_iter().chain([ticket(2, 1_000)]).filter(|_| ms == 1);
+        [ticket(2, 7)].into_iter().chain(burst).for_each(|it| schedule.submit(it, (), now, &mut append));
+        schedule.release(now, append);
+    }
+    assert!(!schedule.queue.has_group(1));
 }

@@ -273,6 +273,9 @@ fn a_handshake_waits_for_a_large_backlog_of_closed_connections() {
     (0..9).for_each(|_| world.replica.pending.push(client.write(OpCode::SetData, &large), None));
     world.ask_session();
     assert_eq!(world.replica.early.len(), 1);
+    for write in world.take_new() {
+        world.apply(&[write]);
+    }
     world.settle();
     assert_eq!(world.replica.state.read().sessions().len(), 2);
 

@@ -90,6 +90,14 @@ fn is_system_path(path: &[u8]) -> bool {
 }
 
 impl Connection {
+    /// Records a read from the socket. After a short one, no older request waits there, so a new backlog begins.
+    #[inline]
+    pub(super) fn record_socket_read(&mut self, bytes: usize) {
+        if let Some(tenancy) = self.tenancy.as_mut().filter(|_| bytes < LARGE_REQUEST) {
+            tenancy.backlog = None;
+        }
+    }
+
     pub(super) fn tenant(&self) -> Option<&Arc<Tenant>> {
         self.tenancy.as_ref()?.current.as_ref()
     }
@@ -247,13 +255,13 @@ impl Frontend {
         now: MonoTime,
     ) -> (MonoTime, bool) {
         let connection = &mut self.connections[id];
-        let (is_keeper, is_super) = (connection.has_keepers_codes(), connection.is_super());
+        let is_super = connection.is_super();
         let Tenancy { memberships, backlog, .. } = &mut **connection.tenancy.get_or_insert_default();
         let max_wait = MAX_WAIT_MS.min(Millis::from(connection.timeout_ms) / 6);
         let is_pipelined = connection.flow.outstanding() > 0;
-        // ClickHouse ends its session if any request has waited for 10 s, so the limit applies to its whole backlog.
+        // The limit applies to the whole backlog, which delays pings and keeps the session of a frozen client alive.
         let continues = |&(start, end): &(MonoTime, MonoTime)| {
-            is_keeper && now <= end + BACKLOG_GAP_MS && (is_pipelined || end >= start + max_wait)
+            now <= end + BACKLOG_GAP_MS && (is_pipelined || end >= start + max_wait)
         };
         let start = backlog.filter(continues).map_or(now, |(start, _)| start);
         // A large write would wait with a reservation that other clients need.

@@ -108,15 +108,20 @@ fn writes_above_the_rate_wait_in_order_and_keep_their_session() {
     let mut world = world();
     add(&mut world, Tenant { max_writes_per_second: Some(100), ..tenant() });
     let limited = [0, 1].map(|frontend| world.connect(frontend, 2_000));
-    for xid in 0..1_000 {
-        limited.iter().for_each(|session| world.ask(session.peer, xid, &set("/a", b"")));
+    // Each client keeps four writes outstanding.
+    let mut clients = limited.map(|session| (session, 0, Vec::new()));
+    for _ in 0..1_000 {
+        for (session, sent, replies) in &mut clients {
+            replies.extend(world.frames(session.peer));
+            let due = replies.len() as i32 + 4;
+            (std::mem::replace(sent, due)..due).for_each(|xid| world.ask(session.peer, xid, &set("/a", b"")));
+        }
+        world.advance(Millis(5));
     }
-    (0..1_000).for_each(|_| world.advance(Millis(5)));
     let other = world.connect(0, 2_000).peer;
     world.must(other, &set("/b", b""));
     world.must(other, &get("/a", false));
-    for session in limited {
-        let replies = world.frames(session.peer);
+    for (session, _, replies) in clients {
         assert!((245..=275).contains(&replies.len()) && world.has_session(&session), "{}", replies.len());
         assert!(replies.iter().zip(0..).all(|(reply, xid)| (reply.xid, reply.err) == (xid, 0)));
     }
@@ -140,6 +145,18 @@ fn a_write_is_refused_before_its_client_would_give_up() {
     assert_eq!(world.call(peer, 1, &set("/a", b"")), []);
     world.advance(Millis(500));
     assert_eq!(world.frames(peer)[0].err, code(ErrorCode::QuotaExceeded));
+}
+
+#[test]
+fn a_backlog_does_not_keep_the_session_of_a_frozen_client() {
+    let mut world = world();
+    add(&mut world, Tenant { max_writes_per_second: Some(20), ..tenant() });
+    let session = world.connect(0, 4_000);
+    (0..2_000).for_each(|xid| world.ask(session.peer, xid, &set("/a", b"")));
+    world.advance(Millis(1_000));
+    assert_eq!(world.frames(session.peer).len(), 2_000);
+    world.advance(Millis(4_500));
+    assert!(!world.has_session(&session));
 }
 
 #[test]

@@ -533,7 +533,7 @@ impl Core {
             PeerFrame::Memory { is_short } => self.shortage.record_report(node, is_short, now),
             PeerFrame::Usage(reports) => self.lease.sharing().meters.record_reports(node, reports, now),
             PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
-            PeerFrame::Findings(all) => self.handle_findings(all),
+            PeerFrame::Findings(all) => self.handle_findings(all, now),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }
         Ok(())

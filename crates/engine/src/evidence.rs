@@ -10,9 +10,13 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ostler_recorder::{Evidence, Finding};
 use ostler_tree::State;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot};
 
 use crate::command::{CommandError, Fields};
+
+/// A finding may reach the leader this much earlier than the report of the heartbeat that preceded it.
+const REPORT_LAG_MS: Millis = Millis(400);
 
 /// Evidence about the connection that holds this generation of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +47,8 @@ impl SessionEvidence {
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     sessions: HashMap<SessionId, Held, FixedState>,
+    /// Findings of silence that were recently replaced, with the time of that. The client may have resumed too late.
+    silences: HashMap<(SessionId, Generation), (Evidence, MonoTime), FixedState>,
     /// Servers whose port has refused a connection since their last link.
     stopped: BTreeSet<Slot>,
 }
@@ -57,7 +63,17 @@ struct Held {
 
 impl Findings {
     /// Records a finding, or its withdrawal.
-    pub(crate) fn add(&mut self, SessionEvidence { session, generation, evidence }: SessionEvidence) {
+    pub(crate) fn add(
+        &mut self,
+        SessionEvidence { session, generation, evidence }: SessionEvidence,
+        now: MonoTime,
+    ) {
+        if let Some(held) =
+            self.sessions.get(&session).filter(|held| held.evidence.finding == Finding::Silent)
+            && matches!(evidence.finding, Finding::None | Finding::Gone)
+        {
+            self.silences.insert((session, held.generation), (held.evidence, now));
+        }
         let is_inherited = evidence.finding.is_inherited();
         match self.sessions.get_mut(&session) {
             Some(held) if held.generation > generation => {}
@@ -86,7 +102,7 @@ impl Findings {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.sessions.is_empty()
+        self.sessions.is_empty() && self.silences.is_empty()
     }
 
     pub(crate) fn set_stopped(&mut self, server: Slot, is_stopped: bool) {
@@ -98,7 +114,9 @@ impl Findings {
     }
 
     /// Drops the findings about sessions that have ended or reconnected.
-    pub(crate) fn drop_obsolete(&mut self, state: &State) {
+    pub(crate) fn drop_obsolete(&mut self, state: &State, now: MonoTime) {
+        self.silences.retain(|_, (_, until)| now.since(*until) < REPORT_LAG_MS);
+        self.silences.shrink_to_fit();
         self.sessions.retain(|&session, held| {
             state.session(session).is_some_and(|row| row.generation <= held.generation)
         });
@@ -119,7 +137,14 @@ impl Findings {
         (session, generation): (SessionId, Generation),
         server: Slot,
         is_out_of_contact: bool,
+        now: MonoTime,
     ) -> Evidence {
+        if let Some(&(silence, until)) = self.silences.get(&(session, generation))
+            && now.since(until) < REPORT_LAG_MS
+            && !is_out_of_contact
+        {
+            return silence;
+        }
         let finding = match self.sessions.get(&session) {
             Some(&Held { generation: known, evidence, .. }) if known == generation => return evidence,
             _ if !is_out_of_contact => Finding::None,
@@ -157,19 +182,31 @@ mod tests {
     fn a_later_failure_of_the_server_does_not_replace_its_finding() {
         let mut findings = Findings::default();
         let cause = |findings: &Findings, generation, is_out_of_contact| {
-            findings.of_expiry((SESSION, Generation(generation)), Slot(1), is_out_of_contact).finding
+            findings
+                .of_expiry((SESSION, Generation(generation)), Slot(1), is_out_of_contact, MonoTime(5_000))
+                .finding
         };
         assert_eq!([false, true].map(|out| cause(&findings, 2, out)), [Finding::None, Finding::Unreachable]);
-        findings.add(found(2, Finding::Silent));
+        findings.add(found(2, Finding::Silent), MonoTime::ZERO);
         findings.set_stopped(Slot(1), true);
         assert_eq!([false, true].map(|is_down| findings.orphaned(|_| is_down).count()), [0, 1]);
-        findings.add(found(2, Finding::Restarted));
+        findings.add(found(2, Finding::Restarted), MonoTime::ZERO);
         assert_eq!(Vec::from_iter(findings.orphaned(|_| false)), [found(2, Finding::Silent)]);
-        findings.add(found(1, Finding::Gone));
-        findings.add(found(1, Finding::None));
+        findings.add(found(1, Finding::Gone), MonoTime::ZERO);
+        findings.add(found(1, Finding::None), MonoTime::ZERO);
         assert_eq!(cause(&findings, 2, true), Finding::Silent);
         assert_eq!(cause(&findings, 3, true), Finding::Stopped, "the finding is about an earlier connection");
-        findings.add(found(2, Finding::None));
+        findings.add(found(2, Finding::None), MonoTime::ZERO);
         assert_eq!(cause(&findings, 2, true), Finding::Stopped, "the client had resumed");
+    }
+
+    #[test]
+    fn silence_remains_the_cause_if_the_client_resumed_too_late() {
+        let mut findings = Findings::default();
+        for (at, finding) in [(1_000, Finding::Silent), (2_100, Finding::None), (2_150, Finding::Gone)] {
+            findings.add(found(2, finding), MonoTime(at));
+        }
+        let cause = |at| findings.of_expiry((SESSION, Generation(2)), Slot(1), false, MonoTime(at)).finding;
+        assert_eq!([2_200, 4_200].map(cause), [Finding::Silent, Finding::Gone]);
     }
 }

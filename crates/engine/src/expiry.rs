@@ -417,7 +417,7 @@ impl Expiry {
                 now.since(reports.last) > INTERRUPTED_MS
                     || reports.interrupted_until.is_some_and(|until| now.since(until) < INTERRUPTED_MS)
             });
-        findings.of_expiry(session, server, is_out_of_contact)
+        findings.of_expiry(session, server, is_out_of_contact, now)
     }
 
     /// Returns the command that ends `session`.

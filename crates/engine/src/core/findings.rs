@@ -96,11 +96,11 @@ impl Core {
             }
         }
         let due = self.take_due_findings(&state, now);
-        due.iter().for_each(|&found| self.findings.all.add(found));
+        due.iter().for_each(|&found| self.findings.all.add(found, now));
         self.send_findings(due);
         if now >= self.findings.next_sweep {
             self.findings.next_sweep = now + REPEAT_MS;
-            self.findings.all.drop_obsolete(&state);
+            self.findings.all.drop_obsolete(&state, now);
             self.relay_findings(&state);
         }
     }
@@ -135,10 +135,10 @@ impl Core {
     }
 
     /// Keeps another server's findings. If this server lags, it gets those about newer sessions from a repetition.
-    pub(super) fn handle_findings(&mut self, all: Vec<SessionEvidence>) {
+    pub(super) fn handle_findings(&mut self, all: Vec<SessionEvidence>, now: MonoTime) {
         let state = self.replica.state().read();
         for found in all.into_iter().filter(|found| state.session(found.session).is_some()) {
-            self.findings.all.add(found);
+            self.findings.all.add(found, now);
         }
     }
 

@@ -308,6 +308,16 @@ impl Relay {
         }
     }
 
+    /// The time by which the server must get some input. A client that sends requests sends no pings, so its session would expire while
+    /// those wait here for a slow series of replies.
+    fn heartbeat_deadline(&self) -> MonoTime {
+        if self.link.is_serving() && self.reads_server() && self.requests.has_unsent() {
+            self.link.wrote + self.session_timeout() * 2 / 3
+        } else {
+            MonoTime::MAX
+        }
+    }
+
     pub(super) fn link_deadline(&self) -> MonoTime {
         let other = match self.link.phase {
             Phase::Down if self.attempts.next_at > self.link.opened => self.attempts.next_at,
@@ -315,13 +325,13 @@ impl Relay {
             _ => MonoTime::MAX,
         };
         let give_up_at = self.moving.as_ref().map_or(MonoTime::MAX, |moving| moving.give_up_at);
-        self.response_deadline().min(other).min(give_up_at)
+        self.response_deadline().min(self.heartbeat_deadline()).min(other).min(give_up_at)
     }
 
     pub(super) fn tick_link(&mut self, now: MonoTime) {
         if self.moving.as_ref().is_some_and(|moving| now >= moving.give_up_at) {
             self.close(CloseReason::NoServer);
-        } else if now >= self.response_deadline() {
+        } else if now >= self.response_deadline().min(self.heartbeat_deadline()) {
             if let Some(moving) = &mut self.moving {
                 moving.timeouts += 1;
             }

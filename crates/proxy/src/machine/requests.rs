@@ -119,6 +119,11 @@ impl Requests {
         self.sent
     }
 
+    /// Whether requests are queued behind those in flight.
+    pub(super) fn has_unsent(&self) -> bool {
+        self.sent > 0 && self.in_order.len() > self.sent
+    }
+
     /// Whether any request is in flight.
     pub(super) fn is_waiting(&self) -> bool {
         self.sent > 0 || self.overtaking.iter().any(|request| request.is_sent)

@@ -230,6 +230,8 @@ impl Diagnosis {
             ];
             let stalled = self.paused_for(facts.owner, heard.saturating_sub(timeout), now);
             of_server.extend([
+                // A graceful stop closes connections before the process exits.
+                (Cause::ServerStopped, end == Some(ConnectionEnd::Shutdown)),
                 (
                     Cause::ServerStalled,
                     stalled >= timeout / 4 || stalled >= 500_000 && end == Some(ConnectionEnd::LeaseOver),

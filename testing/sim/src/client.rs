@@ -210,6 +210,16 @@ impl Client {
         self.is_up() && !self.is_read_only && !self.is_away() && self.pending.is_empty() && !self.is_rearming
     }
 
+    /// Describes why the client is not idle.
+    pub(crate) fn awaited(&self) -> String {
+        match self.pending.front() {
+            Some(Sent { op, at, .. }) => {
+                format!("{} responses, the first to {op:?} of {at} us", self.pending.len())
+            }
+            None => "a session".to_owned(),
+        }
+    }
+
     /// Returns the established or pending connection.
     pub(crate) fn socket(&self) -> Option<usize> {
         match self.link {

@@ -168,7 +168,7 @@ impl World {
         machine.is_powered &= !loses_power;
         machine.discovering = None;
         let process = machine.process.take();
-        let has_run = process.is_some();
+        let last_zxid = process.as_ref().map(|process| process.state.read().last_zxid().0);
         if let Some(mut process) = process {
             machine.incarnation += 1;
             self.outcome.crashes += 1;
@@ -193,9 +193,9 @@ impl World {
         }
         // A full disk is still full at the next start.
         machine.may_fail = machine.disk.is_limited();
-        if has_run {
+        if let Some(zxid) = last_zxid {
             self.links_of_dead(server, loses_power);
-            self.sockets_of_dead(server, loses_power);
+            self.sockets_of_dead(server, loses_power, zxid);
         }
     }
 }

@@ -29,13 +29,20 @@ impl World {
         self.judge_new_expiries();
     }
 
-    /// Returns the time until which a server's responses stay in the network. The model reads whole entries, so it cannot check the
+    /// Returns the time until which a socket's responses stay in the network. The model reads whole entries, so it cannot check the
     /// first responses to a long entry before some server has applied the rest.
-    pub(crate) fn unobserved_until(&self, server: usize) -> Micros {
-        let is_ahead = self.servers[server].process.as_ref().is_some_and(|process| {
-            process.core.has_backlog() && process.state.read().last_zxid().0 > self.promises.model.zxid
-        });
-        if is_ahead { self.now + 50 } else { 0 }
+    pub(crate) fn unobserved_until(&self, socket: &Socket) -> Micros {
+        if socket.zxid_at_death.max(self.unfinished_zxid(socket.server)) > self.promises.model.zxid {
+            self.now + 50
+        } else {
+            0
+        }
+    }
+
+    /// Returns the zxid of a server that is in the middle of applying entries, or 0.
+    fn unfinished_zxid(&self, server: usize) -> i64 {
+        let process = self.servers[server].process.as_ref().filter(|process| process.core.has_backlog());
+        process.map_or(0, |process| process.state.read().last_zxid().0)
     }
 
     fn check_iteration(&mut self, server: usize) -> CheckResult {

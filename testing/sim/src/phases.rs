@@ -47,8 +47,10 @@ impl World {
         }
         self.is_quiet = true;
         // A program needs up to a dozen sequential writes to finish its work.
-        let deadline =
-            self.now + (AFTERWARDS - afterwards) + SETTLE_TIMEOUT + 6 * self.options.scenario.slack_us();
+        let deadline = self.now
+            + (AFTERWARDS - afterwards)
+            + SETTLE_TIMEOUT.max(self.pipeline_drain_us())
+            + 6 * self.options.scenario.slack_us();
         // The last zxid at a time when no request was pending. Frames in flight arrive afterwards.
         let mut due = None;
         while self.failure.is_none() {
@@ -133,10 +135,7 @@ impl World {
         }
         for (number, client) in self.clients.iter().enumerate() {
             if !client.is_idle() || client.socket().is_some_and(|socket| self.is_moving(socket)) {
-                words.push(format!(
-                    "client {number} waits{}",
-                    if client.is_up() { "" } else { " for a session" }
-                ));
+                words.push(format!("client {number} waits for {}", client.awaited()));
             }
         }
         for program in 0..self.programs.len() {

@@ -64,6 +64,8 @@ pub(crate) struct Socket {
     ended: Option<bool>,
     /// The client's machine is gone.
     is_vanished: bool,
+    /// The zxid that the server had reached when it died, or 0.
+    pub(crate) zxid_at_death: i64,
     /// Set if the server has more to send than the window allows.
     pub(crate) is_choked: bool,
     pub(crate) was_choked: bool,
@@ -167,6 +169,7 @@ impl World {
             is_open: false,
             ended: None,
             is_vanished: false,
+            zxid_at_death: 0,
             is_choked: false,
             was_choked: false,
             was_last_write_blocked: false,
@@ -447,7 +450,8 @@ impl World {
             }
             let is_deaf = at_client && proxy.is_none();
             let held = if is_deaf { blocked_until.max(self.deaf_until(client)) } else { blocked_until };
-            let held = held.max(self.unobserved_until(self.sockets[socket].server));
+            let has_bytes = self.sockets[socket].to_client.bytes > 0;
+            let held = if has_bytes { held.max(self.unobserved_until(&self.sockets[socket])) } else { held };
             let pipe = &mut self.sockets[socket].to_client;
             let Some(&(at, _)) = pipe.in_flight.front() else {
                 pipe.is_watched = false;
@@ -498,11 +502,11 @@ impl World {
     }
 
     /// Closes the connections of a dead process or machine.
-    pub(crate) fn sockets_of_dead(&mut self, server: usize, loses_power: bool) {
+    pub(crate) fn sockets_of_dead(&mut self, server: usize, loses_power: bool, zxid: i64) {
         for socket in 0..self.sockets.len() {
             let state = &mut self.sockets[socket];
             if state.server == server && state.is_open {
-                (state.at_server, state.is_open) = (None, false);
+                (state.at_server, state.is_open, state.zxid_at_death) = (None, false, zxid);
                 state.received = Vec::new();
                 (state.is_ready, state.is_choked) = (false, false);
                 if loses_power {

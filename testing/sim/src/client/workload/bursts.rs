@@ -45,6 +45,11 @@ impl World {
         true
     }
 
+    /// Returns the time that a deep pipeline may take because tight limits admit only one request per commit.
+    pub(crate) fn pipeline_drain_us(&self) -> Micros {
+        if self.options.is_tight { MAX_DEPTH * self.options.scenario.commit_us() } else { 0 }
+    }
+
     /// Sends many requests of the usual mix at once, as the threads of a program do on a shared session.
     fn pipeline_deeply(&mut self, client: usize) {
         self.rare("deep pipelines of reads and writes");

@@ -107,9 +107,12 @@ impl World {
     }
 
     fn is_ready_for_flood(&self) -> bool {
+        // An idle client may not have noticed yet that its server lost power.
+        let is_served =
+            |client: &Client| client.socket().is_some_and(|it| self.sockets[it].at_server.is_some());
         let is_ready = |client: &Client| match client.role {
-            Some(Role::Greedy) => client.is_idle(),
-            Some(Role::Quiet) => client.is_up(),
+            Some(Role::Greedy) => client.is_idle() && is_served(client),
+            Some(Role::Quiet) => client.is_up() && is_served(client),
             None => true,
         };
         self.trouble_until + self.options.scenario.slack_us() + 5 * SECOND < self.now

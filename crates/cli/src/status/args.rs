@@ -65,7 +65,7 @@ pub struct UpgradeCheckArgs {
     pub access: AccessArgs,
 }
 
-/// Monitor an ensemble: roles, lag, and the load by tenant, client and path
+/// Monitor roles, lag, and the load by tenant, client and path
 ///
 /// The load, waiting time and limits of tenants and clients come from an Ostler server's API. On a server's machine, root
 /// and the owner of the data directory need no options. Other users pass --http. LOAD is the share of the servers'

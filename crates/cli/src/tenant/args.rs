@@ -19,7 +19,7 @@ Examples:
   sudo ostler tenant set ci --max-writes-per-second 500 --max-bytes none
   ostler tenant list zk1:8080 --auth-file super.txt";
 
-/// Add, change, list and remove tenants: subtrees with a weight and limits
+/// Manage tenants: subtrees with a weight and limits
 ///
 /// On a server's machine, root and the owner of the data directory need no options. Other users connect to the HTTP port.
 /// Changes need the super user; a user in ostler.admins may list.

@@ -513,18 +513,26 @@ func goroutinesOnOneSession(root string) {
 
 func fourLetterWords(root string) {
 	s := connect(server(), 10*time.Second)
-	same("ruok", zk.FLWRuok(servers(), 5*time.Second)[0], true)
-	// FLWSrvr is not here: it cannot read the date that 3.9 prints in its first line.
-	// The second result is false whenever a connection without a session is listed, such as that of `cons` itself.
-	clients, _ := zk.FLWCons(servers(), 5*time.Second)
-	for _, one := range clients {
-		for _, client := range one.Clients {
-			if client.SessionID == s.SessionID() {
-				same("timeout", client.Timeout, 10000)
-				return
+	// A server may be killed meanwhile. Behind the proxy, the session then moves unnoticed.
+	answered, listed := false, false
+	for deadline := time.Now().Add(15 * time.Second); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+		answered = answered || zk.FLWRuok(servers(), 5*time.Second)[0]
+		// FLWSrvr is not here: it cannot read the date that 3.9 prints in its first line.
+		// The second result is false whenever a connection without a session is listed, such as that of `cons` itself.
+		clients, _ := zk.FLWCons(upstream(), 5*time.Second)
+		for _, one := range clients {
+			for _, client := range one.Clients {
+				if client.SessionID == s.SessionID() {
+					same("timeout", client.Timeout, 10000)
+					listed = true
+				}
 			}
 		}
+		if answered && listed {
+			return
+		}
 	}
+	same("ruok", answered, true)
 	fail("cons does not list session %#x", s.SessionID())
 }
 

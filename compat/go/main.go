@@ -63,6 +63,14 @@ func server() string { return os.Getenv("COMPAT_SERVER") }
 func servers() []string { return strings.Split(server(), ",") }
 func proxy() string     { return os.Getenv("COMPAT_PROXY") }
 
+// upstream lists the servers themselves. `ostler proxy` passes a four-letter word to only one of them.
+func upstream() []string {
+	if list := os.Getenv("COMPAT_UPSTREAM"); list != "" {
+		return strings.Split(list, ",")
+	}
+	return servers()
+}
+
 // control says a word to the control port; see lib/control.py.
 func control(word string) {
 	connection, err := net.Dial("tcp", os.Getenv("COMPAT_CONTROL"))

@@ -176,10 +176,17 @@ impl Pending {
                 self.fits(next, window_bytes).then(|| self.urgent.pop_front())??
             } else if self.delayed.is_empty() && self.fits(self.fresh.front()?.1, window_bytes) {
                 self.fresh.pop_front()?.1
+            } else if let Some((ticket, next)) = self.fresh.pop_front() {
+                // Only the first chunk of a group overtakes from the queue, so a quiet class does not join a flood of its group there.
+                let is_quiet =
+                    self.delayed.has_group(ticket.class.group) && !self.delayed.has_class(ticket.class);
+                let Some(bytes) = self.overtaking(next, window_bytes).filter(|_| is_quiet) else {
+                    self.delayed.push(ticket, Size::Short, next);
+                    continue;
+                };
+                self.overtaking_bytes = bytes;
+                next
             } else {
-                self.fresh
-                    .drain(..)
-                    .for_each(|(ticket, chunk)| self.delayed.push(ticket, Size::Short, chunk));
                 self.pop_delayed(window_bytes)?
             };
             if let Some(chunk) = self.chunks.get_mut(next.1).filter(|chunk| chunk.serial == next.0) {
@@ -194,16 +201,18 @@ impl Pending {
     /// Takes the delayed chunk that is due. While that does not fit, small ones overtake it, up to a quarter of the window.
     fn pop_delayed(&mut self, window: usize) -> Option<ChunkRef> {
         let heads = || self.delayed.heads(Size::Short).map(|(ticket, &chunk)| (ticket.class.group, chunk));
-        let small = |(group, next)| {
-            let bytes = self.overtaking_bytes + self.chunk(next)?.bytes.len();
-            (bytes <= window / 4 && self.may_overtake(next, window) && self.fits(next, window))
-                .then_some((group, bytes))
-        };
+        let small = |(group, next)| Some((group, self.overtaking(next, window)?));
         let due = heads().next().filter(|&(_, first)| self.fits(first, window));
         let (group, overtaking_bytes) =
             due.map(|(group, _)| (group, 0)).or_else(|| heads().find_map(small))?;
         self.overtaking_bytes = overtaking_bytes;
         self.delayed.pop_from(group, Size::Short).map(|(_, chunk)| chunk)
+    }
+
+    /// Returns the new total of overtaking bytes, if a chunk can overtake now.
+    fn overtaking(&self, next: ChunkRef, window: usize) -> Option<usize> {
+        let bytes = self.overtaking_bytes + self.chunk(next)?.bytes.len();
+        (bytes <= window / 4 && self.may_overtake(next, window) && self.fits(next, window)).then_some(bytes)
     }
 
     fn chunk(&self, (serial, index): ChunkRef) -> Option<&Chunk> {

@@ -35,7 +35,6 @@ mod pending;
 mod replay;
 mod replica;
 mod reply;
-mod run;
 mod sender_clock;
 
 pub use apply_guard::BetweenSteps;
@@ -55,6 +54,7 @@ pub use frontend::{
 };
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
+pub use ostler_fairness::Tickets;
 pub use ostler_recorder::{
     CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, Evidence, Finding, LargePacket, ListedSession,
     Recorder, RecorderSettings, parse_session,
@@ -66,7 +66,6 @@ pub use peer::{
 };
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
-pub use run::Tickets;
 
 /// Identifies a connection uniquely, even after its [`ConnId`] is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

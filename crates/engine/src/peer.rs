@@ -1,14 +1,13 @@
 //! Encoding of the messages between the cores of two servers (format: `docs/reference/peer-protocol.md`, "Messages").
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use ostler_fairness::UsageReport;
+use ostler_fairness::{Tickets, UsageReport};
 use ostler_replication::{MessageError, PeerMessage};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, SessionId, Term};
 
 use crate::command::{CommandBuffer, CommandError, Fields};
 use crate::evidence::SessionEvidence;
-use crate::run::Tickets;
 
 /// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 7;

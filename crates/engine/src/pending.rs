@@ -11,14 +11,13 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
-use ostler_fairness::{FairQueue, Size, Ticket};
+use ostler_fairness::{FairQueue, Run, Size, Ticket};
 use ostler_tree::{Command, EndCause, EndCondition};
 use ostler_types::threshold::scaled;
 use ostler_types::{Generation, SessionId, Slot, WriteId};
 use slab::Slab;
 
 use crate::command::{DecodedCommand, key_in_log};
-use crate::run::Run;
 use crate::{ConnToken, FrontendId};
 
 /// Target size of a chunk in bytes. A single command may exceed it.

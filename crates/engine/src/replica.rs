@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use ostler_fairness::Run;
 use ostler_recorder::{Ended, Recorder};
 use ostler_tree::incremental_apply::StateLock as _;
 use ostler_tree::{
@@ -32,7 +33,6 @@ use crate::leader::Leader;
 use crate::packed::PackedChanges;
 use crate::pending::{Key, Pending, Waiter};
 use crate::reply;
-use crate::run::Run;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};
 use crate::{Evidence, Finding};
 

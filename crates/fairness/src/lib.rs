@@ -12,6 +12,7 @@ mod load;
 mod log_schedule;
 mod meters;
 mod queue;
+mod run;
 mod turns;
 
 use hashbrown::HashMap;
@@ -23,6 +24,7 @@ pub use load::{Client, ClientLoad, Load, LoadTable, TenantUse, Totals};
 pub use log_schedule::LogSchedule;
 pub use meters::{Membership, Meters, UsageReport};
 pub use queue::{FairQueue, Size, Ticket};
+pub use run::{Run, Tickets};
 pub use turns::{Turn, Turns};
 
 type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;

@@ -1,13 +1,13 @@
 //! Passes commands to the leader, and there through the fair schedule into the log (decision 20).
 
 use bytes::Bytes;
+use ostler_fairness::{Run, Tickets};
 use ostler_types::SessionId;
 use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
 
 use super::Core;
 use crate::peer::{FAIRNESS_VERSION, PeerFrame};
-use crate::run::{Run, Tickets};
 
 /// Target size of a `Forward` frame in bytes. A single run of commands may exceed it.
 const FORWARD_BYTES: usize = 1 << 20;

@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use ostler_fairness::{Class, Ticket};
 use ostler_types::threshold::scaled;
+
+use crate::{Class, Ticket};
 
 /// Consecutive writes of a session share a run up to this cost, which amortizes the scheduling.
 const RUN_COST_US: usize = 128;
@@ -24,7 +25,8 @@ pub struct Run {
 pub struct Tickets(Vec<(Range<usize>, Ticket)>);
 
 impl Tickets {
-    pub(crate) fn add(&mut self, range: Range<usize>, ticket: Ticket) {
+    #[inline]
+    pub fn add(&mut self, range: Range<usize>, ticket: Ticket) {
         match self.0.last_mut() {
             Some((before, last))
                 if (before.end, last.stream, last.class) == (range.start, ticket.stream, ticket.class)
@@ -36,12 +38,12 @@ impl Tickets {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Splits the buffer into runs.
-    pub(crate) fn runs(&self, buffer: &Bytes) -> impl Iterator<Item = Run> {
+    pub fn runs(&self, buffer: &Bytes) -> impl Iterator<Item = Run> {
         self.ranges(buffer.len()).map(|(range, ticket)| {
             let is_copied = buffer.len() > SHARED_BUFFER_BYTES.max(8 * range.len());
             let commands =
@@ -51,7 +53,7 @@ impl Tickets {
     }
 
     /// The ranges of the runs in a buffer of `len` bytes.
-    pub(crate) fn ranges(&self, len: usize) -> impl Iterator<Item = (Range<usize>, Option<Ticket>)> {
+    pub fn ranges(&self, len: usize) -> impl Iterator<Item = (Range<usize>, Option<Ticket>)> {
         let (mut tickets, mut at) = (self.0.iter().peekable(), 0);
         std::iter::from_fn(move || {
             let (range, ticket) = match tickets.next_if(|(range, _)| range.start == at) {
@@ -63,7 +65,7 @@ impl Tickets {
         })
     }
 
-    pub(crate) fn put(&self, out: &mut impl BufMut) {
+    pub fn put(&self, out: &mut impl BufMut) {
         out.put_u32(self.0.len() as u32);
         for (range, Ticket { stream, class, cost }) in &self.0 {
             [range.start as u32, range.end as u32, *cost, class.weight]
@@ -74,7 +76,7 @@ impl Tickets {
     }
 
     /// Reads the tickets for the rest of `input`. Returns `None` if they are truncated, overlap or exceed it.
-    pub(crate) fn read(input: &mut impl Buf) -> Option<Tickets> {
+    pub fn read(input: &mut impl Buf) -> Option<Tickets> {
         let (mut tickets, mut at) = (Vec::new(), 0);
         for _ in 0..input.try_get_u32().ok()? {
             let [start, end, cost, weight] = [(); 4].map(|()| input.try_get_u32().ok());

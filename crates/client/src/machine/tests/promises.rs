@@ -299,6 +299,8 @@ proptest! {
         let mut bench = Bench::new(Config { exactly_once, ..config(seed) });
         bench.world.remembers = remembers;
         bench.world.history = history;
+        // Opening a session takes a zxid on a real server, so no reply there has zxid 0, which is not a position for a replay.
+        bench.world.zxid = 1;
         let mut judge = Judge::default();
         judge.look(&mut bench);
         for op in &ops {

@@ -84,6 +84,15 @@ pub(crate) struct Waiter {
     pub(crate) connection: ConnToken,
 }
 
+/// A part of the window of forwarded commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    Main,
+    /// An additional quarter for small and urgent chunks, because the leader may hold back the writes that fill the main part. It is
+    /// counted separately, so that these chunks cannot delay one that needs the whole main part.
+    Reserve,
+}
+
 /// Commands that were numbered together.
 #[derive(Debug)]
 struct Chunk {
@@ -94,7 +103,7 @@ struct Chunk {
     waiter: Option<Waiter>,
     ticket: Option<Ticket>,
     serial: u64,
-    is_forwarded: bool,
+    forwarded_in: Option<Part>,
     /// The next chunk of the stream.
     next: Option<usize>,
 }
@@ -114,10 +123,8 @@ pub(crate) struct Pending {
     delayed: FairQueue<ChunkRef>,
     fresh: VecDeque<(Ticket, ChunkRef)>,
     serial: u64,
-    /// Total size of the forwarded chunks in bytes.
-    forwarded_bytes: usize,
-    /// Bytes that have overtaken the first of `delayed`.
-    overtaking_bytes: usize,
+    /// Total size of the forwarded chunks in bytes, by [`Part`].
+    forwarded_bytes: [usize; 2],
     bytes: usize,
 }
 
@@ -148,7 +155,7 @@ impl Pending {
             waiter,
             ticket,
             serial,
-            is_forwarded: false,
+            forwarded_in: None,
             next: None,
         });
         let (_, last) =
@@ -160,7 +167,7 @@ impl Pending {
     }
 
     fn queue(&mut self, chunk: ChunkRef) {
-        self.chunks[chunk.1].is_forwarded = false;
+        self.chunks[chunk.1].forwarded_in = None;
         match self.chunks[chunk.1].ticket {
             Some(ticket) => self.fresh.push_back((ticket, chunk)),
             None => self.urgent.push_back(chunk),
@@ -171,67 +178,52 @@ impl Pending {
     /// it fairly.
     pub(crate) fn next_to_forward(&mut self, window_bytes: usize) -> Option<Run> {
         loop {
-            let next = if let Some(&next) = self.urgent.front() {
-                self.fits(next, window_bytes).then(|| self.urgent.pop_front())??
-            } else if self.delayed.is_empty() && self.fits(self.fresh.front()?.1, window_bytes) {
-                self.fresh.pop_front()?.1
-            } else if let Some((ticket, next)) = self.fresh.pop_front() {
-                // Only the first chunk of a group overtakes from the queue, so a quiet class does not join a flood of its group there.
-                let is_quiet =
-                    self.delayed.has_group(ticket.class.group) && !self.delayed.has_class(ticket.class);
-                let Some(bytes) = self.overtaking(next, window_bytes).filter(|_| is_quiet) else {
-                    self.delayed.push(ticket, Size::Short, next);
-                    continue;
-                };
-                self.overtaking_bytes = bytes;
-                next
-            } else {
-                self.pop_delayed(window_bytes)?
-            };
-            if let Some(chunk) = self.chunks.get_mut(next.1).filter(|chunk| chunk.serial == next.0) {
-                debug_assert!(!chunk.is_forwarded, "invariant 6a: the window counts each chunk once");
-                chunk.is_forwarded = true;
-                self.forwarded_bytes += chunk.bytes.len();
+            let ((serial, index), part) = self.pop_due(window_bytes)?;
+            if let Some(chunk) = self.chunks.get_mut(index).filter(|chunk| chunk.serial == serial) {
+                debug_assert!(
+                    chunk.forwarded_in.is_none(),
+                    "invariant 6a: the window counts each chunk once"
+                );
+                chunk.forwarded_in = Some(part);
+                self.forwarded_bytes[part as usize] += chunk.bytes.len();
                 return Some(Run { ticket: chunk.ticket, commands: chunk.bytes.slice(chunk.at..) });
             }
         }
     }
 
-    /// Takes the delayed chunk that is due. While that does not fit, small ones overtake it, up to a quarter of the window.
-    fn pop_delayed(&mut self, window: usize) -> Option<ChunkRef> {
-        let heads = || self.delayed.heads(Size::Short).map(|(ticket, &chunk)| (ticket.class.group, chunk));
-        let small = |(group, next)| Some((group, self.overtaking(next, window)?));
-        let due = heads().next().filter(|&(_, first)| self.fits(first, window));
-        let (group, overtaking_bytes) =
-            due.map(|(group, _)| (group, 0)).or_else(|| heads().find_map(small))?;
-        self.overtaking_bytes = overtaking_bytes;
-        self.delayed.pop_from(group, Size::Short).map(|(_, chunk)| chunk)
+    fn pop_due(&mut self, window: usize) -> Option<(ChunkRef, Part)> {
+        if let Some(&next) = self.urgent.front() {
+            let part = [Part::Reserve, Part::Main].into_iter().find(|&part| self.fits(next, part, window))?;
+            return Some((self.urgent.pop_front()?, part));
+        }
+        while let Some((ticket, next)) = self.fresh.pop_front() {
+            let part = if self.delayed.is_empty() { Part::Main } else { Part::Reserve };
+            if (part == Part::Main || !self.delayed.has_class(ticket.class)) && self.fits(next, part, window)
+            {
+                return Some((next, part));
+            }
+            self.delayed.push(ticket, Size::Short, next);
+        }
+        // The main part is used strictly in the fair order.
+        let heads = |part| self.delayed.heads(Size::Short).map(move |(ticket, &next)| (ticket, next, part));
+        let (ticket, next, part) = (heads(Part::Main).take(1).chain(heads(Part::Reserve)))
+            .find(|&(_, next, part)| self.fits(next, part, window))?;
+        self.delayed.pop_from(ticket.class.group, Size::Short);
+        Some((next, part))
     }
 
-    /// Returns the new total of overtaking bytes, if a chunk can overtake now.
-    fn overtaking(&self, next: ChunkRef, window: usize) -> Option<usize> {
-        let bytes = self.overtaking_bytes + self.chunk(next)?.bytes.len();
-        (bytes <= window / 4 && self.may_overtake(next, window) && self.fits(next, window)).then_some(bytes)
-    }
-
-    fn chunk(&self, (serial, index): ChunkRef) -> Option<&Chunk> {
-        self.chunks.get(index).filter(|chunk| chunk.serial == serial)
-    }
-
-    /// Whether a chunk is urgent, or is a small write of a session with no earlier ones.
-    fn may_overtake(&self, next: ChunkRef, window: usize) -> bool {
-        self.chunk(next).is_some_and(|chunk| match chunk.ticket {
-            Some(ticket) => chunk.bytes.len() <= window / 64 && self.streams[&ticket.stream].0 == next.1,
+    /// Whether a chunk may be forwarded now. A single one may exceed the main part.
+    fn fits(&self, (serial, index): ChunkRef, part: Part, window: usize) -> bool {
+        let Some(chunk) = self.chunks.get(index).filter(|chunk| chunk.serial == serial) else { return true };
+        let ([main, reserve], bytes) = (self.forwarded_bytes, chunk.bytes.len());
+        let may_overtake = || match chunk.ticket {
+            Some(ticket) => bytes <= window / 64 && self.streams[&ticket.stream].0 == index,
             None => self.streams.len() > 1,
-        })
-    }
-
-    /// Whether a chunk may be forwarded now. A single one may exceed the window. The leader may hold back the writes that fill
-    /// it, so another quarter is kept for the chunks that [may overtake](Self::may_overtake).
-    fn fits(&self, next: ChunkRef, window: usize) -> bool {
-        let Some(chunk) = self.chunk(next) else { return true };
-        let excess = (self.forwarded_bytes + chunk.bytes.len()).saturating_sub(window);
-        excess == 0 || self.forwarded_bytes == 0 || excess <= window / 4 && self.may_overtake(next, window)
+        };
+        match part {
+            Part::Main => main == 0 || main + bytes <= window,
+            Part::Reserve => main.saturating_sub(window) + reserve + bytes <= window / 4 && may_overtake(),
+        }
     }
 
     pub(crate) fn has_new(&self) -> bool {
@@ -268,16 +260,18 @@ impl Pending {
         let waiter = chunk.waiter;
         chunk.at += length;
         if chunk.at == chunk.bytes.len() {
-            let Chunk { at: length, is_forwarded, next, .. } = self.chunks.remove(stream.get().0);
+            let Chunk { at: length, forwarded_in, next, .. } = self.chunks.remove(stream.get().0);
             self.bytes -= length;
-            self.forwarded_bytes -= if is_forwarded { length } else { 0 };
+            if let Some(part) = forwarded_in {
+                self.forwarded_bytes[part as usize] -= length;
+            }
             match next {
                 Some(next) => stream.get_mut().0 = next,
                 None => drop(stream.remove()),
             }
         }
         debug_assert!(
-            self.chunks.is_empty() == (self.bytes == 0) && self.forwarded_bytes <= self.bytes,
+            self.chunks.is_empty() == (self.bytes == 0) && self.forwarded_bytes() <= self.bytes,
             "invariant 6: the byte counts match the pending commands"
         );
         Some(waiter)
@@ -294,9 +288,8 @@ impl Pending {
     }
 
     /// Bytes in flight to the leader.
-    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn forwarded_bytes(&self) -> usize {
-        self.forwarded_bytes
+        self.forwarded_bytes.iter().sum()
     }
 
     /// Number of chunks.
@@ -427,6 +420,22 @@ mod tests {
             let (other, commands) = push_write(&mut pending, 3, number);
             assert_eq!(pending.take_new(window).collect::<Vec<_>>(), [commands]);
             assert_eq!((pending.complete(other), pending.complete(key(3))), (Some(None), None));
+        }
+    }
+
+    #[test]
+    fn small_writes_and_a_chunk_larger_than_the_window_do_not_block_each_other() {
+        // In group 3, the large chunk is ahead of the small write of session 3.
+        for group in [1, 3] {
+            let (mut pending, window) = (Pending::default(), 100 * refused(1..=1).len());
+            let (earlier, _) = push_write(&mut pending, 2, 1);
+            let ticket = Some(Ticket { stream: 1, class: Class { group, member: 1, weight: 1 }, cost: 1 });
+            pending.push_run(Run { ticket, commands: refused(1..=101) });
+            assert_eq!(pending.take_new(window).count(), 1);
+            let (_, small) = push_write(&mut pending, 3, 1);
+            assert_eq!(pending.take_new(window).collect::<Vec<_>>(), [small]);
+            pending.complete(earlier).unwrap();
+            assert_eq!(pending.take_new(window).collect::<Vec<_>>(), [refused(1..=101)]);
         }
     }
 

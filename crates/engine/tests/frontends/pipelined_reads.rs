@@ -203,7 +203,7 @@ fn request() -> impl Strategy<Value = Request<'static>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, rng_seed: prop::test_runner::RngSeed::Fixed(31), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
     #[test]
     fn pipelining_changes_no_byte_of_the_replies_and_events(

@@ -663,7 +663,10 @@ impl<'a> Fields<'a> {
             reconfig_enabled: on(4),
             standalone_enabled: !on(5),
             container_max_never_used_ms: self.i64("never-used interval")?,
-            feature_level: self.u32("feature level")?,
+            feature_level: match self.u32("feature level")? {
+                level @ ..=Settings::NEWEST_LEVEL => level,
+                level => return Err(CommandError::Unknown { what: "feature level", value: level.into() }),
+            },
         })
     }
 
@@ -825,6 +828,14 @@ mod tests {
     }
 
     #[test]
+    fn a_feature_level_of_a_newer_version_is_rejected() {
+        let level = Settings::NEWEST_LEVEL + 1;
+        let configure = [&[8][..], &[0; 9], &level.to_be_bytes()].concat();
+        let error = decode(&configure, &mut AuthCache::default()).unwrap_err();
+        assert_eq!(error, CommandError::Unknown { what: "feature level", value: level.into() });
+    }
+
+    #[test]
     fn identities_are_decoded_once_but_not_kept_without_limit() {
         let mut cache = AuthCache::default();
         let mut get = |user: usize| {
@@ -918,7 +929,7 @@ mod tests {
                 reconfig_enabled: bit == 4,
                 standalone_enabled: bit == 5,
                 container_max_never_used_ms: 5,
-                feature_level: 6,
+                feature_level: 4,
             }));
         }
     }

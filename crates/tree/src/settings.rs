@@ -37,6 +37,8 @@ impl Settings {
     pub const EXPIRY_EVIDENCE: u32 = 4;
     /// The feature level from which there are [`Tenant`](crate::Tenant)s.
     pub const TENANTS: u32 = 5;
+    /// The highest feature level that this release can apply. Logs and snapshots with a higher one are rejected.
+    pub const NEWEST_LEVEL: u32 = Settings::TENANTS;
 
     pub(crate) fn has_tenants(&self) -> bool {
         self.feature_level >= Settings::TENANTS

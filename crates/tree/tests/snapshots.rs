@@ -6,8 +6,8 @@ mod stream;
 mod writes;
 
 use commands::{Auth, List, Op, Step, dump, session_id, take, world};
-use ostler_tree::State;
 use ostler_tree::snapshot::{Executor, Job, Progress, RestoreError, Restorer};
+use ostler_tree::{Command, Settings, State};
 use ostler_types::Xid;
 use stream::{restore, snapshot};
 use writes::{create, write};
@@ -148,6 +148,14 @@ fn a_record_of_a_newer_version_is_rejected_with_its_offset() {
         let expected = RestoreError::Unsupported { offset: at as u64, kind, version };
         assert_eq!(restore(&stream, stream.len()).err(), Some(expected));
     }
+}
+
+#[test]
+fn a_feature_level_of_a_newer_version_is_rejected() {
+    let (mut state, feature_level) = (State::new(), Settings::NEWEST_LEVEL + 1);
+    state.apply(&Command::Configure(Settings { feature_level, ..Settings::default() }), None);
+    let stream = snapshot(&mut state);
+    assert_eq!(restore(&stream, stream.len()).err(), Some(RestoreError::FeatureLevel(feature_level)));
 }
 
 #[test]

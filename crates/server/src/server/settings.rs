@@ -124,7 +124,7 @@ pub(super) fn core_settings(config: &ServerConfig, node_id: NodeId) -> CoreSetti
                 .cleaner
                 .max_never_used
                 .map_or(0, |interval| interval.as_millis() as i64),
-            feature_level: Settings::TENANTS,
+            feature_level: Settings::NEWEST_LEVEL,
         },
         cleaner: CleanerSettings {
             interval_ms: Millis::from_duration(tree.cleaner.check_interval),

@@ -10,6 +10,7 @@ use super::executor::{Executor, Sequential};
 use super::records::{self, Footer, Kind, PREFIX, ZnodeRecord};
 use crate::acl::AclId;
 use crate::digest;
+use crate::settings::Settings;
 use crate::state::{State, TREE_DIGEST_LIMIT};
 use crate::znodes::{LinkError, Meta, Owner, Znode, ZnodeId};
 
@@ -45,6 +46,8 @@ pub enum RestoreError {
         kind: u8,
         version: u8,
     },
+    /// The state has this feature level, which only a newer release can apply.
+    FeatureLevel(u32),
     /// The record at this offset is corrupt or contradicts an earlier one.
     Damaged {
         /// Offset of the record in the stream.
@@ -64,6 +67,10 @@ impl fmt::Display for RestoreError {
             RestoreError::Unsupported { offset, kind, version } => write!(
                 f,
                 "snapshot record of kind {kind} version {version} at byte {offset} is not known to this version"
+            ),
+            RestoreError::FeatureLevel(level) => write!(
+                f,
+                "snapshot uses feature level {level}, which this version of Ostler does not know; run the version that wrote it, or a newer one"
             ),
             RestoreError::Damaged { offset, what } => {
                 write!(f, "snapshot record at byte {offset} is corrupt: {what}")
@@ -187,7 +194,11 @@ impl Restorer {
             return Err(damaged("it follows the footer"));
         }
         self.header_seen = true;
-        self.load_record(kind, version, payload).map_err(damaged)
+        let znode = self.load_record(kind, version, payload).map_err(damaged)?;
+        match self.state.settings.feature_level {
+            ..=Settings::NEWEST_LEVEL => Ok(znode),
+            level => Err(RestoreError::FeatureLevel(level)),
+        }
     }
 
     fn load_record<'a>(

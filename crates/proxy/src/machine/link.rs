@@ -285,8 +285,8 @@ impl Relay {
     /// The time at which the server counts as unresponsive.
     fn response_deadline(&self) -> MonoTime {
         let (link, timeout) = (&self.link, self.session_timeout());
-        match (&link.phase, &self.moving) {
-            _ if !self.reads_server() => MonoTime::MAX,
+        let deadline = match (&link.phase, &self.moving) {
+            _ if !self.reads_server() => return MonoTime::MAX,
             (Phase::Handshake, None) => link.opened + (timeout / 3).clamp(FIRST_RESPONSE.0, FIRST_RESPONSE.1),
             (Phase::Handshake | Phase::Resuming(_), Some(moving)) => {
                 // An abandoned attach is still applied, and voids the next one. So a slow ensemble must get the time that it needs.
@@ -305,17 +305,10 @@ impl Relay {
                 (link.heard + timeout / 2).max(link.waiting_since + timeout / 6)
             }
             _ => MonoTime::MAX,
-        }
-    }
-
-    /// The time by which the server must get some input. A client that sends requests sends no pings, so its session would expire while
-    /// those wait here for a slow series of replies.
-    fn heartbeat_deadline(&self) -> MonoTime {
-        if self.link.is_serving() && self.reads_server() && self.requests.has_unsent() {
-            self.link.wrote + self.session_timeout() * 2 / 3
-        } else {
-            MonoTime::MAX
-        }
+        };
+        // A client that sends requests sends no pings, so its session would expire while those wait here for a slow series of replies.
+        let has_unsent = link.is_serving() && self.requests.has_unsent();
+        if has_unsent { deadline.min(link.wrote + timeout * 2 / 3) } else { deadline }
     }
 
     pub(super) fn link_deadline(&self) -> MonoTime {
@@ -325,13 +318,13 @@ impl Relay {
             _ => MonoTime::MAX,
         };
         let give_up_at = self.moving.as_ref().map_or(MonoTime::MAX, |moving| moving.give_up_at);
-        self.response_deadline().min(self.heartbeat_deadline()).min(other).min(give_up_at)
+        self.response_deadline().min(other).min(give_up_at)
     }
 
     pub(super) fn tick_link(&mut self, now: MonoTime) {
         if self.moving.as_ref().is_some_and(|moving| now >= moving.give_up_at) {
             self.close(CloseReason::NoServer);
-        } else if now >= self.response_deadline().min(self.heartbeat_deadline()) {
+        } else if now >= self.response_deadline() {
             if let Some(moving) = &mut self.moving {
                 moving.timeouts += 1;
             }

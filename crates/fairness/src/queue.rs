@@ -104,6 +104,12 @@ impl<T> FairQueue<T> {
         self.streams.is_empty()
     }
 
+    /// Number of streams with items.
+    #[inline]
+    pub fn streams(&self) -> usize {
+        self.streams.len()
+    }
+
     pub fn has_stream(&self, stream: u64) -> bool {
         self.streams.contains_key(&stream)
     }
@@ -159,6 +165,12 @@ impl<T> FairQueue<T> {
     pub fn pop(&mut self, size: Size) -> Option<(Ticket, T)> {
         let &(_, group) = self.order[size as usize].first()?;
         self.pop_from(group, size)
+    }
+
+    /// Removes the item that is due next if it meets a condition.
+    pub fn pop_if(&mut self, size: Size, condition: impl FnOnce(&T) -> bool) -> Option<T> {
+        self.heads(size).next().filter(|(_, value)| condition(value))?;
+        self.pop(size).map(|(_, value)| value)
     }
 
     /// Removes the next item of a group.
@@ -280,8 +292,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         #[test]
         fn every_item_leaves_once_and_in_the_order_of_its_stream(
             steps in prop::collection::vec((0..5u64, (0..3u64, 0..3u64, 0..4u32), 0..50u32, any::<(bool, bool)>()), 0..200),

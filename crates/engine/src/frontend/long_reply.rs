@@ -17,6 +17,7 @@ mod source;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ostler_fairness::{FairQueue, Size, Ticket};
 use ostler_tree::{Pin, State, View};
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
@@ -55,8 +56,8 @@ const PINNED_IN_HEADROOM: u64 = 4;
 /// The long replies of a frontend. Their requests are at the front of their connections' deferred queues.
 #[derive(Default)]
 pub(super) struct LongReplies {
-    /// Replies that have not started, oldest first.
-    queued: VecDeque<ReadRequest>,
+    /// Replies that have not started, at most one for each connection. Their cost is unknown, so all count the same.
+    queued: FairQueue<ReadRequest>,
     /// The first reply in progress of each connection, in round-robin order.
     active: VecDeque<ActiveReply>,
     /// Set while the first queued reply waits for a partially applied command.
@@ -67,7 +68,7 @@ pub(super) struct LongReplies {
 
 impl LongReplies {
     pub(super) fn len(&self) -> usize {
-        self.queued.len() + self.active.len()
+        self.queued.streams() + self.active.len()
     }
 }
 
@@ -295,7 +296,8 @@ impl Frontend {
     fn enqueue(&mut self, cx: RequestContext<'_>, request: ReadRequest) {
         let held = if request.reservation.is_some() { 0 } else { request.body.len() };
         self.defer_at_front(cx, DeferredKind::LongReply(held));
-        self.long_replies.queued.push_back(request);
+        let (stream, class) = (request.connection.serial, self.connections[cx.id].holder.class());
+        self.long_replies.queued.push(Ticket { stream, class, cost: 1 }, Size::Short, request);
     }
 
     /// Whether a long reply can start or continue now.
@@ -358,7 +360,7 @@ impl Frontend {
         stalled.into_iter().for_each(|token| self.close(token.id, ConnectionEnd::NotReading));
     }
 
-    /// Starts the oldest queued reply if possible, and builds one part of one reply.
+    /// Starts the next queued reply if possible, and builds one part of one reply.
     pub(super) fn advance_long_replies(&mut self, now: MonoTime) {
         let state = self.state.clone();
         let state = state.read();
@@ -381,14 +383,14 @@ impl Frontend {
 
     fn start_long_reply(&mut self, state: &State) {
         let limits = self.settings.limits;
-        let is_settled = |request: &mut ReadRequest| match request.reservation {
+        let is_settled = |request: &ReadRequest| match request.reservation {
             // Looking up all its paths in one step would take too long.
             Some(_) => state.is_settled(),
             None => {
                 outline::is_settled(Reads { code: request.outline.code, body: &request.body, limits }, state)
             }
         };
-        let Some(request) = self.long_replies.queued.pop_front_if(is_settled) else {
+        let Some(request) = self.long_replies.queued.pop_if(Size::Short, is_settled) else {
             self.long_replies.is_blocked = true;
             return;
         };

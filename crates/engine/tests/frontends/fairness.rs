@@ -100,3 +100,22 @@ fn a_read_does_not_wait_for_the_reads_of_many_other_connections() {
     world.settle();
     assert_eq!(before + meanwhile + served(&mut world), 2_000);
 }
+
+#[test]
+fn a_long_read_does_not_wait_for_those_of_many_other_connections() {
+    let (mut world, _, quiet) = two_clients(1_000);
+    let list = |path: &'static str| Request::GetChildren { path: path.into(), watch: false };
+    for (parent, child) in ["/flood", "/quiet"].into_iter().flat_map(|it| (0..30).map(move |n| (it, n))) {
+        world.must(quiet, &create(&format!("{parent}/{child:010000}"), 0));
+    }
+    let flood: Vec<Peer> = (0..50).map(|_| world.connect(0, 6_000).peer).collect();
+    flood.iter().for_each(|&peer| world.ask(peer, 1, &list("/flood")));
+    world.turn_frontend(0);
+    world.ask(quiet, 1, &list("/quiet"));
+    let is_answered = (0..10_000).any(|_| {
+        world.turn_frontend(0);
+        !world.received(quiet).is_empty()
+    });
+    let ahead = flood.iter().filter(|&&peer| !world.received(peer).is_empty()).count();
+    assert!(is_answered && ahead < 10, "{ahead}");
+}

@@ -28,6 +28,8 @@ const ALONE_FACTOR: u64 = 8;
 const LONG_WRITES_ALONE: usize = 3;
 /// Contention is assumed for this long after it was last observed.
 const CONTENTION_MS: Millis = Millis(1_500);
+/// Number of streams whose last large write is remembered.
+const LARGE_WRITERS: usize = 16;
 /// Minimum time for which a client that has been answered is expected to send its next write.
 const RETURN_MS: Millis = Millis(3);
 /// Interval at which waiting times are reported.
@@ -74,8 +76,8 @@ pub struct LogSchedule<T> {
     /// Moving average of the time from release to apply while the log is nearly empty, in microseconds.
     latency_us: u64,
     last_arrival: Option<(Ticket, MonoTime)>,
-    /// The stream of the last write that was not small, and its arrival.
-    last_large: Option<(u64, MonoTime)>,
+    /// The last few streams with a write that was not small, and its arrival; the newest first.
+    large_writers: VecDeque<(u64, MonoTime)>,
     contended_until: MonoTime,
     demand: Demand,
     gap: Gap,
@@ -94,7 +96,7 @@ impl<T> Default for LogSchedule<T> {
             long_writes: 0,
             latency_us: 0,
             last_arrival: None,
-            last_large: None,
+            large_writers: VecDeque::new(),
             contended_until: MonoTime::ZERO,
             demand: Demand::default(),
             gap: Gap::default(),
@@ -113,23 +115,17 @@ impl<T> LogSchedule<T> {
         let size = if cost > window / 2 { Size::Long } else { Size::Short };
         let is_counted = now < self.contended_until;
         let is_heavy = is_counted && self.demand.arrived(ticket, window, now);
-        if size == Size::Short && !is_heavy {
-            if self.queue.is_empty() && self.has_space(size, now) {
-                return self.record(ticket, Part::Short, is_counted, append(value), now);
-            }
-            let fits = self.in_log[Part::Light as usize] + cost <= window / 4;
-            if is_counted && fits && !self.queue.has_stream(ticket.stream) {
-                return self.record(ticket, Part::Light, is_counted, append(value), now);
-            }
+        if size == Size::Short && !is_heavy && self.queue.is_empty() && self.has_space(size, now) {
+            return self.record(ticket, Part::Short, is_counted, append(value), now);
         }
         // A quiet application may share its address or tenant with a flood, and must not be held back with it.
-        if is_heavy
-            && !self.queue.has_class(ticket.class)
-            && !self.queue.has_stream(ticket.stream)
-            && self.in_log[Part::Light as usize] + cost <= window / 4
-            && self.demand.may_skip_queue(ticket)
-        {
-            self.queue.charge(ticket);
+        let is_quiet =
+            || !is_heavy || !self.queue.has_class(ticket.class) && self.demand.may_skip_queue(ticket);
+        let fits = self.in_log[Part::Light as usize] + cost <= window / 4;
+        if is_counted && fits && is_quiet() && !self.queue.has_stream(ticket.stream) {
+            if is_heavy {
+                self.queue.charge(ticket);
+            }
             return self.record(ticket, Part::Light, is_counted, append(value), now);
         }
         let is_backlog = is_counted && (size == Size::Long || self.queue.has_class(ticket.class));
@@ -204,16 +200,23 @@ impl<T> LogSchedule<T> {
         self.latency_us.max(scaled(WINDOW_US) as u64).clamp(WINDOW_BOUNDS_US.0, WINDOW_BOUNDS_US.1)
     }
 
-    /// There is contention if sessions of two classes write, or if one session's small writes meet another's large ones.
+    /// There is contention if sessions of two classes write, or if a session with only small writes meets another's large ones.
     fn detect_contention(&mut self, ticket: Ticket, window: u64, now: MonoTime) {
         let is_rival = |last: Ticket| last.class != ticket.class && last.stream != ticket.stream;
         let last = self.last_arrival.replace((ticket, now));
         let mut rival = last.filter(|&(last, _)| is_rival(last)).map(|(_, at)| at);
         if u64::from(ticket.cost) > window / 16 {
-            self.last_large = Some((ticket.stream, now));
-        } else if u64::from(ticket.cost) <= window / 64 && !self.queue.has_stream(ticket.stream) {
-            rival =
-                rival.max(self.last_large.filter(|&(stream, _)| stream != ticket.stream).map(|(_, at)| at));
+            self.large_writers.retain(|&(stream, _)| stream != ticket.stream);
+            self.large_writers.truncate(LARGE_WRITERS - 1);
+            self.large_writers.push_front((ticket.stream, now));
+        } else if u64::from(ticket.cost) <= window / 64 {
+            let recent = || self.large_writers.iter().take_while(|&&(_, at)| now.since(at) < CONTENTION_MS);
+            if let Some(&(_, at)) = recent().next()
+                && recent().all(|&(stream, _)| stream != ticket.stream)
+                && !self.queue.has_stream(ticket.stream)
+            {
+                rival = rival.max(Some(at));
+            }
         }
         if let Some(at) = rival {
             self.contended_until = self.contended_until.max(at + CONTENTION_MS);

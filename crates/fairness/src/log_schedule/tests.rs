@@ -183,3 +183,19 @@ fn a_group_that_has_ended_its_burst_holds_nobody_back() {
     }
     assert!(!schedule.queue.has_group(1));
 }
+
+#[test]
+fn sessions_of_one_class_that_mix_small_and_large_writes_do_not_compete() {
+    let (mut schedule, now) = (LogSchedule::default(), MonoTime(1));
+    let writes = [(1, 1_000), (2, 1_000), (1, 7), (2, 7), (3, 7)];
+    let is_contended = writes.map(|(stream, cost)| {
+        schedule.submit(
+            Ticket { stream, class: Class { group: 1, member: 0, weight: 1 }, cost },
+            (),
+            now,
+            |()| 1,
+        );
+        now < schedule.contended_until
+    });
+    assert_eq!(is_contended, [false, false, false, false, true]);
+}

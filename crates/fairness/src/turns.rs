@@ -101,6 +101,12 @@ impl<T> Turns<T> {
         Some((connection, since.map_or(Millis::ZERO, |since| now.since(since))))
     }
 
+    /// Whether several classes have been active recently.
+    #[inline]
+    pub fn is_contended(&self) -> bool {
+        self.is_contended
+    }
+
     #[inline]
     pub fn has_waiting(&self) -> bool {
         !self.queue.is_empty()

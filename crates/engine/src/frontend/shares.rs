@@ -51,6 +51,18 @@ impl Shares {
 }
 
 impl Frontend {
+    /// Whether several clients compete for this frontend.
+    #[inline]
+    pub fn is_contended(&self) -> bool {
+        self.shares.turns.is_contended()
+    }
+
+    /// Returns a hash of the class of a connection's latest request.
+    #[inline]
+    pub fn client_hash(&self, id: ConnId) -> u64 {
+        self.connections.get(id).map(|it| it.holder.class()).map_or(0, |class| class.group ^ class.member)
+    }
+
     /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every read and write
     /// passes here. Pings, authentication and closes are always served.
     #[inline]

@@ -66,6 +66,8 @@ const READS_PER_ITERATION: usize = 128;
 const FLUSHES_PER_ITERATION: usize = 64;
 const CLOSES_PER_ITERATION: usize = 32;
 const ACCEPTS_PER_ITERATION: usize = 64;
+/// The limit on reads, and on flushes, while several clients compete. A request waits for the rest of the current iteration.
+const CONTENDED_BATCH: usize = 32;
 /// Maximum bytes written to one socket per iteration.
 const FLUSH_BYTES: usize = 256 << 10;
 /// With more writes than this in one iteration, the core runs on its own thread. The worker keeps reading sockets
@@ -245,7 +247,7 @@ impl Worker {
             return Next::Stop;
         }
         for taken in 0.. {
-            let Some(id) = self.ready.next_of_batch(taken, READS_PER_ITERATION) else { break };
+            let Some(id) = self.ready.next_of_batch(taken, self.batch(READS_PER_ITERATION)) else { break };
             self.read(id, scratch, now);
         }
         self.has_inbox_work = false;
@@ -256,7 +258,7 @@ impl Worker {
         // Compute this before requeueing undrained sockets: they were read from, so they count as heard.
         let heard_through = self.heard_through.after(&self.ready);
         for id in self.unfinished.drain(..) {
-            self.ready.push(id, false);
+            self.ready.push(id, self.frontend.client_hash(id), false);
         }
         let is_sole_client = self.sole_client.has_sole_client();
         let mut next = Next::Continue;
@@ -283,6 +285,10 @@ impl Worker {
             return Next::Stop;
         }
         next
+    }
+
+    fn batch(&self, uncontended: usize) -> usize {
+        if self.frontend.is_contended() { CONTENDED_BATCH } else { uncontended }
     }
 
     /// Returns the timeout for the next poll.
@@ -414,7 +420,7 @@ impl Worker {
             socket.read_closed |= read_closed;
             if !socket.readable {
                 socket.readable = true;
-                self.ready.push(id, socket.is_active(2, now));
+                self.ready.push(id, self.frontend.client_hash(id), socket.is_active(2, now));
             }
         }
     }
@@ -473,7 +479,11 @@ impl Worker {
                     match self.frontend.end_of(id) {
                         Some(ConnectionEnd::SessionEnded(EndCause::Closed)) => self.close_pacer.push(id),
                         None if socket.reads.was_in(self.iteration) => self.flush(id, now),
-                        end => self.flushes.push(id, end.is_none() && socket.is_active(1, now)),
+                        end => self.flushes.push(
+                            id,
+                            self.frontend.client_hash(id),
+                            end.is_none() && socket.is_active(1, now),
+                        ),
                     }
                 }
                 Effect::Resume(id) => {
@@ -503,7 +513,9 @@ impl Worker {
         }
         self.frontend.recycle(effects);
         for taken in 0.. {
-            let Some(id) = self.flushes.next_of_batch(taken, FLUSHES_PER_ITERATION) else { break };
+            let Some(id) = self.flushes.next_of_batch(taken, self.batch(FLUSHES_PER_ITERATION)) else {
+                break;
+            };
             if let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) {
                 socket.has_more = false;
             }
@@ -516,7 +528,7 @@ impl Worker {
         }
         self.unwritten.sort_unstable();
         self.unwritten.dedup();
-        self.unwritten.drain(..).for_each(|id| self.flushes.push(id, false));
+        self.unwritten.drain(..).for_each(|id| self.flushes.push(id, self.frontend.client_hash(id), false));
     }
 
     fn flush(&mut self, id: ConnId, now: MonoTime) {

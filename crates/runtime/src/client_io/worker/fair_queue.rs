@@ -1,52 +1,79 @@
-//! A two-class queue that orders connections when not all can be served at once.
+//! Orders connections when not all can be served at once.
 
 use std::collections::VecDeque;
 
 /// Batch size per iteration while no urgent items are queued: a fraction of a millisecond of work.
 const SHORT_BATCH: usize = 16;
+/// Clients are counted in this many buckets, by their hash.
+const BUCKETS: usize = 1 << 10;
+/// A client is sparse while it has fewer items queued than this.
+const SPARSE_ITEMS: u32 = 4;
 
-/// Two FIFO queues, one for urgent items and one for the rest.
+#[derive(Clone, Copy)]
+enum Lane {
+    Urgent,
+    Ordinary,
+    /// The first few items of each client while the queue is long. They do not wait for the thousand connections of another.
+    Sparse,
+}
+
+#[derive(Debug)]
+struct Entry<T> {
+    sequence: u64,
+    bucket: usize,
+    item: T,
+}
+
+/// One FIFO queue for each [`Lane`].
 ///
-/// While both are non-empty, they are served alternately. So no item starves, and a burst of ten thousand ordinary
-/// items hardly delays the urgent ones.
+/// The lanes are served in turn. So no item starves, and a burst of ten thousand items in one lane hardly delays the others.
 #[derive(Debug)]
 pub(super) struct FairQueue<T> {
-    /// Items with their sequence numbers, oldest first.
-    urgent: VecDeque<(u64, T)>,
-    others: VecDeque<(u64, T)>,
+    lanes: [VecDeque<Entry<T>>; 3],
+    /// Number of queued items in each bucket.
+    queued: Box<[u32; BUCKETS]>,
     pushed: u64,
-    is_urgent_next: bool,
+    next_lane: usize,
 }
 
 impl<T> FairQueue<T> {
     pub(super) fn new() -> FairQueue<T> {
-        FairQueue { urgent: VecDeque::new(), others: VecDeque::new(), pushed: 0, is_urgent_next: false }
+        FairQueue { lanes: Default::default(), queued: Box::new([0; BUCKETS]), pushed: 0, next_lane: 0 }
     }
 
-    pub(super) fn push(&mut self, item: T, is_urgent: bool) {
-        let queue = if is_urgent { &mut self.urgent } else { &mut self.others };
-        queue.push_back((self.pushed, item));
+    /// `client` is a hash that the connections of one client have in common.
+    pub(super) fn push(&mut self, item: T, client: u64, is_urgent: bool) {
+        let bucket = client as usize % BUCKETS;
+        let mut lane = if is_urgent { Lane::Urgent } else { Lane::Ordinary };
+        let ahead = |lane: Lane| self.lanes[lane as usize].len();
+        if self.queued[bucket] < SPARSE_ITEMS && ahead(lane) >= SHORT_BATCH + ahead(Lane::Sparse) {
+            lane = Lane::Sparse;
+        }
+        self.lanes[lane as usize].push_back(Entry { sequence: self.pushed, bucket, item });
+        self.queued[bucket] += 1;
         self.pushed += 1;
     }
 
     pub(super) fn next(&mut self) -> Option<T> {
-        self.is_urgent_next = !self.is_urgent_next;
-        let [first, second] = match self.is_urgent_next {
-            true => [&mut self.urgent, &mut self.others],
-            false => [&mut self.others, &mut self.urgent],
-        };
-        first.pop_front().or_else(|| second.pop_front()).map(|(_, item)| item)
+        let lanes = self.lanes.len();
+        let entry = (0..lanes).find_map(|_| {
+            let lane = self.next_lane;
+            self.next_lane = (lane + 1) % lanes;
+            self.lanes[lane].pop_front()
+        })?;
+        self.queued[entry.bucket] -= 1;
+        Some(entry.item)
     }
 
     /// Returns the next item of a batch that already has `taken` items. The batch ends at `max`, or at `SHORT_BATCH` if
     /// no urgent item is queued, because only the next poll can discover new urgent items.
     pub(super) fn next_of_batch(&mut self, taken: usize, max: usize) -> Option<T> {
-        let continues = taken < if self.urgent.is_empty() { SHORT_BATCH } else { max };
+        let continues = taken < if self.lanes[Lane::Urgent as usize].is_empty() { SHORT_BATCH } else { max };
         continues.then(|| self.next()).flatten()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.urgent.is_empty() && self.others.is_empty()
+        self.lanes.iter().all(VecDeque::is_empty)
     }
 
     /// Returns the current position, for [`has_served`](Self::has_served).
@@ -56,9 +83,7 @@ impl<T> FairQueue<T> {
 
     /// Returns whether all items pushed before `mark` have been served.
     pub(super) fn has_served(&self, mark: u64) -> bool {
-        [&self.urgent, &self.others]
-            .iter()
-            .all(|queue| queue.front().is_none_or(|&(pushed, _)| pushed >= mark))
+        self.lanes.iter().all(|lane| lane.front().is_none_or(|entry| entry.sequence >= mark))
     }
 }
 
@@ -70,7 +95,7 @@ mod tests {
     fn urgent_and_ordinary_items_alternate() {
         let mut turns = FairQueue::new();
         for (item, is_urgent) in [(0, false), (1, false), (2, false), (3, true), (4, true)] {
-            turns.push(item, is_urgent);
+            turns.push(item, 0, is_urgent);
         }
         assert_eq!(std::iter::from_fn(|| turns.next()).collect::<Vec<_>>(), [3, 0, 4, 1, 2]);
         assert!(turns.is_empty());
@@ -80,14 +105,14 @@ mod tests {
     fn urgent_items_do_not_starve_the_others() {
         let mut turns = FairQueue::new();
         for item in 0..100 {
-            turns.push(item, false);
+            turns.push(item, 0, false);
         }
         let mark = turns.mark();
         let mut waited = 0;
         while !turns.has_served(mark) {
             // More than can be served.
             for _ in 0..8 {
-                turns.push(100, true);
+                turns.push(100, 0, true);
             }
             for _ in 0..4 {
                 turns.next();
@@ -101,10 +126,22 @@ mod tests {
     fn a_batch_is_long_only_while_urgent_ones_wait() {
         let batch = |urgent, others| {
             let mut turns = FairQueue::new();
-            (0..urgent + others).for_each(|item| turns.push(item, item < urgent));
+            (0..urgent + others).for_each(|item| turns.push(item, 0, item < urgent));
             (0..).map_while(|taken| turns.next_of_batch(taken, 100)).count()
         };
         assert_eq!([batch(0, 5), batch(1, 500), batch(30, 500), batch(500, 500)], [5, SHORT_BATCH, 59, 100]);
+    }
+
+    #[test]
+    fn a_client_does_not_wait_for_the_many_connections_of_another() {
+        for is_urgent in [true, false] {
+            let mut turns = FairQueue::new();
+            (0..1_000).for_each(|_| turns.push("flood", 1, is_urgent));
+            for _ in 0..100 {
+                turns.push("quiet", 2, is_urgent);
+                assert_eq!([turns.next(), turns.next()], [Some("flood"), Some("quiet")]);
+            }
+        }
     }
 
     #[test]
@@ -112,9 +149,9 @@ mod tests {
         for is_urgent in [true, false] {
             let mut turns = FairQueue::new();
             assert!(turns.has_served(turns.mark()));
-            turns.push('a', is_urgent);
+            turns.push('a', 0, is_urgent);
             let mark = turns.mark();
-            turns.push('b', true);
+            turns.push('b', 0, true);
             assert!(!turns.has_served(mark));
             while turns.next() != Some('a') {}
             assert!(turns.has_served(mark));

@@ -45,10 +45,10 @@ mod tests {
     fn advances_to_the_start_of_a_poll_when_its_last_socket_is_read() {
         let (mut heard, mut ready) = (HeardThrough::new(MonoTime(100)), FairQueue::new());
         assert_eq!(heard.after(&ready), MonoTime(100));
-        ready.push('a', false);
-        ready.push('b', true);
+        ready.push('a', 0, false);
+        ready.push('b', 0, true);
         heard.record_complete_poll(MonoTime(200), &ready);
-        ready.push('c', false);
+        ready.push('c', 0, false);
         heard.record_complete_poll(MonoTime(300), &ready);
         let seen = [(); 3].map(|()| (ready.next(), heard.after(&ready)));
         assert_eq!(

@@ -1,6 +1,6 @@
 //! The state's write lock during apply. A long command releases it periodically.
 
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 
 use ostler_tree::incremental_apply::{STEP, StateLock};
 use ostler_tree::{Change, State};
@@ -25,6 +25,8 @@ pub type BetweenSteps<'b> = Option<&'b dyn Fn()>;
 /// A write guard on the state that can yield to readers during a long command.
 pub(crate) struct ApplyGuard<'l> {
     pub(crate) state: RwLockWriteGuard<'l, State>,
+    /// The frontends' turnstiles, once a command has proved long. They open after `state` is released.
+    closed: Vec<MutexGuard<'l, ()>>,
     inboxes: &'l [Arc<Inbox>],
     between_steps: BetweenSteps<'l>,
     is_watched: bool,
@@ -46,6 +48,7 @@ impl<'l> ApplyGuard<'l> {
         let state = state.write();
         let mut guard = ApplyGuard {
             state,
+            closed: Vec::new(),
             inboxes,
             between_steps,
             is_watched: false,
@@ -112,13 +115,22 @@ impl StateLock for ApplyGuard<'_> {
         self.pauses += 1;
         match self.between_steps {
             Some(readers) => RwLockWriteGuard::unlocked(&mut self.state, readers),
+            None if self.closed.is_empty() || self.inboxes.iter().any(|it| it.turnstile.has_reader()) => {
+                self.released(|| ());
+            }
             None => RwLockWriteGuard::bump(&mut self.state),
         }
         self.refresh_is_watched();
     }
 
     fn released<T>(&mut self, work: impl FnOnce() -> T) -> T {
-        let result = RwLockWriteGuard::unlocked_fair(&mut self.state, work);
+        let result = RwLockWriteGuard::unlocked_fair(&mut self.state, || {
+            self.closed.clear();
+            let result = work();
+            self.inboxes.iter().for_each(|inbox| inbox.turnstile.let_pass());
+            self.closed.extend(self.inboxes.iter().map(|inbox| inbox.turnstile.close()));
+            result
+        });
         self.refresh_is_watched();
         result
     }
@@ -139,6 +151,25 @@ impl StateLock for ApplyGuard<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_waiting_frontend_reads_at_the_next_pause() {
+        let (state, inboxes) = (RwLock::new(State::new()), [Arc::<Inbox>::default()]);
+        std::thread::scope(|scope| {
+            let (mut guard, state, inbox) = (ApplyGuard::new(&state, &inboxes, None), &state, &inboxes[0]);
+            for is_watching in [true, false].repeat(20) {
+                scope.spawn(move || {
+                    let _reading = inbox.turnstile.read(state);
+                    inbox.set_watching(is_watching);
+                });
+                while !inbox.turnstile.has_reader() {
+                    std::thread::yield_now();
+                }
+                guard.pause();
+                assert_eq!(guard.is_watched(), is_watching);
+            }
+        });
+    }
 
     #[test]
     fn a_long_command_yields_to_readers_and_honours_their_new_watches() {

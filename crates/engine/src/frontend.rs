@@ -334,7 +334,7 @@ impl Frontend {
             bytes = &[];
         }
         let state = self.state.clone();
-        let state = state.read();
+        let state = self.inbox.turnstile.read(&state);
         self.drain_inbox(&state, now);
         if self.lease_holds(id, now) {
             self.feed(id, bytes, &state, now);
@@ -857,7 +857,7 @@ impl Frontend {
     /// Drains the inbox and serves the requests that this unblocks.
     fn resume(&mut self, now: MonoTime) {
         let state = self.state.clone();
-        let state = state.read();
+        let state = self.inbox.turnstile.read(&state);
         self.drain_inbox(&state, now);
         self.run_ready(&state, now);
     }

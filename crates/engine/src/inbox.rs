@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ostler_fairness::Turnstile;
 use ostler_tree::{Change, EndCause, Pin, Verdict};
 use ostler_types::{Generation, SessionId, WriteId, Zxid};
 use parking_lot::Mutex;
@@ -99,6 +100,8 @@ pub struct Inbox {
     waiting: AtomicBool,
     watching: AtomicBool,
     queue: Mutex<VecDeque<Publication>>,
+    /// The frontend takes the state's read lock through this.
+    pub(crate) turnstile: Turnstile,
 }
 
 impl Inbox {

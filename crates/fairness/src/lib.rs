@@ -14,6 +14,7 @@ mod meters;
 mod queue;
 mod run;
 mod turns;
+mod turnstile;
 
 use hashbrown::HashMap;
 use ostler_types::time::MonoTime;
@@ -26,6 +27,7 @@ pub use meters::{Membership, Meters, UsageReport};
 pub use queue::{FairQueue, Size, Ticket};
 pub use run::{Run, Tickets};
 pub use turns::{Turn, Turns};
+pub use turnstile::Turnstile;
 
 type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
 

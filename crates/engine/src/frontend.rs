@@ -400,8 +400,8 @@ impl Frontend {
             self.path_sampler.publish(&self.stats, now);
             self.report_load(now);
             self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder);
-            let touches =
-                self.heartbeats.take_report(&mut self.connections, self.flow.paused(), heard_through, now);
+            let paused = (self.flow.paused(), &*self.settings.recorder);
+            let touches = self.heartbeats.take_report(&mut self.connections, paused, heard_through, now);
             self.poll_for_pings(now);
             touches
         } else {

@@ -148,7 +148,7 @@ impl Heartbeats {
     pub(super) fn take_report(
         &mut self,
         connections: &mut Connections,
-        paused: &[ConnId],
+        (paused, recorder): (&[ConnId], &Recorder),
         heard_through: MonoTime,
         now: MonoTime,
     ) -> Vec<(SessionId, MonoTime)> {
@@ -166,10 +166,20 @@ impl Heartbeats {
         // The heartbeats of a paused connection are not read. That must not expire its session, unless the client has
         // stopped reading its output.
         for &id in paused {
-            let connection = &connections[id];
-            let is_recent = |since| now.since(since) < Millis::from(connection.timeout_ms);
-            if connection.has_replicated_session() && connection.output.blocked_since.is_none_or(is_recent) {
+            let connection = &mut connections[id];
+            let timeout = Millis::from(connection.timeout_ms);
+            let blocked = connection.output.blocked_since.map_or(Millis::ZERO, |since| now.since(since));
+            if connection.has_replicated_session() && blocked < timeout {
                 touches.push((connection.session, heard_through));
+                // Nor must the session be reported as silent.
+                let Activity { last_recorded, finding, .. } = &mut connection.activity;
+                if blocked < timeout / 4
+                    && now.since(*last_recorded) > timeout / 4
+                    && *finding == Finding::None
+                {
+                    *last_recorded = now;
+                    recorder.heard(connection.session, connection.generation, Millis::ZERO, now);
+                }
             }
         }
         touches

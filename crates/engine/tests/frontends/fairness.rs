@@ -5,6 +5,7 @@ use ostler_types::time::Millis;
 use ostler_wire::Request;
 use ostler_wire::multi::WriteOp;
 
+use crate::records::{connect_as, path, read};
 use crate::world::{EPHEMERAL, Options, Peer, World, create, create_with, delete, get, set};
 
 /// A world with one frontend, and clients that have written `/flood` and `/quiet`.
@@ -48,12 +49,11 @@ fn a_small_write_a_handshake_and_a_close_follow_one_long_write() {
 #[test]
 fn a_kill_does_not_overtake_the_earlier_writes_of_its_sender() {
     let (mut world, ..) = two_clients(1_000);
-    let (victim, operator) =
-        (world.connect(0, 6_000), crate::records::connect_as(&mut world, b"super:admin"));
+    let (victim, operator) = (world.connect(0, 6_000), connect_as(&mut world, b"super:admin"));
     world.must(victim.peer, &create("/e", EPHEMERAL));
     queue_long_multis(&mut world, operator);
     world.ask(operator, 10, &set("/e", b""));
-    world.ask(operator, 11, &delete(&crate::records::path(&victim)));
+    world.ask(operator, 11, &delete(&path(&victim)));
     release_disk(&mut world);
     assert!(world.frames(operator).iter().map(|reply| reply.err).eq([0; 12]));
     assert!(!world.exists("/e"));
@@ -118,4 +118,16 @@ fn a_long_read_does_not_wait_for_those_of_many_other_connections() {
     });
     let ahead = flood.iter().filter(|&&peer| !world.received(peer).is_empty()).count();
     assert!(is_answered && ahead < 10, "{ahead}");
+}
+
+#[test]
+fn a_client_whose_socket_is_not_read_is_not_reported_as_silent() {
+    let (mut world, ..) = two_clients(2);
+    let (flood, operator) = (world.connect(0, 4_000), connect_as(&mut world, b"super:admin"));
+    world.hold_disk = true;
+    (0..10).for_each(|xid| world.ask(flood.peer, xid, &set("/flood", b"")));
+    world.advance(Millis(3_000));
+    let record = read(&mut world, operator, &path(&flood));
+    let heard_ms = record["connections"][0]["heard_ms"].as_i64().unwrap();
+    assert!(record["now_ms"].as_i64().unwrap() - heard_ms < 2_000, "{record}");
 }

@@ -160,7 +160,8 @@ impl Recorder {
         });
         slowed.until_ms = at_ms;
         let total_ms = if by_limit { &mut slowed.limit_wait_ms } else { &mut slowed.share_wait_ms };
-        *total_ms = total_ms.saturating_add(waited_ms);
+        // A wait for a tenant's rate is reported when it begins.
+        *total_ms = total_ms.saturating_add(waited_ms).min(clamp(at_ms.abs_diff(slowed.first_ms)));
     }
 
     /// Records a reply that some clients reject.

@@ -11,7 +11,7 @@ use crate::ConnId;
 use crate::Finding;
 
 /// Interval between two reports.
-const REPORT_MS: Millis = Millis(100);
+pub(super) const REPORT_MS: Millis = Millis(100);
 
 /// The heartbeat state of one connection.
 #[derive(Debug)]

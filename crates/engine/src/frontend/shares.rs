@@ -10,7 +10,8 @@ use ostler_wire::{OpCode, RequestHeader};
 
 use super::Frontend;
 use super::assessment::first_path;
-use super::connection::Pause;
+use super::connection::{Connection, Pause};
+use super::heartbeats::REPORT_MS as SAMPLE_MS;
 use super::request::{is_read, is_write};
 use crate::{ConnId, ConnToken};
 
@@ -26,11 +27,21 @@ pub(super) enum Clearance {
     Refuse(OpCode, ErrorCode),
 }
 
+/// The time that a connection has waited since the last report.
+#[derive(Default)]
+struct Waits {
+    for_share: Millis,
+    for_limit: Millis,
+    /// Sampled time with a backlog while its client waited for its share. Most of a backlog waits before the fair queues.
+    backlog: Millis,
+}
+
 #[derive(Default)]
 pub(super) struct Shares {
     pub(super) turns: Turns<ConnToken>,
-    /// For each connection that has waited since the last report: the time for its share, and for its tenant's rate.
-    waits: BTreeMap<ConnId, (Millis, Millis)>,
+    waits: BTreeMap<ConnId, Waits>,
+    /// The last time at which each client waited for its share, by [hash](Frontend::client_hash).
+    contested: BTreeMap<u64, MonoTime>,
     next_report: MonoTime,
     /// The newest transaction with watch events, and their number.
     events: (Zxid, u64),
@@ -157,9 +168,13 @@ impl Frontend {
     }
 
     pub(super) fn count_wait(&mut self, id: ConnId, for_share: Millis, for_limit: Millis) {
+        if for_share > Millis::ZERO {
+            self.shares.contested.insert(self.client_hash(id), self.heartbeats.next_report());
+        }
         if for_share + for_limit > Millis::ZERO {
             let waits = self.shares.waits.entry(id).or_default();
-            *waits = (waits.0 + for_share, waits.1 + for_limit);
+            waits.for_share += for_share;
+            waits.for_limit += for_limit;
             self.flow.accounts.count(&self.connections[id].holder, |load| {
                 load.share_wait_ms += for_share.get();
                 load.limit_wait_ms += for_limit.get();
@@ -171,18 +186,43 @@ impl Frontend {
         self.flow.accounts.count(&self.connections[id].holder, |load| load.refused += 1);
     }
 
+    fn sample_backlogs(&mut self, now: MonoTime) {
+        self.shares.contested.retain(|_, at| now < *at + REPORT_MS);
+        if self.shares.contested.is_empty() {
+            return;
+        }
+        for Connection { flow, token, .. } in self.connections.iter() {
+            let oldest = flow.in_flight().front().map(|write| write.received);
+            let oldest = oldest.or(flow.deferred().front().map(|request| request.received));
+            let has_backlog = matches!(flow.paused(), Some(Pause::Capacity | Pause::Input))
+                || oldest.is_some_and(|received| now >= received + SAMPLE_MS);
+            if has_backlog && self.shares.contested.contains_key(&self.client_hash(token.id)) {
+                self.shares.waits.entry(token.id).or_default().backlog += SAMPLE_MS;
+            }
+        }
+    }
+
     /// Reports the load of the clients, and the sessions that have waited for most of the interval.
     pub(super) fn report_load(&mut self, now: MonoTime) {
+        self.sample_backlogs(now);
         if now < self.shares.next_report {
             return;
         }
         self.shares.next_report = now + REPORT_MS;
-        for (id, (for_share, for_limit)) in std::mem::take(&mut self.shares.waits) {
-            let (connection, waited) = (&self.connections[id], for_share + for_limit);
+        for (id, Waits { for_share, for_limit, backlog }) in std::mem::take(&mut self.shares.waits) {
+            let (connection, waited) = (&self.connections[id], backlog.max(for_share + for_limit));
+            let uncounted = waited - (for_share + for_limit);
+            self.flow.accounts.count(&connection.holder, |load| load.share_wait_ms += uncounted.get());
             if waited >= REPORT_MS / 2 {
                 self.flow.accounts.count_slowed(&connection.holder);
                 let tenant = connection.tenant().map(|tenant| &*tenant.name);
-                self.settings.recorder.slowed(connection.session, tenant, for_limit > for_share, waited, now);
+                self.settings.recorder.slowed(
+                    connection.session,
+                    tenant,
+                    for_limit > waited / 2,
+                    waited,
+                    now,
+                );
             }
         }
         self.settings.lease.sharing().load.record(self.id.0, self.flow.accounts.take_report(), now);

@@ -131,3 +131,25 @@ fn a_client_whose_socket_is_not_read_is_not_reported_as_silent() {
     let heard_ms = record["connections"][0]["heard_ms"].as_i64().unwrap();
     assert!(record["now_ms"].as_i64().unwrap() - heard_ms < 2_000, "{record}");
 }
+
+#[test]
+fn a_backlog_before_the_fair_queues_counts_as_slowed_only_under_contention() {
+    for has_rival in [false, true] {
+        let (mut world, _, quiet) = two_clients(20);
+        let (flood, operator) = (world.connect(0, 30_000), connect_as(&mut world, b"super:admin"));
+        let reader = world.connect(0, 30_000).peer;
+        world.advance(Millis(2_100));
+        world.hold_disk = true;
+        (0..100).for_each(|xid| world.ask(flood.peer, xid, &set("/flood", b"")));
+        for _ in 0..8 {
+            if has_rival {
+                world.ask(quiet, 1, &get("/quiet", false));
+            }
+            (0..300).for_each(|xid| world.ask(reader, xid, &get("/flood", false)));
+            (0..5).for_each(|_| world.turn_after(Millis(1)));
+            world.advance(Millis(250));
+        }
+        let record = read(&mut world, operator, &path(&flood)).to_string();
+        assert_eq!(record.contains("share_wait_ms"), has_rival, "{record}");
+    }
+}

@@ -506,9 +506,14 @@ impl Connection {
         self.is_keeper && !self.retains_outcomes
     }
 
-    /// Returns the wire code of an error for this client.
+    /// Returns the code of an error in the header of a reply to this client.
     pub(super) fn error_code(&self, error: ErrorCode) -> i32 {
-        if self.has_keepers_codes() { keeper::error_code(error) } else { error.code() }
+        match error {
+            _ if !self.has_keepers_codes() => error.code(),
+            // ClickHouse ends its session if a header reports a lack of memory.
+            ErrorCode::QuotaExceeded if self.tenancy.is_some() => ErrorCode::BadArguments.code(),
+            _ => keeper::error_code(error),
+        }
     }
 
     /// Appends an error reply.

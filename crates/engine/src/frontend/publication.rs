@@ -231,7 +231,10 @@ impl Frontend {
             result => result,
         };
         let code = if connection.has_keepers_codes() { keeper::error_code } else { ErrorCode::code };
-        encode_result(connection.output.bytes(), xid, zxid, &result, code);
+        match &result {
+            Ok(_) => encode_result(connection.output.bytes(), xid, zxid, &result, code),
+            Err(error) => connection.reply_error(xid, zxid, *error),
+        }
         connection.events_per_write = (3 * connection.events_per_write + self.shares.events_of(zxid)) / 4;
         let is_refused = match &result {
             Ok(OpResult::Multi(results)) => results.contains(&MultiResult::Failed(LIMIT_REACHED)),

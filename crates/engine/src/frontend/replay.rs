@@ -9,7 +9,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Stat, Zxid};
 use ostler_wire::proxy::PROXY_XID;
 use ostler_wire::replay::ReplayStep;
-use ostler_wire::{OpCode, ReplyWriter, Request, frame, jute, keeper};
+use ostler_wire::{OpCode, ReplyWriter, Request, frame, jute};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, DeferredKind};
@@ -218,9 +218,7 @@ impl Frontend {
         let (error, body) = outcome
             .and_then(|outcome| Some((outcome.error, outcome.reply.as_deref()?)))
             .ok_or(ErrorCode::NoNode)?;
-        let code = ErrorCode::from_code(error)
-            .filter(|_| connection.has_keepers_codes())
-            .map_or(error, keeper::error_code);
+        let code = ErrorCode::from_code(error).map_or(error, |error| connection.error_code(error));
         // A failed multi has its codes in the body, which is recorded as ZooKeeper's clients expect it.
         if !body.is_empty() && code != error {
             return Err(ErrorCode::NoNode);

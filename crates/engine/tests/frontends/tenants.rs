@@ -6,7 +6,7 @@ use ostler_tree::{Settings, SizeLimits, Tenant, TenantWrite};
 use ostler_types::time::Millis;
 use ostler_types::{ErrorCode, WatcherKind};
 use ostler_wire::multi::WriteOp;
-use ostler_wire::{OpCode, Request, SetWatches, keeper};
+use ostler_wire::{OpCode, Request, SetWatches};
 
 use crate::keeper::{body, clickhouse, items};
 use crate::records::connect_as;
@@ -26,8 +26,12 @@ fn tenant() -> Tenant {
 }
 
 fn add(world: &mut World, tenant: Tenant) {
+    add_with(world, tenant, SizeLimits::default());
+}
+
+fn add_with(world: &mut World, tenant: Tenant, limits: SizeLimits) {
     world.advance(Millis(50));
-    let plan = world.state.read().plan_tenant(&tenant, SizeLimits::default()).unwrap();
+    let plan = world.state.read().plan_tenant(&tenant, limits).unwrap();
     let creates = plan.iter().map(|write| {
         let TenantWrite::Create { path, data } = write else { panic!("{write:?}") };
         let Request::Create(create) = create_with(path, data.as_bytes(), 0) else { unreachable!() };
@@ -85,10 +89,7 @@ fn watches_count_until_they_fire_are_removed_or_lose_their_connection() {
     assert_eq!(refused, [false, false, true, false, false]);
     let keeper = clickhouse(&mut world).peer;
     let reads = items(&[(OpCode::GetData.code(), body("/a/3", &[1]))]);
-    assert_eq!(
-        world.call_raw(keeper, OpCode::MultiRead.code(), &reads).err,
-        keeper::error_code(ErrorCode::QuotaExceeded)
-    );
+    assert_eq!(world.call_raw(keeper, OpCode::MultiRead.code(), &reads).err, code(ErrorCode::BadArguments));
     world.must(second, &set("/a/1", b""));
     assert_eq!(["/a/1", "/a/2"].map(|path| refuses(&mut world, second, path)), [false, true]);
     world.must(second, &Request::RemoveWatches { path: "/a/1".into(), kind: WatcherKind::Any });
@@ -135,10 +136,7 @@ fn a_write_is_refused_before_its_client_would_give_up() {
     (0..500).for_each(|xid| world.ask(keeper, xid, &set("/a", b"")));
     world.advance(Millis(2_500));
     let errors: Vec<i32> = world.frames(keeper).iter().map(|reply| reply.err).collect();
-    assert_eq!(
-        (errors.len(), errors[0], errors[499]),
-        (500, 0, keeper::error_code(ErrorCode::QuotaExceeded))
-    );
+    assert_eq!((errors.len(), errors[0], errors[499]), (500, 0, code(ErrorCode::BadArguments)));
 
     let peer = world.connect(0, 3_000).peer;
     world.must(peer, &Request::Multi(vec![WriteOp::Check { path: "/a".into(), version: -1 }; 100]));
@@ -227,4 +225,12 @@ fn each_tenant_is_charged_for_its_own_operations_of_a_multi() {
     assert_eq!(world.call(peer, 1, &set("/a", b"")), []);
     world.advance(Millis(500));
     assert_eq!(world.frames(peer)[0].err, code(ErrorCode::QuotaExceeded));
+}
+
+#[test]
+fn a_size_limit_has_a_code_that_does_not_end_a_session_of_clickhouse() {
+    let mut world = world();
+    add_with(&mut world, tenant(), SizeLimits { znodes: Some(1), bytes: None });
+    let keeper = clickhouse(&mut world).peer;
+    assert_eq!(world.call(keeper, 1, &create("/a/x", 0))[0].err, code(ErrorCode::BadArguments));
 }

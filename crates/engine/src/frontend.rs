@@ -201,6 +201,8 @@ pub enum Effect {
     LoginFailed(SocketAddr, ostler_sasl::Failure),
     /// A request of the client at this address, in this session, was refused for its size.
     Oversized(SocketAddr, SessionId, crate::LargePacket),
+    /// A write was refused because this tenant exceeds its share of scarce memory.
+    OverMemoryShare(Arc<str>),
 }
 
 /// The client-facing state machine of one I/O thread. See the module documentation.

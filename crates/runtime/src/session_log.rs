@@ -54,6 +54,16 @@ pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePac
     }
 }
 
+pub(crate) fn over_memory_share(tenant: &str) {
+    const LINE: Line = Line::warning(
+        "refused a write because memory is low and its tenant exceeds its share (QUOTAEXCEEDED): delete znodes, raise the \
+         tenant's weight, or add memory",
+    );
+    if let Some(text) = log_rate_limit::due(LINE) {
+        tracing::warn!(tenant, "{text}");
+    }
+}
+
 /// Logs a notification from the core.
 pub fn news(news: &CoreNotice) {
     match news {

@@ -188,15 +188,16 @@ impl<'r> WriteRequest<'r> {
         znodes
     }
 
-    /// Whether the write creates a znode, or replaces its data or ACL, at a path that satisfies `is_match`.
-    pub(super) fn stores_at(self, mut is_match: impl FnMut(&str) -> bool) -> bool {
-        let mut has_match = false;
+    /// Returns the first result of `find` for the paths at which the write stores something.
+    pub(super) fn find_stored<T>(self, mut find: impl FnMut(&str) -> Option<T>) -> Option<T> {
+        let mut found = None;
         self.for_each(|step| match step {
-            Step::Create(create) => has_match |= is_match(&create.path),
-            Step::SetData { path, .. } | Step::SetAcl { path, .. } => has_match |= is_match(path),
+            _ if found.is_some() => {}
+            Step::Create(create) => found = find(&create.path),
+            Step::SetData { path, .. } | Step::SetAcl { path, .. } => found = find(path),
             Step::Delete { .. } | Step::TryDelete { .. } | Step::DeleteSubtree { .. } | Step::Check => {}
         });
-        has_match
+        found
     }
 
     /// Whether the write may make the tree larger. This expands ACLs, so check the [cost](Self::cost) first.

@@ -428,9 +428,8 @@ impl Frontend {
         let has_log = admission.writes_allowed() || only_deletes && admission.deletes_allowed();
         let grows = || write.is_some_and(|write| write.grows(&self.connections[id].auth, state));
         if has_log && self.can_apply(cost) && (cost.kept == 0 || admission.growth_allowed() || !grows()) {
-            if !(write.is_some_and(|write| self.tenants.is_over_memory_share(write, state)) && grows()) {
-                return None;
-            }
+            let tenant = self.tenants.over_memory_share(write?, state).filter(|_| grows())?;
+            self.effects.push(super::Effect::OverMemoryShare(tenant));
             self.count_refusal(id);
             return Some(LIMIT_REACHED);
         }

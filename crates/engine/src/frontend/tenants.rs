@@ -141,19 +141,18 @@ impl TenantView {
         self.tenants = tenants;
     }
 
-    /// Whether memory is scarce and a write stores data in a tenant that has more than its share. The znodes outside all tenants
-    /// have the weight 1.
-    pub(super) fn is_over_memory_share(&self, write: WriteRequest<'_>, state: &State) -> bool {
-        let Some(capacity) = self.scarce_memory else { return false };
-        let (share, mut checked) = (capacity / (self.tenants.total_weight() + 1), None);
-        write.stores_at(|path| {
-            self.tenants.of_path(path).filter(|it| checked.replace(&it.name) != Some(&it.name)).is_some_and(
-                |tenant| {
-                    let (znodes, bytes) = state.tenant_size(tenant);
-                    znodes.saturating_mul(footprint::ZNODE).saturating_add(bytes)
-                        > share * u64::from(tenant.weight)
-                },
-            )
+    /// While memory is scarce, returns a tenant above its share in which a write stores data. The znodes outside all tenants have the
+    /// weight 1.
+    pub(super) fn over_memory_share(&self, write: WriteRequest<'_>, state: &State) -> Option<Arc<str>> {
+        let share = self.scarce_memory? / (self.tenants.total_weight() + 1);
+        let is_over = |tenant: &&Arc<Tenant>| {
+            let (znodes, bytes) = state.tenant_size(tenant);
+            znodes.saturating_mul(footprint::ZNODE).saturating_add(bytes) > share * u64::from(tenant.weight)
+        };
+        let mut checked = None;
+        write.find_stored(|path| {
+            let tenant = self.tenants.of_path(path).filter(|it| checked.replace(&it.name) != Some(&it.name));
+            tenant.filter(is_over).map(|tenant| tenant.name.clone())
         })
     }
 }

@@ -576,7 +576,7 @@ impl World {
                     }
                     Effect::Text(token, _) => self.frontends[index].answer_text(token, b"answer"),
                     Effect::Snapshot(token, read) => self.snapshot_reads.push((index, token, read)),
-                    Effect::Oversized(..) => {}
+                    Effect::Oversized(..) | Effect::OverMemoryShare(_) => {}
                     Effect::Login(_) | Effect::LoginFailed(..) => unreachable!("SASL is not configured"),
                 }
             }

@@ -503,6 +503,7 @@ impl Worker {
                     let _ = self.logins.send((self.frontend_id, step));
                 }
                 Effect::Oversized(peer, session, request) => session_log::oversized(peer, session, &request),
+                Effect::OverMemoryShare(tenant) => session_log::over_memory_share(&tenant),
                 Effect::LoginFailed(peer, failure) => session_log::login_failed(peer, &failure),
                 Effect::Snapshot(connection, read) => {
                     let requester = SnapshotRequester::Client { frontend: self.frontend_id, connection };

@@ -31,7 +31,7 @@ pub struct Turns<T> {
     iteration: u64,
     spent: u64,
     current: Option<u64>,
-    last_class: Option<Class>,
+    last_class: Option<(Class, MonoTime)>,
     contended_until: MonoTime,
     is_contended: bool,
 }
@@ -68,8 +68,8 @@ impl<T> Turns<T> {
     pub fn charge(&mut self, turn: &mut Turn, class: Class, mut cost: u64, now: MonoTime) {
         if turn.iteration != self.iteration {
             *turn = Turn { iteration: self.iteration, cost: 0 };
-            if self.last_class.replace(class).is_some_and(|last| last != class) {
-                self.contended_until = now + CONTENTION_MS;
+            if let Some((_, at)) = self.last_class.replace((class, now)).filter(|&(last, _)| last != class) {
+                self.contended_until = at + CONTENTION_MS;
             }
             // With this charge, many connections with one read each wait here instead of in the order of their sockets.
             if self.is_contended && cost > 0 {

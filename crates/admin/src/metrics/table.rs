@@ -1,6 +1,6 @@
 //! The table of all server metrics, in the order in which `mntr` prints them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
@@ -81,6 +81,8 @@ pub struct Metrics {
 const NOT_YET: MonoTime = MonoTime::MAX;
 /// Number of quotas read per acquisition of the state lock.
 const QUOTAS_PER_LOCK: usize = 256;
+/// Top-level znodes that the quotas of tenants may add to the quota metrics.
+const MAX_TENANT_NAMESPACES: usize = 100;
 
 impl Metrics {
     /// `started` is the server's start time on the monotonic clock.
@@ -543,7 +545,7 @@ impl Metrics {
     /// limit) is added like any other value.
     fn quotas(&self) -> impl Iterator<Item = Metric> + use<> {
         let mut sums: BTreeMap<String, [i64; 4]> = BTreeMap::new();
-        let mut after = String::new();
+        let (mut after, mut has_plain_quota) = (String::new(), BTreeSet::new());
         loop {
             let state = self.sources.state.read();
             let mut last = None;
@@ -553,6 +555,9 @@ impl Metrics {
                 for (sum, more) in sums.iter_mut().zip([count_limit, byte_limit, count, bytes]) {
                     *sum = sum.saturating_add(more);
                 }
+                if state.tenants().of_path(subtree).is_none() {
+                    has_plain_quota.insert(top_level(subtree).to_owned());
+                }
                 last = Some(subtree.to_owned());
             }
             match last {
@@ -560,13 +565,17 @@ impl Metrics {
                 None => break,
             }
         }
+        let of_tenants = sums.keys().filter(|top| !has_plain_quota.contains(*top));
+        let omitted: BTreeSet<String> = of_tenants.skip(MAX_TENANT_NAMESPACES).cloned().collect();
+        sums.retain(|top, _| !omitted.contains(top));
         let names = [
             ("quota_count_limit_per_namespace", "Sum of the znode count quotas below a top-level znode"),
             ("quota_bytes_limit_per_namespace", "Sum of the byte quotas below a top-level znode"),
             ("quota_count_usage_per_namespace", "Znodes charged to the quotas below a top-level znode"),
             ("quota_bytes_usage_per_namespace", "Bytes charged to the quotas below a top-level znode"),
         ];
-        let errors = self.sources.core.counts().quota_errors.into_iter();
+        let errors =
+            self.sources.core.counts().quota_errors.into_iter().filter(|(top, _)| !omitted.contains(top));
         let errors = Metric {
             name: "quota_exceeded_error_per_namespace",
             help: "Writes refused by quotas below a top-level znode while this server was leader",
@@ -671,7 +680,7 @@ pub(super) mod tests {
             "zk_version\t{VERSION}\nzk_server_state\tstandalone\nzk_avg_latency\t0.0\n"
         )));
         assert!(text.contains("\nzk_uptime\t0\n"), "not serving yet: {text}");
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for line in text.lines() {
             let (key, value) = line.split_once('\t').expect(line);
             assert!(seen.insert(key), "{key} is there twice");

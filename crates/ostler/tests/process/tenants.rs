@@ -115,3 +115,18 @@ fn tenants_are_added_concurrently_and_listed_beyond_one_page() {
     });
     assert_eq!(tenants(tenant(&ensemble, 1, "list --json")).len(), 504);
 }
+
+#[test]
+fn tenants_add_a_bounded_number_of_quota_metrics() {
+    let (ensemble, _http) = form(1, &[], "");
+    let address = ensemble.address(1);
+    for line in ["create /z", "setquota -n 5 /z"] {
+        succeeded(ostler(&format!("shell {address} {line}")));
+    }
+    for number in 0..102 {
+        succeeded(tenant(&ensemble, 1, &format!("add t{number} /t{number}")));
+    }
+    let metrics = ensemble.word(1, "mntr");
+    assert_eq!(metrics.matches("_quota_count_limit_per_namespace").count(), 101);
+    assert!(metrics.contains("zk_z_quota_count_limit_per_namespace\t5"));
+}

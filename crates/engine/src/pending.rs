@@ -122,6 +122,8 @@ pub(crate) struct Pending {
     urgent: VecDeque<ChunkRef>,
     delayed: FairQueue<ChunkRef>,
     fresh: VecDeque<(Ticket, ChunkRef)>,
+    /// The chunk that has left `delayed` and waits for space. Only urgent chunks enter the main part before it.
+    due: Option<ChunkRef>,
     serial: u64,
     /// Total size of the forwarded chunks in bytes, by [`Part`].
     forwarded_bytes: [usize; 2],
@@ -197,19 +199,22 @@ impl Pending {
             return Some((self.urgent.pop_front()?, part));
         }
         while let Some((ticket, next)) = self.fresh.pop_front() {
-            let part = if self.delayed.is_empty() { Part::Main } else { Part::Reserve };
+            let part = if self.due.is_none() && self.delayed.is_empty() { Part::Main } else { Part::Reserve };
             if (part == Part::Main || !self.delayed.has_class(ticket.class)) && self.fits(next, part, window)
             {
                 return Some((next, part));
             }
             self.delayed.push(ticket, Size::Short, next);
         }
-        // The main part is used strictly in the fair order.
-        let heads = |part| self.delayed.heads(Size::Short).map(move |(ticket, &next)| (ticket, next, part));
-        let (ticket, next, part) = (heads(Part::Main).take(1).chain(heads(Part::Reserve)))
-            .find(|&(_, next, part)| self.fits(next, part, window))?;
-        self.delayed.pop_from(ticket.class.group, Size::Short);
-        Some((next, part))
+        self.due = self.due.or_else(|| Some(self.delayed.pop(Size::Short)?.1));
+        let due = self.due?;
+        if let Some(part) = [Part::Main, Part::Reserve].into_iter().find(|&part| self.fits(due, part, window))
+        {
+            return Some((self.due.take()?, part));
+        }
+        let (ticket, _) =
+            self.delayed.heads(Size::Short).find(|it| self.fits(*it.1, Part::Reserve, window))?;
+        Some((self.delayed.pop_from(ticket.class.group, Size::Short)?.1, Part::Reserve))
     }
 
     /// Whether a chunk may be forwarded now. A single one may exceed the main part.
@@ -227,12 +232,12 @@ impl Pending {
     }
 
     pub(crate) fn has_new(&self) -> bool {
-        !(self.urgent.is_empty() && self.delayed.is_empty() && self.fresh.is_empty())
+        !(self.urgent.is_empty() && self.due.is_none() && self.delayed.is_empty() && self.fresh.is_empty())
     }
 
     /// Marks all commands as not forwarded, because the leader has changed or may not have received them.
     pub(crate) fn forward_again(&mut self) {
-        (self.urgent, self.delayed, self.fresh, self.forwarded_bytes) = Default::default();
+        (self.urgent, self.delayed, self.fresh, self.due, self.forwarded_bytes) = Default::default();
         let mut all: Vec<ChunkRef> = self.chunks.iter().map(|(index, chunk)| (chunk.serial, index)).collect();
         all.sort_unstable();
         all.into_iter().for_each(|chunk| self.queue(chunk));
@@ -425,11 +430,11 @@ mod tests {
 
     #[test]
     fn small_writes_and_a_chunk_larger_than_the_window_do_not_block_each_other() {
-        // In group 3, the large chunk is ahead of the small write of session 3.
-        for group in [1, 3] {
+        // The small write has another group, the same group, and the same class.
+        for (group, member) in [(1, 0), (3, 1), (3, 0)] {
             let (mut pending, window) = (Pending::default(), 100 * refused(1..=1).len());
             let (earlier, _) = push_write(&mut pending, 2, 1);
-            let ticket = Some(Ticket { stream: 1, class: Class { group, member: 1, weight: 1 }, cost: 1 });
+            let ticket = Some(Ticket { stream: 1, class: Class { group, member, weight: 1 }, cost: 700 });
             pending.push_run(Run { ticket, commands: refused(1..=101) });
             assert_eq!(pending.take_new(window).count(), 1);
             let (_, small) = push_write(&mut pending, 3, 1);

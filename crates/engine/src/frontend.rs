@@ -322,7 +322,7 @@ impl Frontend {
     /// Processes bytes that were read from a connection's socket.
     pub fn receive(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) {
         if let Some(connection) = self.connections.get_mut(id).filter(|it| it.flow.paused().is_none()) {
-            connection.record_socket_read(bytes.len());
+            connection.record_socket_read(bytes);
         }
         if self.receive_translated(id, bytes, now) {
             return;

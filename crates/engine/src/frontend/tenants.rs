@@ -8,6 +8,7 @@ use ostler_tree::{State, Tenant, Tenants, footprint};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, WatcherKind};
 use ostler_wire::OpCode;
+use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::keeper::{KeeperOp, Writes};
 
 use super::Frontend;
@@ -21,7 +22,8 @@ use crate::{ConnId, ConnToken};
 
 /// The error at a tenant's limit. More clients know it than THROTTLEDOP.
 pub(super) const LIMIT_REACHED: ErrorCode = ErrorCode::QuotaExceeded;
-/// A write waits for its tenant's rate for at most this long, and a sixth of the session timeout. Pings wait behind it.
+/// A write waits for its tenant's rate for at most this long, and an eighth of the session timeout. A ping may wait behind two such
+/// backlogs, and kazoo reconnects after a third of the timeout.
 const MAX_WAIT_MS: Millis = Millis(2_000);
 /// A backlog has ended if no write was above the rate for this long.
 const BACKLOG_GAP_MS: Millis = Millis(100);
@@ -90,10 +92,13 @@ fn is_system_path(path: &[u8]) -> bool {
 }
 
 impl Connection {
-    /// Records a read from the socket. After a short one, no older request waits there, so a new backlog begins.
+    /// Records a read from the socket. If it is short or ends with its only request, no older request waits there, so a new backlog
+    /// begins.
     #[inline]
-    pub(super) fn record_socket_read(&mut self, bytes: usize) {
-        if let Some(tenancy) = self.tenancy.as_mut().filter(|_| bytes < LARGE_REQUEST) {
+    pub(super) fn record_socket_read(&mut self, bytes: &[u8]) {
+        let Some(tenancy) = &mut self.tenancy else { return };
+        let length = self.input.first_chunk().or(bytes.first_chunk()).map_or(0, |it| u32::from_be_bytes(*it));
+        if bytes.len() < LARGE_REQUEST || self.input.len() + bytes.len() == LENGTH_BYTES + length as usize {
             tenancy.backlog = None;
         }
     }
@@ -256,7 +261,7 @@ impl Frontend {
         let connection = &mut self.connections[id];
         let is_super = connection.is_super();
         let Tenancy { memberships, backlog, .. } = &mut **connection.tenancy.get_or_insert_default();
-        let max_wait = MAX_WAIT_MS.min(Millis::from(connection.timeout_ms) / 6);
+        let max_wait = MAX_WAIT_MS.min(Millis::from(connection.timeout_ms) / 8);
         let is_pipelined = connection.flow.outstanding() > 0;
         // The limit applies to the whole backlog, which delays pings and keeps the session of a frozen client alive.
         let continues = |&(start, end): &(MonoTime, MonoTime)| {

@@ -234,3 +234,16 @@ fn a_size_limit_has_a_code_that_does_not_end_a_session_of_clickhouse() {
     let keeper = clickhouse(&mut world).peer;
     assert_eq!(world.call(keeper, 1, &create("/a/x", 0))[0].err, code(ErrorCode::BadArguments));
 }
+
+#[test]
+fn the_retry_of_a_refused_large_write_waits_for_the_rate() {
+    let mut world = world();
+    add(&mut world, Tenant { max_writes_per_second: Some(10), ..tenant() });
+    let peer = world.connect(0, 4_000).peer;
+    world.must(peer, &Request::Multi(vec![WriteOp::Check { path: "/a".into(), version: -1 }; 100]));
+    for _ in 0..2 {
+        assert_eq!(world.call(peer, 1, &set("/a", &[0; 5_000])), []);
+        world.advance(Millis(500));
+        assert_eq!(world.frames(peer).len(), 1);
+    }
+}

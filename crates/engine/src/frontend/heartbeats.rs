@@ -166,18 +166,14 @@ impl Heartbeats {
         // The heartbeats of a paused connection are not read. That must not expire its session, unless the client has
         // stopped reading its output.
         for &id in paused {
-            let connection = &mut connections[id];
+            let connection = &connections[id];
             let timeout = Millis::from(connection.timeout_ms);
             let blocked = connection.output.blocked_since.map_or(Millis::ZERO, |since| now.since(since));
             if connection.has_replicated_session() && blocked < timeout {
                 touches.push((connection.session, heard_through));
                 // Nor must the session be reported as silent.
-                let Activity { last_recorded, finding, .. } = &mut connection.activity;
-                if blocked < timeout / 4
-                    && now.since(*last_recorded) > timeout / 4
-                    && *finding == Finding::None
-                {
-                    *last_recorded = now;
+                let is_stale = now.since(connection.activity.last_recorded) > timeout / 4;
+                if is_stale && blocked < timeout / 4 && connection.activity.finding == Finding::None {
                     recorder.heard(connection.session, connection.generation, Millis::ZERO, now);
                 }
             }

@@ -1,9 +1,10 @@
 //! Shares a server's capacity among its clients. Like the engine, it does no I/O and reads no clock.
 //!
-//! * Each request has a [`Class`] and an estimated [`cost`].
+//! * Each request has a [`Class`] and an estimated [`cost`]. Writes are forwarded and scheduled in [`Run`]s.
 //! * [`LogSchedule`] orders writes on the leader, and [`Turns`] orders reads on each I/O thread. Both use a [`FairQueue`].
 //! * [`Accounts`] divides a frontend's limits on outstanding requests, and reports the load to the [`LoadTable`].
 //! * [`Meters`] counts the use of each tenant against its limits.
+//! * A [`Turnstile`] lets a frontend read between the steps of a long command.
 
 mod accounts;
 mod class;
@@ -15,6 +16,7 @@ mod queue;
 mod run;
 mod turns;
 mod turnstile;
+mod waits;
 
 use hashbrown::HashMap;
 use ostler_types::time::MonoTime;
@@ -28,6 +30,7 @@ pub use queue::{FairQueue, Size, Ticket};
 pub use run::{Run, Tickets};
 pub use turns::{Turn, Turns};
 pub use turnstile::Turnstile;
+pub use waits::{HeldBack, Waited};
 
 type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
 

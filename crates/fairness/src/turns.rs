@@ -21,6 +21,8 @@ pub struct Turn {
     /// The last iteration in which the connection was served, and the cost of that.
     iteration: u64,
     cost: u64,
+    /// The value of [`Turns::turns`] at that time.
+    number: u64,
 }
 
 /// See the module documentation. Connections are identified by streams.
@@ -31,6 +33,8 @@ pub struct Turns<T> {
     iteration: u64,
     spent: u64,
     current: Option<u64>,
+    /// Number of turns so far, and the class and time of the last.
+    turns: u64,
     last_class: Option<(Class, MonoTime)>,
     contended_until: MonoTime,
     is_contended: bool,
@@ -43,6 +47,7 @@ impl<T> Default for Turns<T> {
             iteration: 1,
             spent: 0,
             current: None,
+            turns: 0,
             last_class: None,
             contended_until: MonoTime::ZERO,
             is_contended: false,
@@ -67,8 +72,13 @@ impl<T> Turns<T> {
     #[inline]
     pub fn charge(&mut self, turn: &mut Turn, class: Class, mut cost: u64, now: MonoTime) {
         if turn.iteration != self.iteration {
-            *turn = Turn { iteration: self.iteration, cost: 0 };
-            if let Some((_, at)) = self.last_class.replace((class, now)).filter(|&(last, _)| last != class) {
+            // A connection that changes its class does not compete with itself.
+            let follows_another = turn.number != self.turns;
+            self.turns += 1;
+            *turn = Turn { iteration: self.iteration, cost: 0, number: self.turns };
+            if let Some((_, at)) =
+                self.last_class.replace((class, now)).filter(|&(last, _)| follows_another && last != class)
+            {
                 self.contended_until = at + CONTENTION_MS;
             }
             // With this charge, many connections with one read each wait here instead of in the order of their sockets.
@@ -115,5 +125,29 @@ impl<T> Turns<T> {
     #[inline]
     fn budget(&self) -> u64 {
         scaled(if self.is_contended { BUDGET_US.0 } else { BUDGET_US.1 }) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contention_needs_recent_requests_of_two_connections_and_two_classes() {
+        for (connection, member, ms, expected) in
+            [(1, 1, 10, true), (0, 1, 10, false), (1, 0, 10, false), (1, 1, 5_000, false)]
+        {
+            let (mut turns, mut connections) = (Turns::<()>::default(), <[Turn; 2]>::default());
+            for (connection, member, ms) in [(0, 0, 1), (connection, member, ms)] {
+                turns.charge(
+                    &mut connections[connection],
+                    Class { group: 1, member, weight: 1 },
+                    1,
+                    MonoTime(ms),
+                );
+                turns.begin_iteration(MonoTime(ms));
+            }
+            assert_eq!(turns.is_contended(), expected);
+        }
     }
 }

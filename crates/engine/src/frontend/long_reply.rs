@@ -57,7 +57,7 @@ const PINNED_IN_HEADROOM: u64 = 4;
 #[derive(Default)]
 pub(super) struct LongReplies {
     /// Replies that have not started, at most one for each connection. Their cost is unknown, so all count the same.
-    queued: FairQueue<ReadRequest>,
+    pub(super) queued: FairQueue<ReadRequest>,
     /// The first reply in progress of each connection, in round-robin order.
     active: VecDeque<ActiveReply>,
     /// Set while the first queued reply waits for a partially applied command.
@@ -73,7 +73,7 @@ impl LongReplies {
 }
 
 /// A validated request.
-struct ReadRequest {
+pub(super) struct ReadRequest {
     connection: ConnToken,
     op: OpCode,
     outline: Outline,

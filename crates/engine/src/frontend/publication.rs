@@ -86,6 +86,7 @@ impl Frontend {
             }
             Published::Waited(session, waited) => {
                 if let Some(id) = self.connections.of_session(session) {
+                    self.shares.held_back.record(self.connections[id].holder.class(), waited, now);
                     self.count_wait(id, waited, Millis::ZERO);
                 }
             }

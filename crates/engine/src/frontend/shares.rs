@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ostler_fairness::{Ticket, Turns, cost};
+use ostler_fairness::{HeldBack, Ticket, Turns, Waited, cost};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Zxid};
 use ostler_wire::keeper::KeeperOp;
@@ -27,21 +27,11 @@ pub(super) enum Clearance {
     Refuse(OpCode, ErrorCode),
 }
 
-/// The time that a connection has waited since the last report.
-#[derive(Default)]
-struct Waits {
-    for_share: Millis,
-    for_limit: Millis,
-    /// Sampled time with a backlog while its client waited for its share. Most of a backlog waits before the fair queues.
-    backlog: Millis,
-}
-
 #[derive(Default)]
 pub(super) struct Shares {
     pub(super) turns: Turns<ConnToken>,
-    waits: BTreeMap<ConnId, Waits>,
-    /// The last time at which each client waited for its share, by [hash](Frontend::client_hash).
-    contested: BTreeMap<u64, MonoTime>,
+    waits: BTreeMap<ConnId, Waited>,
+    pub(super) held_back: HeldBack,
     next_report: MonoTime,
     /// The newest transaction with watch events, and their number.
     events: (Zxid, u64),
@@ -168,9 +158,6 @@ impl Frontend {
     }
 
     pub(super) fn count_wait(&mut self, id: ConnId, for_share: Millis, for_limit: Millis) {
-        if for_share > Millis::ZERO {
-            self.shares.contested.insert(self.client_hash(id), self.heartbeats.next_report());
-        }
         if for_share + for_limit > Millis::ZERO {
             let waits = self.shares.waits.entry(id).or_default();
             waits.for_share += for_share;
@@ -187,16 +174,16 @@ impl Frontend {
     }
 
     fn sample_backlogs(&mut self, now: MonoTime) {
-        self.shares.contested.retain(|_, at| now < *at + REPORT_MS);
-        if self.shares.contested.is_empty() {
+        let reads =
+            Some(&self.long_replies.queued).filter(|queued| self.is_contended() && !queued.is_empty());
+        if !self.shares.held_back.refresh(now) && reads.is_none() {
             return;
         }
-        for Connection { flow, token, .. } in self.connections.iter() {
-            let oldest = flow.in_flight().front().map(|write| write.received);
-            let oldest = oldest.or(flow.deferred().front().map(|request| request.received));
-            let has_backlog = matches!(flow.paused(), Some(Pause::Capacity | Pause::Input))
-                || oldest.is_some_and(|received| now >= received + SAMPLE_MS);
-            if has_backlog && self.shares.contested.contains_key(&self.client_hash(token.id)) {
+        for Connection { flow, token, holder, .. } in self.connections.iter() {
+            let has_writes = matches!(flow.paused(), Some(Pause::Capacity | Pause::Input))
+                || flow.in_flight().front().is_some_and(|write| now >= write.received + SAMPLE_MS);
+            let has_read = reads.is_some_and(|reads| reads.has_stream(token.serial));
+            if has_read || has_writes && self.shares.held_back.contains(holder.class()) {
                 self.shares.waits.entry(token.id).or_default().backlog += SAMPLE_MS;
             }
         }
@@ -209,20 +196,14 @@ impl Frontend {
             return;
         }
         self.shares.next_report = now + REPORT_MS;
-        for (id, Waits { for_share, for_limit, backlog }) in std::mem::take(&mut self.shares.waits) {
-            let (connection, waited) = (&self.connections[id], backlog.max(for_share + for_limit));
-            let uncounted = waited - (for_share + for_limit);
-            self.flow.accounts.count(&connection.holder, |load| load.share_wait_ms += uncounted.get());
+        for (id, waits) in std::mem::take(&mut self.shares.waits) {
+            let (connection, waited) = (&self.connections[id], waits.total());
+            self.flow.accounts.count(&connection.holder, |it| it.share_wait_ms += waits.only_sampled().get());
             if waited >= REPORT_MS / 2 {
                 self.flow.accounts.count_slowed(&connection.holder);
                 let tenant = connection.tenant().map(|tenant| &*tenant.name);
-                self.settings.recorder.slowed(
-                    connection.session,
-                    tenant,
-                    for_limit > waited / 2,
-                    waited,
-                    now,
-                );
+                let by_limit = waits.for_limit > waited / 2;
+                self.settings.recorder.slowed(connection.session, tenant, by_limit, waited, now);
             }
         }
         self.settings.lease.sharing().load.record(self.id.0, self.flow.accounts.take_report(), now);

@@ -101,13 +101,22 @@ fn a_read_does_not_wait_for_the_reads_of_many_other_connections() {
     assert_eq!(before + meanwhile + served(&mut world), 2_000);
 }
 
-#[test]
-fn a_long_read_does_not_wait_for_those_of_many_other_connections() {
+fn list(path: &str) -> Request<'_> {
+    Request::GetChildren { path: path.into(), watch: false }
+}
+
+/// A world in which the listings of `/flood` and `/quiet` are long reads, and the quiet client.
+fn long_lists() -> (World, Peer) {
     let (mut world, _, quiet) = two_clients(1_000);
-    let list = |path: &'static str| Request::GetChildren { path: path.into(), watch: false };
     for (parent, child) in ["/flood", "/quiet"].into_iter().flat_map(|it| (0..30).map(move |n| (it, n))) {
         world.must(quiet, &create(&format!("{parent}/{child:010000}"), 0));
     }
+    (world, quiet)
+}
+
+#[test]
+fn a_long_read_does_not_wait_for_those_of_many_other_connections() {
+    let (mut world, quiet) = long_lists();
     let flood: Vec<Peer> = (0..50).map(|_| world.connect(0, 6_000).peer).collect();
     flood.iter().for_each(|&peer| world.ask(peer, 1, &list("/flood")));
     world.turn_frontend(0);
@@ -133,23 +142,20 @@ fn a_client_whose_socket_is_not_read_is_not_reported_as_silent() {
 }
 
 #[test]
-fn a_backlog_before_the_fair_queues_counts_as_slowed_only_under_contention() {
+fn a_queued_long_read_counts_as_slowed_only_under_contention() {
     for has_rival in [false, true] {
-        let (mut world, _, quiet) = two_clients(20);
-        let (flood, operator) = (world.connect(0, 30_000), connect_as(&mut world, b"super:admin"));
-        let reader = world.connect(0, 30_000).peer;
+        let (mut world, quiet) = long_lists();
         world.advance(Millis(2_100));
-        world.hold_disk = true;
-        (0..100).for_each(|xid| world.ask(flood.peer, xid, &set("/flood", b"")));
-        for _ in 0..8 {
+        let operator = connect_as(&mut world, b"super:admin");
+        let flood: Vec<_> = (0..50).map(|_| world.connect(0, 30_000)).collect();
+        flood.iter().for_each(|session| world.ask(session.peer, 1, &list("/flood")));
+        for _ in 0..40 {
             if has_rival {
                 world.ask(quiet, 1, &get("/quiet", false));
             }
-            (0..300).for_each(|xid| world.ask(reader, xid, &get("/flood", false)));
-            (0..5).for_each(|_| world.turn_after(Millis(1)));
-            world.advance(Millis(250));
+            world.turn_after(Millis(50));
         }
-        let record = read(&mut world, operator, &path(&flood)).to_string();
-        assert_eq!(record.contains("share_wait_ms"), has_rival, "{record}");
+        let record = read(&mut world, operator, &path(&flood[49]));
+        assert_eq!(record["notes"]["slowed"].is_object(), has_rival, "{record}");
     }
 }

@@ -207,7 +207,11 @@ impl Relay {
             (Phase::Serving | Phase::Draining { .. }, Some(session)) => {
                 // A connection that the proxy closes on purpose may have been idle, but has not failed.
                 let heard = if reason == MoveReason::Rebalanced { now } else { self.link.heard };
-                let give_up_at = heard + session.timeout * 2 / 3;
+                let mut give_up_at = heard + session.timeout * 2 / 3;
+                if self.requests.has_unsent() {
+                    // The server may have had no input for much longer, and the client must not outlast its session (P3).
+                    give_up_at = give_up_at.min(self.link.wrote + session.timeout);
+                }
                 self.moving = Some(Move {
                     reason,
                     started: now,

@@ -100,7 +100,7 @@ fn events_do_not_keep_a_connection_whose_pings_are_held_back() {
     send(&mut relay, &vec![Request::Sync { path: Some("/".into()) }; 5_000]);
     send(&mut relay, &[Request::Ping]);
     assert!(!forwarded(&mut relay).1.contains(&OpCode::Ping));
-    assert_event_does_not_keep_server(relay, NOW + Millis(3_000));
+    assert_event_does_not_keep_server(&mut relay, NOW + Millis(3_000));
 }
 
 #[test]
@@ -108,10 +108,12 @@ fn events_do_not_keep_a_connection_whose_requests_are_held_back() {
     let mut relay = established(NOW);
     send(&mut relay, &[Request::WhoAmI, Request::Delete { path: "/a".into(), version: -1 }]);
     assert_eq!(forwarded(&mut relay).1, [OpCode::WhoAmI]);
-    assert_event_does_not_keep_server(relay, NOW + Millis(4_000));
+    assert_event_does_not_keep_server(&mut relay, NOW + Millis(4_000));
+    relay.tick(NOW + Millis(TIMEOUT_MS as u64));
+    assert_eq!(relay.close_reason, Some(CloseReason::NoServer), "the session may have expired");
 }
 
-fn assert_event_does_not_keep_server(mut relay: Relay, later: MonoTime) {
+fn assert_event_does_not_keep_server(relay: &mut Relay, later: MonoTime) {
     let mut event = Vec::new();
     ostler_wire::event::encode(&mut event, Zxid(5), ostler_types::EventType::NodeCreated, "/a");
     Notice::Progress { zxid: Zxid(5), traits: Traits::default() }.encode(&mut event);

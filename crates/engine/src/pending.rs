@@ -22,6 +22,8 @@ use crate::{ConnToken, FrontendId};
 
 /// Target size of a chunk in bytes. A single command may exceed it.
 const CHUNK_BYTES: usize = 256 << 10;
+/// A session with more pending chunks than this does not use the [reserve](Part::Reserve) for further ones.
+const MAX_OVERTAKING_CHUNKS: usize = 32;
 /// The stream of the commands without a ticket.
 const URGENT: u64 = SessionId::NONE.0.cast_unsigned();
 
@@ -222,13 +224,27 @@ impl Pending {
         let Some(chunk) = self.chunks.get(index).filter(|chunk| chunk.serial == serial) else { return true };
         let ([main, reserve], bytes) = (self.forwarded_bytes, chunk.bytes.len());
         let may_overtake = || match chunk.ticket {
-            Some(ticket) => bytes <= window / 64 && self.streams[&ticket.stream].0 == index,
+            Some(ticket) => self.bytes_through(ticket.stream, index).is_some_and(|sum| sum <= window / 64),
             None => self.streams.len() > 1,
         };
         match part {
             Part::Main => main == 0 || main + bytes <= window,
             Part::Reserve => main.saturating_sub(window) + reserve + bytes <= window / 4 && may_overtake(),
         }
+    }
+
+    /// Returns the size of a stream up to and including a chunk, if the earlier chunks are few and all forwarded.
+    fn bytes_through(&self, stream: u64, index: usize) -> Option<usize> {
+        let (mut at, mut sum) = (self.streams[&stream].0, 0);
+        for _ in 0..MAX_OVERTAKING_CHUNKS {
+            let chunk = &self.chunks[at];
+            sum += chunk.bytes.len();
+            if at == index {
+                return Some(sum);
+            }
+            at = chunk.forwarded_in.and(chunk.next)?;
+        }
+        None
     }
 
     pub(crate) fn has_new(&self) -> bool {
@@ -442,6 +458,18 @@ mod tests {
             pending.complete(earlier).unwrap();
             assert_eq!(pending.take_new(window).collect::<Vec<_>>(), [refused(1..=101)]);
         }
+    }
+
+    #[test]
+    fn a_short_pipeline_passes_a_full_window_but_not_an_earlier_write_of_its_session() {
+        let (mut pending, window) = (Pending::default(), 3 * 64 * refused(1..=1).len());
+        let ticket = Some(Ticket { stream: 1, class: Class { group: 1, member: 0, weight: 1 }, cost: 1 });
+        pending.push_run(Run { ticket, commands: refused(1..=190) });
+        pending.push_run(Run { ticket, commands: refused(191..=200) });
+        push_write(&mut pending, 1, 201);
+        assert_eq!(pending.take_new(window).count(), 1);
+        let writes = [1, 2, 3, 4].map(|number| push_write(&mut pending, 2, number).1);
+        assert_eq!(pending.take_new(window).collect::<Vec<_>>(), writes[..3]);
     }
 
     #[test]

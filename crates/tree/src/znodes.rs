@@ -263,7 +263,12 @@ impl ZnodeStore {
         if path.is_empty() || path == "/" {
             return Some(ZnodeId::ROOT);
         }
-        path.strip_prefix('/')?.split('/').try_fold(ZnodeId::ROOT, |id, name| self.child(id, name))
+        // For short names this is faster than `split`, which calls `memchr` and `memcmp` for each.
+        let (mut id, mut rest) = (ZnodeId::ROOT, path.strip_prefix('/')?);
+        while let Some(slash) = rest.bytes().position(|byte| byte == b'/') {
+            (id, rest) = (self.child(id, &rest[..slash])?, &rest[slash + 1..]);
+        }
+        self.child(id, rest)
     }
 
     /// The child of `parent` with this name.

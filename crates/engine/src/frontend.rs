@@ -724,7 +724,12 @@ impl Frontend {
             self.record_heartbeat(id, now);
         }
         let Some(connection) = self.connections.get_mut(id) else { return };
-        connection.output.reserve_for_replies(bytes.len(), &mut self.buffer_pool);
+        // A connection that is about to wait for its turn would hold the buffer meanwhile.
+        if self.shares.turns.may_read(connection.token.serial, &connection.turn) {
+            connection
+                .output
+                .reserve_for_replies(connection.input.len() + bytes.len(), &mut self.buffer_pool);
+        }
         // Complete frames are handled in place; only the remainder is copied.
         let mut kept = std::mem::take(&mut connection.input);
         let available = if kept.is_empty() {

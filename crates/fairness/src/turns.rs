@@ -12,8 +12,10 @@ use crate::{Class, cost};
 
 /// The budget of an iteration, in microseconds of [cost], while several classes are active, and otherwise.
 const BUDGET_US: (usize, usize) = (400, 2_000);
+/// A turn may exceed the budget until it has cost this much. Splitting a short pipeline would double its system calls.
+const SHORT_TURN_US: usize = 128;
 /// Contention is assumed for this long after it was last observed.
-const CONTENTION_MS: Millis = Millis(2_000);
+const CONTENTION_MS: Millis = Millis(250);
 
 /// The turns of one connection.
 #[derive(Debug, Default)]
@@ -64,8 +66,17 @@ impl<T> Turns<T> {
 
     /// Whether a connection may be served another read now.
     #[inline]
-    pub fn may_read(&self, stream: u64) -> bool {
-        self.spent < self.budget() && (self.queue.is_empty() || self.current == Some(stream))
+    pub fn may_read(&self, stream: u64, turn: &Turn) -> bool {
+        let is_short =
+            || turn.iteration == self.iteration && (1..scaled(SHORT_TURN_US) as u64).contains(&turn.cost);
+        (self.spent < self.budget() || turn.number == self.turns && is_short())
+            && (self.queue.is_empty() || self.current == Some(stream))
+    }
+
+    /// Whether further sockets should wait for the next iteration. Without contention that is as fair as queueing, and cheaper.
+    #[inline]
+    pub fn defers_sockets(&self) -> bool {
+        !self.is_contended && self.spent >= self.budget()
     }
 
     /// Charges a connection for work that has been done. A cost of 0 only records that its class is active.
@@ -131,6 +142,17 @@ impl<T> Turns<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_short_turn_in_progress_exceeds_the_budget() {
+        let (mut turns, class) = (Turns::<()>::default(), Class { group: 1, member: 1, weight: 1 });
+        let [mut first, mut second, third] = <[Turn; 3]>::default();
+        turns.charge(&mut first, class, BUDGET_US.1 as u64 - 1, MonoTime(1));
+        turns.charge(&mut second, class, 1, MonoTime(1));
+        assert_eq!([&first, &second, &third].map(|turn| turns.may_read(0, turn)), [false, true, false]);
+        turns.charge(&mut second, class, SHORT_TURN_US as u64, MonoTime(1));
+        assert!(!turns.may_read(0, &second) && turns.defers_sockets());
+    }
 
     #[test]
     fn contention_needs_recent_requests_of_two_connections_and_two_classes() {

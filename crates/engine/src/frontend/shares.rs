@@ -52,10 +52,10 @@ impl Shares {
 }
 
 impl Frontend {
-    /// Whether several clients compete for this frontend.
+    /// The schedule of reads, which also determines how many sockets an iteration should serve.
     #[inline]
-    pub fn is_contended(&self) -> bool {
-        self.shares.turns.is_contended()
+    pub fn turns(&self) -> &Turns<ConnToken> {
+        &self.shares.turns
     }
 
     /// Returns a hash of the class of a connection's latest request.
@@ -100,7 +100,7 @@ impl Frontend {
     #[inline]
     pub(super) fn wait_for_turn(&mut self, id: ConnId, now: MonoTime) -> bool {
         let (connection, turns) = (&self.connections[id], &mut self.shares.turns);
-        let must_wait = !turns.may_read(connection.token.serial);
+        let must_wait = !turns.may_read(connection.token.serial, &connection.turn);
         if must_wait {
             turns.wait(
                 connection.token.serial,
@@ -175,7 +175,7 @@ impl Frontend {
 
     fn sample_backlogs(&mut self, now: MonoTime) {
         let reads =
-            Some(&self.long_replies.queued).filter(|queued| self.is_contended() && !queued.is_empty());
+            Some(&self.long_replies.queued).filter(|it| self.turns().is_contended() && !it.is_empty());
         if !self.shares.held_back.refresh(now) && reads.is_none() {
             return;
         }

@@ -47,7 +47,7 @@ mod thread;
 use crate::messages::{WorkerHandle, WorkerMessage};
 use close_pacing::ClosePacer;
 pub use dispatcher::ConnectionDispatcher;
-use fair_queue::FairQueue;
+use fair_queue::{FairQueue, SHORT_BATCH};
 use heard_through::HeardThrough;
 use recent_reads::RecentReads;
 use sole_client::SoleClientDetector;
@@ -249,6 +249,9 @@ impl Worker {
         for taken in 0.. {
             let Some(id) = self.ready.next_of_batch(taken, self.batch(READS_PER_ITERATION)) else { break };
             self.read(id, scratch, now);
+            if taken + 1 >= SHORT_BATCH && self.frontend.turns().defers_sockets() {
+                break;
+            }
         }
         self.has_inbox_work = false;
         self.frontend.process_inbox(now);
@@ -288,7 +291,7 @@ impl Worker {
     }
 
     fn batch(&self, uncontended: usize) -> usize {
-        if self.frontend.is_contended() { CONTENDED_BATCH } else { uncontended }
+        if self.frontend.turns().is_contended() { CONTENDED_BATCH } else { uncontended }
     }
 
     /// Returns the timeout for the next poll.

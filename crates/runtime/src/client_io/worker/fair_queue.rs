@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 /// Batch size per iteration while no urgent items are queued: a fraction of a millisecond of work.
-const SHORT_BATCH: usize = 16;
+pub(super) const SHORT_BATCH: usize = 16;
 /// Clients are counted in this many buckets, by their hash.
 const BUCKETS: usize = 1 << 10;
 /// A client is sparse while it has fewer items queued than this.

@@ -10,6 +10,7 @@ use ostler_diagnosis::health::Notes;
 use ostler_engine::{
     CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Namespaces, Recorder, SharedState,
 };
+use ostler_fairness::Totals;
 use ostler_platform::clock;
 use ostler_platform::tls::CertificateExpiry;
 use ostler_runtime::audit::AuditStats;
@@ -81,8 +82,6 @@ pub struct Metrics {
 const NOT_YET: MonoTime = MonoTime::MAX;
 /// Number of quotas read per acquisition of the state lock.
 const QUOTAS_PER_LOCK: usize = 256;
-/// Top-level znodes that the quotas of tenants may add to the quota metrics.
-const MAX_TENANT_NAMESPACES: usize = 100;
 
 impl Metrics {
     /// `started` is the server's start time on the monotonic clock.
@@ -566,7 +565,7 @@ impl Metrics {
             }
         }
         let of_tenants = sums.keys().filter(|top| !has_plain_quota.contains(*top));
-        let omitted: BTreeSet<String> = of_tenants.skip(MAX_TENANT_NAMESPACES).cloned().collect();
+        let omitted: BTreeSet<String> = of_tenants.skip(Totals::MAX_NAMES).cloned().collect();
         sums.retain(|top, _| !omitted.contains(top));
         let names = [
             ("quota_count_limit_per_namespace", "Sum of the znode count quotas below a top-level znode"),

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use ostler_engine::{
     AuthSettings, CleanerSettings, Core, CoreSettings, Frontend, FrontendId, FrontendRequests,
-    FrontendSettings, FrontendStats, Inbox, Lease, ProxySupport, Recorder, Replica, ReplicaSettings,
-    SharedState,
+    FrontendSettings, FrontendStats, Inbox, Lease, ProxySupport, Recorder, RecorderSettings, Replica,
+    ReplicaSettings, SharedState,
 };
 use ostler_node::{
     AppendQueue, CoreSchedule, DataPaths, LogCursors, LogPurge, LostData, Recovered, Rejoin,
@@ -384,7 +384,8 @@ impl Server {
         state.write().set_history_limits(self.bounds.history);
         let proxy_support = ProxySupport::new(CLUSTER, None);
         let lease = Arc::new(Lease::new(self.lease_ms));
-        let recorder = Arc::new(Recorder::new(self.bounds.recorder));
+        let recorder =
+            Arc::new(Recorder::new(RecorderSettings { server: self.id.into(), ..self.bounds.recorder }));
         if let Some((_, saved)) = self.saved_records.as_ref().filter(|(node, _)| *node == self.node) {
             recorder.load(saved).map_err(|error| error.to_string())?;
         }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import signal
 import socket
 import statistics
 import threading
@@ -142,6 +143,11 @@ class Clients(contextlib.ExitStack):
                 generator.program.go_on()
             for generator in self.generators:
                 generator.figures = json.loads(generator.program.hear())
+
+    def set_paused(self, *, paused: bool) -> None:
+        """Suspends or continues the generators. Their sessions survive for 30 s."""
+        for generator in self.generators:
+            generator.program.process.send_signal(signal.SIGSTOP if paused else signal.SIGCONT)
 
     def failures(self) -> str:
         """What has failed since the generators started."""

@@ -140,5 +140,7 @@ const CAUSES = {
   server_stalled: { label: "server stalled", side: "server" },
   server_stopped: { label: "server stopped", side: "server" },
   server_cut_off: { label: "server lost quorum", side: "server" },
+  server_overloaded: { label: "server out of disk space or memory", side: "server" },
+  slow_handshake: { label: "handshake too slow", side: "server" },
   unknown: { label: "unknown", side: "other" },
 };

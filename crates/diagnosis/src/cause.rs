@@ -53,6 +53,8 @@ pub enum Cause {
     Contested,
     /// An operator closed the connection to balance the servers, and the client did not resume its session.
     Rebalanced,
+    /// The client disconnected after a long wait for the response to its handshake.
+    SlowHandshake,
 }
 
 impl Cause {
@@ -82,6 +84,7 @@ impl Cause {
             "server_overloaded" => Cause::ServerOverloaded,
             "server_unreachable" => Cause::ServerUnreachable,
             "rebalanced" => Cause::Rebalanced,
+            "slow_handshake" => Cause::SlowHandshake,
             _ => Cause::Unknown,
         }
     }
@@ -104,6 +107,9 @@ impl Cause {
             Cause::ServerCutOff => format!("{server} lost contact with the quorum or fell behind, {late}"),
             Cause::ServerUnreachable => format!("{server} became unreachable, {late}"),
             Cause::ServerOverloaded => format!("{server} ran out of disk space or memory, {late}"),
+            Cause::SlowHandshake => {
+                format!("their clients disconnected while waiting for a slow handshake with {server}")
+            }
             Cause::Rebalanced => {
                 "an operator closed their connections to balance the servers, and their clients did not resume them".to_owned()
             }

@@ -34,6 +34,8 @@ pub enum Finding {
     Uncertain = 11,
     /// An operator closed the connection to balance the servers.
     Rebalanced = 12,
+    /// The client closed the connection after a long wait for the response to its handshake.
+    SlowHandshake = 13,
 }
 
 impl Finding {
@@ -53,6 +55,7 @@ impl Finding {
             Restarted,
             Uncertain,
             Rebalanced,
+            SlowHandshake,
         ];
         all.into_iter().find(|&finding| finding as u8 == code).unwrap_or_default()
     }
@@ -76,6 +79,7 @@ impl Finding {
             Finding::Overloaded => "server_overloaded",
             Finding::Unreachable => "server_unreachable",
             Finding::Rebalanced => "rebalanced",
+            Finding::SlowHandshake => "slow_handshake",
         }
     }
 }

@@ -13,6 +13,8 @@ type Micros = u64;
 
 /// Time that a healthy server needs to assess a connection and to tell the others.
 const SHARING_US: Micros = 300_000;
+/// Half a second, less the drift of a server's clock.
+const SLOW_HANDSHAKE_US: Micros = 475_000;
 /// Time after a fault until all links are up again.
 const HEALING_US: Micros = 3_000_000;
 
@@ -41,6 +43,8 @@ pub struct Interrupted {
     pub client: usize,
     pub server: usize,
     pub at: Micros,
+    /// The time since the first bytes of the handshake reached the server's machine.
+    pub waited: Micros,
     /// The server's reason, unless the client closed it.
     pub end: Option<ConnectionEnd>,
     pub had_disk_fault: bool,
@@ -265,13 +269,15 @@ impl Diagnosis {
                     && closed.at >= since
                     && connection.is_none_or(|earlier| earlier.client == closed.client)
             };
-            for &Interrupted { at, end, had_disk_fault, .. } in self.interrupted.iter().filter(is_its) {
+            for &Interrupted { at, waited, end, had_disk_fault, .. } in self.interrupted.iter().filter(is_its)
+            {
                 let stalled = self.paused_for(facts.owner, at.saturating_sub(facts.timeout), at);
                 let has_given_up = self.paused_for(facts.owner, at.saturating_sub(facts.timeout * 2 / 3), at)
                     >= (facts.timeout / 2).max(1_000_000);
                 of_client.push((Cause::ClientGone, end.is_none() && !has_given_up));
                 of_server.extend([
                     (Cause::ServerStalled, stalled >= 500_000),
+                    (Cause::SlowHandshake, end.is_none() && waited >= SLOW_HANDSHAKE_US),
                     (
                         Cause::ServerCutOff,
                         matches!(end, Some(ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled)),
@@ -333,21 +339,21 @@ mod tests {
 
     const SESSION: SessionId = SessionId(1);
     const SECOND: Micros = 1_000_000;
+    const FACTS: Circumstances = Circumstances {
+        owner: 0,
+        generation: 1,
+        timeout: 8 * SECOND,
+        has_witnesses: true,
+        changes_members: false,
+        slack: 0,
+    };
 
     /// A client with a timeout of 8 s falls silent at 10 s, and its server dies.
     fn expired(death: Micros) -> Diagnosis {
         let mut judge = Diagnosis::default();
         judge.established((0, 0, 0), (SESSION, 1), 8 * SECOND, 10 * SECOND);
         judge.died(0, death);
-        let facts = Circumstances {
-            owner: 0,
-            generation: 1,
-            timeout: 8 * SECOND,
-            has_witnesses: true,
-            changes_members: false,
-            slack: 0,
-        };
-        judge.judge(SESSION, &facts, 25 * SECOND);
+        judge.judge(SESSION, &FACTS, 25 * SECOND);
         judge
     }
 
@@ -357,6 +363,28 @@ mod tests {
         let causes = [Cause::ClientSilent, Cause::ServerStopped, Cause::ClientGone, Cause::Unknown];
         assert_eq!(causes.map(|cause| accepts(11 * SECOND, cause)), [false, true, false, true]);
         assert_eq!(causes.map(|cause| accepts(17 * SECOND, cause)), [true, false, false, true]);
+    }
+
+    #[test]
+    fn a_handshake_is_slow_only_if_its_client_waited_and_then_closed() {
+        let cases = [
+            (SECOND, None, true),
+            (SECOND / 4, None, false),
+            (SECOND, Some(ConnectionEnd::LeaseOver), false),
+        ];
+        for (waited, end, is_slow) in cases {
+            let mut judge = Diagnosis::default();
+            judge.interrupted(Interrupted {
+                client: 0,
+                server: 0,
+                at: SECOND,
+                waited,
+                end,
+                had_disk_fault: false,
+            });
+            judge.judge(SESSION, &FACTS, 10 * SECOND);
+            assert_eq!(judge.reported(SESSION, Cause::SlowHandshake).is_ok(), is_slow);
+        }
     }
 
     #[test]

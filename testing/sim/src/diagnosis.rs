@@ -49,12 +49,13 @@ impl World {
 
     /// Notes the close of a connection by the server, or by the client if `end` is `None`.
     pub(crate) fn observe_close(&mut self, socket: usize, end: Option<ConnectionEnd>) {
-        if let Socket { is_answered: false, client, server, .. } = self.sockets[socket] {
+        if let Socket { is_answered: false, client, server, first_arrival, .. } = self.sockets[socket] {
             let had_disk_fault = self.servers[server].may_fail;
             self.promises.diagnosis.interrupted(Interrupted {
                 client,
                 server,
                 at: self.now,
+                waited: first_arrival.map_or(0, |at| self.now - at),
                 end,
                 had_disk_fault,
             });

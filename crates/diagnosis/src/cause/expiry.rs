@@ -4,6 +4,9 @@ use super::{Cause, client_error};
 use crate::format::seconds;
 use crate::record::{Connection, End, Life, Stall};
 
+const SLOW_HANDSHAKE: &str = "The handshake had taken more than half a second. It is a replicated write, so check `ostler events` \
+    for slow disks, an election or a lost quorum at that time. If such delays are normal, increase the client's connection timeout.";
+
 /// A cause, with the facts for its explanation.
 struct Verdict<'a> {
     cause: Cause,
@@ -127,6 +130,14 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
         ),
         Cause::ServerOverloaded => format!(
             "Server {server} ran short of disk space or memory, and closed the connection. Check its limits. {too_late}"
+        ),
+        Cause::SlowHandshake if life.attached <= 1 => format!(
+            "The {client} disconnected while server {server} was still creating the session, so it never used the session. \
+             {SLOW_HANDSHAKE}"
+        ),
+        Cause::SlowHandshake => format!(
+            "The {client} disconnected while server {server} was still resuming the session, and completed no other \
+             handshake within the timeout of {timeout}.{back} {SLOW_HANDSHAKE}"
         ),
         Cause::Rebalanced => {
             format!(

@@ -79,6 +79,16 @@ fn a_late_reconnect_changes_the_explanation_but_not_the_cause() {
 }
 
 #[test]
+fn a_slow_handshake_is_explained_for_new_and_resumed_sessions() {
+    for (attached, expected) in [(1, "never used the session"), (2, "still resuming the session")] {
+        let logged = json!({ "attached": attached, "end": { "evidence": { "finding": "slow_handshake" } } });
+        let Diagnosis { cause, explanation } =
+            diagnose(&Life::of("0x1".to_owned(), vec![record(1, logged)]).unwrap());
+        assert!(cause == Cause::SlowHandshake && explanation.contains(expected), "{explanation}");
+    }
+}
+
+#[test]
 fn the_logged_evidence_decides_whatever_has_happened_since() {
     let logged = json!({ "end": { "peer": "10.0.0.7:4711", "evidence": { "finding": "client_silent" } } });
     let mut restarted = connection(Some(("server_ended", 20_010)));

@@ -188,6 +188,7 @@ impl LossGroup {
             | Cause::ServerStopped
             | Cause::ServerCutOff
             | Cause::ServerUnreachable
+            | Cause::SlowHandshake
             | Cause::ServerOverloaded => self.servers.contains(&loss.server),
             _ => !self.progress.has_other_znodes_than(loss) && !self.has_other_subnet_than(loss),
         }

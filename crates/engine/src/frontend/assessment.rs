@@ -157,8 +157,9 @@ impl Frontend {
         let Phase::Connecting(connecting) = &connection.phase else { return None };
         let end = connection.end.unwrap_or(end);
         let found = match self.first_failure(end, connecting.received, connecting.timeout_ms, now) {
-            // A client that gives up on a slow handshake is not at fault, and the reason for the delay is unknown.
-            (Finding::Gone, _) if now.since(connecting.received) > STALL_MS => (Finding::None, Millis::ZERO),
+            (Finding::Gone, _) if now.since(connecting.received) > STALL_MS => {
+                (Finding::SlowHandshake, Millis::ZERO)
+            }
             found => found,
         };
         Some(Interrupted { peer: connection.peer, client: connection.client_kind(), end, found })

@@ -69,6 +69,23 @@ fn a_handshake_that_the_client_abandoned_during_a_stall_is_not_its_fault() {
 }
 
 #[test]
+fn an_abandoned_handshake_is_the_cause_if_it_was_slow() {
+    for (steps, expected) in [(1, "client_gone"), (8, "slow_handshake")] {
+        let (mut world, session) = world();
+        world.cut(session.peer);
+        let retry = world.open(0);
+        world.ask_session(retry, TIMEOUT_MS, Some(&session));
+        // Only the frontend runs.
+        for _ in 0..steps {
+            world.turn_frontend(0);
+            world.stall(Millis(100));
+        }
+        world.cut(retry);
+        assert_eq!(finding(&mut world, &session), expected);
+    }
+}
+
+#[test]
 fn a_stall_that_the_connection_survived_does_not_count() {
     let (mut world, session) = world();
     world.stall(Millis(4_000));

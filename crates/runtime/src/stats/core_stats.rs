@@ -17,7 +17,7 @@ const ENDS: [(EndCause, &str); 4] = [
     (EndCause::Replaced, "replaced"),
 ];
 /// Labels for the causes of expiry, as in `ostler session explain`.
-const CAUSES: [(Cause, &str); 10] = [
+const CAUSES: [(Cause, &str); 11] = [
     (Cause::ClientSilent, "client_silent"),
     (Cause::ClientGone, "client_gone"),
     (Cause::ClientMisbehaved, "client_misbehaved"),
@@ -27,6 +27,7 @@ const CAUSES: [(Cause, &str); 10] = [
     (Cause::ServerUnreachable, "server_unreachable"),
     (Cause::ServerOverloaded, "server_overloaded"),
     (Cause::Rebalanced, "rebalanced"),
+    (Cause::SlowHandshake, "slow_handshake"),
     (Cause::Unknown, "unknown"),
 ];
 

@@ -82,6 +82,8 @@ pub(crate) struct Socket {
     pub(crate) loses_next_answer: bool,
     /// The time at which the server decided to close the connection, and the time since which the ensemble was steady then.
     pub(crate) closing: Option<(Micros, Option<Micros>)>,
+    /// The time at which the first bytes reached the server's machine.
+    pub(crate) first_arrival: Option<Micros>,
     /// Set once the server has sent anything.
     pub(crate) is_answered: bool,
     to_server: Pipe,
@@ -179,6 +181,7 @@ impl World {
             resets_soon: false,
             loses_next_answer: false,
             closing: None,
+            first_arrival: None,
             is_answered: false,
             to_server: Pipe::default(),
             to_client: Pipe::default(),
@@ -343,6 +346,7 @@ impl World {
                 }
                 Packet::Bytes(bytes) => {
                     self.sockets[socket].received.extend(bytes);
+                    self.sockets[socket].first_arrival.get_or_insert(now);
                     self.promises.diagnosis.arrived(socket, now);
                 }
                 Packet::End { is_reset } => {
@@ -367,6 +371,7 @@ impl World {
             && let Some(Packet::Bytes(bytes)) = state.to_server.pop()
         {
             state.received.extend(bytes);
+            state.first_arrival.get_or_insert(self.now);
             self.promises.diagnosis.arrived(socket, self.now);
         }
         if !state.received.is_empty() {

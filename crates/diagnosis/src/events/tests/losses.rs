@@ -423,6 +423,7 @@ fn a_single_session_is_described_in_the_singular() {
         ServerCutOff,
         ServerUnreachable,
         ServerOverloaded,
+        SlowHandshake,
         ReplyTooLarge,
         Cause::Unknown,
     ] {

@@ -1,9 +1,10 @@
 //! Decides when the leader lets clients' writes into the log (decision 20).
 //!
 //! The log is a FIFO queue, so fairness must come before it. The cost between release and apply is limited to a *window*, and the
-//! rest waits in a [`FairQueue`]. While one client writes alone the window is wide. Under contention it is narrow, and holds one
+//! rest waits in a [`FairQueue`]. While one client writes alone the window is wide. Under [`contention`] it is narrow, and holds one
 //! *long* write besides. [`demand`] and [`gap`] leave capacity unused for a moment where that is necessary to keep a share.
 
+mod contention;
 mod demand;
 mod gap;
 #[cfg(test)]
@@ -16,6 +17,7 @@ use ostler_types::time::{Millis, MonoTime};
 
 use crate::Map;
 use crate::queue::{FairQueue, Size, Ticket};
+use contention::Contention;
 use demand::Demand;
 use gap::Gap;
 
@@ -26,10 +28,8 @@ const WINDOW_BOUNDS_US: (u64, u64) = (128, 100_000);
 /// Without contention the window is this many times as wide, and holds at least [`LONG_WRITES_ALONE`] long writes.
 const ALONE_FACTOR: u64 = 8;
 const LONG_WRITES_ALONE: usize = 3;
-/// Contention is assumed for this long after it was last observed.
+/// Contention is assumed for at least this long after it was last observed.
 const CONTENTION_MS: Millis = Millis(1_500);
-/// Number of streams whose last large write is remembered.
-const LARGE_WRITERS: usize = 16;
 /// Minimum time for which a client that has been answered is expected to send its next write.
 const RETURN_MS: Millis = Millis(3);
 /// Interval at which waiting times are reported.
@@ -75,10 +75,7 @@ pub struct LogSchedule<T> {
     long_writes: usize,
     /// Moving average of the time from release to apply while the log is nearly empty, in microseconds.
     latency_us: u64,
-    last_arrival: Option<(Ticket, MonoTime)>,
-    /// The last few streams with a write that was not small, and its arrival; the newest first.
-    large_writers: VecDeque<(u64, MonoTime)>,
-    contended_until: MonoTime,
+    contention: Contention,
     demand: Demand,
     gap: Gap,
     /// For each stream, the time through which its wait is counted, and the sum since the last report.
@@ -95,9 +92,7 @@ impl<T> Default for LogSchedule<T> {
             in_log: [0; 3],
             long_writes: 0,
             latency_us: 0,
-            last_arrival: None,
-            large_writers: VecDeque::new(),
-            contended_until: MonoTime::ZERO,
+            contention: Contention::default(),
             demand: Demand::default(),
             gap: Gap::default(),
             waits: Map::default(),
@@ -111,9 +106,10 @@ impl<T> LogSchedule<T> {
     /// Takes consecutive writes of one session. They are appended at once or by a later [`release`](Self::release).
     pub fn submit(&mut self, ticket: Ticket, value: T, now: MonoTime, append: impl FnOnce(T) -> u64) {
         let (window, cost) = (self.window(), u64::from(ticket.cost));
-        self.detect_contention(ticket, window, now);
+        self.record_load(now);
+        self.contention.arrived(ticket, window, || self.queue.has_stream(ticket.stream), now);
         let size = if cost > window / 2 { Size::Long } else { Size::Short };
-        let is_counted = now < self.contended_until;
+        let is_counted = self.contention.holds(now);
         let is_heavy = is_counted && self.demand.arrived(ticket, window, now);
         if size == Size::Short && !is_heavy && self.queue.is_empty() && self.has_space(size, now) {
             return self.record(ticket, Part::Short, is_counted, append(value), now);
@@ -153,6 +149,7 @@ impl<T> LogSchedule<T> {
 
     /// Frees the window of the writes up to a position.
     pub fn applied(&mut self, position: u64, now: MonoTime) {
+        self.record_load(now);
         while let Some(write) = self.released.pop_front_if(|write| write.end <= position) {
             let took = now.since(write.at);
             if write.is_first && self.in_log.iter().sum::<u64>() <= WINDOW_US as u64 / 8 {
@@ -200,32 +197,14 @@ impl<T> LogSchedule<T> {
         self.latency_us.max(scaled(WINDOW_US) as u64).clamp(WINDOW_BOUNDS_US.0, WINDOW_BOUNDS_US.1)
     }
 
-    /// There is contention if sessions of two classes write, or if a session with only small writes meets another's large ones.
-    fn detect_contention(&mut self, ticket: Ticket, window: u64, now: MonoTime) {
-        let is_rival = |last: Ticket| last.class != ticket.class && last.stream != ticket.stream;
-        let last = self.last_arrival.replace((ticket, now));
-        let mut rival = last.filter(|&(last, _)| is_rival(last)).map(|(_, at)| at);
-        if u64::from(ticket.cost) > window / 16 {
-            self.large_writers.retain(|&(stream, _)| stream != ticket.stream);
-            self.large_writers.truncate(LARGE_WRITERS - 1);
-            self.large_writers.push_front((ticket.stream, now));
-        } else if u64::from(ticket.cost) <= window / 64 {
-            let recent = || self.large_writers.iter().take_while(|&&(_, at)| now.since(at) < CONTENTION_MS);
-            if let Some(&(_, at)) = recent().next()
-                && recent().all(|&(stream, _)| stream != ticket.stream)
-                && !self.queue.has_stream(ticket.stream)
-            {
-                rival = rival.max(Some(at));
-            }
-        }
-        if let Some(at) = rival {
-            self.contended_until = self.contended_until.max(at + CONTENTION_MS);
-        }
+    fn record_load(&mut self, now: MonoTime) {
+        self.contention
+            .set_load(!self.queue.is_empty() || self.in_log.iter().sum::<u64>() >= self.window(), now);
     }
 
     fn has_space(&self, size: Size, now: MonoTime) -> bool {
         let [_, short, long] = self.in_log;
-        match (size, now < self.contended_until) {
+        match (size, self.contention.holds(now)) {
             (Size::Short, true) => short < self.window(),
             (Size::Short, false) => short < ALONE_FACTOR * self.window(),
             (Size::Long, true) => self.long_writes == 0,
@@ -241,7 +220,7 @@ impl<T> LogSchedule<T> {
             return None;
         }
         let mut groups = self.queue.heads(size).map(|(ticket, _)| ticket.class.group).peekable();
-        if now >= self.contended_until || groups.peek().is_none() {
+        if !self.contention.holds(now) || groups.peek().is_none() {
             return groups.next();
         }
         let window = self.window();

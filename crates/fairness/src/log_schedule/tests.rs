@@ -159,7 +159,7 @@ fn a_session_that_alternates_between_tenants_does_not_wait_for_itself() {
             let own = [(1, 3), (2, 1)].repeat(32).into_iter().map(|tenant| ticket(1, tenant));
             own.chain(neighbour).for_each(|ticket| schedule.submit(ticket, (), now, &mut append));
             schedule.release(now, append);
-            assert_eq!(now < schedule.contended_until, has_neighbour);
+            assert_eq!(schedule.contention.holds(now), has_neighbour);
             // Only the last write may wait, for the heavier tenant's writes in the log.
             assert!(appended + 1 >= round * (64 + u64::from(has_neighbour)), "round {round}: {appended}");
         }
@@ -195,7 +195,31 @@ fn sessions_of_one_class_that_mix_small_and_large_writes_do_not_compete() {
             now,
             |()| 1,
         );
-        now < schedule.contended_until
+        schedule.contention.holds(now)
     });
     assert_eq!(is_contended, [false, false, false, false, true]);
+}
+
+#[test]
+fn a_client_that_writes_rarely_is_remembered_until_the_flood_ends() {
+    let ticket = |group, cost| Ticket { stream: group, class: Class { group, member: 0, weight: 1 }, cost };
+    let (mut schedule, mut appended, mut ahead) = (LogSchedule::default(), 0, Vec::new());
+    let mut append = |()| {
+        appended += 1;
+        appended
+    };
+    // The flood pauses after 35 s. The quiet client writes every 10 s.
+    for ms in (50..=40_000).step_by(50) {
+        let now = MonoTime(ms);
+        schedule.applied(u64::MAX, now);
+        if schedule.is_empty() && !(35_000..36_000).contains(&ms) {
+            (0..6).for_each(|_| schedule.submit(ticket(1, 30_000), (), now, &mut append));
+        }
+        schedule.release(now, &mut append);
+        if ms % 10_000 == 0 {
+            ahead.push(schedule.long_writes);
+            schedule.submit(ticket(2, 7), (), now, &mut append);
+        }
+    }
+    assert_eq!(ahead, [3, 1, 1, 3]);
 }

@@ -116,7 +116,7 @@ impl StateLock for ApplyGuard<'_> {
         match self.between_steps {
             Some(readers) => RwLockWriteGuard::unlocked(&mut self.state, readers),
             None if self.closed.is_empty() || self.inboxes.iter().any(|it| it.turnstile.has_reader()) => {
-                self.released(|| ());
+                return self.released(|| ());
             }
             None => RwLockWriteGuard::bump(&mut self.state),
         }
@@ -154,12 +154,13 @@ mod tests {
 
     #[test]
     fn a_waiting_frontend_reads_at_the_next_pause() {
-        let (state, inboxes) = (RwLock::new(State::new()), [Arc::<Inbox>::default()]);
+        let (state, inboxes) = (Arc::new(RwLock::new(State::new())), [Arc::<Inbox>::default()]);
+        let reader = &ostler_fairness::Reader::new(state.clone(), inboxes[0].turnstile.clone());
         std::thread::scope(|scope| {
-            let (mut guard, state, inbox) = (ApplyGuard::new(&state, &inboxes, None), &state, &inboxes[0]);
+            let (mut guard, inbox) = (ApplyGuard::new(&state, &inboxes, None), &inboxes[0]);
             for is_watching in [true, false].repeat(20) {
                 scope.spawn(move || {
-                    let _reading = inbox.turnstile.read(state);
+                    let _reading = reader.read();
                     inbox.set_watching(is_watching);
                 });
                 while !inbox.turnstile.has_reader() {

@@ -209,7 +209,7 @@ pub enum Effect {
 pub struct Frontend {
     id: FrontendId,
     settings: FrontendSettings,
-    state: SharedState,
+    state: Arc<ostler_fairness::Reader<State>>,
     inbox: Arc<Inbox>,
     stats: Arc<FrontendStats>,
     connections: Connections,
@@ -265,7 +265,7 @@ impl Frontend {
         Frontend {
             id,
             settings,
-            state,
+            state: Arc::new(ostler_fairness::Reader::new(state, inbox.turnstile.clone())),
             inbox,
             stats,
             connections: Connections::default(),
@@ -336,7 +336,7 @@ impl Frontend {
             bytes = &[];
         }
         let state = self.state.clone();
-        let state = self.inbox.turnstile.read(&state);
+        let state = state.read();
         self.drain_inbox(&state, now);
         if self.lease_holds(id, now) {
             self.feed(id, bytes, &state, now);
@@ -864,7 +864,7 @@ impl Frontend {
     /// Drains the inbox and serves the requests that this unblocks.
     fn resume(&mut self, now: MonoTime) {
         let state = self.state.clone();
-        let state = self.inbox.turnstile.read(&state);
+        let state = state.read();
         self.drain_inbox(&state, now);
         self.run_ready(&state, now);
     }

@@ -101,7 +101,7 @@ pub struct Inbox {
     watching: AtomicBool,
     queue: Mutex<VecDeque<Publication>>,
     /// The frontend takes the state's read lock through this.
-    pub(crate) turnstile: Turnstile,
+    pub(crate) turnstile: Arc<Turnstile>,
 }
 
 impl Inbox {

@@ -29,7 +29,7 @@ pub use meters::{Membership, Meters, UsageReport};
 pub use queue::{FairQueue, Size, Ticket};
 pub use run::{Run, Tickets};
 pub use turns::{Turn, Turns};
-pub use turnstile::Turnstile;
+pub use turnstile::{Reader, Turnstile};
 pub use waits::{HeldBack, Waited};
 
 type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;

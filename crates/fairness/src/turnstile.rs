@@ -3,7 +3,7 @@
 //! A reader of a `parking_lot` lock yields its processor seven times before it queues, and the writer can hand the lock only to queued
 //! readers. On a busy machine each yield costs a time slice. The mutexes of `std` sleep without yielding.
 
-use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 
 use parking_lot::{RwLock, RwLockReadGuard};
 
@@ -15,17 +15,34 @@ pub struct Turnstile {
     waiting: Mutex<()>,
 }
 
-impl Turnstile {
-    /// Takes the read lock.
+/// A reader's handle of a lock. It offers no way to wait for the lock other than through the turnstile.
+#[derive(Debug)]
+pub struct Reader<T> {
+    lock: Arc<RwLock<T>>,
+    turnstile: Arc<Turnstile>,
+}
+
+impl<T> Reader<T> {
+    pub fn new(lock: Arc<RwLock<T>>, turnstile: Arc<Turnstile>) -> Self {
+        Reader { lock, turnstile }
+    }
+
     #[inline]
-    pub fn read<'l, T>(&self, lock: &'l RwLock<T>) -> RwLockReadGuard<'l, T> {
-        lock.try_read().unwrap_or_else(|| {
-            let _waiting = self.waiting.lock();
-            drop(self.closed.lock());
-            lock.read()
+    pub fn read(&self) -> RwLockReadGuard<'_, T> {
+        self.lock.try_read().unwrap_or_else(|| {
+            let _waiting = self.turnstile.waiting.lock();
+            drop(self.turnstile.closed.lock());
+            self.lock.read()
         })
     }
 
+    /// Never waits, and succeeds if the caller already holds the lock.
+    pub fn try_read_recursive(&self) -> Option<RwLockReadGuard<'_, T>> {
+        self.lock.try_read_recursive()
+    }
+}
+
+impl Turnstile {
     /// Makes a reader that finds the lock taken sleep until the result is dropped.
     pub fn close(&self) -> MutexGuard<'_, ()> {
         self.closed.lock().unwrap_or_else(PoisonError::into_inner)

@@ -363,7 +363,7 @@ impl Frontend {
     /// Starts the next queued reply if possible, and builds one part of one reply.
     pub(super) fn advance_long_replies(&mut self, now: MonoTime) {
         let state = self.state.clone();
-        let state = self.inbox.turnstile.read(&state);
+        let state = state.read();
         // Events for changes that a reply shows must be in the output before it.
         self.drain_inbox(&state, now);
         if self.can_start_long_reply() {

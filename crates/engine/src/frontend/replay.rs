@@ -243,7 +243,7 @@ impl Frontend {
             return;
         }
         let state = self.state.clone();
-        let state = self.inbox.turnstile.read(&state);
+        let state = state.read();
         let ((at, appended), (interval, bytes)) = (self.replays.last_notice, PERIODIC_NOTICE);
         let advance = state.history_appended().abs_diff(appended);
         if advance <= (state.history_limits().bytes / NOTICES_PER_HISTORY) as u64

@@ -74,7 +74,7 @@ impl Frontend {
         let is_much = transport.kept() >= MAX_PRE_SESSION_BYTES;
         self.record_heartbeat(id, now);
         let state = self.state.clone();
-        let state = self.inbox.turnstile.read(&state);
+        let state = state.read();
         self.drain_inbox(&state, now);
         if !self.lease_holds(id, now) {
             self.close(id, ConnectionEnd::LeaseOver);

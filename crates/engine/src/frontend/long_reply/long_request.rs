@@ -184,7 +184,7 @@ impl Frontend {
             }
             if self.settings.read_memory.has_capacity(bytes) {
                 let state = self.state.clone();
-                let state = self.inbox.turnstile.read(&state);
+                let state = state.read();
                 self.drain_inbox(&state, now);
                 self.resume_input(token.id, &state, now);
                 self.run_ready(&state, now);

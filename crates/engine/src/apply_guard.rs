@@ -3,7 +3,7 @@
 use std::sync::{Arc, MutexGuard};
 
 use ostler_tree::incremental_apply::{STEP, StateLock};
-use ostler_tree::{Change, State};
+use ostler_tree::{Change, PackedChanges, State};
 use ostler_types::threshold::scaled;
 use ostler_wire::Request;
 use parking_lot::{RwLock, RwLockWriteGuard};
@@ -11,7 +11,6 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use crate::command::{DecodedCommand, LoggedRequest};
 use crate::inbox::Inbox;
 use crate::operation::to_keeper_operation;
-use crate::packed::PackedChanges;
 
 /// Changes are packed when their number, or the length of a path in bytes, exceeds this value.
 const PACK_FROM: usize = 1_024;

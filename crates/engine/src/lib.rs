@@ -29,7 +29,6 @@ mod inbox;
 mod leader;
 mod lease;
 mod operation;
-mod packed;
 mod peer;
 mod pending;
 mod replay;

@@ -17,8 +17,8 @@ use ostler_fairness::Run;
 use ostler_recorder::{Ended, Recorder};
 use ostler_tree::incremental_apply::StateLock as _;
 use ostler_tree::{
-    Author, Change, Command, EndCause, EndCondition, Moment, Outcome, QuotaExceeded, SecretChange, Session,
-    SessionEnded, State, Verdict, Void, incremental_apply,
+    Author, Change, Command, EndCause, EndCondition, Moment, Outcome, PackedChanges, QuotaExceeded,
+    SecretChange, Session, SessionEnded, State, Verdict, Void, incremental_apply,
 };
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
@@ -30,7 +30,6 @@ use crate::batch::Batch;
 use crate::command::{AuthCache, CommandBuffer, DecodedCommand, LoggedRequest, ProgramAnnouncement};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
-use crate::packed::PackedChanges;
 use crate::pending::{Key, Pending, Waiter};
 use crate::reply;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};

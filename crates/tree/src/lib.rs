@@ -52,6 +52,7 @@ mod keeper;
 mod listing;
 mod membership;
 mod outcome;
+mod packed_changes;
 mod pin;
 mod quota;
 mod read;
@@ -84,6 +85,7 @@ pub use outcome::{
     Change, Ignored, MultiResult, OpResult, Outcome, QuotaExceeded, QuotaResource, SessionEnded, Verdict,
     Void,
 };
+pub use packed_changes::PackedChanges;
 pub use pin::Pin;
 pub use read::{CleanerCandidate, CleanerCursor, Moment, Quota, ZnodeRef};
 pub use restore_subtree::RestoreStep;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ostler_tree::incremental_apply::StateLock as _;
-use ostler_tree::{Change, Command, Outcome, Verdict};
+use ostler_tree::{Change, Command, Outcome, PackedChanges, Verdict};
 use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, EventType, SessionId, WriteId};
 
@@ -12,7 +12,6 @@ use super::{Lane, Replica, SLICE, restore_subtree};
 use crate::apply_guard::ApplyGuard;
 use crate::audit::{AuditEntry, AuditResult, AuditedAct};
 use crate::command::{DecodedCommand, LoggedRequest};
-use crate::packed::PackedChanges;
 
 /// ZooKeeper's name for this audit operation.
 const EPHEMERAL_DELETED: &str = "ephemeralZNodeDeletionOnSessionCloseOrExpire";

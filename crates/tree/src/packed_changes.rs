@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
-use ostler_tree::Change;
-use ostler_tree::acl::AclList;
 use ostler_types::{EventType, Zxid};
+
+use crate::Change;
+use crate::acl::AclList;
 
 /// Target size of a block, so that growing never copies much.
 const BLOCK_BYTES: usize = 64 << 10;
@@ -32,16 +33,18 @@ pub struct PackedChanges {
 }
 
 impl PackedChanges {
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Whether there are no changes.
+    pub fn is_empty(&self) -> bool {
         self.blocks.is_empty()
     }
 
     /// Approximate memory use in bytes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.blocks.iter().map(Vec::len).sum::<usize>() + size_of_val(&self.acls[..])
     }
 
-    pub(crate) fn push(&mut self, Change { event, path, zxid, acl }: Change) {
+    /// Appends a change of the same transaction.
+    pub fn push(&mut self, Change { event, path, zxid, acl }: Change) {
         debug_assert!(self.is_empty() || self.zxid == zxid);
         self.zxid = zxid;
         let event = EVENTS.iter().position(|&known| known == event).expect("all events are listed");
@@ -63,7 +66,8 @@ impl PackedChanges {
         update(&mut self.reference, shared, rest);
     }
 
-    pub(crate) fn unpack(self: Arc<Self>) -> impl Iterator<Item = Change> + Send {
+    /// Returns the changes in order.
+    pub fn unpack(self: Arc<Self>) -> impl Iterator<Item = Change> + Send {
         let (mut block, mut at, mut reference) = (0, 0, Vec::new());
         std::iter::from_fn(move || {
             if at == self.blocks.get(block)?.len() {

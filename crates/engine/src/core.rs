@@ -586,7 +586,7 @@ impl Core {
         self.campaign_if_due(now);
         self.has_leader_work = true;
         self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);
-        self.budget.slow = if slices.is_some() { SlowCommands::None } else { SlowCommands::OnlyFirst };
+        self.budget.slow = if slices.is_some() { SlowCommands::None } else { SlowCommands::Leading };
         self.apply(now, between_steps)?;
         // The followers must learn of a commit first, so that they apply a slow command at the same time.
         self.budget.slow = SlowCommands::None;

@@ -170,11 +170,12 @@ pub(crate) struct ApplyBudget {
 }
 
 /// The slow commands that may be applied. A command cannot be interrupted, so a slow one must not run on a thread that has other
-/// work, or before the results of earlier commands have been sent.
+/// work, or before the results of earlier short commands have been sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlowCommands {
     All,
-    OnlyFirst,
+    /// Those that no other command precedes.
+    Leading,
     None,
 }
 
@@ -507,12 +508,11 @@ impl Replica {
                 next = batch.next(&mut self.auth_cache)?;
             }
             let mut guard = ApplyGuard::new(&shared, &inboxes, between_steps);
-            if budget.stops_before(
-                next.as_ref().is_some_and(|next| ApplyGuard::is_slow(next, guard.work_of(next))),
-            ) {
+            let is_slow = next.as_ref().is_some_and(|next| ApplyGuard::is_slow(next, guard.work_of(next)));
+            if budget.stops_before(is_slow) {
                 return Ok(false);
             }
-            if budget.slow == SlowCommands::OnlyFirst {
+            if budget.slow == SlowCommands::Leading && !is_slow {
                 budget.slow = SlowCommands::None;
             }
             if !begun {

@@ -30,8 +30,6 @@ const ALONE_FACTOR: u64 = 8;
 const LONG_WRITES_ALONE: usize = 3;
 /// Contention is assumed for at least this long after it was last observed.
 const CONTENTION_MS: Millis = Millis(1_500);
-/// Minimum time for which a client that has been answered is expected to send its next write.
-const RETURN_MS: Millis = Millis(3);
 /// Interval at which waiting times are reported.
 const WAITS_INTERVAL_MS: Millis = Millis(100);
 

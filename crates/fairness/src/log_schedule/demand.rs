@@ -7,7 +7,7 @@
 
 use ostler_types::time::{Millis, MonoTime};
 
-use super::{Part, RETURN_MS};
+use super::Part;
 use crate::Map;
 use crate::queue::{FairQueue, Size, Ticket};
 
@@ -21,7 +21,8 @@ const SKIPPING_DIVISOR: u64 = 16;
 const MAX_RIVALS: usize = 8;
 /// A peak is remembered for one to two such periods.
 const PERIOD_MS: Millis = Millis(200);
-/// Upper bound of the time for which a group is expected to return.
+/// Bounds of the time for which a group is expected to return.
+const RETURN_MS: Millis = Millis(3);
 const MAX_RETURN_MS: Millis = Millis(100);
 /// A group is held back for at most this long at a time, so that its clients keep getting replies.
 const MAX_HOLD_MS: Millis = Millis(500);

@@ -218,6 +218,11 @@ impl Worker {
     fn iterate(&mut self, buffers: &mut Buffers, clock: impl Fn() -> MonoTime) -> Next {
         let Buffers { events, scratch } = buffers;
         self.iteration += 1;
+        // A flood of reads never lets this thread sleep. Without an idle core, each step of another client's write would wait for the
+        // end of its time slice.
+        if self.frontend.turns().is_contended() && self.frontend.next_deadline() == MonoTime::ZERO {
+            std::thread::yield_now();
+        }
         let before = clock();
         let timeout = self.poll_timeout(before);
         if let Err(error) = self.poll.poll(events, Some(timeout))

@@ -532,6 +532,7 @@ impl Core {
             PeerFrame::Time { wall_ms } => self.handle_clock_report(node, wall_ms, now),
             PeerFrame::Memory { is_short } => self.shortage.record_report(node, is_short, now),
             PeerFrame::Usage(reports) => self.lease.sharing().meters.record_reports(node, reports, now),
+            PeerFrame::Watched(paths) => self.lease.sharing().fan_out.set_remote(node, paths, now),
             PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
             PeerFrame::Findings(all) => self.handle_findings(all, now),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
@@ -596,7 +597,7 @@ impl Core {
                 self.run_leader_tasks(now, wall_ms);
             }
             self.forward_commands(now);
-            self.schedule.release(now, |commands| self.batch.append(&commands));
+            self.release_writes(now);
             self.propose(now, wall_ms);
             self.report_clock(now, wall_ms);
             self.drive_reports(now);
@@ -607,6 +608,7 @@ impl Core {
         self.replica.publish_now(&mut self.woken);
         self.replica.free_old_versions(now);
         self.share_findings(now);
+        self.share_watched_paths(now);
         // Wake frontends first: clients are waiting for replies, whereas most frames at this point only announce
         // commits.
         let wakes = std::mem::take(&mut self.woken).into_iter().map(CoreEffect::Wake);
@@ -855,7 +857,7 @@ impl Core {
                         let commands = Batch::parse(&entry.data).map_or(0, |batch| batch.left().into());
                         self.status.commits += commands;
                         self.applied_commands += commands;
-                        self.schedule.applied(self.applied_commands, now);
+                        self.schedule.applied(self.applied_commands, entry.index, now);
                     }
                 }
                 EntryKind::Membership => self.apply_membership(&entry)?,

@@ -388,6 +388,7 @@ impl Frontend {
             self.check_invariants();
         }
         self.flow.report_outstanding(&self.settings);
+        self.exchange_fan_out(now);
         let report = self.heartbeats.is_report_due(now);
         if !report
             && self.commands.is_empty()

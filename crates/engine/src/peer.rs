@@ -1,7 +1,7 @@
 //! Encoding of the messages between the cores of two servers (format: `docs/reference/peer-protocol.md`, "Messages").
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use ostler_fairness::{Tickets, UsageReport};
+use ostler_fairness::{Tickets, UsageReport, WatchedPath};
 use ostler_replication::{MessageError, PeerMessage};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, SessionId, Term};
@@ -59,6 +59,7 @@ mod kind {
     pub(super) const FINDINGS: u8 = 12;
     pub(super) const USAGE: u8 = 13;
     pub(super) const WAITS: u8 = 14;
+    pub(super) const WATCHED: u8 = 15;
 }
 
 /// One frame between two cores.
@@ -122,6 +123,8 @@ pub enum PeerFrame {
     Usage(Vec<UsageReport>),
     /// The time that sessions have waited in the leader's schedule since its last such frame. Since version 7.
     Waits(Vec<(SessionId, Millis)>),
+    /// The paths with many persistent watchers on the sender. Since version 7.
+    Watched(Vec<WatchedPath>),
 }
 
 /// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
@@ -239,6 +242,10 @@ impl PeerFrame {
                 out.put_u8(kind::USAGE);
                 reports.iter().for_each(|report| report.put(&mut out));
             }
+            PeerFrame::Watched(paths) => {
+                out.put_u8(kind::WATCHED);
+                paths.iter().for_each(|path| path.put(&mut out));
+            }
             PeerFrame::Waits(waits) => {
                 out.put_u8(kind::WAITS);
                 for (session, waited) in waits {
@@ -328,6 +335,7 @@ impl PeerFrame {
                 return Ok(PeerFrame::Findings(all));
             }
             kind::USAGE => PeerFrame::Usage(read_all(&mut bytes, UsageReport::read)?),
+            kind::WATCHED => PeerFrame::Watched(read_all(&mut bytes, WatchedPath::read)?),
             kind::WAITS => PeerFrame::Waits(read_all(&mut bytes, |bytes| {
                 Some((SessionId(bytes.try_get_i64().ok()?), bytes.try_get_u32().ok()?.into()))
             })?),
@@ -369,7 +377,7 @@ mod tests {
         };
         let (commands, mut tickets) = (commands.take_bytes(), Tickets::default());
         let class = Class { group: 1, member: 2, weight: 3 };
-        tickets.add(commands.len()..2 * commands.len(), Ticket { stream: 4, class, cost: 5 });
+        tickets.add(commands.len()..2 * commands.len(), Ticket { stream: 4, class, cost: 5, event_cost: 3 });
         let used = TenantUse { sessions: 1, watches: 2, writes_per_second: 3 };
         vec![
             PeerFrame::Forward { term: Term(3), commands: commands.clone(), tickets: Tickets::default() },
@@ -386,6 +394,7 @@ mod tests {
             PeerFrame::Forward { term: Term(3), commands: commands.repeat(3).into(), tickets },
             PeerFrame::Usage(vec![UsageReport { tenant: 9, used, is_limited: true }]),
             PeerFrame::Waits(vec![(SessionId(-2), Millis(6))]),
+            PeerFrame::Watched(vec![WatchedPath::new("/a", 20, 30)]),
         ]
     }
 
@@ -410,6 +419,7 @@ mod tests {
                             Ok(PeerFrame::Report(_)
                                 | PeerFrame::Forward { .. }
                                 | PeerFrame::Usage(_)
+                                | PeerFrame::Watched(_)
                                 | PeerFrame::Waits(_))
                         )
                 );

@@ -422,7 +422,7 @@ mod tests {
         let mut buffer = CommandBuffer::default();
         buffer.push_command(&Command::Refused { id, error: ErrorCode::BadArguments });
         let (class, commands) = (Class { group: session, member: 0, weight: 1 }, buffer.take_bytes());
-        let ticket = Some(Ticket { stream: session, class, cost: 7 });
+        let ticket = Some(Ticket::new(session, class, 7));
         pending.push_run(Run { ticket, commands: commands.clone() });
         (Key::Write(id), commands)
     }
@@ -450,7 +450,7 @@ mod tests {
         for (group, member) in [(1, 0), (3, 1), (3, 0)] {
             let (mut pending, window) = (Pending::default(), 100 * refused(1..=1).len());
             let (earlier, _) = push_write(&mut pending, 2, 1);
-            let ticket = Some(Ticket { stream: 1, class: Class { group, member, weight: 1 }, cost: 700 });
+            let ticket = Some(Ticket::new(1, Class { group, member, weight: 1 }, 700));
             pending.push_run(Run { ticket, commands: refused(1..=101) });
             assert_eq!(pending.take_new(window).count(), 1);
             let (_, small) = push_write(&mut pending, 3, 1);
@@ -463,7 +463,7 @@ mod tests {
     #[test]
     fn a_short_pipeline_passes_a_full_window_but_not_an_earlier_write_of_its_session() {
         let (mut pending, window) = (Pending::default(), 3 * 64 * refused(1..=1).len());
-        let ticket = Some(Ticket { stream: 1, class: Class { group: 1, member: 0, weight: 1 }, cost: 1 });
+        let ticket = Some(Ticket::new(1, Class { group: 1, member: 0, weight: 1 }, 1));
         pending.push_run(Run { ticket, commands: refused(1..=190) });
         pending.push_run(Run { ticket, commands: refused(191..=200) });
         push_write(&mut pending, 1, 201);

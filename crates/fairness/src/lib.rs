@@ -3,12 +3,14 @@
 //! * Each request has a [`Class`] and an estimated [`cost`]. Writes are forwarded and scheduled in [`Run`]s.
 //! * [`LogSchedule`] orders writes on the leader, and [`Turns`] orders reads on each I/O thread. Both use a [`FairQueue`].
 //! * [`Accounts`] divides a frontend's limits on outstanding requests, and reports the load to the [`LoadTable`].
+//! * [`FanOut`] predicts the watch events of a write.
 //! * [`Meters`] counts the use of each tenant against its limits.
 //! * A [`Turnstile`] lets a frontend read between the steps of a long command.
 
 mod accounts;
 mod class;
 pub mod cost;
+mod fan_out;
 mod load;
 mod log_schedule;
 mod meters;
@@ -23,6 +25,7 @@ use ostler_types::time::MonoTime;
 
 pub use accounts::{Accounts, Held, Holder};
 pub use class::Class;
+pub use fan_out::{FanOut, FanOutTable, MAX_WATCHED_PATHS, WatchedPath};
 pub use load::{Client, ClientLoad, Load, LoadTable, TenantUse, Totals};
 pub use log_schedule::LogSchedule;
 pub use meters::{Membership, Meters, UsageReport};
@@ -37,6 +40,7 @@ type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
 /// The state that all threads of a server share.
 #[derive(Debug, Default)]
 pub struct Sharing {
+    pub fan_out: FanOutTable,
     pub load: LoadTable,
     pub meters: Meters,
 }

@@ -3,8 +3,10 @@
 //! The log is a FIFO queue, so fairness must come before it. The cost between release and apply is limited to a *window*, and the
 //! rest waits in a [`FairQueue`]. While one client writes alone the window is wide. Under [`contention`] it is narrow, and holds one
 //! *long* write besides. [`demand`] and [`gap`] leave capacity unused for a moment where that is necessary to keep a share.
+//! Writes with many watch events stay in the window for their [`deliveries`].
 
 mod contention;
+mod deliveries;
 mod demand;
 mod gap;
 #[cfg(test)]
@@ -12,12 +14,14 @@ mod tests;
 
 use std::collections::VecDeque;
 
+use ostler_types::LogIndex;
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 
 use crate::Map;
 use crate::queue::{FairQueue, Size, Ticket};
 use contention::Contention;
+use deliveries::Deliveries;
 use demand::Demand;
 use gap::Gap;
 
@@ -68,7 +72,9 @@ struct Released {
 pub struct LogSchedule<T> {
     queue: FairQueue<Waiting<T>>,
     released: VecDeque<Released>,
-    /// The cost of `released`, by [`Part`].
+    /// By [`Part`].
+    deliveries: [Deliveries; 3],
+    /// The cost of `released` and `deliveries`, by [`Part`].
     in_log: [u64; 3],
     long_writes: usize,
     /// Moving average of the time from release to apply while the log is nearly empty, in microseconds.
@@ -87,6 +93,7 @@ impl<T> Default for LogSchedule<T> {
         LogSchedule {
             queue: FairQueue::new(2 * scaled(WINDOW_US) as u64),
             released: VecDeque::new(),
+            deliveries: Default::default(),
             in_log: [0; 3],
             long_writes: 0,
             latency_us: 0,
@@ -145,8 +152,8 @@ impl<T> LogSchedule<T> {
         }
     }
 
-    /// Frees the window of the writes up to a position.
-    pub fn applied(&mut self, position: u64, now: MonoTime) {
+    /// Frees the window of the writes up to a position, at which the entry `index` ends.
+    pub fn applied(&mut self, position: u64, index: LogIndex, now: MonoTime) {
         self.record_load(now);
         while let Some(write) = self.released.pop_front_if(|write| write.end <= position) {
             let took = now.since(write.at);
@@ -155,12 +162,15 @@ impl<T> LogSchedule<T> {
                 let took_us = (took.get() * 1_000).min(2 * self.window());
                 self.latency_us = (3 * self.latency_us + took_us) / 4;
             }
-            self.in_log[write.part as usize] -= u64::from(write.ticket.cost);
+            if write.ticket.event_cost > 0 {
+                self.deliveries[write.part as usize].push(write.ticket, index, now);
+            } else {
+                self.free(write.ticket, write.part);
+            }
             if write.is_counted {
                 self.demand.applied(write.ticket, write.part, took, self.window(), now);
             }
             if write.part == Part::Long {
-                self.long_writes -= 1;
                 self.gap.long_applied(write.ticket.stream, write.at, now);
             } else {
                 self.gap.short_applied(write.ticket.stream, now);
@@ -168,9 +178,25 @@ impl<T> LogSchedule<T> {
         }
     }
 
-    /// Returns the time at which [`release`](Self::release) must be called even if nothing is submitted or applied.
+    /// Frees the window of applied writes with many watch events. `acknowledged` returns the last entry that all followers with many
+    /// watchers have, if there are any.
+    #[inline]
+    pub fn delivered(&mut self, acknowledged: impl FnOnce() -> Option<LogIndex>, now: MonoTime) {
+        if self.deliveries.iter().all(Deliveries::is_empty) {
+            return;
+        }
+        let acknowledged = acknowledged().unwrap_or(LogIndex(u64::MAX));
+        for part in [Part::Light, Part::Short, Part::Long] {
+            while let Some(ticket) = self.deliveries[part as usize].pop(acknowledged, now) {
+                self.free(ticket, part);
+            }
+        }
+    }
+
+    /// Returns the time at which [`delivered`](Self::delivered) and [`release`](Self::release) must be called even without an event.
     pub fn next_deadline(&self) -> Option<MonoTime> {
-        self.deadline
+        let awaited = if self.queue.is_empty() { &[][..] } else { &self.deliveries };
+        awaited.iter().filter_map(Deliveries::deadline).chain(self.deadline).min()
     }
 
     /// Returns how long each stream has waited under contention since the last report, if a report is due.
@@ -232,6 +258,11 @@ impl<T> LogSchedule<T> {
             return None;
         }
         groups.find(|&group| !wait_until(self.demand.held_until((group, size), &self.queue, window, now)))
+    }
+
+    fn free(&mut self, ticket: Ticket, part: Part) {
+        self.in_log[part as usize] -= u64::from(ticket.cost);
+        self.long_writes -= usize::from(part == Part::Long);
     }
 
     fn record(&mut self, ticket: Ticket, part: Part, is_counted: bool, end: u64, at: MonoTime) {

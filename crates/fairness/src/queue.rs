@@ -24,6 +24,16 @@ pub struct Ticket {
     pub stream: u64,
     pub class: Class,
     pub cost: u32,
+    /// The part of a write's cost that is for watch events.
+    pub event_cost: u32,
+}
+
+impl Ticket {
+    /// A ticket without watch events.
+    #[inline]
+    pub fn new(stream: u64, class: Class, cost: u32) -> Ticket {
+        Ticket { stream, class, cost, event_cost: 0 }
+    }
 }
 
 /// Items of two sizes are taken separately, so that one size can proceed while the other waits.
@@ -205,7 +215,7 @@ impl<T> FairQueue<T> {
     }
 
     fn enter(&mut self, first: Item<T>, rest: VecDeque<Item<T>>, not_before: u64) {
-        let Ticket { stream, class, cost } = first.ticket;
+        let Ticket { stream, class, cost, .. } = first.ticket;
         let group = self.groups.entry(class.group).or_default();
         if group.members.is_empty() {
             group.served = group.served.max(self.time.saturating_sub(per_weight(self.credit, class)));
@@ -235,7 +245,7 @@ mod tests {
     use super::*;
 
     fn ticket(stream: u64, (group, member, weight): (u64, u64, u32), cost: u32) -> Ticket {
-        Ticket { stream, class: Class { group, member, weight }, cost }
+        Ticket::new(stream, Class { group, member, weight }, cost)
     }
 
     /// The percentage of the cost that stream 0 gets if all streams stay backlogged.

@@ -33,6 +33,7 @@ impl Tickets {
                     && last.cost as usize + ticket.cost as usize <= scaled(RUN_COST_US) =>
             {
                 (before.end, last.cost) = (range.end, last.cost + ticket.cost);
+                last.event_cost += ticket.event_cost;
             }
             _ => self.0.push((range, ticket)),
         }
@@ -67,8 +68,8 @@ impl Tickets {
 
     pub fn put(&self, out: &mut impl BufMut) {
         out.put_u32(self.0.len() as u32);
-        for (range, Ticket { stream, class, cost }) in &self.0 {
-            [range.start as u32, range.end as u32, *cost, class.weight]
+        for (range, Ticket { stream, class, cost, event_cost }) in &self.0 {
+            [range.start as u32, range.end as u32, *cost, *event_cost, class.weight]
                 .into_iter()
                 .for_each(|it| out.put_u32(it));
             [*stream, class.group, class.member].into_iter().for_each(|it| out.put_u64(it));
@@ -79,14 +80,14 @@ impl Tickets {
     pub fn read(input: &mut impl Buf) -> Option<Tickets> {
         let (mut tickets, mut at) = (Vec::new(), 0);
         for _ in 0..input.try_get_u32().ok()? {
-            let [start, end, cost, weight] = [(); 4].map(|()| input.try_get_u32().ok());
+            let [start, end, cost, event_cost, weight] = [(); 5].map(|()| input.try_get_u32().ok());
             let [stream, group, member] = [(); 3].map(|()| input.try_get_u64().ok());
             let range = start? as usize..end? as usize;
             if range.is_empty() || range.start < std::mem::replace(&mut at, range.end) {
                 return None;
             }
             let class = Class { group: group?, member: member?, weight: weight? };
-            tickets.push((range, Ticket { stream: stream?, class, cost: cost? }));
+            tickets.push((range, Ticket { stream: stream?, class, cost: cost?, event_cost: event_cost? }));
         }
         (at <= input.remaining()).then_some(Tickets(tickets))
     }

@@ -106,7 +106,7 @@ impl<T> Turns<T> {
         if !self.queue.has_stream(stream) {
             let is_slowed =
                 self.is_contended && (turn.cost >= self.budget() / 2 || self.queue.has_class(class));
-            let ticket = Ticket { stream, class, cost: turn.cost.try_into().unwrap_or(u32::MAX) };
+            let ticket = Ticket::new(stream, class, turn.cost.try_into().unwrap_or(u32::MAX));
             self.queue.push(ticket, Size::Short, (connection, is_slowed.then_some(now)));
         }
     }

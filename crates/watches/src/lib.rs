@@ -5,6 +5,7 @@
 //! the connections that watch it, and each connection has a list of its paths.
 
 mod paths;
+mod popular;
 
 use std::fmt;
 
@@ -185,6 +186,7 @@ pub struct WatchTable {
     /// Number of (connection, path) pairs in each of ZooKeeper's two tables. A persistent watch is in both.
     data_entries: usize,
     child_entries: usize,
+    popular: popular::Popular,
 }
 
 impl WatchTable {
@@ -208,7 +210,7 @@ impl WatchTable {
                 Modes(0)
             }
         };
-        self.recount(before, before | modes);
+        self.recount(path, before, before | modes);
     }
 
     /// Whether the connection holds any of `kind`'s modes on exactly this path.
@@ -475,7 +477,7 @@ impl WatchTable {
         let (at, before) = (hold.at(), hold.modes);
         hold.modes = before.without(modes);
         let after = hold.modes;
-        self.recount(before, after);
+        self.recount(path, before, after);
         if !after.is_empty() {
             return;
         }
@@ -507,7 +509,8 @@ impl WatchTable {
         }
     }
 
-    fn recount(&mut self, before: Modes, after: Modes) {
+    fn recount(&mut self, path: PathId, before: Modes, after: Modes) {
+        self.count_popular(path, before, after);
         let shift = |count: &mut usize, was: bool, is: bool| match (was, is) {
             (false, true) => *count += 1,
             (true, false) => *count -= 1,

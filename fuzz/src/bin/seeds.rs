@@ -311,6 +311,7 @@ fn peers(seeds: &mut Seeds) -> io::Result<()> {
         PeerFrame::Forward { term: Term(3), commands: Default::default(), tickets: Default::default() },
         PeerFrame::Usage(Vec::new()),
         PeerFrame::Waits(Vec::new()),
+        PeerFrame::Watched(Vec::new()),
         PeerFrame::NotLeading { term: Term(3) },
         PeerFrame::Report(Report {
             number: 1,

@@ -56,6 +56,20 @@ impl Core {
         }
     }
 
+    pub(super) fn release_writes(&mut self, now: MonoTime) {
+        let fan_out = &self.lease.sharing().fan_out;
+        let watching =
+            || self.replicator.progress().into_iter().filter(|peer| fan_out.has_watchers(peer.node));
+        self.schedule.delivered(|| watching().map(|peer| peer.matched).min(), now);
+        self.schedule.release(now, |commands| self.batch.append(&commands));
+    }
+
+    pub(super) fn share_watched_paths(&mut self, now: MonoTime) {
+        if let Some(paths) = self.lease.sharing().fan_out.poll(now) {
+            self.broadcast(FAIRNESS_VERSION, &PeerFrame::Watched(paths));
+        }
+    }
+
     /// Reports the use of tenants, and on the leader the sessions that were slowed, to all servers.
     pub(super) fn share_load(&mut self, now: MonoTime) {
         let usage = self.lease.sharing().meters.take_reports(now);

@@ -357,8 +357,6 @@ pub(super) struct Connection {
     pub(super) turn: Turn,
     /// Set by the first request while tenants exist.
     pub(super) tenancy: Option<Box<Tenancy>>,
-    /// Moving average of the watch events that a write of this connection causes on this frontend.
-    pub(super) events_per_write: u64,
     /// The frontend's version of the tenants when the session was created, or 0 if that was on another connection.
     pub(super) tenants_at_creation: u64,
     pub(super) barrier: ConnectionBarrier,
@@ -421,7 +419,6 @@ impl Connection {
             holder: Holder::default(),
             turn: Turn::default(),
             tenancy: None,
-            events_per_write: 0,
             tenants_at_creation: 0,
             barrier: ConnectionBarrier::default(),
             activity: Activity::new(now),

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ostler_fairness::FanOut;
 use ostler_tree::{MAX_UNDOABLE_REMOVALS, State, footprint};
 use ostler_types::{AuthId, CreateMode};
 use ostler_wire::keeper::{AnyWrite, Write, Writes};
@@ -43,6 +44,8 @@ pub(super) struct Cost {
     pub(super) transient: u64,
     /// Number of znodes that the write changes or checks.
     pub(super) znodes: u64,
+    /// Number of watch events on one I/O thread.
+    pub(super) events: u64,
 }
 
 /// The effect of one operation on memory.
@@ -170,22 +173,43 @@ impl<'r> WriteRequest<'r> {
         cost
     }
 
-    /// Estimates the number of znodes that recursive deletes remove. If `may_appear` is set, writes in flight may still create a
-    /// missing subtree.
-    pub(super) fn removals(self, state: &State, may_appear: bool) -> u64 {
+    /// Estimates the watch events, without those for the descendants in a recursive delete.
+    #[inline]
+    pub(super) fn events(self, fan_out: &FanOut) -> u64 {
+        let mut events = 0;
+        if !fan_out.is_empty() {
+            self.for_each(|step| {
+                events += match step {
+                    Step::Create(create) => fan_out.events(&create.path, true),
+                    Step::Delete { path } | Step::TryDelete { path } | Step::DeleteSubtree { path, .. } => {
+                        fan_out.events(path, true)
+                    }
+                    Step::SetData { path, .. } => fan_out.events(path, false),
+                    Step::SetAcl { .. } | Step::Check => 0,
+                };
+            });
+        }
+        events
+    }
+
+    /// Adds an estimate of the znodes that recursive deletes remove, and of their events. If `may_appear` is set, writes in flight may
+    /// still create a missing subtree.
+    pub(super) fn add_removals(self, cost: &mut Cost, state: &State, fan_out: &FanOut, may_appear: bool) {
         let mut znodes = 0;
         self.for_each(|step| {
             if let Step::DeleteSubtree { path, limit } = step {
                 let most = ESTIMATED_REMOVALS.saturating_sub(znodes).min(limit.into());
                 let children = state.lookup(path).map(|top| top.children().len() as u64);
-                znodes += match children {
+                let removed = match children {
                     Some(children) if children >= most => children.min(limit.into()),
                     None | Some(0) if may_appear => most,
                     _ => state.subtree_size(path, most as usize) as u64,
                 };
+                znodes += removed;
+                cost.events += removed * fan_out.events(path, false);
             }
         });
-        znodes
+        cost.znodes += znodes;
     }
 
     /// Returns the first result of `find` for the paths at which the write stores something.

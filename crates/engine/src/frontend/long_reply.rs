@@ -297,7 +297,7 @@ impl Frontend {
         let held = if request.reservation.is_some() { 0 } else { request.body.len() };
         self.defer_at_front(cx, DeferredKind::LongReply(held));
         let (stream, class) = (request.connection.serial, self.connections[cx.id].holder.class());
-        self.long_replies.queued.push(Ticket { stream, class, cost: 1 }, Size::Short, request);
+        self.long_replies.queued.push(Ticket::new(stream, class, 1), Size::Short, request);
     }
 
     /// Whether a long reply can start or continue now.

@@ -123,7 +123,6 @@ impl Frontend {
         let mut notified = std::mem::take(&mut self.notified);
         self.watches.trigger(change.event, &change.path, &mut notified);
         if !notified.is_empty() {
-            self.shares.count_events(change.zxid, notified.len());
             self.stats.record_notified(change.event, notified.len(), now);
             self.watching_changed();
         }
@@ -236,7 +235,6 @@ impl Frontend {
             Ok(_) => encode_result(connection.output.bytes(), xid, zxid, &result, code),
             Err(error) => connection.reply_error(xid, zxid, *error),
         }
-        connection.events_per_write = (3 * connection.events_per_write + self.shares.events_of(zxid)) / 4;
         let is_refused = match &result {
             Ok(OpResult::Multi(results)) => results.contains(&MultiResult::Failed(LIMIT_REACHED)),
             result => matches!(result, Err(LIMIT_REACHED)),

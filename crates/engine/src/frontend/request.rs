@@ -394,7 +394,7 @@ impl Frontend {
     }
 
     pub(super) fn cost_of(&self, id: ConnId, write: WriteRequest<'_>, state: Option<&State>) -> Cost {
-        write.cost(&self.connections[id].auth, state)
+        Cost { events: write.events(&self.shares.fan_out), ..write.cost(&self.connections[id].auth, state) }
     }
 
     fn can_apply(&self, Cost { kept, transient, .. }: Cost) -> bool {
@@ -483,7 +483,7 @@ impl Frontend {
         // Measured memory does not include writes in flight, so a write that expands a lot is charged its expanded
         // size.
         let bytes = if cost.kept > LARGE_REQUEST as u64 { logged.max(cost.kept as usize) } else { logged };
-        self.charge_write(id, before, cost.znodes, received);
+        self.charge_write(id, before, cost, received);
         let connection = &mut self.connections[id];
         let write = InFlight { xid, op, sequence: connection.sequence, received, bytes };
         self.flow.push_in_flight(connection, write);
@@ -613,7 +613,7 @@ impl Frontend {
         // A close is urgent unless it must follow writes, or is a large delete.
         let ephemerals = state.ephemeral_count_of(connection.session);
         if !connection.flow.in_flight().is_empty() || ephemerals > URGENT_EPHEMERALS {
-            self.charge_write(id, before, ephemerals as u64, cx.now);
+            self.charge_write(id, before, Cost { znodes: ephemerals as u64, ..Cost::default() }, cx.now);
         }
         self.flow.push_in_flight(
             &mut self.connections[id],

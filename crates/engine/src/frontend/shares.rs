@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use ostler_fairness::{HeldBack, Ticket, Turns, Waited, cost};
+use ostler_fairness::{FanOut, HeldBack, MAX_WATCHED_PATHS, Ticket, Turns, Waited, WatchedPath, cost};
+use ostler_types::ErrorCode;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{ErrorCode, Zxid};
 use ostler_wire::keeper::KeeperOp;
 use ostler_wire::{OpCode, RequestHeader};
 
 use super::Frontend;
 use super::assessment::first_path;
 use super::connection::{Connection, Pause};
+use super::growth::Cost;
 use super::heartbeats::REPORT_MS as SAMPLE_MS;
 use super::request::{is_read, is_write};
 use crate::{ConnId, ConnToken};
@@ -33,19 +34,10 @@ pub(super) struct Shares {
     waits: BTreeMap<ConnId, Waited>,
     pub(super) held_back: HeldBack,
     next_report: MonoTime,
-    /// The newest transaction with watch events, and their number.
-    events: (Zxid, u64),
+    pub(super) fan_out: FanOut,
 }
 
 impl Shares {
-    pub(super) fn count_events(&mut self, zxid: Zxid, events: usize) {
-        self.events = (zxid, self.events_of(zxid) + events as u64);
-    }
-
-    pub(super) fn events_of(&self, zxid: Zxid) -> u64 {
-        if self.events.0 == zxid { self.events.1 } else { 0 }
-    }
-
     pub(super) fn connection_removed(&mut self, id: ConnId) {
         self.waits.remove(&id);
     }
@@ -142,11 +134,16 @@ impl Frontend {
         self.shares.turns.charge(&mut connection.turn, connection.holder.class(), cost, now);
     }
 
-    /// Gives the command at offset `before` a ticket for the leader's schedule. The write is expected to trigger as many
-    /// watches as the connection's recent ones.
-    pub(super) fn charge_write(&mut self, id: ConnId, before: usize, znodes: u64, now: MonoTime) {
+    /// Gives the command at offset `before` a ticket for the leader's schedule.
+    pub(super) fn charge_write(
+        &mut self,
+        id: ConnId,
+        before: usize,
+        Cost { znodes, events, .. }: Cost,
+        now: MonoTime,
+    ) {
         let (connection, range) = (&mut self.connections[id], before..self.commands.len());
-        let cost = cost::of_write(range.len(), znodes) + cost::of_events(connection.events_per_write);
+        let cost = cost::of_write(range.len(), znodes) + cost::of_events(events);
         self.flow.accounts.count(&connection.holder, |load| {
             load.writes += 1;
             load.write_bytes += range.len() as u64;
@@ -154,7 +151,18 @@ impl Frontend {
         });
         let (stream, class) = (connection.session.0.cast_unsigned(), connection.holder.class());
         self.shares.turns.charge(&mut connection.turn, class, 0, now);
-        self.commands.tickets.add(range, Ticket { stream, class, cost: cost.try_into().unwrap_or(u32::MAX) });
+        let [cost, event_cost] = [cost, cost::of_events(events)].map(|it| it.try_into().unwrap_or(u32::MAX));
+        self.commands.tickets.add(range, Ticket { stream, class, cost, event_cost });
+    }
+
+    /// Publishes the paths with many persistent watchers, and takes those of the other frontends and servers.
+    #[inline]
+    pub(super) fn exchange_fan_out(&mut self, now: MonoTime) {
+        let table = &self.settings.lease.sharing().fan_out;
+        if let Some(paths) = self.watches.take_popular(MAX_WATCHED_PATHS, WatchedPath::new, now) {
+            table.set_local(self.id.0, paths);
+        }
+        table.refresh(&mut self.shares.fan_out);
     }
 
     pub(super) fn count_wait(&mut self, id: ConnId, for_share: Millis, for_limit: Millis) {

@@ -1,7 +1,7 @@
 //! A client that floods does not take the share of others.
 
-use ostler_types::Xid;
 use ostler_types::time::Millis;
+use ostler_types::{AddWatchMode, Xid};
 use ostler_wire::Request;
 use ostler_wire::multi::WriteOp;
 
@@ -157,5 +157,32 @@ fn a_queued_long_read_counts_as_slowed_only_under_contention() {
         }
         let record = read(&mut world, operator, &path(&flood[49]));
         assert_eq!(record["notes"]["slowed"].is_object(), has_rival, "{record}");
+    }
+}
+
+#[test]
+fn the_watchers_on_another_frontend_count_towards_the_cost_of_a_write() {
+    for (watchers, expected_ahead) in [(0, 10), (50, 1)] {
+        let mut world = World::with(&Options { frontends: 2, ..Options::default() });
+        for _ in 0..watchers {
+            let watcher = world.connect(1, 6_000).peer;
+            world.must(
+                watcher,
+                &Request::AddWatch { path: "/flood".into(), mode: AddWatchMode::PersistentRecursive },
+            );
+        }
+        world.advance(Millis(300));
+        let [flood, quiet] = [(); 2].map(|()| world.connect(0, 6_000).peer);
+        world.must(flood, &create("/flood", 0));
+        world.must(flood, &create("/flood/a", 0));
+        world.must(quiet, &create("/quiet", 0));
+        world.hold_disk = true;
+        let multi =
+            Request::Multi(vec![WriteOp::SetData { path: "/flood/a".into(), data: None, version: -1 }; 100]);
+        (0..10).for_each(|xid| world.ask(flood, xid, &multi));
+        world.settle();
+        world.ask(quiet, 1, &set("/quiet", b""));
+        release_disk(&mut world);
+        assert_eq!(world.frames(quiet)[0].zxid - world.frames(flood)[0].zxid, expected_ahead);
     }
 }

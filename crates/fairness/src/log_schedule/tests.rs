@@ -30,7 +30,7 @@ fn run<const N: usize>(commit_ms: u64, clients: [Client; N]) -> [Outcome; N] {
     let mut arriving = Vec::new();
     for (number, Client { class, sessions, depth, cost }) in clients.into_iter().enumerate() {
         let streams = (0..sessions * depth).map(|write| write % sessions * N as u64 + number as u64);
-        arriving.extend(streams.map(|stream| Ticket { stream, class, cost }));
+        arriving.extend(streams.map(|stream| Ticket::new(stream, class, cost)));
     }
     let (mut log, mut appended, mut applied, mut apply_us) = (VecDeque::<(Ticket, u64, u64)>::new(), 0, 0, 0);
     for ms in 0..5_000 {
@@ -45,7 +45,7 @@ fn run<const N: usize>(commit_ms: u64, clients: [Client; N]) -> [Outcome; N] {
             outcome.writes += u64::from(ms >= 1_000);
             outcome.slowest_ms = outcome.slowest_ms.max(if sent >= 1_000 { ms - sent } else { 0 });
         }
-        schedule.applied(applied, now);
+        schedule.applied(applied, LogIndex(0), now);
         let mut append = |(ticket, sent)| {
             log.push_back((ticket, sent, ms + commit_ms));
             appended += 1;
@@ -132,10 +132,10 @@ fn the_lowest_weight_keeps_getting_replies() {
 #[test]
 fn the_window_grows_to_the_latency_of_a_commit() {
     let mut schedule = LogSchedule::default();
-    let ticket = Ticket { stream: 1, class: Class { group: 1, member: 1, weight: 1 }, cost: 7 };
+    let ticket = Ticket::new(1, Class { group: 1, member: 1, weight: 1 }, 7);
     let mut write = |position: u64, took_ms| {
         schedule.submit(ticket, (), MonoTime(position * 10_000), |()| position);
-        schedule.applied(position, MonoTime(position * 10_000 + took_ms));
+        schedule.applied(position, LogIndex(0), MonoTime(position * 10_000 + took_ms));
         schedule.window()
     };
     assert_eq!(write(1, 5_000), 4_000, "one stall");
@@ -144,13 +144,12 @@ fn the_window_grows_to_the_latency_of_a_commit() {
 
 #[test]
 fn a_session_that_alternates_between_tenants_does_not_wait_for_itself() {
-    let ticket =
-        |stream, (group, weight)| Ticket { stream, class: Class { group, member: 0, weight }, cost: 7 };
+    let ticket = |stream, (group, weight)| Ticket::new(stream, Class { group, member: 0, weight }, 7);
     for has_neighbour in [false, true] {
         let (mut schedule, mut appended) = (LogSchedule::default(), 0);
         for round in 1..=20 {
             let now = MonoTime(round * 10);
-            schedule.applied(appended, now);
+            schedule.applied(appended, LogIndex(0), now);
             let mut append = |()| {
                 appended += 1;
                 appended
@@ -168,11 +167,11 @@ fn a_session_that_alternates_between_tenants_does_not_wait_for_itself() {
 
 #[test]
 fn a_group_that_has_ended_its_burst_holds_nobody_back() {
-    let ticket = |group, cost| Ticket { stream: group, class: Class { group, member: 0, weight: 1 }, cost };
+    let ticket = |group, cost| Ticket::new(group, Class { group, member: 0, weight: 1 }, cost);
     let (mut schedule, mut appended) = (LogSchedule::default(), 0);
     for ms in 1..=40 {
         let now = MonoTime(ms);
-        schedule.applied(appended, now);
+        schedule.applied(appended, LogIndex(0), now);
         let mut append = |()| {
             appended += 1;
             appended
@@ -189,12 +188,7 @@ fn sessions_of_one_class_that_mix_small_and_large_writes_do_not_compete() {
     let (mut schedule, now) = (LogSchedule::default(), MonoTime(1));
     let writes = [(1, 1_000), (2, 1_000), (1, 7), (2, 7), (3, 7)];
     let is_contended = writes.map(|(stream, cost)| {
-        schedule.submit(
-            Ticket { stream, class: Class { group: 1, member: 0, weight: 1 }, cost },
-            (),
-            now,
-            |()| 1,
-        );
+        schedule.submit(Ticket::new(stream, Class { group: 1, member: 0, weight: 1 }, cost), (), now, |()| 1);
         schedule.contention.holds(now)
     });
     assert_eq!(is_contended, [false, false, false, false, true]);
@@ -202,7 +196,7 @@ fn sessions_of_one_class_that_mix_small_and_large_writes_do_not_compete() {
 
 #[test]
 fn a_client_that_writes_rarely_is_remembered_until_the_flood_ends() {
-    let ticket = |group, cost| Ticket { stream: group, class: Class { group, member: 0, weight: 1 }, cost };
+    let ticket = |group, cost| Ticket::new(group, Class { group, member: 0, weight: 1 }, cost);
     let (mut schedule, mut appended, mut ahead) = (LogSchedule::default(), 0, Vec::new());
     let mut append = |()| {
         appended += 1;
@@ -211,7 +205,7 @@ fn a_client_that_writes_rarely_is_remembered_until_the_flood_ends() {
     // The flood pauses after 35 s. The quiet client writes every 10 s.
     for ms in (50..=40_000).step_by(50) {
         let now = MonoTime(ms);
-        schedule.applied(u64::MAX, now);
+        schedule.applied(u64::MAX, LogIndex(0), now);
         if schedule.is_empty() && !(35_000..36_000).contains(&ms) {
             (0..6).for_each(|_| schedule.submit(ticket(1, 30_000), (), now, &mut append));
         }
@@ -222,4 +216,29 @@ fn a_client_that_writes_rarely_is_remembered_until_the_flood_ends() {
         }
     }
     assert_eq!(ahead, [3, 1, 1, 3]);
+}
+
+#[test]
+fn writes_with_many_events_wait_for_the_followers_that_send_them() {
+    // The follower acknowledges one write in each interval.
+    for (cost, interval_ms, expected) in
+        [(1_000, 2, 532), (1_000, u64::MAX, 281), (20_000, 25, 43), (20_000, u64::MAX, 15)]
+    {
+        let (mut schedule, mut appended) = (LogSchedule::default(), 0);
+        let ticket =
+            Ticket { stream: 1, class: Class { group: 1, member: 0, weight: 1 }, cost, event_cost: cost };
+        for ms in 0..=1_000 {
+            let now = MonoTime(ms);
+            (1..=appended).for_each(|position| schedule.applied(position, LogIndex(position), now));
+            schedule.delivered(|| Some(LogIndex(ms / interval_ms)), now);
+            let mut append = |()| {
+                appended += 1;
+                appended
+            };
+            (0..40).for_each(|_| schedule.submit(ticket, (), now, &mut append));
+            schedule.release(now, append);
+            assert!(ms == 0 || schedule.next_deadline().is_some_and(|at| at > now));
+        }
+        assert_eq!(appended, expected, "{cost} {interval_ms}");
+    }
 }

@@ -127,14 +127,19 @@ fn commands_are_forwarded_again_if_the_same_server_leads_in_a_new_term() {
 
 /// Submits a long write of the only client of `node`.
 fn write_with_ticket(world: &mut World, node: u64, sequence: u64) {
+    write_with_events(world, node, sequence, 0);
+}
+
+fn write_with_events(world: &mut World, node: u64, sequence: u64, event_cost: u32) {
     let session = super::clients::session_of(world, node);
     let id = WriteId { session, generation: Generation(1), sequence: Sequence(sequence) };
     let mut commands = CommandBuffer::default();
     commands.push_command(&Command::Refused { id, error: ErrorCode::BadArguments });
     let class = Class { group: node, member: 0, weight: 1 };
-    commands
-        .tickets
-        .add(0..commands.len(), Ticket { stream: session.0.cast_unsigned(), class, cost: 50_000 });
+    commands.tickets.add(
+        0..commands.len(),
+        Ticket { stream: session.0.cast_unsigned(), class, cost: 50_000, event_cost },
+    );
     super::clients::receive(world, node, commands);
 }
 
@@ -169,6 +174,23 @@ fn writes_that_wait_in_the_schedule_survive_a_broken_link_and_a_new_leader() {
     world.pass(Millis(3_000));
     assert!(!world.core(1).is_leader());
     assert!((1..=3).all(|node| world.core(node).is_settled() && world.core(node).schedule.is_empty()));
+}
+
+#[test]
+fn writes_with_many_events_wait_only_for_a_follower_with_watchers() {
+    for (watching, event_cost, waits) in [(3, 40_000, true), (2, 40_000, false), (3, 0, false)] {
+        let mut world = World::led_by_first(3);
+        world.ask_session(2);
+        let paths = vec![ostler_fairness::WatchedPath::new("/a", 100, 0)];
+        world.core(watching).lease.sharing().fan_out.set_local(0, paths);
+        world.pass(Millis(100));
+        world.stuck.insert(3);
+        (1..=10).for_each(|sequence| write_with_events(&mut world, 2, sequence, event_cost));
+        world.pass(Millis(100));
+        assert_eq!(world.core(1).schedule.is_empty(), !waits);
+        world.pass(Millis(1_500));
+        assert!(world.core(1).schedule.is_empty(), "the wait has a timeout");
+    }
 }
 
 #[test]

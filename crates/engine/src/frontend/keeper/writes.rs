@@ -69,7 +69,7 @@ impl Frontend {
         let mut cost = self.cost_of(id, write, Some(state));
         // Only large writes can create a large subtree.
         let may_appear = self.connections[id].holder.bytes() > LARGE_BACKLOG_BYTES;
-        cost.znodes += write.removals(state, may_appear);
+        write.add_removals(&mut cost, state, &self.shares.fan_out, may_appear);
         let refusal = self.check_write_capacity(id, writes.only_deletes(), Some(write), cost, state);
         refusal.map_or(Ok((writes, cost)), Err)
     }

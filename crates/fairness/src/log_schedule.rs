@@ -63,8 +63,8 @@ struct Released {
     /// The position in the log after the write.
     end: u64,
     at: MonoTime,
-    /// Whether the window was empty before it.
-    is_first: bool,
+    /// Whether its latency is measured. That is done for one write at a time, while the log is nearly empty.
+    is_sample: bool,
 }
 
 /// See the module documentation. `append` adds a write to the log and returns the position after it, in any increasing unit.
@@ -79,6 +79,8 @@ pub struct LogSchedule<T> {
     long_writes: usize,
     /// Moving average of the time from release to apply while the log is nearly empty, in microseconds.
     latency_us: u64,
+    /// The position after the last sample.
+    sample_end: u64,
     contention: Contention,
     demand: Demand,
     gap: Gap,
@@ -97,6 +99,7 @@ impl<T> Default for LogSchedule<T> {
             in_log: [0; 3],
             long_writes: 0,
             latency_us: 0,
+            sample_end: 0,
             contention: Contention::default(),
             demand: Demand::default(),
             gap: Gap::default(),
@@ -157,7 +160,7 @@ impl<T> LogSchedule<T> {
         self.record_load(now);
         while let Some(write) = self.released.pop_front_if(|write| write.end <= position) {
             let took = now.since(write.at);
-            if write.is_first && self.in_log.iter().sum::<u64>() <= WINDOW_US as u64 / 8 {
+            if write.is_sample && self.is_nearly_empty() {
                 // A stall must not pass for the usual latency.
                 let took_us = (took.get() * 1_000).min(2 * self.window());
                 self.latency_us = (3 * self.latency_us + took_us) / 4;
@@ -221,6 +224,10 @@ impl<T> LogSchedule<T> {
         self.latency_us.max(scaled(WINDOW_US) as u64).clamp(WINDOW_BOUNDS_US.0, WINDOW_BOUNDS_US.1)
     }
 
+    fn is_nearly_empty(&self) -> bool {
+        self.in_log.iter().sum::<u64>() <= WINDOW_US as u64 / 8
+    }
+
     fn record_load(&mut self, now: MonoTime) {
         self.contention
             .set_load(!self.queue.is_empty() || self.in_log.iter().sum::<u64>() >= self.window(), now);
@@ -271,7 +278,11 @@ impl<T> LogSchedule<T> {
         if is_counted {
             self.demand.released(ticket, part);
         }
-        let is_first = self.released.is_empty();
-        self.released.push_back(Released { ticket, part, is_counted, end, at, is_first });
+        let is_sample =
+            self.is_nearly_empty() && self.released.front().is_none_or(|first| first.end > self.sample_end);
+        if is_sample {
+            self.sample_end = end;
+        }
+        self.released.push_back(Released { ticket, part, is_counted, end, at, is_sample });
     }
 }

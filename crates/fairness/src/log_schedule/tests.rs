@@ -143,6 +143,17 @@ fn the_window_grows_to_the_latency_of_a_commit() {
 }
 
 #[test]
+fn the_latency_is_learned_although_the_log_is_never_empty() {
+    let mut schedule = LogSchedule::default();
+    let ticket = Ticket::new(1, Class { group: 1, member: 1, weight: 1 }, 7);
+    for ms in 1..2_000 {
+        schedule.submit(ticket, (), MonoTime(ms), |()| ms);
+        schedule.applied(ms.saturating_sub(30), LogIndex(0), MonoTime(ms));
+    }
+    assert_eq!(schedule.window().div_ceil(1_000), 30);
+}
+
+#[test]
 fn a_session_that_alternates_between_tenants_does_not_wait_for_itself() {
     let ticket = |stream, (group, weight)| Ticket::new(stream, Class { group, member: 0, weight }, 7);
     for has_neighbour in [false, true] {

@@ -88,7 +88,8 @@ impl World {
     pub(crate) fn judge_flood(&mut self) {
         // The small queues of some runs are a fault: they hold less than the leader's window, and would drop its appends.
         let has_usual_queues = std::mem::replace(&mut self.links.queue_bytes, QUEUE_BYTES) == QUEUE_BYTES;
-        let deadline = self.now + 60 * SECOND;
+        // With such a queue, a follower forwards the backlog of earlier floods at about one write per commit.
+        let deadline = self.now + 60 * SECOND + 200 * self.options.scenario.commit_us();
         while !self.is_ready_for_flood() {
             if self.failure.is_some() || self.now > deadline {
                 return;

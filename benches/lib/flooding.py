@@ -119,11 +119,13 @@ class Clients(contextlib.ExitStack):
 
     def flood(self, flood: floods.Flood, kind: str, top: str, ports: list[int], source: str) -> list[Generator]:
         """Starts a flood below the znode `top`, with one generator for each server."""
+        ports, watched = (ports[:1], ports[-1:]) if flood.is_split else (ports, ports)
         # All watchers watch the same znode.
         scripts = [flood.script(top if flood.watchers else new_znode(port, top), kind) for port in ports]
         for port, script in zip(ports, scripts):
             call(port, script.set_up)
-            self.watch(top, port, source, flood.watchers // len(ports))
+        for port in watched:
+            self.watch(top, port, source, flood.watchers // len(watched))
         started = []
         for index, (port, script) in enumerate(zip(ports, scripts)):
             connections = max(1, (flood.connections + index) // len(ports))

@@ -101,6 +101,8 @@ class Flood:
     mode: str = "flood"
     # Whether its rate counts passes through the script instead of requests.
     counts_passes: bool = False
+    # Whether the writers use only the first of the flooded servers, and the watchers only the last.
+    is_split: bool = False
 
 
 FLOODS = {
@@ -110,6 +112,7 @@ FLOODS = {
     "deletes": Flood("recursive deletes of 50,000 znodes", _recursive_deletes, 1, 64, counts_passes=True),
     "listings": Flood("listings of 50,000 children", _listings, 6, 16),
     "watches": Flood("writes that 300 sessions watch", _small_writes, 3, 64, watchers=300),
+    "remote-watches": Flood("writes that 1,000 sessions watch on another server", _small_writes, 1, 1000, watchers=1000, is_split=True),
     "sessions": Flood("new sessions", lambda *_: Script([]), 48, 1, mode="sessions"),
     "connections": Flood("writes on 1,000 connections", _small_writes, 1000, 16),
 }

@@ -169,13 +169,13 @@ mod tests {
 
     #[test]
     fn every_finding_survives_its_encoding() {
-        for code in 0..=12 {
+        for code in 0..=13 {
             let (sent, mut bytes) = (found(2, Finding::from_code(code)), Vec::new());
             sent.put(&mut bytes);
             assert_eq!((sent.evidence.finding as u8, bytes.len()), (code, SessionEvidence::BYTES));
             assert_eq!(SessionEvidence::read(&mut Fields(&bytes)), Ok(sent));
         }
-        assert_eq!(Finding::from_code(13), Finding::None);
+        assert_eq!(Finding::from_code(14), Finding::None);
     }
 
     #[test]

@@ -60,6 +60,8 @@ const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 /// Number of apply slices after which the core yields so that messages to other servers are sent. A slice takes a
 /// fraction of a millisecond, so the total is well below the election timeout.
 const APPLY_BUDGET_SLICES: usize = 1_000;
+/// The same for slow commands. Slices do not measure the time that frontends take for their events.
+const APPLY_BUDGET_SLOW: u8 = 8;
 
 /// Configuration of the core.
 #[derive(Clone, Debug)]
@@ -587,7 +589,8 @@ impl Core {
         self.campaign_if_due(now);
         self.has_leader_work = true;
         self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);
-        self.budget.slow = if slices.is_some() { SlowCommands::None } else { SlowCommands::Leading };
+        self.budget.slow =
+            if slices.is_some() { SlowCommands::None } else { SlowCommands::Leading(APPLY_BUDGET_SLOW) };
         self.apply(now, between_steps)?;
         // The followers must learn of a commit first, so that they apply a slow command at the same time.
         self.budget.slow = SlowCommands::None;

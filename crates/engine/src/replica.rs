@@ -174,8 +174,8 @@ pub(crate) struct ApplyBudget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlowCommands {
     All,
-    /// Those that no other command precedes.
-    Leading,
+    /// At most this many, which no other command precedes.
+    Leading(u8),
     None,
 }
 
@@ -512,8 +512,9 @@ impl Replica {
             if budget.stops_before(is_slow) {
                 return Ok(false);
             }
-            if budget.slow == SlowCommands::Leading && !is_slow {
-                budget.slow = SlowCommands::None;
+            if let SlowCommands::Leading(most) = budget.slow {
+                budget.slow =
+                    if is_slow && most > 1 { SlowCommands::Leading(most - 1) } else { SlowCommands::None };
             }
             if !begun {
                 begun = true;

@@ -3,7 +3,7 @@
 //! The log is a FIFO queue, so fairness must come before it. The cost between release and apply is limited to a *window*, and the
 //! rest waits in a [`FairQueue`]. While one client writes alone the window is wide. Under [`contention`] it is narrow, and holds one
 //! *long* write besides. [`demand`] and [`gap`] leave capacity unused for a moment where that is necessary to keep a share.
-//! Writes with many watch events stay in the window for their [`deliveries`].
+//! Writes with many watch events also occupy a second window, until the end of their [`deliveries`].
 
 mod contention;
 mod deliveries;
@@ -46,6 +46,30 @@ enum Part {
     Long,
 }
 
+/// The writes that occupy a window.
+#[derive(Clone, Copy, Debug, Default)]
+struct Occupied {
+    /// By [`Part`].
+    cost: [u64; 3],
+    long_writes: usize,
+}
+
+impl Occupied {
+    fn add(&mut self, ticket: Ticket, part: Part) {
+        self.cost[part as usize] += u64::from(ticket.cost);
+        self.long_writes += usize::from(part == Part::Long);
+    }
+
+    fn remove(&mut self, ticket: Ticket, part: Part) {
+        self.cost[part as usize] -= u64::from(ticket.cost);
+        self.long_writes -= usize::from(part == Part::Long);
+    }
+
+    fn total(&self) -> u64 {
+        self.cost.iter().sum()
+    }
+}
+
 #[derive(Debug)]
 struct Waiting<T> {
     value: T,
@@ -74,9 +98,10 @@ pub struct LogSchedule<T> {
     released: VecDeque<Released>,
     /// By [`Part`].
     deliveries: [Deliveries; 3],
-    /// The cost of `released` and `deliveries`, by [`Part`].
-    in_log: [u64; 3],
-    long_writes: usize,
+    /// The writes in `released`.
+    in_log: Occupied,
+    /// Those of them that have many watch events, and the writes in `deliveries`.
+    undelivered: Occupied,
     /// Moving average of the time from release to apply while the log is nearly empty, in microseconds.
     latency_us: u64,
     /// The position after the last sample.
@@ -96,8 +121,8 @@ impl<T> Default for LogSchedule<T> {
             queue: FairQueue::new(2 * scaled(WINDOW_US) as u64),
             released: VecDeque::new(),
             deliveries: Default::default(),
-            in_log: [0; 3],
-            long_writes: 0,
+            in_log: Occupied::default(),
+            undelivered: Occupied::default(),
             latency_us: 0,
             sample_end: 0,
             contention: Contention::default(),
@@ -119,13 +144,17 @@ impl<T> LogSchedule<T> {
         let size = if cost > window / 2 { Size::Long } else { Size::Short };
         let is_counted = self.contention.holds(now);
         let is_heavy = is_counted && self.demand.arrived(ticket, window, now);
-        if size == Size::Short && !is_heavy && self.queue.is_empty() && self.has_space(size, now) {
+        if size == Size::Short
+            && !is_heavy
+            && self.queue.is_empty()
+            && self.windows_of(ticket).all(|it| self.has_space(it, size, now))
+        {
             return self.record(ticket, Part::Short, is_counted, append(value), now);
         }
         // A quiet application may share its address or tenant with a flood, and must not be held back with it.
         let is_quiet =
             || !is_heavy || !self.queue.has_class(ticket.class) && self.demand.may_skip_queue(ticket);
-        let fits = self.in_log[Part::Light as usize] + cost <= window / 4;
+        let fits = self.windows_of(ticket).all(|it| it.cost[Part::Light as usize] + cost <= window / 4);
         if is_counted && fits && is_quiet() && !self.queue.has_stream(ticket.stream) {
             if is_heavy {
                 self.queue.charge(ticket);
@@ -167,9 +196,8 @@ impl<T> LogSchedule<T> {
             }
             if write.ticket.event_cost > 0 {
                 self.deliveries[write.part as usize].push(write.ticket, index, now);
-            } else {
-                self.free(write.ticket, write.part);
             }
+            self.in_log.remove(write.ticket, write.part);
             if write.is_counted {
                 self.demand.applied(write.ticket, write.part, took, self.window(), now);
             }
@@ -191,7 +219,7 @@ impl<T> LogSchedule<T> {
         let acknowledged = acknowledged().unwrap_or(LogIndex(u64::MAX));
         for part in [Part::Light, Part::Short, Part::Long] {
             while let Some(ticket) = self.deliveries[part as usize].pop(acknowledged, now) {
-                self.free(ticket, part);
+                self.undelivered.remove(ticket, part);
             }
         }
     }
@@ -225,32 +253,36 @@ impl<T> LogSchedule<T> {
     }
 
     fn is_nearly_empty(&self) -> bool {
-        self.in_log.iter().sum::<u64>() <= WINDOW_US as u64 / 8
+        self.in_log.total() <= WINDOW_US as u64 / 8
     }
 
     fn record_load(&mut self, now: MonoTime) {
-        self.contention
-            .set_load(!self.queue.is_empty() || self.in_log.iter().sum::<u64>() >= self.window(), now);
+        self.contention.set_load(!self.queue.is_empty() || self.in_log.total() >= self.window(), now);
     }
 
-    fn has_space(&self, size: Size, now: MonoTime) -> bool {
-        let [_, short, long] = self.in_log;
+    fn windows_of(&self, ticket: Ticket) -> impl Iterator<Item = &Occupied> {
+        std::iter::once(&self.in_log).chain((ticket.event_cost > 0).then_some(&self.undelivered))
+    }
+
+    fn has_space(&self, occupied: &Occupied, size: Size, now: MonoTime) -> bool {
+        let Occupied { cost: [_, short, long], long_writes } = *occupied;
+        let window = self.window();
         match (size, self.contention.holds(now)) {
-            (Size::Short, true) => short < self.window(),
-            (Size::Short, false) => short < ALONE_FACTOR * self.window(),
-            (Size::Long, true) => self.long_writes == 0,
-            (Size::Long, false) => {
-                self.long_writes < LONG_WRITES_ALONE || long < ALONE_FACTOR * self.window()
-            }
+            (Size::Short, true) => short < window,
+            (Size::Short, false) => short < ALONE_FACTOR * window,
+            (Size::Long, true) => long_writes == 0,
+            (Size::Long, false) => long_writes < LONG_WRITES_ALONE || long < ALONE_FACTOR * window,
         }
     }
 
     /// Returns the group whose write of this size is due. If only time keeps one back, sets the deadline.
     fn next_group(&mut self, size: Size, now: MonoTime) -> Option<u64> {
-        if !self.has_space(size, now) {
+        if !self.has_space(&self.in_log, size, now) {
             return None;
         }
-        let mut groups = self.queue.heads(size).map(|(ticket, _)| ticket.class.group).peekable();
+        let allows_events = self.has_space(&self.undelivered, size, now);
+        let heads = self.queue.heads(size).filter(|(ticket, _)| allows_events || ticket.event_cost == 0);
+        let mut groups = heads.map(|(ticket, _)| ticket.class.group).peekable();
         if !self.contention.holds(now) || groups.peek().is_none() {
             return groups.next();
         }
@@ -267,14 +299,11 @@ impl<T> LogSchedule<T> {
         groups.find(|&group| !wait_until(self.demand.held_until((group, size), &self.queue, window, now)))
     }
 
-    fn free(&mut self, ticket: Ticket, part: Part) {
-        self.in_log[part as usize] -= u64::from(ticket.cost);
-        self.long_writes -= usize::from(part == Part::Long);
-    }
-
     fn record(&mut self, ticket: Ticket, part: Part, is_counted: bool, end: u64, at: MonoTime) {
-        self.in_log[part as usize] += u64::from(ticket.cost);
-        self.long_writes += usize::from(part == Part::Long);
+        self.in_log.add(ticket, part);
+        if ticket.event_cost > 0 {
+            self.undelivered.add(ticket, part);
+        }
         if is_counted {
             self.demand.released(ticket, part);
         }

@@ -58,8 +58,11 @@ impl Core {
 
     pub(super) fn release_writes(&mut self, now: MonoTime) {
         let fan_out = &self.lease.sharing().fan_out;
-        let watching =
-            || self.replicator.progress().into_iter().filter(|peer| fan_out.has_watchers(peer.node));
+        let is_linked = |node| self.links.get(&node).is_some_and(|link| link.up);
+        let peers = || {
+            self.replicator.progress().into_iter().filter(|peer| is_linked(peer.node) && !peer.in_snapshot)
+        };
+        let watching = || peers().filter(|peer| fan_out.has_watchers(peer.node));
         self.schedule.delivered(|| watching().map(|peer| peer.matched).min(), now);
         self.schedule.release(now, |commands| self.batch.append(&commands));
     }

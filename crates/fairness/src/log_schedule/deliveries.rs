@@ -1,4 +1,4 @@
-//! Keeps applied writes in the window until the followers that send their watch events have caught up.
+//! Holds applied writes until the followers that send their watch events have caught up.
 //!
 //! A commit needs only a majority, so nothing else would slow a writer whose watchers are on one follower. A follower cannot apply
 //! while its frontends build events, and then stops acknowledging entries. Its acknowledgements therefore show its progress.
@@ -10,10 +10,8 @@ use ostler_types::time::MonoTime;
 
 use crate::Ticket;
 
-/// A follower gets this many times the estimated cost of the events, up to a limit for each write. So one that is slow for another
-/// reason, or down, only limits the rate of events.
+/// A follower gets this many times the estimated cost of the events. So one that is slow for another reason only limits their rate.
 const TIMEOUT_FACTOR: u64 = 4;
-const MAX_TIMEOUT_US: u64 = 1_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Deliveries {
@@ -50,6 +48,6 @@ impl Deliveries {
 
     fn due_us(&self) -> Option<u64> {
         let (oldest, _) = self.writes.front()?;
-        Some(self.since_us + (TIMEOUT_FACTOR * u64::from(oldest.event_cost)).min(MAX_TIMEOUT_US))
+        Some(self.since_us + TIMEOUT_FACTOR * u64::from(oldest.event_cost))
     }
 }

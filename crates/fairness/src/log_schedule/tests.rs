@@ -222,7 +222,7 @@ fn a_client_that_writes_rarely_is_remembered_until_the_flood_ends() {
         }
         schedule.release(now, &mut append);
         if ms % 10_000 == 0 {
-            ahead.push(schedule.long_writes);
+            ahead.push(schedule.in_log.long_writes);
             schedule.submit(ticket(2, 7), (), now, &mut append);
         }
     }
@@ -252,4 +252,27 @@ fn writes_with_many_events_wait_for_the_followers_that_send_them() {
         }
         assert_eq!(appended, expected, "{cost} {interval_ms}");
     }
+}
+
+#[test]
+fn undelivered_events_delay_only_writes_with_events() {
+    let ticket = |group, cost, event_cost| Ticket {
+        stream: group,
+        class: Class { group, member: 0, weight: 1 },
+        cost,
+        event_cost,
+    };
+    let (mut schedule, mut log) = (LogSchedule::default(), Vec::new());
+    for ticket in [[ticket(1, 2_000_000, 1_990_000); 2], [ticket(2, 3_000, 0); 2]].concat() {
+        schedule.submit(ticket, ticket.stream, MonoTime(1), |_| unreachable!("long writes are queued"));
+    }
+    for now in (1..1_400).map(MonoTime) {
+        schedule.applied(u64::MAX, LogIndex(1), now);
+        schedule.delivered(|| Some(LogIndex(0)), now);
+        schedule.release(now, |stream| {
+            log.push(stream);
+            log.len() as u64
+        });
+    }
+    assert_eq!(log, [1, 2, 2]);
 }

@@ -350,6 +350,7 @@ impl WatchTable {
         match self.paths.get(path) {
             Holders::Empty => {}
             Holders::One(watcher, hold) => visit(*watcher, hold),
+            Holders::Many(at) if modes == Modes::RECURSIVE && !self.popular.has_recursive(*at) => {}
             Holders::Many(at) => {
                 self.shared[*at as usize].iter().for_each(|(&watcher, hold)| visit(watcher, hold))
             }
@@ -463,7 +464,9 @@ impl WatchTable {
             Holders::Empty => *holders = Holders::One(watcher, hold),
             Holders::One(first, its) => {
                 let both = [(first, its), (watcher, hold)].into_iter().collect();
-                *holders = Holders::Many(self.shared.insert(both) as u32);
+                let at = self.shared.insert(both);
+                self.popular.start(at, its.modes);
+                *holders = Holders::Many(at as u32);
             }
             Holders::Many(at) => {
                 self.shared[at as usize].insert(watcher, hold);

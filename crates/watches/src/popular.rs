@@ -3,15 +3,15 @@
 use std::cmp::Reverse;
 
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::HashSet;
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 
 use crate::paths::PathId;
 use crate::{Holders, Modes, WatchTable};
 
-/// Fewer events than this take less time than the write that causes them.
-const MIN_WATCHES: usize = 16;
+/// Fewer events than this cost less than one operation of a multi.
+const MIN_WATCHES: usize = 4;
 /// Minimum interval between two lists, and the work that adds a millisecond to it.
 const LIST_MS: Millis = Millis(5);
 const PATHS_PER_MS: usize = 256;
@@ -22,14 +22,32 @@ type Counts = [u32; 2];
 
 #[derive(Debug, Default)]
 pub(crate) struct Popular {
-    /// Includes every path with [`MIN_WATCHES`] persistent watchers.
-    counts: HashMap<PathId, Counts, FixedState>,
+    /// For each entry of [`WatchTable::shared`].
+    counts: Vec<Counts>,
+    /// The paths with at least [`MIN_WATCHES`], and their entries.
+    paths: HashSet<(PathId, u32), FixedState>,
     has_changed: bool,
     next_list: MonoTime,
 }
 
 fn counts_of(modes: Modes) -> Counts {
     [Modes::PERSISTENT, Modes::RECURSIVE].map(|mode| modes.intersects(mode).into())
+}
+
+fn total([persistent, recursive]: Counts) -> usize {
+    (persistent + recursive) as usize
+}
+
+impl Popular {
+    /// Starts the counts of a path that gets its second watcher, with the modes of the first.
+    pub(crate) fn start(&mut self, at: usize, first: Modes) {
+        self.counts.resize(self.counts.len().max(at + 1), [0; 2]);
+        self.counts[at] = counts_of(first);
+    }
+
+    pub(crate) fn has_recursive(&self, at: u32) -> bool {
+        self.counts[at as usize][1] > 0
+    }
 }
 
 impl WatchTable {
@@ -41,16 +59,15 @@ impl WatchTable {
             return;
         }
         let Holders::Many(at) = *self.paths.get(path) else { return };
-        let holds = &self.shared[at as usize];
-        let counts = match self.popular.counts.remove(&path) {
-            Some(counts) => [0, 1].map(|mode| counts[mode] + after[mode] - before[mode]),
-            None if holds.len() < scaled(MIN_WATCHES) => return,
-            None => [0, 1].map(|mode| holds.values().map(|hold| counts_of(hold.modes)[mode]).sum()),
-        };
-        if counts != [0, 0] {
-            self.popular.counts.insert(path, counts);
+        let Popular { counts, paths, has_changed, .. } = &mut self.popular;
+        let counts = &mut counts[at as usize];
+        *counts = [0, 1].map(|mode| counts[mode] + after[mode] - before[mode]);
+        if total(*counts) >= scaled(MIN_WATCHES) {
+            paths.insert((path, at));
+            *has_changed = true;
+        } else {
+            *has_changed |= paths.remove(&(path, at));
         }
-        self.popular.has_changed = true;
     }
 
     /// Lists at most `limit` paths with many persistent watches, if that list has changed and was not built very recently. `item` gets
@@ -65,19 +82,18 @@ impl WatchTable {
         if now < self.popular.next_list || !std::mem::take(&mut self.popular.has_changed) {
             return None;
         }
-        let total = |counts: &Counts| (counts[0] + counts[1]) as usize;
         let mut paths: Vec<_> =
-            self.popular.counts.iter().filter(|(_, it)| total(it) >= scaled(MIN_WATCHES)).collect();
+            self.popular.paths.iter().map(|&(path, at)| (path, self.popular.counts[at as usize])).collect();
         if paths.len() > limit {
             paths.select_nth_unstable_by_key(limit, |&(path, counts)| (Reverse(total(counts)), path));
         }
         let (mut list, mut bytes) = (Vec::new(), 0);
-        for (&path, &[persistent, recursive]) in paths.into_iter().take(limit) {
+        for (path, [persistent, recursive]) in paths.into_iter().take(limit) {
             let path = self.paths.text(path);
             bytes += path.len();
             list.push(item(&path, persistent, recursive));
         }
-        let work_ms = self.popular.counts.len() / PATHS_PER_MS + bytes / BYTES_PER_MS;
+        let work_ms = self.popular.paths.len() / PATHS_PER_MS + bytes / BYTES_PER_MS;
         self.popular.next_list = now + LIST_MS + Millis(work_ms as u64);
         Some(list)
     }
@@ -102,15 +118,15 @@ mod tests {
         };
         for (path, modes, connections) in [
             ("/once", Modes::DATA, 0..50),
-            ("/few", Modes::PERSISTENT, 0..15),
+            ("/few", Modes::PERSISTENT, 0..3),
             ("/a", Modes::CHILD, 0..50),
             ("/a", Modes::PERSISTENT, 0..20),
             ("/a", Modes::RECURSIVE, 10..40),
-            ("/b", Modes::RECURSIVE, 0..16),
+            ("/b", Modes::RECURSIVE, 0..4),
         ] {
             connections.for_each(|id| table.add(ConnId(id), path, modes));
         }
-        assert_eq!(list(&mut table, 9).unwrap(), "/a 20 30, /b 0 16");
+        assert_eq!(list(&mut table, 9).unwrap(), "/a 20 30, /b 0 4");
         table.trigger(EventType::NodeDeleted, "/a", &mut Vec::new());
         assert_eq!(list(&mut table, 9), None);
         assert!(table.remove(ConnId(15), "/a", WatcherKind::Any));
@@ -119,6 +135,6 @@ mod tests {
         assert_eq!(list(&mut table, 9).unwrap(), "/a 18 29");
         (1..50).for_each(|id| table.remove_connection(ConnId(id)));
         assert_eq!(list(&mut table, 9).unwrap(), "");
-        assert!(table.popular.counts.is_empty());
+        assert!(table.popular.paths.is_empty());
     }
 }

@@ -5,6 +5,7 @@
 //! *long* write besides. [`demand`] and [`gap`] leave capacity unused for a moment where that is necessary to keep a share.
 //! Writes with many watch events also occupy a second window, until the end of their [`deliveries`].
 
+mod calibration;
 mod contention;
 mod deliveries;
 mod demand;
@@ -20,6 +21,7 @@ use ostler_types::time::{Millis, MonoTime};
 
 use crate::Map;
 use crate::queue::{FairQueue, Size, Ticket};
+use calibration::Calibration;
 use contention::Contention;
 use deliveries::Deliveries;
 use demand::Demand;
@@ -106,6 +108,7 @@ pub struct LogSchedule<T> {
     latency_us: u64,
     /// The position after the last sample.
     sample_end: u64,
+    calibration: Calibration,
     contention: Contention,
     demand: Demand,
     gap: Gap,
@@ -125,6 +128,7 @@ impl<T> Default for LogSchedule<T> {
             undelivered: Occupied::default(),
             latency_us: 0,
             sample_end: 0,
+            calibration: Calibration::default(),
             contention: Contention::default(),
             demand: Demand::default(),
             gap: Gap::default(),
@@ -141,7 +145,7 @@ impl<T> LogSchedule<T> {
         let (window, cost) = (self.window(), u64::from(ticket.cost));
         self.record_load(now);
         self.contention.arrived(ticket, window, || self.queue.has_stream(ticket.stream), now);
-        let size = if cost > window / 2 { Size::Long } else { Size::Short };
+        let size = if cost * self.calibration.factor > window / 2 { Size::Long } else { Size::Short };
         let is_counted = self.contention.holds(now);
         let is_heavy = is_counted && self.demand.arrived(ticket, window, now);
         if size == Size::Short
@@ -198,6 +202,7 @@ impl<T> LogSchedule<T> {
                 self.deliveries[write.part as usize].push(write.ticket, index, now);
             }
             self.in_log.remove(write.ticket, write.part);
+            self.calibration.estimated_us += u64::from(write.ticket.cost);
             if write.is_counted {
                 self.demand.applied(write.ticket, write.part, took, self.window(), now);
             }
@@ -222,6 +227,17 @@ impl<T> LogSchedule<T> {
                 self.undelivered.remove(ticket, part);
             }
         }
+    }
+
+    /// Whether the load justifies the system calls for [`record_cpu_time`](Self::record_cpu_time).
+    #[inline]
+    pub fn needs_cpu_time(&self) -> bool {
+        !self.is_nearly_empty()
+    }
+
+    /// Records the processor time of an iteration of the core that ended at `now`.
+    pub fn record_cpu_time(&mut self, cpu_us: u64, now: MonoTime) {
+        self.calibration.record(cpu_us, now);
     }
 
     /// Returns the time at which [`delivered`](Self::delivered) and [`release`](Self::release) must be called even without an event.
@@ -253,7 +269,7 @@ impl<T> LogSchedule<T> {
     }
 
     fn is_nearly_empty(&self) -> bool {
-        self.in_log.total() <= WINDOW_US as u64 / 8
+        self.in_log.total() <= WINDOW_US as u64 / 8 && self.calibration.factor == 1
     }
 
     fn record_load(&mut self, now: MonoTime) {
@@ -266,7 +282,7 @@ impl<T> LogSchedule<T> {
 
     fn has_space(&self, occupied: &Occupied, size: Size, now: MonoTime) -> bool {
         let Occupied { cost: [_, short, long], long_writes } = *occupied;
-        let window = self.window();
+        let window = self.window() / self.calibration.factor;
         match (size, self.contention.holds(now)) {
             (Size::Short, true) => short < window,
             (Size::Short, false) => short < ALONE_FACTOR * window,

@@ -276,3 +276,23 @@ fn undelivered_events_delay_only_writes_with_events() {
     }
     assert_eq!(log, [1, 2, 2]);
 }
+
+#[test]
+fn the_window_narrows_while_writes_take_longer_than_estimated() {
+    let ticket = Ticket::new(1, Class { group: 1, member: 0, weight: 1 }, 100);
+    let (mut schedule, mut now_us) = (LogSchedule::default(), 0);
+    (0..50_000).for_each(|_| schedule.submit(ticket, (), MonoTime::ZERO, |()| 0));
+    let windows = [50, 1_000, 100_000, 150].map(|write_us| {
+        for _ in 0..40 {
+            let cpu_us = schedule.released.len() as u64 * write_us;
+            now_us += cpu_us;
+            let now = MonoTime(now_us / 1_000);
+            assert!(schedule.needs_cpu_time());
+            schedule.applied(0, LogIndex(0), now);
+            schedule.record_cpu_time(cpu_us, now);
+            schedule.release(now, |()| 0);
+        }
+        schedule.released.len()
+    });
+    assert_eq!(windows, [320, 36, 10, 320]);
+}

@@ -34,6 +34,8 @@ pub struct Turns<T> {
     queue: FairQueue<(T, Option<MonoTime>)>,
     iteration: u64,
     spent: u64,
+    /// Set after an iteration with a very expensive turn. Cheap requests that arrived meanwhile are answered before the next begins.
+    is_cheap_only: bool,
     current: Option<u64>,
     /// Number of turns so far, and the class and time of the last.
     turns: u64,
@@ -48,6 +50,7 @@ impl<T> Default for Turns<T> {
             queue: FairQueue::new(BUDGET_US.0 as u64),
             iteration: 1,
             spent: 0,
+            is_cheap_only: false,
             current: None,
             turns: 0,
             last_class: None,
@@ -60,6 +63,7 @@ impl<T> Default for Turns<T> {
 impl<T> Turns<T> {
     /// Renews the budget.
     pub fn begin_iteration(&mut self, now: MonoTime) {
+        self.is_cheap_only = self.is_contended && !self.is_cheap_only && self.spent >= 2 * self.budget();
         (self.iteration, self.spent) = (self.iteration + 1, 0);
         self.is_contended = now < self.contended_until;
     }
@@ -117,6 +121,9 @@ impl<T> Turns<T> {
         if self.queue.is_empty() || self.spent >= self.budget() {
             return None;
         }
+        if self.is_cheap_only && u64::from(self.queue.heads(Size::Short).next()?.0.cost) >= self.budget() {
+            return None;
+        }
         let (ticket, (connection, since)) = self.queue.pop(Size::Short)?;
         self.current = Some(ticket.stream);
         Some((connection, since.map_or(Millis::ZERO, |since| now.since(since))))
@@ -152,6 +159,33 @@ mod tests {
         assert_eq!([&first, &second, &third].map(|turn| turns.may_read(0, turn)), [false, true, false]);
         turns.charge(&mut second, class, SHORT_TURN_US as u64, MonoTime(1));
         assert!(!turns.may_read(0, &second) && turns.defers_sockets());
+    }
+
+    #[test]
+    fn an_iteration_with_only_cheap_turns_separates_expensive_ones() {
+        let (mut turns, mut connections, now) = (Turns::default(), <[Turn; 2]>::default(), MonoTime(1));
+        let mut serve = |turns: &mut Turns<usize>, at: usize, repeats| {
+            let class = Class { group: at as u64, member: 0, weight: 1 };
+            turns.charge(&mut connections[at], class, [1, 10_000][at], now);
+            if repeats {
+                turns.wait(at as u64, &connections[at], class, at, now);
+            }
+        };
+        serve(&mut turns, 0, false);
+        serve(&mut turns, 1, true);
+        let served = [false, true, false].map(|has_cheap| {
+            if has_cheap {
+                serve(&mut turns, 0, true);
+            }
+            turns.begin_iteration(now);
+            let mut served = Vec::new();
+            while let Some((at, _)) = turns.next(now) {
+                serve(&mut turns, at, at == 1);
+                served.push(at);
+            }
+            served
+        });
+        assert_eq!(served, [[1], [0], [1]]);
     }
 
     #[test]

@@ -15,10 +15,16 @@ pub fn of_events(events: u64) -> u64 {
     events / 2
 }
 
-/// Building and sending a reply. A list takes a cache miss for each name, whereas data is copied in one piece.
+/// Building and sending a reply.
 #[inline]
 pub fn of_read(reply_bytes: usize, is_list: bool) -> u64 {
-    1 + reply_bytes as u64 / if is_list { 256 } else { 2_048 }
+    1 + of_content(reply_bytes, is_list)
+}
+
+/// The part of that which grows with the reply. A list takes a cache miss for each name, whereas data is copied in one piece.
+#[inline]
+pub fn of_content(bytes: usize, is_list: bool) -> u64 {
+    bytes as u64 / if is_list { 256 } else { 2_048 }
 }
 
 /// Visiting znodes that do not appear in the reply.

@@ -14,6 +14,8 @@ use crate::{Class, cost};
 const BUDGET_US: (usize, usize) = (400, 2_000);
 /// A turn may exceed the budget until it has cost this much. Splitting a short pipeline would double its system calls.
 const SHORT_TURN_US: usize = 128;
+/// Limit for the cost of the reads between writes while several classes are active.
+const PIPELINED_US: u64 = 4_000;
 /// Contention is assumed for this long after it was last observed.
 const CONTENTION_MS: Millis = Millis(250);
 
@@ -75,6 +77,13 @@ impl<T> Turns<T> {
             || turn.iteration == self.iteration && (1..scaled(SHORT_TURN_US) as u64).contains(&turn.cost);
         (self.spent < self.budget() || turn.number == self.turns && is_short())
             && (self.queue.is_empty() || self.current == Some(stream))
+    }
+
+    /// Whether a connection's writes may be submitted ahead of another read. Such reads take no turns: they are all served when those
+    /// writes are applied. `own` and `all` are the costs of the connection's earlier ones, and of those of all connections.
+    #[inline]
+    pub fn may_pipeline(&self, cost: u64, (own, all): (u64, u64)) -> bool {
+        !self.is_contended || all + cost <= PIPELINED_US || own + cost <= SHORT_TURN_US as u64
     }
 
     /// Whether further sockets should wait for the next iteration. Without contention that is as fair as queueing, and cheaper.

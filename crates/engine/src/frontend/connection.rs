@@ -147,6 +147,8 @@ pub(super) struct PipelinedRead {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadEstimate {
     pub(super) reply_bytes: usize,
+    /// The [cost](ostler_fairness::cost) of the data and names in the reply.
+    pub(super) cost: u64,
     pub(super) may_watch: bool,
 }
 

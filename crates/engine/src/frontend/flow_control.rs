@@ -46,6 +46,7 @@ const MAX_BEHIND_LONG_REPLY: usize = 8;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Estimates {
     reply_bytes: usize,
+    cost: u64,
     /// Number of reads that may set a watch.
     watching: usize,
 }
@@ -53,11 +54,13 @@ struct Estimates {
 impl Estimates {
     fn add(&mut self, estimate: ReadEstimate) {
         self.reply_bytes += estimate.reply_bytes;
+        self.cost += estimate.cost;
         self.watching += usize::from(estimate.may_watch);
     }
 
     fn subtract(&mut self, estimate: ReadEstimate) {
         self.reply_bytes -= estimate.reply_bytes;
+        self.cost -= estimate.cost;
         self.watching -= usize::from(estimate.may_watch);
     }
 }
@@ -232,6 +235,11 @@ impl FlowControl {
         self.estimates.subtract(read.estimate);
         connection.flow.estimates.subtract(read.estimate);
         Some(read)
+    }
+
+    /// The cost of a connection's pipelined reads, and of all.
+    pub(super) fn pipelined_cost(&self, connection: &Connection) -> (u64, u64) {
+        (connection.flow.estimates.cost, self.estimates.cost)
     }
 
     pub(super) fn has_watching_reads(&self) -> bool {

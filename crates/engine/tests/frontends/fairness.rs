@@ -186,3 +186,27 @@ fn the_watchers_on_another_frontend_count_towards_the_cost_of_a_write() {
         assert_eq!(world.frames(quiet)[0].zxid - world.frames(flood)[0].zxid, expected_ahead);
     }
 }
+
+#[test]
+fn reads_between_writes_are_limited_by_their_cost_under_contention() {
+    for has_rival in [false, true] {
+        let (mut world, flood, quiet) = two_clients(1_000);
+        (0..1_000).for_each(|child| drop(world.must(flood, &create(&format!("/flood/{child}"), 0))));
+        world.advance(Millis(2_000));
+        if has_rival {
+            world.must(quiet, &get("/quiet", false));
+        }
+        world.must(flood, &get("/flood", false));
+        world.hold_disk = true;
+        for xid in 0..60 {
+            world.ask(flood, 2 * xid, &set("/flood", b""));
+            world.ask(flood, 2 * xid + 1, &list("/flood"));
+        }
+        world.settle();
+        world.ask(quiet, 1, &set("/quiet", b""));
+        release_disk(&mut world);
+        let replies = world.frames(flood);
+        let submitted = world.frames(quiet)[0].zxid - replies[0].zxid;
+        assert_eq!((replies.len(), submitted), (120, if has_rival { 26 } else { 60 }));
+    }
+}

@@ -3,6 +3,7 @@
 //! Once they are, the reply cannot wait for the client to consume earlier output: the data that it shows may be gone by then.
 //! So its length is estimated from the current state, and the read is admitted only if the output has capacity for it.
 
+use ostler_fairness::cost;
 use ostler_tree::View;
 use ostler_wire::keeper::{Read, Reads};
 use ostler_wire::{OpCode, Request};
@@ -43,7 +44,9 @@ impl Frontend {
             DeferredKind::Request(op, ref body) => self.estimate(op, body, view),
             _ => None,
         };
-        estimate.filter(|estimate| self.flow.can_pipeline(connection, estimate.reply_bytes, &self.settings))
+        estimate
+            .filter(|estimate| self.flow.can_pipeline(connection, estimate.reply_bytes, &self.settings))
+            .filter(|estimate| self.turns().may_pipeline(estimate.cost, self.flow.pipelined_cost(connection)))
     }
 
     /// Returns `None` unless the request depends on nothing but znodes and the connection's watches. A pin does not cover the
@@ -65,12 +68,12 @@ impl Frontend {
             }
             _ => return None,
         };
-        Some(ReadEstimate { reply_bytes, may_watch })
+        Some(ReadEstimate { reply_bytes, cost: 0, may_watch })
     }
 
     /// Returns `None` if the reply is likely to be built in parts, for which a pin must last as long as the client takes.
     fn estimate_reads(&self, code: i32, body: &[u8], view: View<'_>) -> Option<ReadEstimate> {
-        let (mut estimate, mut visits) = (ReadEstimate { reply_bytes: 0, may_watch: false }, 0);
+        let (mut estimate, mut visits) = (ReadEstimate { reply_bytes: 0, cost: 0, may_watch: false }, 0);
         for read in (Reads { code, body, limits: self.settings.limits }).iter() {
             let read = read.ok().filter(|read| !is_virtual(read.path()))?;
             let znode = || view.lookup(read.path());
@@ -87,6 +90,7 @@ impl Frontend {
                 Read::ListRecursive { .. } => return None,
             };
             estimate.reply_bytes += RESULT_BYTES + bytes;
+            estimate.cost += cost::of_content(bytes, children > 0);
             estimate.may_watch |= read.wants_watch();
             visits += 1 + children;
             // The data of a single getData are sent in one piece.

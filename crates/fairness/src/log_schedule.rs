@@ -145,7 +145,7 @@ impl<T> LogSchedule<T> {
         let (window, cost) = (self.window(), u64::from(ticket.cost));
         self.record_load(now);
         self.contention.arrived(ticket, window, || self.queue.has_stream(ticket.stream), now);
-        let size = if cost * self.calibration.factor > window / 2 { Size::Long } else { Size::Short };
+        let size = if cost * self.calibration.size_factor() > window / 2 { Size::Long } else { Size::Short };
         let is_counted = self.contention.holds(now);
         let is_heavy = is_counted && self.demand.arrived(ticket, window, now);
         if size == Size::Short

@@ -8,10 +8,10 @@ use ostler_types::time::{Millis, MonoTime};
 const PERIOD_MS: Millis = Millis(50);
 /// Processor time per millisecond that is attributed to the core's other work, in microseconds.
 const OVERHEAD_US: u64 = 100;
-/// The factor grows at most this much in a period, so that one unrelated expense has little effect.
-const MAX_GROWTH: u64 = 4;
 /// With this factor, one run of small writes fills the window.
 const MAX_FACTOR: u64 = 32;
+/// Limit of the factor that decides whether a write is long. That decision outlasts the period, which may have had an unrelated expense.
+const MAX_SIZE_FACTOR: u64 = 4;
 
 #[derive(Debug)]
 pub(super) struct Calibration {
@@ -29,12 +29,17 @@ impl Default for Calibration {
 }
 
 impl Calibration {
+    #[inline]
+    pub(super) fn size_factor(&self) -> u64 {
+        self.factor.min(MAX_SIZE_FACTOR)
+    }
+
     pub(super) fn record(&mut self, cpu_us: u64, now: MonoTime) {
         self.measured_us += cpu_us;
         let period = now.since(self.since);
         if period >= PERIOD_MS && self.estimated_us > 0 {
             let ratio = self.measured_us.saturating_sub(period.get() * OVERHEAD_US) / self.estimated_us;
-            let factor = ratio.clamp(1, (MAX_GROWTH * self.factor).min(MAX_FACTOR));
+            let factor = ratio.clamp(1, MAX_FACTOR);
             *self = Calibration { factor, since: now, ..Calibration::default() };
         }
     }

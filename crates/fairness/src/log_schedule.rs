@@ -31,8 +31,10 @@ use gap::Gap;
 const WINDOW_US: usize = 4_000;
 /// Bounds of the window. It grows to the latency of a commit, so that slow disks and links keep their throughput.
 const WINDOW_BOUNDS_US: (u64, u64) = (128, 100_000);
-/// Without contention the window is this many times as wide, and holds at least [`LONG_WRITES_ALONE`] long writes.
+/// Without contention the window is this many times as wide.
 const ALONE_FACTOR: u64 = 8;
+/// The same for long writes, which take longer to commit, and the least number of them that it holds.
+const LONG_ALONE_FACTOR: u64 = 16;
 const LONG_WRITES_ALONE: usize = 3;
 /// Contention is assumed for at least this long after it was last observed.
 const CONTENTION_MS: Millis = Millis(1_500);
@@ -287,7 +289,7 @@ impl<T> LogSchedule<T> {
             (Size::Short, true) => short < window,
             (Size::Short, false) => short < ALONE_FACTOR * window,
             (Size::Long, true) => long_writes == 0,
-            (Size::Long, false) => long_writes < LONG_WRITES_ALONE || long < ALONE_FACTOR * window,
+            (Size::Long, false) => long_writes < LONG_WRITES_ALONE || long < LONG_ALONE_FACTOR * window,
         }
     }
 

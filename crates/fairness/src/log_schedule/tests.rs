@@ -233,7 +233,7 @@ fn a_client_that_writes_rarely_is_remembered_until_the_flood_ends() {
 fn writes_with_many_events_wait_for_the_followers_that_send_them() {
     // The follower acknowledges one write in each interval.
     for (cost, interval_ms, expected) in
-        [(1_000, 2, 532), (1_000, u64::MAX, 281), (20_000, 25, 43), (20_000, u64::MAX, 15)]
+        [(1_000, 2, 532), (1_000, u64::MAX, 281), (20_000, 25, 44), (20_000, u64::MAX, 16)]
     {
         let (mut schedule, mut appended) = (LogSchedule::default(), 0);
         let ticket =

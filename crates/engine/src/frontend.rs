@@ -321,6 +321,7 @@ impl Frontend {
 
     /// Processes bytes that were read from a connection's socket.
     pub fn receive(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) {
+        self.settings.lease.sharing().fan_out.refresh(&mut self.shares.fan_out);
         if let Some(connection) = self.connections.get_mut(id).filter(|it| it.flow.paused().is_none()) {
             connection.record_socket_read(bytes);
         }
@@ -388,7 +389,7 @@ impl Frontend {
             self.check_invariants();
         }
         self.flow.report_outstanding(&self.settings);
-        self.exchange_fan_out(now);
+        self.publish_popular_paths(now);
         let report = self.heartbeats.is_report_due(now);
         if !report
             && self.commands.is_empty()

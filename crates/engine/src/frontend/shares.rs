@@ -155,14 +155,12 @@ impl Frontend {
         self.commands.tickets.add(range, Ticket { stream, class, cost, event_cost });
     }
 
-    /// Publishes the paths with many persistent watchers, and takes those of the other frontends and servers.
+    /// Publishes the paths with many persistent watchers.
     #[inline]
-    pub(super) fn exchange_fan_out(&mut self, now: MonoTime) {
-        let table = &self.settings.lease.sharing().fan_out;
+    pub(super) fn publish_popular_paths(&mut self, now: MonoTime) {
         if let Some(paths) = self.watches.take_popular(MAX_WATCHED_PATHS, WatchedPath::new, now) {
-            table.set_local(self.id.0, paths);
+            self.settings.lease.sharing().fan_out.set_local(self.id.0, paths);
         }
-        table.refresh(&mut self.shares.fan_out);
     }
 
     pub(super) fn count_wait(&mut self, id: ConnId, for_share: Millis, for_limit: Millis) {

@@ -329,12 +329,12 @@ impl WatchTable {
             .then_some(false)
     }
 
-    /// Collects the connections that have any of `modes` on a path.
+    /// Collects the connections that have any of `modes` on a path, and separately those of them with a one-shot watch.
     fn collect(
         &self,
         path: PathId,
         modes: Modes,
-        watchers: &mut SmallVec<[WatcherId; 8]>,
+        one_shot: &mut SmallVec<[WatcherId; 8]>,
         connections: &mut Vec<ConnId>,
     ) {
         let mut visit = |id: WatcherId, hold: &Hold| {
@@ -343,7 +343,9 @@ impl WatchTable {
                 && !watcher.is_closed
                 && !self.suspended.contains(&watcher.connection)
             {
-                watchers.push(id);
+                if hold.modes.intersects(Modes::DATA | Modes::CHILD) {
+                    one_shot.push(id);
+                }
                 connections.push(watcher.connection);
             }
         };

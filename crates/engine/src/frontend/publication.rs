@@ -125,9 +125,10 @@ impl Frontend {
         if !notified.is_empty() {
             self.stats.record_notified(change.event, notified.len(), now);
             self.watching_changed();
-        }
-        for id in notified.drain(..) {
-            self.send_event(id, (change.zxid, change.event, &change.path), &change.acl, state, now);
+            let acl = Some(&change.acl).filter(|acl| !acl.allows(Perms::READ, &[]));
+            for id in notified.drain(..) {
+                self.send_event(id, (change.zxid, change.event, &change.path), acl, state, now);
+            }
         }
         self.notified = notified;
     }
@@ -152,12 +153,12 @@ impl Frontend {
         }
     }
 
-    /// Sends the event of a triggered watch, if `acl` lets the connection read the znode.
+    /// Sends the event of a triggered watch, if `acl` lets the connection read the znode. `None` stands for one that is open to all.
     pub(super) fn send_event(
         &mut self,
         id: ConnId,
         (zxid, event, path): (Zxid, EventType, &str),
-        acl: &AclList,
+        acl: Option<&AclList>,
         state: &State,
         now: MonoTime,
     ) {
@@ -167,7 +168,8 @@ impl Frontend {
             return;
         };
         // The one-shot watch is used up even if the event is withheld, as in ZooKeeper.
-        let may_read = state.settings().skip_acl || acl.allows(Perms::READ, &connection.auth);
+        let may_read =
+            state.settings().skip_acl || acl.is_none_or(|acl| acl.allows(Perms::READ, &connection.auth));
         if !may_read {
             return;
         }

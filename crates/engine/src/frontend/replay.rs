@@ -201,7 +201,7 @@ impl Frontend {
                         self.report_withheld(id, (event, change.path), change.acl, state);
                     }
                     self.watching_changed();
-                    self.send_event(id, (transaction.zxid, event, change.path), change.acl, state, now);
+                    self.send_event(id, (transaction.zxid, event, change.path), Some(change.acl), state, now);
                 }
             }
             self.connections[id].replay_mut()?.position = transaction.zxid;

@@ -193,6 +193,7 @@ impl<T> LogSchedule<T> {
     /// Frees the window of the writes up to a position, at which the entry `index` ends.
     pub fn applied(&mut self, position: u64, index: LogIndex, now: MonoTime) {
         self.record_load(now);
+        let is_measured = self.needs_cpu_time();
         while let Some(write) = self.released.pop_front_if(|write| write.end <= position) {
             let took = now.since(write.at);
             if write.is_sample && self.is_nearly_empty() {
@@ -204,7 +205,7 @@ impl<T> LogSchedule<T> {
                 self.deliveries[write.part as usize].push(write.ticket, index, now);
             }
             self.in_log.remove(write.ticket, write.part);
-            self.calibration.estimated_us += u64::from(write.ticket.cost);
+            self.calibration.applied_us += if is_measured { write.ticket.cost.into() } else { 0 };
             if write.is_counted {
                 self.demand.applied(write.ticket, write.part, took, self.window(), now);
             }

@@ -306,6 +306,7 @@ impl<T> LogSchedule<T> {
             return groups.next();
         }
         let window = self.window();
+        let events_wait = !self.deliveries.iter().all(Deliveries::is_empty);
         let mut wait_until = |until: MonoTime| {
             if until > now {
                 self.deadline = Some(self.deadline.map_or(until, |deadline| deadline.min(until)));
@@ -315,7 +316,9 @@ impl<T> LogSchedule<T> {
         if size == Size::Long && wait_until(self.gap.end(!self.released.is_empty(), now)) {
             return None;
         }
-        groups.find(|&group| !wait_until(self.demand.held_until((group, size), &self.queue, window, now)))
+        groups.find(|&group| {
+            !wait_until(self.demand.held_until((group, size), &self.queue, events_wait, window, now))
+        })
     }
 
     fn record(&mut self, ticket: Ticket, part: Part, is_counted: bool, end: u64, at: MonoTime) {

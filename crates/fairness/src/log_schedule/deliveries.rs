@@ -12,6 +12,8 @@ use crate::Ticket;
 
 /// A follower gets this many times the estimated cost of the events. So one that is slow for another reason only limits their rate.
 const TIMEOUT_FACTOR: u64 = 4;
+/// A follower that needs longer for one write has lost its clients anyway.
+const MAX_TIMEOUT_US: u64 = 10_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Deliveries {
@@ -48,6 +50,6 @@ impl Deliveries {
 
     fn due_us(&self) -> Option<u64> {
         let (oldest, _) = self.writes.front()?;
-        Some(self.since_us + TIMEOUT_FACTOR * u64::from(oldest.event_cost))
+        Some(self.since_us + (TIMEOUT_FACTOR * u64::from(oldest.event_cost)).min(MAX_TIMEOUT_US))
     }
 }

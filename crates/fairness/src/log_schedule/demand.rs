@@ -57,6 +57,8 @@ struct Group {
     /// The part of that which has skipped the queue.
     skipped: u64,
     weight: u32,
+    /// Whether the latest write has many watch events.
+    has_events: bool,
     /// The last release, or the last arrival while nothing was outstanding.
     progressed: MonoTime,
     expected_until: MonoTime,
@@ -84,7 +86,7 @@ impl Demand {
             group.progressed = now;
         }
         group.outstanding.add(ticket.cost);
-        group.weight = ticket.class.weight;
+        (group.weight, group.has_events) = (ticket.class.weight, ticket.event_cost > 0);
         let is_heavy = group.outstanding.peak() >= heavy;
         if is_heavy && self.rivals.len() < MAX_RIVALS && !self.rivals.contains(&key) {
             self.rivals.push(key);
@@ -130,11 +132,13 @@ impl Demand {
         }
     }
 
-    /// Returns the time until which a group waits, unless its rivals catch up earlier.
+    /// Returns the time until which a group waits, unless its rivals catch up earlier. `events_wait` is set while writes with many
+    /// watch events wait for a follower.
     pub(super) fn held_until<T>(
         &self,
         (key, size): (u64, Size),
         queue: &FairQueue<T>,
+        events_wait: bool,
         window: u64,
         now: MonoTime,
     ) -> MonoTime {
@@ -148,7 +152,8 @@ impl Demand {
             let peak = rival.outstanding.peak();
             let outweighs = rival.weight > own.weight && 3 * peak >= own.outstanding.peak();
             // Writes that wait behind those of another group in their own sessions cannot catch up.
-            let is_blocked = rival.outstanding.cost > rival.in_log && !queue.has_group(*other);
+            let is_blocked = rival.outstanding.cost > rival.in_log && !queue.has_group(*other)
+                || events_wait && rival.has_events && !own.has_events;
             let is_behind = queue.served(*other) < queue.rank(key, size);
             (peak >= heavy && (is_overloaded || outweighs) && is_behind && !is_blocked)
                 .then_some(if rival.outstanding.cost >= heavy { MonoTime::MAX } else { rival.expected_until })

@@ -296,3 +296,27 @@ fn the_window_narrows_while_writes_take_longer_than_estimated() {
     });
     assert_eq!(windows, [320, 36, 10, 320]);
 }
+
+#[test]
+fn a_flood_is_not_held_to_the_rate_of_one_that_waits_for_a_follower() {
+    let (mut schedule, mut released) = (LogSchedule::default(), [0; 2]);
+    for now in (1..=400).map(MonoTime) {
+        schedule.applied(0, LogIndex(1), now);
+        schedule.delivered(|| Some(LogIndex(0)), now);
+        let mut append = |group: u64| {
+            released[group as usize] += 1;
+            0
+        };
+        for (group, event_cost) in [(0, 0), (1, 1_000)].repeat(5) {
+            let class = Class { group, member: 0, weight: 1 };
+            schedule.submit(
+                Ticket { stream: group, class, cost: 1_000, event_cost },
+                group,
+                now,
+                &mut append,
+            );
+        }
+        schedule.release(now, append);
+    }
+    assert!(released[0] > 1_400 && (95..=110).contains(&released[1]), "{released:?}");
+}

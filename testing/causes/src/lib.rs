@@ -101,6 +101,11 @@ impl Diagnosis {
         timeout: Micros,
         now: Micros,
     ) {
+        // A lagging server may answer an abandoned handshake after a newer one.
+        let latest = self.sockets.get(&session).and_then(|socket| self.connections.get(socket));
+        if latest.is_some_and(|latest| latest.generation > generation) {
+            return;
+        }
         let connection = Connection {
             server,
             generation,
@@ -385,6 +390,15 @@ mod tests {
             judge.judge(SESSION, &FACTS, 10 * SECOND);
             assert_eq!(judge.reported(SESSION, Cause::SlowHandshake).is_ok(), is_slow);
         }
+    }
+
+    #[test]
+    fn the_late_response_to_an_older_handshake_is_ignored() {
+        let mut judge = Diagnosis::default();
+        judge.established((0, 0, 0), (SESSION, 2), 8 * SECOND, SECOND);
+        judge.established((1, 0, 1), (SESSION, 1), 8 * SECOND, 2 * SECOND);
+        judge.judge(SESSION, &Circumstances { generation: 2, ..FACTS }, 10 * SECOND);
+        assert_eq!(judge.reported(SESSION, Cause::ClientSilent), Ok(()));
     }
 
     #[test]

@@ -206,7 +206,9 @@ impl Pending {
             {
                 return Some((next, part));
             }
-            self.delayed.push(ticket, Size::Short, next);
+            // This window is shared by size. The leader shares the time that the commands take.
+            let cost = self.chunks.get(next.1).map_or(0, |chunk| chunk.bytes.len() as u32);
+            self.delayed.push(Ticket { cost, ..ticket }, Size::Short, next);
         }
         self.due = self.due.or_else(|| Some(self.delayed.pop(Size::Short)?.1));
         let due = self.due?;
@@ -470,6 +472,20 @@ mod tests {
         assert_eq!(pending.take_new(window).count(), 1);
         let writes = [1, 2, 3, 4].map(|number| push_write(&mut pending, 2, number).1);
         assert_eq!(pending.take_new(window).collect::<Vec<_>>(), writes[..3]);
+    }
+
+    #[test]
+    fn the_window_is_shared_by_size_and_not_by_cost() {
+        let (mut pending, window) = (Pending::default(), refused(1..=1).len());
+        let cheap: Vec<_> = (1..=10).map(|number| push_write(&mut pending, 2, number).0).collect();
+        let ticket = Some(Ticket::new(1, Class { group: 2, member: 0, weight: 1 }, 1_000));
+        pending.push_run(Run { ticket, commands: refused(1..=1) });
+        let ahead = cheap.into_iter().position(|key| {
+            let is_next = pending.take_new(window).eq([refused(1..=1)]);
+            pending.complete(key).unwrap();
+            is_next
+        });
+        assert_eq!(ahead, Some(2));
     }
 
     #[test]

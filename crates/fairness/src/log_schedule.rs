@@ -36,6 +36,8 @@ const ALONE_FACTOR: u64 = 8;
 /// The same for long writes, which take longer to commit, and the least number of them that it holds.
 const LONG_ALONE_FACTOR: u64 = 16;
 const LONG_WRITES_ALONE: usize = 3;
+/// Watch events get this fraction of the narrow window. They block reads too, and a follower has several windows of them in progress.
+const EVENTS_DIVISOR: u64 = 4;
 /// Contention is assumed for at least this long after it was last observed.
 const CONTENTION_MS: Millis = Millis(1_500);
 /// Interval at which waiting times are reported.
@@ -51,21 +53,27 @@ enum Part {
 }
 
 /// The writes that occupy a window.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 struct Occupied {
     /// By [`Part`].
     cost: [u64; 3],
     long_writes: usize,
+    /// Under contention, short writes get this fraction of the window.
+    divisor: u64,
 }
 
 impl Occupied {
-    fn add(&mut self, ticket: Ticket, part: Part) {
-        self.cost[part as usize] += u64::from(ticket.cost);
+    fn new(divisor: u64) -> Occupied {
+        Occupied { cost: [0; 3], long_writes: 0, divisor }
+    }
+
+    fn add(&mut self, cost: u32, part: Part) {
+        self.cost[part as usize] += u64::from(cost);
         self.long_writes += usize::from(part == Part::Long);
     }
 
-    fn remove(&mut self, ticket: Ticket, part: Part) {
-        self.cost[part as usize] -= u64::from(ticket.cost);
+    fn remove(&mut self, cost: u32, part: Part) {
+        self.cost[part as usize] -= u64::from(cost);
         self.long_writes -= usize::from(part == Part::Long);
     }
 
@@ -104,7 +112,7 @@ pub struct LogSchedule<T> {
     deliveries: [Deliveries; 3],
     /// The writes in `released`.
     in_log: Occupied,
-    /// Those of them that have many watch events, and the writes in `deliveries`.
+    /// Their watch events, and those of the writes in `deliveries`.
     undelivered: Occupied,
     /// Moving average of the time from release to apply while the log is nearly empty, in microseconds.
     latency_us: u64,
@@ -126,8 +134,8 @@ impl<T> Default for LogSchedule<T> {
             queue: FairQueue::new(2 * scaled(WINDOW_US) as u64),
             released: VecDeque::new(),
             deliveries: Default::default(),
-            in_log: Occupied::default(),
-            undelivered: Occupied::default(),
+            in_log: Occupied::new(1),
+            undelivered: Occupied::new(EVENTS_DIVISOR),
             latency_us: 0,
             sample_end: 0,
             calibration: Calibration::default(),
@@ -204,7 +212,7 @@ impl<T> LogSchedule<T> {
             if write.ticket.event_cost > 0 {
                 self.deliveries[write.part as usize].push(write.ticket, index, now);
             }
-            self.in_log.remove(write.ticket, write.part);
+            self.in_log.remove(write.ticket.cost, write.part);
             self.calibration.applied_us += if is_measured { write.ticket.cost.into() } else { 0 };
             if write.is_counted {
                 self.demand.applied(write.ticket, write.part, took, self.window(), now);
@@ -227,7 +235,7 @@ impl<T> LogSchedule<T> {
         let acknowledged = acknowledged().unwrap_or(LogIndex(u64::MAX));
         for part in [Part::Light, Part::Short, Part::Long] {
             while let Some(ticket) = self.deliveries[part as usize].pop(acknowledged, now) {
-                self.undelivered.remove(ticket, part);
+                self.undelivered.remove(ticket.event_cost, part);
             }
         }
     }
@@ -284,10 +292,10 @@ impl<T> LogSchedule<T> {
     }
 
     fn has_space(&self, occupied: &Occupied, size: Size, now: MonoTime) -> bool {
-        let Occupied { cost: [_, short, long], long_writes } = *occupied;
+        let Occupied { cost: [_, short, long], long_writes, divisor } = *occupied;
         let window = self.window() / self.calibration.factor;
         match (size, self.contention.holds(now)) {
-            (Size::Short, true) => short < window,
+            (Size::Short, true) => short < window / divisor,
             (Size::Short, false) => short < ALONE_FACTOR * window,
             (Size::Long, true) => long_writes == 0,
             (Size::Long, false) => long_writes < LONG_WRITES_ALONE || long < LONG_ALONE_FACTOR * window,
@@ -322,9 +330,9 @@ impl<T> LogSchedule<T> {
     }
 
     fn record(&mut self, ticket: Ticket, part: Part, is_counted: bool, end: u64, at: MonoTime) {
-        self.in_log.add(ticket, part);
+        self.in_log.add(ticket.cost, part);
         if ticket.event_cost > 0 {
-            self.undelivered.add(ticket, part);
+            self.undelivered.add(ticket.event_cost, part);
         }
         if is_counted {
             self.demand.released(ticket, part);

@@ -11,7 +11,7 @@ use ostler_types::time::MonoTime;
 use crate::Ticket;
 
 /// A follower gets this many times the estimated cost of the events. So one that is slow for another reason only limits their rate.
-const TIMEOUT_FACTOR: u64 = 4;
+const TIMEOUT_FACTOR: u64 = 16;
 /// A follower that needs longer for one write has lost its clients anyway.
 const MAX_TIMEOUT_US: u64 = 10_000_000;
 

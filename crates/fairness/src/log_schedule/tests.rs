@@ -233,7 +233,7 @@ fn a_client_that_writes_rarely_is_remembered_until_the_flood_ends() {
 fn writes_with_many_events_wait_for_the_followers_that_send_them() {
     // The follower acknowledges one write in each interval.
     for (cost, interval_ms, expected) in
-        [(1_000, 2, 532), (1_000, u64::MAX, 281), (20_000, 25, 44), (20_000, u64::MAX, 16)]
+        [(1_000, 2, 532), (1_000, u64::MAX, 94), (20_000, 25, 44), (20_000, u64::MAX, 7)]
     {
         let (mut schedule, mut appended) = (LogSchedule::default(), 0);
         let ticket =
@@ -318,5 +318,5 @@ fn a_flood_is_not_held_to_the_rate_of_one_that_waits_for_a_follower() {
         }
         schedule.release(now, append);
     }
-    assert!(released[0] > 1_400 && (95..=110).contains(&released[1]), "{released:?}");
+    assert!(released[0] > 1_400 && (24..=35).contains(&released[1]), "{released:?}");
 }

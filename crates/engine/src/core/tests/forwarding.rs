@@ -178,7 +178,7 @@ fn writes_that_wait_in_the_schedule_survive_a_broken_link_and_a_new_leader() {
 
 #[test]
 fn writes_with_many_events_wait_only_for_a_follower_with_watchers() {
-    for (watching, event_cost, waits) in [(3, 40_000, true), (2, 40_000, false), (3, 0, false)] {
+    for (watching, event_cost, waits) in [(3, 10_000, true), (2, 10_000, false), (3, 0, false)] {
         let mut world = World::led_by_first(3);
         world.ask_session(2);
         let paths = vec![ostler_fairness::WatchedPath::new("/a", 100, 0)];

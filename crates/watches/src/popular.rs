@@ -110,7 +110,7 @@ mod tests {
     fn paths_are_listed_while_they_have_many_persistent_watches() {
         let (mut table, mut now) = (WatchTable::default(), MonoTime(0));
         let mut list = |table: &mut WatchTable, limit| {
-            now = now + LIST_MS;
+            now += LIST_MS;
             let mut list =
                 table.take_popular(limit, |path, own, recursive| format!("{path} {own} {recursive}"), now)?;
             list.sort();

@@ -680,7 +680,8 @@ impl World {
             let is_rude = closed.end == ConnectionEnd::NotReading && (was_blocked || is_choked);
             // A server with a full disk refuses new sessions.
             let is_full = closed.end == ConnectionEnd::Throttled && self.servers[server].may_fail;
-            if !is_rude && !is_full {
+            let is_overtaken = closed.end == ConnectionEnd::Throttled && self.is_replay_overtaken(socket);
+            if !is_rude && !is_full && !is_overtaken {
                 let result = self.promises.connections.closed(closed.end, decided, steady_since);
                 self.check(result);
             }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ostler_types::{ErrorCode, SessionId, Xid};
+use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::multi::WriteOp;
 use ostler_wire::proxy::NOTICE_XID;
@@ -36,6 +36,8 @@ struct Restoration {
     /// The request that enables progress notices or starts a replay.
     first_step: Option<(Xid, ReplayStep)>,
     has_begun: bool,
+    /// The start of a replay that the server has not refused.
+    replay_from: Option<Zxid>,
     /// The last setWatches or end of a replay, until it is answered.
     last_request: Option<Xid>,
     /// Set once a progress notice has followed that reply.
@@ -126,7 +128,7 @@ impl World {
                 Some(step) => {
                     watches.first_step = Some((header.xid, step));
                     if let ReplayStep::From(position) = step {
-                        watches.has_begun = true;
+                        (watches.has_begun, watches.replay_from) = (true, Some(position));
                         checker.replays_from(client, position);
                     }
                 }
@@ -152,6 +154,7 @@ impl World {
         else {
             return Ok(());
         };
+        watches.replay_from = None;
         let socket = &self.sockets[wire.socket];
         let server = &self.servers[socket.server];
         let process = server.process.as_ref().filter(|_| server.incarnation == socket.incarnation);
@@ -162,6 +165,22 @@ impl World {
             watches.is_read_only,
             floor,
         )
+    }
+
+    /// Whether a program's connection is in a replay whose start its server's history has dropped since. The protocol then closes it.
+    pub(crate) fn is_replay_overtaken(&self, socket: usize) -> bool {
+        let server = self.servers[self.sockets[socket].server].process.as_ref();
+        let floor = server.map(|process| process.state.read().history_floor());
+        let mut wires = self
+            .programs
+            .iter()
+            .flat_map(|program| &program.process)
+            .flat_map(|process| process.wires.values());
+        wires.any(|Wire { socket: its, watches, .. }| {
+            *its == socket
+                && !watches.has_position
+                && watches.replay_from.is_some_and(|from| Some(from) < floor)
+        })
     }
 
     /// Handles the acceptance of a program's connection.

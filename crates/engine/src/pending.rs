@@ -481,7 +481,7 @@ mod tests {
         let ticket = Some(Ticket::new(1, Class { group: 2, member: 0, weight: 1 }, 1_000));
         pending.push_run(Run { ticket, commands: refused(1..=1) });
         let ahead = cheap.into_iter().position(|key| {
-            let is_next = pending.take_new(window).eq([refused(1..=1)]);
+            let is_next = pending.take_new(window).collect::<Vec<_>>() == [refused(1..=1)];
             pending.complete(key).unwrap();
             is_next
         });

@@ -39,5 +39,11 @@ pub fn of_paths(request_bytes: usize) -> u64 {
     request_bytes as u64 / 128
 }
 
+/// Answering a request that is neither a read nor a write. Authentication computes a digest.
+#[inline]
+pub fn of_control(request_bytes: usize) -> u64 {
+    2 + request_bytes as u64 / 512
+}
+
 /// The system calls that read from a socket and write to it.
 pub(crate) const SOCKET: u64 = 8;

@@ -16,6 +16,8 @@ const BUDGET_US: (usize, usize) = (400, 2_000);
 const SHORT_TURN_US: usize = 128;
 /// Limit for the cost of the reads between writes while several classes are active.
 const PIPELINED_US: u64 = 4_000;
+/// The cost of a connection's control requests that needs no turn, in each iteration.
+const FREE_CONTROL_US: u64 = 16;
 /// Contention is assumed for this long after it was last observed.
 const CONTENTION_MS: Millis = Millis(250);
 
@@ -39,6 +41,8 @@ pub struct Turns<T> {
     /// Set after an iteration with a very expensive turn. Cheap requests that arrived meanwhile are answered before the next begins.
     is_cheap_only: bool,
     current: Option<u64>,
+    /// The stream of the iteration's latest control request, and the cost of its consecutive ones.
+    control: (u64, u64),
     /// Number of turns so far, and the class and time of the last.
     turns: u64,
     last_class: Option<(Class, MonoTime)>,
@@ -54,6 +58,7 @@ impl<T> Default for Turns<T> {
             spent: 0,
             is_cheap_only: false,
             current: None,
+            control: (0, 0),
             turns: 0,
             last_class: None,
             contended_until: MonoTime::ZERO,
@@ -66,7 +71,7 @@ impl<T> Turns<T> {
     /// Renews the budget.
     pub fn begin_iteration(&mut self, now: MonoTime) {
         self.is_cheap_only = self.is_contended && !self.is_cheap_only && self.spent >= 2 * self.budget();
-        (self.iteration, self.spent) = (self.iteration + 1, 0);
+        (self.iteration, self.spent, self.control) = (self.iteration + 1, 0, (0, 0));
         self.is_contended = now < self.contended_until;
     }
 
@@ -77,6 +82,13 @@ impl<T> Turns<T> {
             || turn.iteration == self.iteration && (1..scaled(SHORT_TURN_US) as u64).contains(&turn.cost);
         (self.spent < self.budget() || turn.number == self.turns && is_short())
             && (self.queue.is_empty() || self.current == Some(stream))
+    }
+
+    /// Counts a control request: one that is neither a read nor a write. Returns whether it is free. Otherwise it counts as a read.
+    #[inline]
+    pub fn admit_control(&mut self, stream: u64, cost: u64) -> bool {
+        self.control = (stream, cost + if self.control.0 == stream { self.control.1 } else { 0 });
+        self.control.1 <= FREE_CONTROL_US
     }
 
     /// Whether a connection's writes may be submitted ahead of another read. Such reads take no turns: they are all served when those

@@ -56,15 +56,15 @@ impl Frontend {
         self.connections.get(id).map(|it| it.holder.class()).map_or(0, |class| class.group ^ class.member)
     }
 
-    /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every read and write
-    /// passes here. Pings, authentication and closes are always served.
+    /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every request
+    /// passes here.
     #[inline]
     pub(super) fn clear_request(&mut self, id: ConnId, payload: &[u8], now: MonoTime) -> Clearance {
         let Ok((header, body)) = RequestHeader::decode(payload) else { return Clearance::Serve };
         let (op, writes) = match OpCode::from_code(header.op) {
             Some(op) if is_read(op) || is_write(op) => (op, is_write(op)),
             None if let Some(op) = KeeperOp::from_code(header.op) => (op.nearest(), op.is_write()),
-            _ => return Clearance::Serve,
+            _ => return self.clear_control(id, cost::of_control(body.len()), now),
         };
         let connection = &mut self.connections[id];
         if self.tenants.applies_to(connection) {
@@ -84,6 +84,22 @@ impl Frontend {
         }
         if !writes && cost::of_paths(body.len()) > 0 {
             self.charge_read(id, cost::of_paths(body.len()), now);
+        }
+        Clearance::Serve
+    }
+
+    /// Pings, authentication, closes and unknown requests wait only if a connection sends many at once.
+    fn clear_control(&mut self, id: ConnId, cost: u64, now: MonoTime) -> Clearance {
+        let connection = &mut self.connections[id];
+        if !self.shares.turns.admit_control(connection.token.serial, cost) {
+            if !self.flow.accounts.covers(&connection.holder, b"") {
+                self.flow.accounts.assign(&mut connection.holder, None, connection.peer.ip(), b"");
+            }
+            if self.wait_for_turn(id, now) {
+                self.pause(id, Pause::Share);
+                return Clearance::Wait;
+            }
+            self.charge_read(id, cost, now);
         }
         Clearance::Serve
     }

@@ -101,6 +101,20 @@ fn a_read_does_not_wait_for_the_reads_of_many_other_connections() {
     assert_eq!(before + meanwhile + served(&mut world), 2_000);
 }
 
+#[test]
+fn a_flood_of_control_requests_takes_turns_but_a_single_ping_does_not() {
+    for request in [Request::Ping, Request::Auth { scheme: Some("digest".into()), auth: Some(b"a:b") }] {
+        let (mut world, flood, quiet) = two_clients(1_000);
+        (0..5_000).for_each(|xid| world.ask(flood, xid, &request));
+        world.ask(quiet, Xid::PING.0, &Request::Ping);
+        world.turn_frontend(0);
+        let served = world.frames(flood).len();
+        assert!(world.frames(quiet).len() == 1 && served < 2_500, "{served}");
+        world.settle();
+        assert_eq!(served + world.frames(flood).len(), 5_000);
+    }
+}
+
 fn list(path: &str) -> Request<'_> {
     Request::GetChildren { path: path.into(), watch: false }
 }

@@ -17,6 +17,8 @@ use crate::{Class, Map};
 const PRECISION: u128 = 1 << 10;
 /// Number of idle groups whose virtual time is kept at least.
 const IDLE_GROUPS: usize = 256;
+/// A group whose items were passed over may catch up on at most this much cost.
+const MAX_DEFICIT: u64 = 128_000;
 
 /// The properties of an item that determine its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,6 +202,7 @@ impl<T> FairQueue<T> {
             }
         }
         self.time = self.time.max(group.served);
+        group.served = group.served.max(self.time.saturating_sub(per_weight(MAX_DEFICIT, ticket.class)));
         group.served += per_weight(ticket.cost.into(), ticket.class);
         for (order, streams) in self.order.iter_mut().zip(&mut group.by_size).take(size as usize + 1) {
             if order.remove(&(streams.rank, key)) && !streams.order.is_empty() {
@@ -246,6 +249,17 @@ mod tests {
 
     fn ticket(stream: u64, (group, member, weight): (u64, u64, u32), cost: u32) -> Ticket {
         Ticket::new(stream, Class { group, member, weight }, cost)
+    }
+
+    #[test]
+    fn a_group_that_was_passed_over_catches_up_on_a_bounded_cost() {
+        let mut queue = FairQueue::default();
+        for stream in [0, 1, 2, 3].repeat(2_000) {
+            queue.push(ticket(stream, (stream % 2, 0, 1), 1_000), Size::Short, stream % 2);
+        }
+        assert!((0..3_000).all(|_| queue.pop_from(0, Size::Short).is_some()));
+        let ahead = std::iter::from_fn(|| queue.pop_if(Size::Short, |&group| group == 1)).count();
+        assert_eq!(ahead, 129);
     }
 
     /// The percentage of the cost that stream 0 gets if all streams stay backlogged.

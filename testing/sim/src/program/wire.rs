@@ -36,7 +36,7 @@ struct Restoration {
     /// The request that enables progress notices or starts a replay.
     first_step: Option<(Xid, ReplayStep)>,
     has_begun: bool,
-    /// The start of a replay that the server has not refused.
+    /// The start of a replay that is neither refused nor complete.
     replay_from: Option<Zxid>,
     /// The last setWatches or end of a replay, until it is answered.
     last_request: Option<Xid>,
@@ -150,6 +150,7 @@ impl World {
         // A throttled setWatches ends the connection.
         watches.last_request.take_if(|xid| *xid == header.xid && header.err != ErrorCode::ThrottledOp.code());
         watches.has_position |= header.xid == NOTICE_XID && watches.last_request.is_none();
+        watches.replay_from.take_if(|_| watches.has_position);
         let Some((_, step)) = watches.first_step.take_if(|(xid, _)| *xid == header.xid && header.err != 0)
         else {
             return Ok(());
@@ -177,9 +178,7 @@ impl World {
             .flat_map(|program| &program.process)
             .flat_map(|process| process.wires.values());
         wires.any(|Wire { socket: its, watches, .. }| {
-            *its == socket
-                && !watches.has_position
-                && watches.replay_from.is_some_and(|from| Some(from) < floor)
+            *its == socket && watches.replay_from.is_some_and(|from| Some(from) < floor)
         })
     }
 

@@ -865,6 +865,7 @@ impl Frontend {
 
     /// Drains the inbox and serves the requests that this unblocks.
     fn resume(&mut self, now: MonoTime) {
+        self.settings.lease.sharing().fan_out.refresh(&mut self.shares.fan_out);
         let state = self.state.clone();
         let state = state.read();
         self.drain_inbox(&state, now);

@@ -185,7 +185,7 @@ impl<T> LogSchedule<T> {
         while !self.queue.is_empty()
             && let Some((group, size)) = [Size::Short, Size::Long]
                 .into_iter()
-                .find_map(|size| Some((self.next_group(size, now)?, size)))
+                .find_map(|size| Some((self.next_due(size, now)?.class.group, size)))
             && let Some((ticket, waiting)) = self.queue.pop_from(group, size)
         {
             if let Some(since) = waiting.since.filter(|&since| since < now) {
@@ -246,9 +246,9 @@ impl<T> LogSchedule<T> {
         !self.is_nearly_empty()
     }
 
-    /// Records the processor time of an iteration of the core that ended at `now`.
-    pub fn record_cpu_time(&mut self, cpu_us: u64, now: MonoTime) {
-        self.calibration.record(cpu_us, now);
+    /// Records the processor time of an iteration of the core that ended at `now`, possibly in the middle of an entry.
+    pub fn record_cpu_time(&mut self, cpu_us: u64, is_within_entry: bool, now: MonoTime) {
+        self.calibration.record(cpu_us, is_within_entry, now);
     }
 
     /// Returns the time at which [`delivered`](Self::delivered) and [`release`](Self::release) must be called even without an event.
@@ -295,23 +295,23 @@ impl<T> LogSchedule<T> {
         let Occupied { cost: [_, short, long], long_writes, divisor } = *occupied;
         let window = self.window() / self.calibration.factor;
         match (size, self.contention.holds(now)) {
-            (Size::Short, true) => short < window / divisor,
+            (Size::Short, true) => short < window.div_ceil(divisor),
             (Size::Short, false) => short < ALONE_FACTOR * window,
             (Size::Long, true) => long_writes == 0,
             (Size::Long, false) => long_writes < LONG_WRITES_ALONE || long < LONG_ALONE_FACTOR * window,
         }
     }
 
-    /// Returns the group whose write of this size is due. If only time keeps one back, sets the deadline.
-    fn next_group(&mut self, size: Size, now: MonoTime) -> Option<u64> {
+    /// Returns the write of this size that is due. If only time keeps one back, sets the deadline.
+    fn next_due(&mut self, size: Size, now: MonoTime) -> Option<Ticket> {
         if !self.has_space(&self.in_log, size, now) {
             return None;
         }
         let allows_events = self.has_space(&self.undelivered, size, now);
-        let heads = self.queue.heads(size).filter(|(ticket, _)| allows_events || ticket.event_cost == 0);
-        let mut groups = heads.map(|(ticket, _)| ticket.class.group).peekable();
-        if !self.contention.holds(now) || groups.peek().is_none() {
-            return groups.next();
+        let heads = self.queue.heads(size).map(|(ticket, _)| ticket);
+        let mut heads = heads.filter(|ticket| allows_events || ticket.event_cost == 0).peekable();
+        if !self.contention.holds(now) || heads.peek().is_none() {
+            return heads.next();
         }
         let window = self.window();
         let events_wait = !self.deliveries.iter().all(Deliveries::is_empty);
@@ -324,8 +324,8 @@ impl<T> LogSchedule<T> {
         if size == Size::Long && wait_until(self.gap.end(!self.released.is_empty(), now)) {
             return None;
         }
-        groups.find(|&group| {
-            !wait_until(self.demand.held_until((group, size), &self.queue, events_wait, window, now))
+        heads.find(|&next| {
+            !wait_until(self.demand.held_until((next, size), &self.queue, events_wait, window, now))
         })
     }
 

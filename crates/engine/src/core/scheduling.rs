@@ -74,7 +74,7 @@ impl Core {
 
     /// Lets the schedule correct its estimates of the time that writes take.
     pub fn record_cpu_time(&mut self, cpu_us: u64, now: MonoTime) {
-        self.schedule.record_cpu_time(cpu_us, now);
+        self.schedule.record_cpu_time(cpu_us, self.budget.done > 0, now);
     }
 
     pub(super) fn share_watched_paths(&mut self, now: MonoTime) {

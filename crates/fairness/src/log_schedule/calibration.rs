@@ -35,13 +35,14 @@ impl Calibration {
         self.factor.min(MAX_SIZE_FACTOR)
     }
 
-    pub(super) fn record(&mut self, cpu_us: u64, now: MonoTime) {
-        if self.applied_us == 0 {
+    pub(super) fn record(&mut self, cpu_us: u64, is_within_entry: bool, now: MonoTime) {
+        let has_estimate = self.applied_us > 0;
+        if !has_estimate && !is_within_entry {
             return;
         }
         self.estimated_us += std::mem::take(&mut self.applied_us);
         self.measured_us += cpu_us.saturating_sub(OVERHEAD_US);
-        if now.since(self.since) >= PERIOD_MS {
+        if has_estimate && now.since(self.since) >= PERIOD_MS {
             let factor = (self.measured_us / self.estimated_us).clamp(1, MAX_FACTOR);
             *self = Calibration { factor, since: now, ..Calibration::default() };
         }
@@ -53,14 +54,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_entry_is_measured_over_all_of_its_iterations() {
+        let mut calibration = Calibration::default();
+        calibration.record(80_000 + OVERHEAD_US, true, MonoTime(80));
+        calibration.applied_us = 9_000;
+        calibration.record(10_000 + OVERHEAD_US, false, MonoTime(90));
+        assert_eq!(calibration.factor, 10);
+    }
+
+    #[test]
     fn other_work_of_the_core_does_not_sustain_the_factor() {
         let mut calibration = Calibration { applied_us: 1_000, ..Calibration::default() };
-        calibration.record(100_000, MonoTime(3_600_000));
+        calibration.record(100_000, false, MonoTime(3_600_000));
         assert_eq!(calibration.factor, MAX_FACTOR);
         for ms in 1..=60 {
             let applies = ms % 20 == 0;
             calibration.applied_us = if applies { 6 } else { 0 };
-            calibration.record(if applies { 400 } else { 900 }, MonoTime(3_600_000 + ms));
+            calibration.record(if applies { 400 } else { 900 }, false, MonoTime(3_600_000 + ms));
         }
         assert_eq!(calibration.factor, 1);
     }

@@ -57,8 +57,8 @@ struct Group {
     /// The part of that which has skipped the queue.
     skipped: u64,
     weight: u32,
-    /// Whether the latest write has many watch events.
-    has_events: bool,
+    /// The part of the outstanding cost that is for watch events.
+    event_cost: u64,
     /// The last release, or the last arrival while nothing was outstanding.
     progressed: MonoTime,
     expected_until: MonoTime,
@@ -86,7 +86,8 @@ impl Demand {
             group.progressed = now;
         }
         group.outstanding.add(ticket.cost);
-        (group.weight, group.has_events) = (ticket.class.weight, ticket.event_cost > 0);
+        group.event_cost += u64::from(ticket.event_cost);
+        group.weight = ticket.class.weight;
         let is_heavy = group.outstanding.peak() >= heavy;
         if is_heavy && self.rivals.len() < MAX_RIVALS && !self.rivals.contains(&key) {
             self.rivals.push(key);
@@ -122,6 +123,7 @@ impl Demand {
         if let Some(group) = self.groups.get_mut(&ticket.class.group) {
             group.outstanding.cost -= cost;
             group.in_log -= cost;
+            group.event_cost -= u64::from(ticket.event_cost);
             group.skipped -= if part == Part::Light { cost } else { 0 };
             // A group that now sends little would leave the log idle. Its writes may even wait behind the held ones, on a follower.
             if group.outstanding.cost + cost >= heavy {
@@ -132,17 +134,17 @@ impl Demand {
         }
     }
 
-    /// Returns the time until which a group waits, unless its rivals catch up earlier. `events_wait` is set while writes with many
-    /// watch events wait for a follower.
+    /// Returns the time until which a group's next write waits, unless its rivals catch up earlier. `events_wait` is set while
+    /// writes with many watch events wait for a follower.
     pub(super) fn held_until<T>(
         &self,
-        (key, size): (u64, Size),
+        (next, size): (Ticket, Size),
         queue: &FairQueue<T>,
         events_wait: bool,
         window: u64,
         now: MonoTime,
     ) -> MonoTime {
-        let heavy = self.heavy(window);
+        let (key, heavy) = (next.class.group, self.heavy(window));
         let Some(own) = self.groups.get(&key).filter(|own| own.outstanding.peak() >= heavy) else {
             return now;
         };
@@ -153,7 +155,7 @@ impl Demand {
             let outweighs = rival.weight > own.weight && 3 * peak >= own.outstanding.peak();
             // Writes that wait behind those of another group in their own sessions cannot catch up.
             let is_blocked = rival.outstanding.cost > rival.in_log && !queue.has_group(*other)
-                || events_wait && rival.has_events && !own.has_events;
+                || events_wait && rival.event_cost > 0 && next.event_cost == 0;
             let is_behind = queue.served(*other) < queue.rank(key, size);
             (peak >= heavy && (is_overloaded || outweighs) && is_behind && !is_blocked)
                 .then_some(if rival.outstanding.cost >= heavy { MonoTime::MAX } else { rival.expected_until })

@@ -289,7 +289,7 @@ fn the_window_narrows_while_writes_take_longer_than_estimated() {
             let now = MonoTime(now_us / 1_000);
             assert!(schedule.needs_cpu_time());
             schedule.applied(0, LogIndex(0), now);
-            schedule.record_cpu_time(cpu_us, now);
+            schedule.record_cpu_time(cpu_us, false, now);
             schedule.release(now, |()| 0);
         }
         schedule.released.len()
@@ -299,7 +299,7 @@ fn the_window_narrows_while_writes_take_longer_than_estimated() {
 
 #[test]
 fn a_flood_is_not_held_to_the_rate_of_one_that_waits_for_a_follower() {
-    let (mut schedule, mut released) = (LogSchedule::default(), [0; 2]);
+    let (mut schedule, mut released) = (LogSchedule::default(), [0; 3]);
     for now in (1..=400).map(MonoTime) {
         schedule.applied(0, LogIndex(1), now);
         schedule.delivered(|| Some(LogIndex(0)), now);
@@ -316,6 +316,8 @@ fn a_flood_is_not_held_to_the_rate_of_one_that_waits_for_a_follower() {
                 &mut append,
             );
         }
+        // The waiting group's latest write has no events.
+        schedule.submit(Ticket::new(1, Class { group: 1, member: 0, weight: 1 }, 7), 2, now, &mut append);
         schedule.release(now, append);
     }
     assert!(released[0] > 1_400 && (24..=35).contains(&released[1]), "{released:?}");

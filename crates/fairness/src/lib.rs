@@ -8,6 +8,7 @@
 //! * A [`Turnstile`] lets a frontend read between the steps of a long command.
 
 mod accounts;
+mod backlog;
 mod class;
 pub mod cost;
 mod fan_out;
@@ -24,6 +25,7 @@ use hashbrown::HashMap;
 use ostler_types::time::MonoTime;
 
 pub use accounts::{Accounts, Held, Holder};
+pub use backlog::Backlog;
 pub use class::Class;
 pub use fan_out::{FanOut, FanOutTable, MAX_WATCHED_PATHS, WatchedPath};
 pub use load::{Client, ClientLoad, Load, LoadTable, TenantUse, Totals};

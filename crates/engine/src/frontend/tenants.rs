@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ostler_fairness::{Membership, Meters};
+use ostler_fairness::{Backlog, Membership, Meters};
 use ostler_tree::{State, Tenant, Tenants, footprint};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, WatcherKind};
@@ -22,11 +22,6 @@ use crate::{ConnId, ConnToken};
 
 /// The error at a tenant's limit. More clients know it than THROTTLEDOP.
 pub(super) const LIMIT_REACHED: ErrorCode = ErrorCode::QuotaExceeded;
-/// A write waits for its tenant's rate for at most this long, and an eighth of the session timeout. A ping may wait behind two such
-/// backlogs, and kazoo reconnects after a third of the timeout.
-const MAX_WAIT_MS: Millis = Millis(2_000);
-/// A backlog has ended if no write was above the rate for this long.
-const BACKLOG_GAP_MS: Millis = Millis(100);
 /// After a change, the tenants are not fetched again for one millisecond per this many. Each fetch makes apply copy them.
 const TENANTS_PER_MS: usize = 50;
 
@@ -62,8 +57,7 @@ pub(super) struct Tenancy {
     watched: usize,
     /// The time at which the write at the front of the input proceeds, and whether it is served or refused then.
     reservation: Option<(MonoTime, bool)>,
-    /// The start and the end of the latest period in which pipelined writes were above the rate.
-    backlog: Option<(MonoTime, MonoTime)>,
+    backlog: Option<Backlog>,
 }
 
 impl Tenancy {
@@ -261,24 +255,16 @@ impl Frontend {
         let connection = &mut self.connections[id];
         let is_super = connection.is_super();
         let Tenancy { memberships, backlog, .. } = &mut **connection.tenancy.get_or_insert_default();
-        let max_wait = MAX_WAIT_MS.min(Millis::from(connection.timeout_ms) / 8);
         let is_pipelined = connection.flow.outstanding() > 0;
-        // The limit applies to the whole backlog, which delays pings and keeps the session of a frozen client alive.
-        let continues = |&(start, end): &(MonoTime, MonoTime)| {
-            now <= end + BACKLOG_GAP_MS && (is_pipelined || end >= start + max_wait)
-        };
-        let start = backlog.filter(continues).map_or(now, |(start, _)| start);
+        let current = Backlog::of_write(*backlog, is_pipelined, connection.timeout_ms.into(), now);
         // A large write would wait with a reservation that other clients need.
-        let latest = if bytes > LARGE_REQUEST && self.flow.is_input_scarce() {
-            now
-        } else {
-            now.max(start + max_wait)
-        };
+        let may_wait = bytes <= LARGE_REQUEST || !self.flow.is_input_scarce();
+        let latest = if may_wait { now.max(current.deadline) } else { now };
         let rate = tenant.max_writes_per_second.filter(|_| !is_super);
         let granted = memberships[&tenant.name].reserve(operations, rate, latest, now);
         let at = granted.unwrap_or(latest);
         if granted != Some(now) {
-            *backlog = Some((start, at));
+            backlog.insert(current).extend_to(at);
         }
         (at, granted.is_some())
     }

@@ -1,0 +1,32 @@
+//! Bounds the time for which a connection's writes wait for their tenant's rate.
+//!
+//! The bound applies to a whole backlog and not to each write, because a backlog delays pings and keeps the session of a frozen
+//! client alive.
+
+use ostler_types::time::{Millis, MonoTime};
+
+/// A write waits for its tenant's rate for at most this long, and an eighth of the session timeout. A ping may wait behind two such
+/// backlogs, and kazoo reconnects after a third of the timeout.
+const MAX_WAIT_MS: Millis = Millis(2_000);
+/// A backlog has ended if no write was above the rate for this long.
+const GAP_MS: Millis = Millis(100);
+
+/// A period in which a connection's pipelined writes are above the rate.
+#[derive(Clone, Copy, Debug)]
+pub struct Backlog {
+    /// Writes that cannot proceed by then are refused.
+    pub deadline: MonoTime,
+    end: MonoTime,
+}
+
+impl Backlog {
+    /// Returns the backlog of a write that arrives now: the connection's `latest`, or a new one.
+    pub fn of_write(latest: Option<Backlog>, is_pipelined: bool, timeout: Millis, now: MonoTime) -> Backlog {
+        let continues = |it: &Backlog| now <= it.end + GAP_MS && (is_pipelined || it.end >= it.deadline);
+        latest.filter(continues).unwrap_or(Backlog { deadline: now + MAX_WAIT_MS.min(timeout / 8), end: now })
+    }
+
+    pub fn extend_to(&mut self, end: MonoTime) {
+        self.end = end;
+    }
+}

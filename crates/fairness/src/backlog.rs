@@ -27,6 +27,6 @@ impl Backlog {
     }
 
     pub fn extend_to(&mut self, end: MonoTime) {
-        self.end = end;
+        self.end = self.end.max(end);
     }
 }

@@ -29,6 +29,8 @@ pub struct Turn {
     cost: u64,
     /// The value of [`Turns::turns`] at that time.
     number: u64,
+    /// Set from the refusal of a request until the next is taken. A refused write does not reach the log, which would slow its sender.
+    pub follows_refusal: bool,
 }
 
 /// See the module documentation. Connections are identified by streams.
@@ -84,7 +86,8 @@ impl<T> Turns<T> {
             && (self.queue.is_empty() || self.current == Some(stream))
     }
 
-    /// Counts a control request: one that is neither a read nor a write. Returns whether it is free. Otherwise it counts as a read.
+    /// Counts a control request: one that is neither a read nor a write, or that follows a refusal. Returns whether it is free.
+    /// Otherwise it counts as a read.
     #[inline]
     pub fn admit_control(&mut self, stream: u64, cost: u64) -> bool {
         self.control = (stream, cost + if self.control.0 == stream { self.control.1 } else { 0 });
@@ -111,7 +114,7 @@ impl<T> Turns<T> {
             // A connection that changes its class does not compete with itself.
             let follows_another = turn.number != self.turns;
             self.turns += 1;
-            *turn = Turn { iteration: self.iteration, cost: 0, number: self.turns };
+            (turn.iteration, turn.cost, turn.number) = (self.iteration, 0, self.turns);
             if let Some((_, at)) =
                 self.last_class.replace((class, now)).filter(|&(last, _)| follows_another && last != class)
             {

@@ -271,6 +271,7 @@ impl Frontend {
         if is_write(op) {
             self.audit_refused(id, op, None, error);
         }
+        self.connections[id].turn.follows_refusal = true;
         self.defer(id, xid, DeferredKind::Refused(op, error), now);
         if self.connections[id].flow.in_flight().is_empty() {
             self.make_runnable(id);
@@ -287,6 +288,7 @@ impl Frontend {
             DeferredKind::Refused(op, error) => (*op, view.zxid(), *error),
             _ => (OpCode::Check, NO_ZXID, ErrorCode::Unimplemented),
         };
+        self.connections[id].turn.follows_refusal = true;
         self.connections[id].reply_error(xid, zxid, error);
         self.answered(id, op, xid, zxid, received, now);
     }
@@ -582,6 +584,7 @@ impl Frontend {
                 && connection.arriving_watches.is_none()
                 && connection.arriving_read.is_none()
                 && !connection.is_read_only
+                && !connection.turn.follows_refusal
                 && !connection.must_defer(false)
         }) && self.is_authenticated(id)
             && self.pause_reason(id).is_none()
@@ -672,8 +675,8 @@ impl Frontend {
     /// Adds authenticated identities. Returns `false` if they exceed the size limit.
     pub(super) fn add_identities(&mut self, id: ConnId, ids: Vec<AuthId>) -> bool {
         let connection = &mut self.connections[id];
-        let added = connection.add_identities(ids);
-        if added && connection.has_replicated_session() {
+        let (before, added) = (connection.auth.len(), connection.add_identities(ids));
+        if connection.auth.len() > before && connection.has_replicated_session() {
             let (session, generation) = (connection.session, connection.generation);
             self.settings.recorder.identified(session, generation, &connection.auth);
         }

@@ -64,8 +64,11 @@ impl Frontend {
         let (op, writes) = match OpCode::from_code(header.op) {
             Some(op) if is_read(op) || is_write(op) => (op, is_write(op)),
             None if let Some(op) = KeeperOp::from_code(header.op) => (op.nearest(), op.is_write()),
-            _ => return self.clear_control(id, cost::of_control(body.len()), now),
+            _ => return self.clear_control(id, body, now),
         };
+        if self.connections[id].turn.follows_refusal && self.clear_control(id, body, now) == Clearance::Wait {
+            return Clearance::Wait;
+        }
         let connection = &mut self.connections[id];
         if self.tenants.applies_to(connection) {
             let clearance = self.clear_for_tenant(id, (op, writes), body, now);
@@ -88,9 +91,9 @@ impl Frontend {
         Clearance::Serve
     }
 
-    /// Pings, authentication, closes and unknown requests wait only if a connection sends many at once.
-    fn clear_control(&mut self, id: ConnId, cost: u64, now: MonoTime) -> Clearance {
-        let connection = &mut self.connections[id];
+    /// Pings, authentication, closes and the requests after refusals wait only if they are large or many.
+    fn clear_control(&mut self, id: ConnId, body: &[u8], now: MonoTime) -> Clearance {
+        let (connection, cost) = (&mut self.connections[id], cost::of_control(body.len()));
         if !self.shares.turns.admit_control(connection.token.serial, cost) {
             if !self.flow.accounts.covers(&connection.holder, b"") {
                 self.flow.accounts.assign(&mut connection.holder, None, connection.peer.ip(), b"");
@@ -101,6 +104,7 @@ impl Frontend {
             }
             self.charge_read(id, cost, now);
         }
+        self.connections[id].turn.follows_refusal = false;
         Clearance::Serve
     }
 
@@ -127,6 +131,7 @@ impl Frontend {
         while let Some((token, waited)) = self.shares.turns.next(now) {
             if self.connections.is_open(token) {
                 self.count_wait(token.id, waited, Millis::ZERO);
+                self.connections[token.id].continue_backlog(now);
                 self.make_runnable(token.id);
                 self.resume(now);
             }

@@ -97,6 +97,14 @@ impl Connection {
         }
     }
 
+    /// Keeps a backlog whose writes are being refused from ending while the connection waits for its turn.
+    pub(super) fn continue_backlog(&mut self, now: MonoTime) {
+        let backlog = self.tenancy.as_mut().and_then(|tenancy| tenancy.backlog.as_mut());
+        if let Some(backlog) = backlog.filter(|_| self.turn.follows_refusal) {
+            backlog.extend_to(now);
+        }
+    }
+
     pub(super) fn tenant(&self) -> Option<&Arc<Tenant>> {
         self.tenancy.as_ref()?.current.as_ref()
     }

@@ -247,3 +247,21 @@ fn the_retry_of_a_refused_large_write_waits_for_the_rate() {
         assert_eq!(world.frames(peer).len(), 1);
     }
 }
+
+#[test]
+fn refused_writes_take_turns_and_their_backlog_does_not_start_again() {
+    let mut world = world();
+    add(&mut world, Tenant { max_writes_per_second: Some(1), ..tenant() });
+    let [flood, quiet] = [(); 2].map(|()| world.connect(0, 4_000).peer);
+    (0..2_000).for_each(|xid| world.ask(flood, xid, &set("/a", b"")));
+    world.settle();
+    let mut replies = Vec::new();
+    // Each iteration takes longer than the gap that ends a backlog.
+    for ms in [500].into_iter().chain([150; 14]) {
+        world.ask(quiet, 1, &get("/b", false));
+        world.turn_after(Millis(ms));
+        replies.push(world.frames(flood).len());
+    }
+    assert_eq!(replies.iter().sum::<usize>(), 2_000, "{replies:?}");
+    assert!(matches!(replies.iter().rposition(|&count| count > 0), Some(5..=7)), "{replies:?}");
+}

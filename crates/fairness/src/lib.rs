@@ -4,7 +4,7 @@
 //! * [`LogSchedule`] orders writes on the leader, and [`Turns`] orders reads on each I/O thread. Both use a [`FairQueue`].
 //! * [`Accounts`] divides a frontend's limits on outstanding requests, and reports the load to the [`LoadTable`].
 //! * [`FanOut`] predicts the watch events of a write.
-//! * [`Meters`] counts the use of each tenant against its limits.
+//! * [`Meters`] counts the use of each tenant against its limits. [`Backlog`] and [`MemoryShares`] decide when its writes are refused.
 //! * A [`Turnstile`] lets a frontend read between the steps of a long command.
 
 mod accounts;
@@ -14,6 +14,7 @@ pub mod cost;
 mod fan_out;
 mod load;
 mod log_schedule;
+mod memory;
 mod meters;
 mod queue;
 mod run;
@@ -30,6 +31,7 @@ pub use class::Class;
 pub use fan_out::{FanOut, FanOutTable, MAX_WATCHED_PATHS, WatchedPath};
 pub use load::{Client, ClientLoad, Load, LoadTable, TenantUse, Totals};
 pub use log_schedule::LogSchedule;
+pub use memory::MemoryShares;
 pub use meters::{Membership, Meters, UsageReport};
 pub use queue::{FairQueue, Size, Ticket};
 pub use run::{Run, Tickets};

@@ -542,7 +542,7 @@ impl Frontend {
             if !has_capacity
                 || !admission.writes_allowed()
                 || !admission.growth_allowed()
-                || self.tenants.is_memory_scarce()
+                || self.tenants.memory.is_scarce()
             {
                 break;
             }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ostler_fairness::{Backlog, Membership, Meters};
-use ostler_tree::{State, Tenant, Tenants, footprint};
+use ostler_fairness::{Backlog, Membership, MemoryShares, Meters};
+use ostler_tree::{State, Tenant, Tenants};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, WatcherKind};
 use ostler_wire::OpCode;
@@ -35,10 +35,7 @@ pub(super) struct TenantView {
     limited_since: BTreeMap<Arc<str>, u64>,
     /// Whether a tenant has a limit on sessions or on its write rate.
     has_limits: bool,
-    /// The largest size of the tree so far. The allocator keeps freed memory, so the tree can reach it again.
-    peak_bytes: u64,
-    /// The size that the tree can reach, while it has three quarters of that.
-    scarce_memory: Option<u64>,
+    pub(super) memory: MemoryShares,
     /// Connections that wait for their tenant's rate, by deadline and serial number.
     pub(super) waiting: BTreeMap<(MonoTime, u64), ConnId>,
 }
@@ -116,10 +113,6 @@ impl TenantView {
         connection.tenancy.is_some() || !self.tenants.is_empty()
     }
 
-    pub(super) fn is_memory_scarce(&self) -> bool {
-        self.scarce_memory.is_some()
-    }
-
     pub(super) fn next_deadline(&self) -> MonoTime {
         self.waiting.first_key_value().map_or(MonoTime::MAX, |(&(at, _), _)| at)
     }
@@ -129,13 +122,7 @@ impl TenantView {
         if !Arc::ptr_eq(&self.tenants, state.tenants()) && now >= self.next_refresh && state.is_settled() {
             self.replace(state.tenants().clone(), now);
         }
-        self.scarce_memory = None;
-        if !self.tenants.is_empty() {
-            let used = state.footprint();
-            self.peak_bytes = self.peak_bytes.max(used);
-            let capacity = used.saturating_add(headroom()).max(self.peak_bytes);
-            self.scarce_memory = (used > capacity / 4 * 3).then_some(capacity);
-        }
+        self.memory.refresh(&self.tenants, state, headroom);
     }
 
     fn replace(&mut self, tenants: Arc<Tenants>, now: MonoTime) {
@@ -148,18 +135,15 @@ impl TenantView {
         self.tenants = tenants;
     }
 
-    /// While memory is scarce, returns a tenant above its share in which a write stores data. The znodes outside all tenants have the
-    /// weight 1.
+    /// While memory is scarce, returns a tenant above its share in which a write stores data.
     pub(super) fn over_memory_share(&self, write: WriteRequest<'_>, state: &State) -> Option<Arc<str>> {
-        let share = self.scarce_memory? / (self.tenants.total_weight() + 1);
-        let is_over = |tenant: &&Arc<Tenant>| {
-            let (znodes, bytes) = state.tenant_size(tenant);
-            znodes.saturating_mul(footprint::ZNODE).saturating_add(bytes) > share * u64::from(tenant.weight)
-        };
+        if !self.memory.is_scarce() {
+            return None;
+        }
         let mut checked = None;
         write.find_stored(|path| {
             let tenant = self.tenants.of_path(path).filter(|it| checked.replace(&it.name) != Some(&it.name));
-            tenant.filter(is_over).map(|tenant| tenant.name.clone())
+            tenant.filter(|it| self.memory.is_exceeded_by(it, state)).map(|tenant| tenant.name.clone())
         })
     }
 }

@@ -6,7 +6,7 @@
 use ostler_types::time::{Millis, MonoTime};
 
 /// A write waits for its tenant's rate for at most this long, and an eighth of the session timeout. A ping may wait behind two such
-/// backlogs, and kazoo reconnects after a third of the timeout.
+/// backlogs and their refusals, and kazoo reconnects after a third of the timeout.
 const MAX_WAIT_MS: Millis = Millis(2_000);
 /// A backlog has ended if no write was above the rate for this long.
 const GAP_MS: Millis = Millis(100);
@@ -28,5 +28,27 @@ impl Backlog {
 
     pub fn extend_to(&mut self, end: MonoTime) {
         self.end = self.end.max(end);
+    }
+
+    /// Keeps the backlog from ending during a wait for another reason.
+    pub fn extend_over_wait(&mut self, since: MonoTime, now: MonoTime) {
+        if since <= self.end + GAP_MS {
+            self.extend_to(now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_extends_only_a_backlog_that_has_not_ended() {
+        let deadlines = [100, 101].map(|since| {
+            let mut backlog = Backlog::of_write(None, true, Millis(4_000), MonoTime(0));
+            backlog.extend_over_wait(MonoTime(since), MonoTime(1_000));
+            Backlog::of_write(Some(backlog), true, Millis(4_000), MonoTime(1_000)).deadline
+        });
+        assert_eq!(deadlines, [500, 1_500].map(MonoTime));
     }
 }

@@ -29,15 +29,19 @@ pub struct Turn {
     cost: u64,
     /// The value of [`Turns::turns`] at that time.
     number: u64,
-    /// Set from the refusal of a request until the next is taken. A refused write does not reach the log, which would slow its sender.
+    /// Set from the start of a turn until its first charge. A request that then has to wait for memory does not queue again.
+    pub is_granted: bool,
+    /// The cost of refusing the latest request.
+    pub refusal_cost: u32,
+    /// Set if a refusal was charged, so that the next request needs a turn. Refused writes do not reach the log, which would slow them.
     pub follows_refusal: bool,
 }
 
 /// See the module documentation. Connections are identified by streams.
 #[derive(Debug)]
 pub struct Turns<T> {
-    /// Each connection with the time since which it has waited, if it counts as slowed.
-    queue: FairQueue<(T, Option<MonoTime>)>,
+    /// Each connection with the time since which it has waited, and whether it counts as slowed.
+    queue: FairQueue<(T, MonoTime, bool)>,
     iteration: u64,
     spent: u64,
     /// Set after an iteration with a very expensive turn. Cheap requests that arrived meanwhile are answered before the next begins.
@@ -84,9 +88,10 @@ impl<T> Turns<T> {
             || turn.iteration == self.iteration && (1..scaled(SHORT_TURN_US) as u64).contains(&turn.cost);
         (self.spent < self.budget() || turn.number == self.turns && is_short())
             && (self.queue.is_empty() || self.current == Some(stream))
+            || turn.is_granted
     }
 
-    /// Counts a control request: one that is neither a read nor a write, or that follows a refusal. Returns whether it is free.
+    /// Counts a control request: one that is neither a read nor a write, or that is refused. Returns whether it is free.
     /// Otherwise it counts as a read.
     #[inline]
     pub fn admit_control(&mut self, stream: u64, cost: u64) -> bool {
@@ -125,6 +130,7 @@ impl<T> Turns<T> {
                 cost += cost::SOCKET;
             }
         }
+        turn.is_granted = false;
         turn.cost += cost;
         self.spent += cost;
     }
@@ -135,12 +141,12 @@ impl<T> Turns<T> {
             let is_slowed =
                 self.is_contended && (turn.cost >= self.budget() / 2 || self.queue.has_class(class));
             let ticket = Ticket::new(stream, class, turn.cost.try_into().unwrap_or(u32::MAX));
-            self.queue.push(ticket, Size::Short, (connection, is_slowed.then_some(now)));
+            self.queue.push(ticket, Size::Short, (connection, now, is_slowed));
         }
     }
 
-    /// Ends the current turn. If budget is left, returns the next connection and the time by which it was slowed.
-    pub fn next(&mut self, now: MonoTime) -> Option<(T, Millis)> {
+    /// Ends the current turn. If budget is left, returns the next connection, the start of its wait, and the time by which it was slowed.
+    pub fn next(&mut self, now: MonoTime) -> Option<(T, MonoTime, Millis)> {
         self.current = None;
         if self.queue.is_empty() || self.spent >= self.budget() {
             return None;
@@ -148,9 +154,9 @@ impl<T> Turns<T> {
         if self.is_cheap_only && u64::from(self.queue.heads(Size::Short).next()?.0.cost) >= self.budget() {
             return None;
         }
-        let (ticket, (connection, since)) = self.queue.pop(Size::Short)?;
+        let (ticket, (connection, since, is_slowed)) = self.queue.pop(Size::Short)?;
         self.current = Some(ticket.stream);
-        Some((connection, since.map_or(Millis::ZERO, |since| now.since(since))))
+        Some((connection, since, if is_slowed { now.since(since) } else { Millis::ZERO }))
     }
 
     /// Whether several classes have been active recently.
@@ -186,6 +192,16 @@ mod tests {
     }
 
     #[test]
+    fn an_unused_turn_is_kept_for_one_request() {
+        let (mut turns, class) = (Turns::default(), Class { group: 1, member: 1, weight: 1 });
+        let mut turn = Turn { is_granted: true, ..Turn::default() };
+        turns.wait(2, &Turn::default(), class, (), MonoTime(1));
+        assert!(turns.may_read(1, &turn));
+        turns.charge(&mut turn, class, 1, MonoTime(1));
+        assert!(!turns.may_read(1, &turn));
+    }
+
+    #[test]
     fn an_iteration_with_only_cheap_turns_separates_expensive_ones() {
         let (mut turns, mut connections, now) = (Turns::default(), <[Turn; 2]>::default(), MonoTime(1));
         let mut serve = |turns: &mut Turns<usize>, at: usize, repeats| {
@@ -203,7 +219,7 @@ mod tests {
             }
             turns.begin_iteration(now);
             let mut served = Vec::new();
-            while let Some((at, _)) = turns.next(now) {
+            while let Some((at, ..)) = turns.next(now) {
                 serve(&mut turns, at, at == 1);
                 served.push(at);
             }

@@ -180,7 +180,8 @@ impl Frontend {
                 }
                 return;
             }
-            if estimate.is_none() && can_share_barrier(&first.kind) && self.wait_for_turn(id, now) {
+            let needs_turn = can_share_barrier(&first.kind) || connection.turn.follows_refusal;
+            if estimate.is_none() && needs_turn && self.wait_for_turn(id, now) {
                 return;
             }
             let request = self.flow.pop_deferred(&mut self.connections[id]).expect("checked above");

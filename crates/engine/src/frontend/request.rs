@@ -63,9 +63,9 @@ enum Kind {
     Close,
     /// From this server's tree.
     Read,
-    /// Immediately, ahead of deferred requests.
+    /// Ahead of deferred requests.
     Ping,
-    /// Immediately; only the connection's state changes.
+    /// Ahead of deferred requests; only the connection's state changes.
     Auth,
     /// Rejected: internal to servers, or unknown.
     Refused,
@@ -271,7 +271,7 @@ impl Frontend {
         if is_write(op) {
             self.audit_refused(id, op, None, error);
         }
-        self.connections[id].turn.follows_refusal = true;
+        self.charge_refusal(id, now);
         self.defer(id, xid, DeferredKind::Refused(op, error), now);
         if self.connections[id].flow.in_flight().is_empty() {
             self.make_runnable(id);
@@ -288,7 +288,7 @@ impl Frontend {
             DeferredKind::Refused(op, error) => (*op, view.zxid(), *error),
             _ => (OpCode::Check, NO_ZXID, ErrorCode::Unimplemented),
         };
-        self.connections[id].turn.follows_refusal = true;
+        self.charge_refusal(id, now);
         self.connections[id].reply_error(xid, zxid, error);
         self.answered(id, op, xid, zxid, received, now);
     }

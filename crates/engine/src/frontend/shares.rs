@@ -57,18 +57,20 @@ impl Frontend {
     }
 
     /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every request
-    /// passes here.
+    /// passes here, except an oversized one that is discarded.
     #[inline]
     pub(super) fn clear_request(&mut self, id: ConnId, payload: &[u8], now: MonoTime) -> Clearance {
         let Ok((header, body)) = RequestHeader::decode(payload) else { return Clearance::Serve };
+        if self.connections[id].turn.follows_refusal && self.pause_for_turn(id, now) {
+            return Clearance::Wait;
+        }
+        let (turn, cost) = (&mut self.connections[id].turn, cost::of_control(body.len()));
+        (turn.follows_refusal, turn.refusal_cost) = (false, cost as u32);
         let (op, writes) = match OpCode::from_code(header.op) {
             Some(op) if is_read(op) || is_write(op) => (op, is_write(op)),
             None if let Some(op) = KeeperOp::from_code(header.op) => (op.nearest(), op.is_write()),
-            _ => return self.clear_control(id, body, now),
+            _ => return self.clear_control(id, cost, now),
         };
-        if self.connections[id].turn.follows_refusal && self.clear_control(id, body, now) == Clearance::Wait {
-            return Clearance::Wait;
-        }
         let connection = &mut self.connections[id];
         if self.tenants.applies_to(connection) {
             let clearance = self.clear_for_tenant(id, (op, writes), body, now);
@@ -81,8 +83,7 @@ impl Frontend {
                 self.flow.accounts.assign(&mut connection.holder, None, connection.peer.ip(), path);
             }
         }
-        if !writes && !self.connections[id].must_defer(true) && self.wait_for_turn(id, now) {
-            self.pause(id, Pause::Share);
+        if !writes && !self.connections[id].must_defer(true) && self.pause_for_turn(id, now) {
             return Clearance::Wait;
         }
         if !writes && cost::of_paths(body.len()) > 0 {
@@ -91,36 +92,48 @@ impl Frontend {
         Clearance::Serve
     }
 
-    /// Pings, authentication, closes and the requests after refusals wait only if they are large or many.
-    fn clear_control(&mut self, id: ConnId, body: &[u8], now: MonoTime) -> Clearance {
-        let (connection, cost) = (&mut self.connections[id], cost::of_control(body.len()));
+    /// Pings, authentication and closes wait only if they are large or many.
+    fn clear_control(&mut self, id: ConnId, cost: u64, now: MonoTime) -> Clearance {
+        let connection = &mut self.connections[id];
         if !self.shares.turns.admit_control(connection.token.serial, cost) {
             if !self.flow.accounts.covers(&connection.holder, b"") {
                 self.flow.accounts.assign(&mut connection.holder, None, connection.peer.ip(), b"");
             }
-            if self.wait_for_turn(id, now) {
-                self.pause(id, Pause::Share);
+            if self.pause_for_turn(id, now) {
                 return Clearance::Wait;
             }
             self.charge_read(id, cost, now);
         }
-        self.connections[id].turn.follows_refusal = false;
         Clearance::Serve
+    }
+
+    /// Charges a connection for deciding or answering a refusal. The size of the request counts once.
+    pub(super) fn charge_refusal(&mut self, id: ConnId, now: MonoTime) {
+        let Connection { token, turn, .. } = &mut self.connections[id];
+        let cost = std::mem::take(&mut turn.refusal_cost).max(1).into();
+        if !self.shares.turns.admit_control(token.serial, cost) {
+            turn.follows_refusal = true;
+            self.charge_read(id, cost, now);
+        }
+    }
+
+    /// Like [`wait_for_turn`](Self::wait_for_turn), for a request that is still in the input.
+    #[inline]
+    fn pause_for_turn(&mut self, id: ConnId, now: MonoTime) -> bool {
+        let must_wait = self.wait_for_turn(id, now);
+        if must_wait {
+            self.pause(id, Pause::Share);
+        }
+        must_wait
     }
 
     /// Queues a connection for a turn unless it may be served a read now. Returns whether it must wait.
     #[inline]
     pub(super) fn wait_for_turn(&mut self, id: ConnId, now: MonoTime) -> bool {
-        let (connection, turns) = (&self.connections[id], &mut self.shares.turns);
-        let must_wait = !turns.may_read(connection.token.serial, &connection.turn);
+        let Connection { token, turn, holder, .. } = &self.connections[id];
+        let must_wait = !self.shares.turns.may_read(token.serial, turn);
         if must_wait {
-            turns.wait(
-                connection.token.serial,
-                &connection.turn,
-                connection.holder.class(),
-                connection.token,
-                now,
-            );
+            self.shares.turns.wait(token.serial, turn, holder.class(), *token, now);
         }
         must_wait
     }
@@ -128,10 +141,11 @@ impl Frontend {
     /// Starts an iteration's budget, and serves the connections whose turn it is.
     pub(super) fn serve_turns(&mut self, now: MonoTime) {
         self.shares.turns.begin_iteration(now);
-        while let Some((token, waited)) = self.shares.turns.next(now) {
+        while let Some((token, since, waited)) = self.shares.turns.next(now) {
             if self.connections.is_open(token) {
                 self.count_wait(token.id, waited, Millis::ZERO);
-                self.connections[token.id].continue_backlog(now);
+                self.connections[token.id].continue_backlog(since, now);
+                self.connections[token.id].turn.is_granted = true;
                 self.make_runnable(token.id);
                 self.resume(now);
             }

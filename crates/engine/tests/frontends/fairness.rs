@@ -1,12 +1,12 @@
 //! A client that floods does not take the share of others.
 
 use ostler_types::time::Millis;
-use ostler_types::{AddWatchMode, Xid};
-use ostler_wire::Request;
+use ostler_types::{AddWatchMode, ErrorCode, Xid};
 use ostler_wire::multi::WriteOp;
+use ostler_wire::{OpCode, Request};
 
 use crate::records::{connect_as, path, read};
-use crate::world::{EPHEMERAL, Options, Peer, World, create, create_with, delete, get, set};
+use crate::world::{EPHEMERAL, Options, Peer, World, code, create, create_with, delete, get, set};
 
 /// A world with one frontend, and clients that have written `/flood` and `/quiet`.
 fn two_clients(outstanding_limit: usize) -> (World, Peer, Peer) {
@@ -112,6 +112,24 @@ fn a_flood_of_control_requests_takes_turns_but_a_single_ping_does_not() {
         assert!(world.frames(quiet).len() == 1 && served < 2_500, "{served}");
         world.settle();
         assert_eq!(served + world.frames(flood).len(), 5_000);
+    }
+}
+
+#[test]
+fn undecodable_writes_take_turns_and_are_answered_in_order_before_a_close() {
+    for follows_write in [false, true] {
+        let (mut world, flood, _) = two_clients(10_000);
+        world.ask(flood, 0, &if follows_write { set("/flood", b"") } else { get("/quiet", false) });
+        (1..4_000).for_each(|xid| world.ask_raw(flood, xid, OpCode::SetData.code(), b""));
+        world.ask(flood, 4_000, &Request::CloseSession);
+        let batches = [(); 100].map(|()| {
+            world.turn_after(Millis(1));
+            world.frames(flood)
+        });
+        assert!(batches.iter().all(|batch| batch.len() < 2_500), "{:?}", batches.map(|it| it.len()));
+        let error = |xid| if xid % 4_000 == 0 { 0 } else { code(ErrorCode::MarshallingError) };
+        let replies = batches.iter().flatten().map(|reply| (reply.xid, reply.err));
+        assert!(replies.eq((0..=4_000).map(|xid| (xid, error(xid)))));
     }
 }
 

@@ -263,5 +263,5 @@ fn refused_writes_take_turns_and_their_backlog_does_not_start_again() {
         replies.push(world.frames(flood).len());
     }
     assert_eq!(replies.iter().sum::<usize>(), 2_000, "{replies:?}");
-    assert!(matches!(replies.iter().rposition(|&count| count > 0), Some(5..=7)), "{replies:?}");
+    assert!(replies.iter().all(|&count| count < 500), "{replies:?}");
 }

@@ -101,6 +101,7 @@ impl Core {
         if now >= self.findings.next_sweep {
             self.findings.next_sweep = now + REPEAT_MS;
             self.findings.all.drop_obsolete(&state, now);
+            self.findings.own.retain(|&session, _| state.session(session).is_some());
             self.relay_findings(&state);
         }
     }

@@ -29,7 +29,7 @@ pub struct Turn {
     cost: u64,
     /// The value of [`Turns::turns`] at that time.
     number: u64,
-    /// Set from the start of a turn until its first charge. A request that then has to wait for memory does not queue again.
+    /// Set while a turn is unused. A request that has to wait for memory in its turn keeps it.
     pub is_granted: bool,
     /// The cost of refusing the latest request.
     pub refusal_cost: u32,

@@ -148,6 +148,9 @@ impl Frontend {
                 self.connections[token.id].turn.is_granted = true;
                 self.make_runnable(token.id);
                 self.resume(now);
+                if let Some(Connection { turn, flow, .. }) = self.connections.get_mut(token.id) {
+                    turn.is_granted &= flow.paused() == Some(Pause::Capacity);
+                }
             }
         }
     }

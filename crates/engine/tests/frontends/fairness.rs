@@ -133,6 +133,22 @@ fn undecodable_writes_take_turns_and_are_answered_in_order_before_a_close() {
     }
 }
 
+#[test]
+fn large_refused_writes_take_turns_by_their_size() {
+    let (mut world, _, quiet) = two_clients(1_000);
+    let flood: Vec<Peer> = (0..20).map(|_| world.connect(0, 6_000).peer).collect();
+    let rounds = [(); 3].map(|()| {
+        flood.iter().for_each(|&peer| world.ask_raw(peer, 1, OpCode::SetData.code(), &[1; 60_000]));
+        [(); 20].map(|()| {
+            world.ask(quiet, 1, &get("/quiet", false));
+            world.turn_after(Millis(1));
+            flood.iter().map(|&peer| world.frames(peer).len()).sum::<usize>()
+        })
+    });
+    let is_paced = |replies: &[usize; 20]| replies.iter().sum::<usize>() == 20 && replies[0] <= 10;
+    assert!(rounds[1..].iter().all(is_paced), "{rounds:?}");
+}
+
 fn list(path: &str) -> Request<'_> {
     Request::GetChildren { path: path.into(), watch: false }
 }

@@ -93,6 +93,9 @@ class Tables(unittest.TestCase):
             tables.write({"x": "1", "y": "2", "z": "3"}, (first, last))
             self.assertEqual(first.read_text(), block("x", "1"))
             self.assertEqual(last.read_text(), block("y", "2") + "\n" + block("z", "3"))
+            first.write_text(block("y", "another"))
+            with self.assertRaisesRegex(ValueError, "occurs 2 times"):
+                tables.write({"y": "4"}, (first, last))
 
 
 class Targets(unittest.TestCase):

@@ -170,5 +170,9 @@ def put(document, made):
 def write(made, pages=PAGES):
     """Writes each table to the page that has its markers, or else appends it to the last page."""
     for name, text in made.items():
-        page = next((page for page in pages if f"<!-- compare:{name} -->" in page.read_text()), pages[-1])
+        marker = f"<!-- compare:{name} -->"
+        found = [page for page in pages for _ in range(page.read_text().count(marker))]
+        if len(found) > 1:
+            raise ValueError(f"{marker} occurs {len(found)} times: give each table its own name")
+        page = found[0] if found else pages[-1]
         page.write_text(put(page.read_text(), {name: text}))

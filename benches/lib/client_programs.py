@@ -130,7 +130,7 @@ class Program:
         line = self.process.stdout.readline().strip()
         if not line:
             said = " / ".join(self.log_file.read_text(errors="replace").splitlines()[-3:])
-            raise toolchain.SetupError(f"{' '.join(self.words)} has ended: {said}")
+            raise toolchain.SetupError(f"{os.path.basename(self.words[0])} has ended: {said}")
         return line
 
     def go_on(self):

@@ -41,7 +41,7 @@ pub fn of_paths(request_bytes: usize) -> u64 {
 
 /// Refusing a request, or answering one that is neither a read nor a write.
 #[inline]
-pub fn of_control(request_bytes: usize) -> u64 {
+pub(crate) fn of_control(request_bytes: usize) -> u64 {
     2 + request_bytes as u64 / 512
 }
 

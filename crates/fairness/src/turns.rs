@@ -30,11 +30,33 @@ pub struct Turn {
     /// The value of [`Turns::turns`] at that time.
     number: u64,
     /// Set while a turn is unused. A request that has to wait for memory in its turn keeps it.
-    pub is_granted: bool,
-    /// The cost of refusing the latest request.
-    pub refusal_cost: u32,
-    /// Set if a refusal was charged, so that the next request needs a turn. Refused writes do not reach the log, which would slow them.
-    pub follows_refusal: bool,
+    is_granted: bool,
+    /// The cost of the latest request's size, until it is counted.
+    request_cost: u32,
+    follows_refusal: bool,
+}
+
+impl Turn {
+    /// Records the arrival of a request with a body of `bytes`.
+    #[inline]
+    pub fn begin_request(&mut self, bytes: usize) {
+        (self.follows_refusal, self.request_cost) = (false, cost::of_control(bytes) as u32);
+    }
+
+    /// Whether a refusal was charged, so that the next request needs a turn. Refused writes do not reach the log, which would slow them.
+    #[inline]
+    pub fn follows_refusal(&self) -> bool {
+        self.follows_refusal
+    }
+
+    /// Lets the connection be served, whatever the budget, until it is charged or the turn is revoked.
+    pub fn grant(&mut self) {
+        self.is_granted = true;
+    }
+
+    pub fn revoke(&mut self) {
+        self.is_granted = false;
+    }
 }
 
 /// See the module documentation. Connections are identified by streams.
@@ -91,12 +113,18 @@ impl<T> Turns<T> {
             || turn.is_granted
     }
 
-    /// Counts a control request: one that is neither a read nor a write, or that is refused. Returns whether it is free.
-    /// Otherwise it counts as a read.
+    /// Counts the latest request as a control request: one that is neither a read nor a write. Unless it is free, returns the cost with
+    /// which it counts as a read.
     #[inline]
-    pub fn admit_control(&mut self, stream: u64, cost: u64) -> bool {
+    pub fn count_control(&mut self, stream: u64, turn: &mut Turn) -> Option<u64> {
+        let cost = std::mem::take(&mut turn.request_cost).max(1).into();
         self.control = (stream, cost + if self.control.0 == stream { self.control.1 } else { 0 });
-        self.control.1 <= FREE_CONTROL_US
+        (self.control.1 > FREE_CONTROL_US).then_some(cost)
+    }
+
+    /// Like [`count_control`](Self::count_control), for deciding or answering a refusal. The size of a request counts once.
+    pub fn count_refusal(&mut self, stream: u64, turn: &mut Turn) -> Option<u64> {
+        self.count_control(stream, turn).inspect(|_| turn.follows_refusal = true)
     }
 
     /// Whether a connection's writes may be submitted ahead of another read. Such reads take no turns: they are all served when those
@@ -194,11 +222,22 @@ mod tests {
     #[test]
     fn an_unused_turn_is_kept_for_one_request() {
         let (mut turns, class) = (Turns::default(), Class { group: 1, member: 1, weight: 1 });
-        let mut turn = Turn { is_granted: true, ..Turn::default() };
+        let mut turn = Turn::default();
+        turn.grant();
         turns.wait(2, &Turn::default(), class, (), MonoTime(1));
         assert!(turns.may_read(1, &turn));
         turns.charge(&mut turn, class, 1, MonoTime(1));
         assert!(!turns.may_read(1, &turn));
+    }
+
+    #[test]
+    fn the_size_of_a_refused_control_request_counts_once() {
+        let (mut turns, mut turn) = (Turns::<()>::default(), Turn::default());
+        turn.begin_request(0);
+        assert_eq!((turns.count_refusal(1, &mut turn), turn.follows_refusal()), (None, false));
+        turn.begin_request(100_000);
+        assert_eq!(turns.count_control(1, &mut turn), Some(cost::of_control(100_000)));
+        assert_eq!((turns.count_refusal(1, &mut turn), turn.follows_refusal()), (Some(1), true));
     }
 
     #[test]

@@ -180,7 +180,7 @@ impl Frontend {
                 }
                 return;
             }
-            let needs_turn = can_share_barrier(&first.kind) || connection.turn.follows_refusal;
+            let needs_turn = can_share_barrier(&first.kind) || connection.turn.follows_refusal();
             if estimate.is_none() && needs_turn && self.wait_for_turn(id, now) {
                 return;
             }

@@ -584,7 +584,7 @@ impl Frontend {
                 && connection.arriving_watches.is_none()
                 && connection.arriving_read.is_none()
                 && !connection.is_read_only
-                && !connection.turn.follows_refusal
+                && !connection.turn.follows_refusal()
                 && !connection.must_defer(false)
         }) && self.is_authenticated(id)
             && self.pause_reason(id).is_none()

@@ -61,27 +61,22 @@ impl Frontend {
     #[inline]
     pub(super) fn clear_request(&mut self, id: ConnId, payload: &[u8], now: MonoTime) -> Clearance {
         let Ok((header, body)) = RequestHeader::decode(payload) else { return Clearance::Serve };
-        if self.connections[id].turn.follows_refusal && self.pause_for_turn(id, now) {
+        if self.connections[id].turn.follows_refusal() && self.pause_for_turn(id, now) {
             return Clearance::Wait;
         }
-        let (turn, cost) = (&mut self.connections[id].turn, cost::of_control(body.len()));
-        (turn.follows_refusal, turn.refusal_cost) = (false, cost as u32);
+        self.connections[id].turn.begin_request(body.len());
         let (op, writes) = match OpCode::from_code(header.op) {
             Some(op) if is_read(op) || is_write(op) => (op, is_write(op)),
             None if let Some(op) = KeeperOp::from_code(header.op) => (op.nearest(), op.is_write()),
-            _ => return self.clear_control(id, cost, now),
+            _ => return self.clear_control(id, now),
         };
-        let connection = &mut self.connections[id];
-        if self.tenants.applies_to(connection) {
+        if self.tenants.applies_to(&self.connections[id]) {
             let clearance = self.clear_for_tenant(id, (op, writes), body, now);
             if clearance != Clearance::Serve {
                 return clearance;
             }
         } else {
-            let path = first_path(op.code(), body);
-            if !self.flow.accounts.covers(&connection.holder, path) {
-                self.flow.accounts.assign(&mut connection.holder, None, connection.peer.ip(), path);
-            }
+            self.select_account(id, first_path(op.code(), body));
         }
         if !writes && !self.connections[id].must_defer(true) && self.pause_for_turn(id, now) {
             return Clearance::Wait;
@@ -92,13 +87,20 @@ impl Frontend {
         Clearance::Serve
     }
 
+    /// Moves a connection to the account of its address and a path, unless its current account covers the path.
+    #[inline]
+    fn select_account(&mut self, id: ConnId, path: &[u8]) {
+        let Connection { holder, peer, .. } = &mut self.connections[id];
+        if !self.flow.accounts.covers(holder, path) {
+            self.flow.accounts.assign(holder, None, peer.ip(), path);
+        }
+    }
+
     /// Pings, authentication and closes wait only if they are large or many.
-    fn clear_control(&mut self, id: ConnId, cost: u64, now: MonoTime) -> Clearance {
-        let connection = &mut self.connections[id];
-        if !self.shares.turns.admit_control(connection.token.serial, cost) {
-            if !self.flow.accounts.covers(&connection.holder, b"") {
-                self.flow.accounts.assign(&mut connection.holder, None, connection.peer.ip(), b"");
-            }
+    fn clear_control(&mut self, id: ConnId, now: MonoTime) -> Clearance {
+        let Connection { token, turn, .. } = &mut self.connections[id];
+        if let Some(cost) = self.shares.turns.count_control(token.serial, turn) {
+            self.select_account(id, b"");
             if self.pause_for_turn(id, now) {
                 return Clearance::Wait;
             }
@@ -107,12 +109,10 @@ impl Frontend {
         Clearance::Serve
     }
 
-    /// Charges a connection for deciding or answering a refusal. The size of the request counts once.
+    /// Charges a connection for deciding or answering a refusal.
     pub(super) fn charge_refusal(&mut self, id: ConnId, now: MonoTime) {
         let Connection { token, turn, .. } = &mut self.connections[id];
-        let cost = std::mem::take(&mut turn.refusal_cost).max(1).into();
-        if !self.shares.turns.admit_control(token.serial, cost) {
-            turn.follows_refusal = true;
+        if let Some(cost) = self.shares.turns.count_refusal(token.serial, turn) {
             self.charge_read(id, cost, now);
         }
     }
@@ -145,11 +145,13 @@ impl Frontend {
             if self.connections.is_open(token) {
                 self.count_wait(token.id, waited, Millis::ZERO);
                 self.connections[token.id].continue_backlog(since, now);
-                self.connections[token.id].turn.is_granted = true;
+                self.connections[token.id].turn.grant();
                 self.make_runnable(token.id);
                 self.resume(now);
-                if let Some(Connection { turn, flow, .. }) = self.connections.get_mut(token.id) {
-                    turn.is_granted &= flow.paused() == Some(Pause::Capacity);
+                if let Some(Connection { turn, flow, .. }) = self.connections.get_mut(token.id)
+                    && flow.paused() != Some(Pause::Capacity)
+                {
+                    turn.revoke();
                 }
             }
         }

@@ -97,7 +97,7 @@ impl Connection {
     /// Keeps a backlog whose writes are being refused from ending while the connection waits for its turn.
     pub(super) fn continue_backlog(&mut self, since: MonoTime, now: MonoTime) {
         let backlog = self.tenancy.as_mut().and_then(|tenancy| tenancy.backlog.as_mut());
-        if let Some(backlog) = backlog.filter(|_| self.turn.follows_refusal) {
+        if let Some(backlog) = backlog.filter(|_| self.turn.follows_refusal()) {
             backlog.extend_over_wait(since, now);
         }
     }

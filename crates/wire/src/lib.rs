@@ -34,6 +34,7 @@
 pub mod changes;
 pub mod connect;
 pub mod event;
+mod first_path;
 pub mod frame;
 mod header;
 pub mod in_doubt;
@@ -51,6 +52,7 @@ mod set_watches;
 
 pub use connect::{ConnectRequest, ConnectResponse};
 pub use event::WatchEvent;
+pub use first_path::first_path;
 pub use header::{ReplyHeader, RequestHeader};
 pub use in_doubt::{WriteEnd, WritesInDoubt};
 pub use jute::{DecodeError, Limits};

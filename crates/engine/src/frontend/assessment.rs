@@ -23,8 +23,6 @@ const LAST_XIDS: i32 = i32::MAX - (1 << 20);
 const BACKLOG_MS: Millis = Millis(1_000);
 /// Maximum number of interrupted handshakes kept.
 const INTERRUPTED: usize = 1_024;
-/// Size of the header that precedes each operation of a multi.
-const MULTI_HEADER_BYTES: usize = 9;
 
 /// The state of a frontend's search for overdue heartbeats.
 #[derive(Debug)]
@@ -259,38 +257,6 @@ impl Frontend {
         if bytes > JAVA_REPLY_BYTES && connection.has_replicated_session() && !connection.is_keeper {
             let reply = LargePacket::new(op.code(), path, bytes - frame::LENGTH_BYTES);
             self.settings.recorder.large_reply(connection.session, connection.generation, reply, now);
-        }
-    }
-}
-
-/// Returns the first path in a request's body, or as much of it as `body` contains. Empty if the operation has none.
-pub(super) fn first_path(op: i32, body: &[u8]) -> &[u8] {
-    let skipped = match OpCode::from_code(op) {
-        Some(OpCode::Multi | OpCode::MultiRead) => MULTI_HEADER_BYTES,
-        // These start with credentials.
-        Some(OpCode::Auth | OpCode::Sasl) => return &[],
-        _ => 0,
-    };
-    let Some((length, rest)) = body.get(skipped..).and_then(<[u8]>::split_first_chunk) else { return &[] };
-    let path = &rest[..rest.len().min(u32::from_be_bytes(*length) as usize)];
-    if path.starts_with(b"/") { path } else { &[] }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_path_is_found_in_the_start_of_a_request() {
-        let path = |op: OpCode, body: &[u8]| first_path(op.code(), body).to_vec();
-        let body = b"\0\0\0\x04/abc\0\0\0\x09data";
-        assert_eq!(path(OpCode::SetData, body), b"/abc");
-        assert_eq!(path(OpCode::Multi, &[&[0; 9][..], body].concat()), b"/abc");
-        assert_eq!(path(OpCode::SetData, &body[..6]), b"/a");
-        for (op, body) in
-            [(OpCode::Sasl, &body[..]), (OpCode::Multi, &body[..8]), (OpCode::Create, b"\xff\xff\xff\xffabc")]
-        {
-            assert_eq!(path(op, body), b"");
         }
     }
 }

@@ -23,10 +23,9 @@ use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ErrorCode, Xid};
 use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, Reads, ReplyForm, reply_head};
-use ostler_wire::{OpCode, ReplyWriter, Request};
+use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 
 use super::Frontend;
-use super::assessment::first_path;
 use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind};
 use super::read::read_acl;
 use super::request::RequestContext;

@@ -8,7 +8,7 @@ use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode, Slot, Xid, Zxid};
 use ostler_wire::keeper::KeeperOp;
 use ostler_wire::multi::WriteOp;
-use ostler_wire::{DecodeError, OpCode, ReplyWriter, Request, RequestHeader, frame};
+use ostler_wire::{DecodeError, OpCode, ReplyWriter, Request, RequestHeader, first_path, frame};
 
 use super::blocked_reads::is_settled;
 use super::connection::{ConnectionEnd, DeferredKind, InFlight, Phase};
@@ -243,7 +243,7 @@ impl Frontend {
         connection.start_discarding(len - RequestHeader::BYTES);
         let count = connection.oversized;
         let body = &rest[frame::LENGTH_BYTES + RequestHeader::BYTES..];
-        let request = crate::LargePacket::new(header.op, super::assessment::first_path(header.op, body), len);
+        let request = crate::LargePacket::new(header.op, first_path(header.op, body), len);
         self.effects.push(super::Effect::Oversized(connection.peer, connection.session, request.clone()));
         self.settings.recorder.oversized(connection.session, request, now);
         self.record_refused(id, count);

@@ -6,10 +6,9 @@ use ostler_fairness::{FanOut, HeldBack, MAX_WATCHED_PATHS, Ticket, Turns, Waited
 use ostler_types::ErrorCode;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::keeper::KeeperOp;
-use ostler_wire::{OpCode, RequestHeader};
+use ostler_wire::{OpCode, RequestHeader, first_path};
 
 use super::Frontend;
-use super::assessment::first_path;
 use super::connection::{Connection, Pause};
 use super::growth::Cost;
 use super::heartbeats::REPORT_MS as SAMPLE_MS;

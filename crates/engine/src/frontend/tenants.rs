@@ -7,12 +7,11 @@ use ostler_fairness::{Backlog, Membership, MemoryShares, Meters};
 use ostler_tree::{State, Tenant, Tenants};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, WatcherKind};
-use ostler_wire::OpCode;
 use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::keeper::{KeeperOp, Writes};
+use ostler_wire::{OpCode, first_path};
 
 use super::Frontend;
-use super::assessment::first_path;
 use super::connection::{Connection, Pause};
 use super::flow_control::LARGE_REQUEST;
 use super::growth::WriteRequest;

@@ -63,7 +63,7 @@ impl<'a> ZnodePath<'a> {
             return Err(PathError::TrailingSlash);
         }
         // One pass for the common case; characters outside printable ASCII take the slow path.
-        let mut component_start = 1;
+        let (mut component_start, mut has_checked_characters) = (1, false);
         let bytes = path.as_bytes();
         for at in 1..=bytes.len() {
             if at == bytes.len() || bytes[at] == b'/' {
@@ -72,7 +72,8 @@ impl<'a> ZnodePath<'a> {
                     b"." | b".." => return Err(PathError::RelativeComponent),
                     _ => component_start = at + 1,
                 }
-            } else if !(0x20..0x7f).contains(&bytes[at]) {
+            } else if !(0x20..0x7f).contains(&bytes[at]) && !has_checked_characters {
+                has_checked_characters = true;
                 // Slashes and dots are ASCII, so no byte of a longer character looks like one.
                 if let Some((offset, _)) = path.char_indices().find(|&(_, c)| !is_allowed(c)) {
                     return Err(PathError::InvalidCharacter(offset));
@@ -152,6 +153,15 @@ mod tests {
         ] {
             assert_eq!(ZnodePath::parse(path).map(|_| ()), expected, "{path:?}");
         }
+    }
+
+    /// A quadratic check would take hours.
+    #[test]
+    fn a_long_path_outside_ascii_is_checked_to_its_end() {
+        let path = "/東京".repeat(150_000);
+        assert!(ZnodePath::parse(&path).is_ok());
+        assert_eq!(ZnodePath::parse(&format!("{path}\0")), Err(PathError::InvalidCharacter(path.len())));
+        assert_eq!(ZnodePath::parse(&format!("{path}/..")), Err(PathError::RelativeComponent));
     }
 
     #[test]

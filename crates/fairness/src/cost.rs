@@ -39,9 +39,14 @@ pub fn of_paths(request_bytes: usize) -> u64 {
     request_bytes as u64 / 128
 }
 
-/// Refusing a request, or answering one that is neither a read nor a write.
+/// Decoding a request and refusing it.
+pub(crate) fn of_refusal(request_bytes: usize) -> u64 {
+    1 + request_bytes.div_ceil(512) as u64
+}
+
+/// Answering a request that is neither a read nor a write.
 #[inline]
-pub(crate) fn of_control(request_bytes: usize) -> u64 {
+pub fn of_control(request_bytes: usize) -> u64 {
     2 + request_bytes as u64 / 512
 }
 

@@ -31,19 +31,25 @@ pub struct Turn {
     number: u64,
     /// Set while a turn is unused. A request that has to wait for memory in its turn keeps it.
     is_granted: bool,
-    /// The cost of the latest request's size, until it is counted.
-    request_cost: u32,
+    /// The size of the request that is being served, until the connection is charged.
+    request_bytes: u32,
     follows_refusal: bool,
 }
 
 impl Turn {
-    /// Records the arrival of a request with a body of `bytes`.
+    /// Records the arrival of a read or write with a body of `bytes`.
     #[inline]
     pub fn begin_request(&mut self, bytes: usize) {
-        (self.follows_refusal, self.request_cost) = (false, cost::of_control(bytes) as u32);
+        (self.follows_refusal, self.request_bytes) = (false, bytes as u32);
     }
 
-    /// Whether a refusal was charged, so that the next request needs a turn. Refused writes do not reach the log, which would slow them.
+    /// Records that a request which arrived earlier is served now.
+    #[inline]
+    pub fn resume_request(&mut self, bytes: usize) {
+        self.request_bytes = bytes as u32;
+    }
+
+    /// Whether a refusal was charged, so that the next write needs a turn. Refused writes do not reach the log, which would slow them.
     #[inline]
     pub fn follows_refusal(&self) -> bool {
         self.follows_refusal
@@ -113,18 +119,18 @@ impl<T> Turns<T> {
             || turn.is_granted
     }
 
-    /// Counts the latest request as a control request: one that is neither a read nor a write. Unless it is free, returns the cost with
-    /// which it counts as a read.
+    /// Counts a control request: one that is neither a read nor a write. Unless it is free, returns the cost with which it counts as a
+    /// read.
     #[inline]
-    pub fn count_control(&mut self, stream: u64, turn: &mut Turn) -> Option<u64> {
-        let cost = std::mem::take(&mut turn.request_cost).max(1).into();
+    pub fn count_control(&mut self, stream: u64, cost: u64) -> Option<u64> {
         self.control = (stream, cost + if self.control.0 == stream { self.control.1 } else { 0 });
         (self.control.1 > FREE_CONTROL_US).then_some(cost)
     }
 
     /// Like [`count_control`](Self::count_control), for deciding or answering a refusal. The size of a request counts once.
     pub fn count_refusal(&mut self, stream: u64, turn: &mut Turn) -> Option<u64> {
-        self.count_control(stream, turn).inspect(|_| turn.follows_refusal = true)
+        let cost = cost::of_refusal(std::mem::take(&mut turn.request_bytes) as usize);
+        self.count_control(stream, cost).inspect(|_| turn.follows_refusal = true)
     }
 
     /// Whether a connection's writes may be submitted ahead of another read. Such reads take no turns: they are all served when those
@@ -158,7 +164,7 @@ impl<T> Turns<T> {
                 cost += cost::SOCKET;
             }
         }
-        turn.is_granted = false;
+        (turn.is_granted, turn.request_bytes) = (false, 0);
         turn.cost += cost;
         self.spent += cost;
     }
@@ -231,12 +237,13 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_a_refused_control_request_counts_once() {
+    fn the_size_of_a_request_counts_once() {
         let (mut turns, mut turn) = (Turns::<()>::default(), Turn::default());
-        turn.begin_request(0);
+        turn.begin_request(100_000);
+        turns.charge(&mut turn, Class { group: 1, member: 1, weight: 1 }, 0, MonoTime(1));
         assert_eq!((turns.count_refusal(1, &mut turn), turn.follows_refusal()), (None, false));
         turn.begin_request(100_000);
-        assert_eq!(turns.count_control(1, &mut turn), Some(cost::of_control(100_000)));
+        assert_eq!(turns.count_refusal(1, &mut turn), Some(cost::of_refusal(100_000)));
         assert_eq!((turns.count_refusal(1, &mut turn), turn.follows_refusal()), (Some(1), true));
     }
 

@@ -104,6 +104,7 @@ impl Frontend {
     /// Rejects the request that is being served, after the replies to the writes in flight (rule 2).
     pub(super) fn refuse(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
         if self.connections[cx.id].must_wait_for_writes(true) {
+            self.charge_refusal(cx.id, cx.now);
             self.defer_at_front(cx, kind);
         } else {
             self.answer_refused(cx, &kind);
@@ -188,6 +189,7 @@ impl Frontend {
             if let Some(estimate) = estimate {
                 self.pipeline_read(id, request, estimate);
             } else {
+                self.connections[id].turn.resume_request(request.bytes());
                 let Deferred { xid, received, kind } = request;
                 self.serve_deferred(
                     RequestContext { received, ..RequestContext::new(id, xid, state, now) },

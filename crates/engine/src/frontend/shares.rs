@@ -60,15 +60,15 @@ impl Frontend {
     #[inline]
     pub(super) fn clear_request(&mut self, id: ConnId, payload: &[u8], now: MonoTime) -> Clearance {
         let Ok((header, body)) = RequestHeader::decode(payload) else { return Clearance::Serve };
+        let (op, writes) = match OpCode::from_code(header.op) {
+            Some(op) if is_read(op) || is_write(op) => (op, is_write(op)),
+            None if let Some(op) = KeeperOp::from_code(header.op) => (op.nearest(), op.is_write()),
+            _ => return self.clear_control(id, cost::of_control(body.len()), now),
+        };
         if self.connections[id].turn.follows_refusal() && self.pause_for_turn(id, now) {
             return Clearance::Wait;
         }
         self.connections[id].turn.begin_request(body.len());
-        let (op, writes) = match OpCode::from_code(header.op) {
-            Some(op) if is_read(op) || is_write(op) => (op, is_write(op)),
-            None if let Some(op) = KeeperOp::from_code(header.op) => (op.nearest(), op.is_write()),
-            _ => return self.clear_control(id, now),
-        };
         if self.tenants.applies_to(&self.connections[id]) {
             let clearance = self.clear_for_tenant(id, (op, writes), body, now);
             if clearance != Clearance::Serve {
@@ -96,9 +96,8 @@ impl Frontend {
     }
 
     /// Pings, authentication and closes wait only if they are large or many.
-    fn clear_control(&mut self, id: ConnId, now: MonoTime) -> Clearance {
-        let Connection { token, turn, .. } = &mut self.connections[id];
-        if let Some(cost) = self.shares.turns.count_control(token.serial, turn) {
+    fn clear_control(&mut self, id: ConnId, cost: u64, now: MonoTime) -> Clearance {
+        if let Some(cost) = self.shares.turns.count_control(self.connections[id].token.serial, cost) {
             self.select_account(id, b"");
             if self.pause_for_turn(id, now) {
                 return Clearance::Wait;

@@ -149,6 +149,33 @@ fn large_refused_writes_take_turns_by_their_size() {
     assert!(rounds[1..].iter().all(is_paced), "{rounds:?}");
 }
 
+#[test]
+fn large_refused_writes_take_turns_after_they_were_deferred() {
+    let (mut world, flood, _) = two_clients(1_000);
+    world.hold_disk = true;
+    world.ask(flood, 0, &set("/flood", b""));
+    (1..=60).for_each(|xid| world.ask_raw(flood, xid, OpCode::SetData.code(), &[1; 60_000]));
+    world.settle();
+    world.hold_disk = false;
+    let replies = [(); 60].map(|()| {
+        world.turn_after(Millis(1));
+        world.frames(flood).len()
+    });
+    assert!(replies.iter().sum::<usize>() == 61 && replies.iter().all(|&count| count < 30), "{replies:?}");
+}
+
+#[test]
+fn a_ping_after_a_large_refused_write_needs_no_turn() {
+    let (mut world, flood, quiet) = two_clients(1_000);
+    world.ask_raw(quiet, 1, OpCode::SetData.code(), &[1; 60_000]);
+    world.settle();
+    assert_eq!(world.frames(quiet).len(), 1);
+    (0..5_000).for_each(|xid| world.ask(flood, xid, &Request::Ping));
+    world.ask(quiet, Xid::PING.0, &Request::Ping);
+    world.turn_frontend(0);
+    assert_eq!(world.frames(quiet).len(), 1);
+}
+
 fn list(path: &str) -> Request<'_> {
     Request::GetChildren { path: path.into(), watch: false }
 }

@@ -536,19 +536,17 @@ impl Replica {
             let mut left = scaled(SLICE);
             // A long command starts a new slice, so that all earlier results are published before it yields to readers.
             while let Some(command) =
-                next.take_if(|command| left == scaled(SLICE) || guard.work_of(command) <= left)
+                next.as_ref().filter(|command| left == scaled(SLICE) || guard.work_of(command) <= left)
             {
-                let work = guard.work_of(&command);
+                let work = guard.work_of(command);
                 left = left.saturating_sub(work);
                 // While its pin is unpublished, a long command would have to save every znode that it changes.
-                if self.pin_for_earlier_reads(&command, &guard.state) && work > scaled(SLICE) {
+                if self.pin_for_earlier_reads(command, &guard.state) && work > scaled(SLICE) {
                     self.publish(&guard.state, woken);
                 }
-                self.apply_one(&mut guard, &command, leader.as_deref_mut(), now)?;
+                self.apply_one(&mut guard, command, leader.as_deref_mut(), now)?;
                 budget.done += 1;
-                if !batch.is_next_long() {
-                    next = batch.next(&mut self.auth_cache)?;
-                }
+                next = if batch.is_next_long() { None } else { batch.next(&mut self.auth_cache)? };
             }
             budget.slices = budget.slices.saturating_sub(1 + guard.pauses);
             if next.is_none() && !batch.is_next_long() {
@@ -953,7 +951,7 @@ impl Replica {
         );
         for (frontend, (inbox, items)) in self.inboxes.iter().zip(&mut self.published).enumerate() {
             if !items.is_empty() {
-                let items = std::mem::take(items);
+                let items = std::mem::replace(items, Vec::with_capacity(items.len().min(SLICE)));
                 if inbox.push(Publication { zxid: state.last_zxid(), items }) {
                     woken.push(FrontendId(frontend as u16));
                 }

@@ -91,6 +91,27 @@ pub(crate) fn of_znode(meta: &Meta, content: ContentHash, acl: u64) -> Sums {
     Sums { agreement: xxh3_64(&item), tree }
 }
 
+/// Remembers the last result of [`of_node`]. Consecutive changes often have the same znode, such as the parent of many creates.
+#[derive(Default)]
+pub(crate) struct LastNode(Option<(Meta, ContentHash, u64, Sums)>);
+
+impl LastNode {
+    pub(crate) fn get_or_compute(&self, znode: &Znode, acl: u64) -> Sums {
+        match &self.0 {
+            Some((meta, content, last_acl, sums))
+                if (content, meta, *last_acl) == (&znode.content, &znode.meta, acl) =>
+            {
+                *sums
+            }
+            _ => of_node(znode, acl),
+        }
+    }
+
+    pub(crate) fn compute(&mut self, znode: &Znode, acl: u64) -> Sums {
+        self.0.insert((znode.meta, znode.content, acl, of_node(znode, acl))).3
+    }
+}
+
 const META_BYTES: usize = 60;
 
 /// The 60 bytes of ZooKeeper's digest: five longs, three ints, the owner in its internal form.

@@ -19,6 +19,7 @@ pub(crate) struct Tree {
     pub(crate) znodes: ZnodeStore,
     pub(crate) acls: AclCache,
     sums: Sums,
+    last_altered: digest::LastNode,
     /// Bytes of all paths and data.
     data_size: u64,
     ephemerals: BTreeMap<SessionId, BTreeSet<ZnodeId>>,
@@ -55,6 +56,7 @@ impl Tree {
             znodes: ZnodeStore::new(index_seed),
             acls: AclCache::new(),
             sums: Sums::default(),
+            last_altered: digest::LastNode::default(),
             data_size: 0,
             ephemerals: BTreeMap::new(),
             ephemeral_count: 0,
@@ -345,10 +347,10 @@ impl Tree {
     /// Applies a change to a znode and to the sums over all znodes.
     fn alter(&mut self, id: ZnodeId, change: impl FnOnce(&mut Znode)) {
         let znode = self.znodes.edit(id, &self.acls);
-        let before = digest::of_node(znode, self.acls.hash(znode.meta.acl));
+        let before = self.last_altered.get_or_compute(znode, self.acls.hash(znode.meta.acl));
         let size = znode.data_len();
         change(znode);
-        let after = digest::of_node(znode, self.acls.hash(znode.meta.acl));
+        let after = self.last_altered.compute(znode, self.acls.hash(znode.meta.acl));
         self.data_size = self.data_size + znode.data_len() as u64 - size as u64;
         self.sums.subtract(before);
         self.sums.add(after);

@@ -69,6 +69,7 @@ impl<'a> Reader<'a> {
         self.rest
     }
 
+    #[inline]
     fn take(&mut self, len: usize) -> Result<&'a [u8]> {
         match self.rest.split_at_checked(len) {
             Some((taken, rest)) => {
@@ -79,6 +80,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         match self.rest.split_first_chunk() {
             Some((taken, rest)) => {
@@ -93,6 +95,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`]
+    #[inline]
     pub fn boolean(&mut self) -> Result<bool> {
         self.array().map(|[byte]| byte != 0)
     }
@@ -109,6 +112,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`]
+    #[inline]
     pub fn int(&mut self) -> Result<i32> {
         self.array().map(i32::from_be_bytes)
     }
@@ -117,6 +121,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`]
+    #[inline]
     pub fn long(&mut self) -> Result<i64> {
         self.array().map(i64::from_be_bytes)
     }
@@ -125,6 +130,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`] or [`DecodeError::FieldLength`]
+    #[inline]
     pub fn buffer(&mut self) -> Result<Option<&'a [u8]>> {
         let len = self.int()?;
         if len == -1 {
@@ -222,18 +228,22 @@ impl<'o> Writer<'o> {
         Writer { out }
     }
 
+    #[inline]
     pub fn boolean(&mut self, value: bool) {
         self.out.push(u8::from(value));
     }
 
+    #[inline]
     pub fn int(&mut self, value: i32) {
         self.out.extend_from_slice(&value.to_be_bytes());
     }
 
+    #[inline]
     pub fn long(&mut self, value: i64) {
         self.out.extend_from_slice(&value.to_be_bytes());
     }
 
+    #[inline]
     pub fn nullable_buffer(&mut self, value: Option<&[u8]>) {
         match value {
             Some(value) => self.buffer(value),
@@ -241,6 +251,7 @@ impl<'o> Writer<'o> {
         }
     }
 
+    #[inline]
     pub fn buffer(&mut self, value: &[u8]) {
         self.int(i32::try_from(value.len()).expect("a jute field holds at most 2^31-1 bytes"));
         self.out.extend_from_slice(value);

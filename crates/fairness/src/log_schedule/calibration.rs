@@ -1,6 +1,6 @@
 //! Narrows the window while writes take much more processor time than their tickets say.
 //!
-//! A frontend cannot foresee every expense, such as a long ACL that each write is checked against. The factor is common to all
+//! A frontend cannot foresee every expense, such as a quota with a long text that each write parses. The factor is common to all
 //! clients, so it bounds the wait of a quiet one without making the shares depend on measurements.
 
 use ostler_types::time::{Millis, MonoTime};

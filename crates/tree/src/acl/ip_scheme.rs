@@ -66,7 +66,7 @@ pub(super) fn matches(identity: &str, id: &str) -> bool {
 }
 
 /// IPv4 with decimal parts, leading zeros allowed as in ZooKeeper, or IPv6.
-fn address(text: &str) -> Option<IpAddr> {
+pub(super) fn address(text: &str) -> Option<IpAddr> {
     if text.contains(':') {
         return text.parse::<Ipv6Addr>().ok().map(|address| IpAddr::from(address).to_canonical());
     }

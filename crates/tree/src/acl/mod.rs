@@ -2,6 +2,7 @@
 
 mod cache;
 mod digest_scheme;
+mod index;
 mod ip_scheme;
 mod sasl_scheme;
 mod scheme;
@@ -16,15 +17,25 @@ use ostler_types::{Acl, AuthId, ErrorCode, Perms};
 
 pub(crate) use cache::{AclCache, AclId};
 pub use digest_scheme::digest_auth_id;
+use index::Index;
 pub use ip_scheme::{Network, ip_auth_id};
 use scheme::Scheme;
 
 use crate::command::AclEntry;
 use crate::digest;
 
+/// Longer lists have an [`Index`].
+const MAX_SCANNED_ENTRIES: usize = 16;
+
 /// A znode's list. Cloning shares it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AclList(Arc<[Acl]>);
+pub struct AclList(Arc<Shared>);
+
+#[derive(Debug, PartialEq, Eq)]
+struct Shared {
+    entries: Box<[Acl]>,
+    index: Option<Box<Index>>,
+}
 
 impl AclList {
     /// Whether the identities `auth` have any of the permissions `wanted`. An empty list and the scheme `super` allow
@@ -32,7 +43,10 @@ impl AclList {
     pub fn allows(&self, wanted: Perms, auth: &[AuthId]) -> bool {
         self.is_empty()
             || auth.iter().any(|id| id.scheme == "super")
-            || self.iter().filter(|entry| entry.perms.intersects(wanted)).any(|entry| names(&entry.id, auth))
+            || match &self.0.index {
+                Some(index) => index.grants(self, wanted, auth),
+                None => scan(self, wanted, auth),
+            }
     }
 
     /// The list as getACL shows it to `auth`: without ADMIN the hashes of digest ids are masked.
@@ -56,19 +70,24 @@ impl AclList {
 impl Deref for AclList {
     type Target = [Acl];
     fn deref(&self) -> &[Acl] {
-        &self.0
+        &self.0.entries
     }
 }
 
 impl From<Vec<Acl>> for AclList {
     fn from(entries: Vec<Acl>) -> Self {
-        AclList(entries.into())
+        let index = (entries.len() > MAX_SCANNED_ENTRIES).then(|| Box::new(Index::new(&entries)));
+        AclList(Arc::new(Shared { entries: entries.into(), index }))
     }
 }
 
 /// Whether any client can match the entry, which requires a provider for its scheme.
 pub(crate) fn has_provider(entry: &AuthId) -> bool {
     matches!(&*entry.scheme, "world" | "super") || Scheme::named(&entry.scheme).is_some()
+}
+
+fn scan(entries: &[Acl], wanted: Perms, auth: &[AuthId]) -> bool {
+    entries.iter().filter(|entry| entry.perms.intersects(wanted)).any(|entry| names(&entry.id, auth))
 }
 
 fn names(entry: &AuthId, auth: &[AuthId]) -> bool {

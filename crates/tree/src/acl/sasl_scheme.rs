@@ -1,7 +1,7 @@
 //! Scheme `sasl`: the user of a SASL login, such as `bob` or `app/host1@EXAMPLE.COM`.
 
 /// The user that matches every `sasl` entry, but no entry of another scheme.
-const SUPER: &str = "super";
+pub(super) const SUPER: &str = "super";
 
 /// Whether `id` is a valid Kerberos name. Without a realm any text is valid; a realm must follow one or two components.
 pub(super) fn accepts(id: &str) -> bool {

@@ -68,18 +68,10 @@ impl State {
         if path.starts_with(QUOTA_ROOT) {
             return false;
         }
-        let mut nearest = path;
-        loop {
-            if let Some(id) = self.tree.znodes.lookup(nearest) {
-                let meta = self.tree.znodes.get(id).meta;
-                return !self.unmarked.contains(&id)
-                    && meta.czxid.max(meta.mzxid).max(meta.pzxid) <= self.position.zxid;
-            }
-            match nearest.rfind('/') {
-                Some(slash) => nearest = &nearest[..slash],
-                None => return true,
-            }
-        }
+        self.tree.znodes.nearest(path).is_none_or(|id| {
+            let meta = self.tree.znodes.get(id).meta;
+            !self.unmarked.contains(&id) && meta.czxid.max(meta.mzxid).max(meta.pzxid) <= self.position.zxid
+        })
     }
 
     /// The number of operations or ephemerals of a command. A recursive delete counts as its znodes, but as no more than one

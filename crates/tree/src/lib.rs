@@ -43,6 +43,7 @@ mod change_log;
 mod command;
 mod deleted_ephemerals;
 mod digest;
+mod enclosing;
 pub mod footprint;
 mod history;
 mod import;
@@ -74,6 +75,7 @@ pub use change_log::{Author, ChangeKind, HistoryLimits, LoggedChange, LoggedTran
 pub use command::{AclEntry, Command, EndCause, EndCondition, MAX_BOOT, Operation};
 pub use deleted_ephemerals::EphemeralParent;
 pub use digest::TREE_DIGEST_VERSION;
+pub use enclosing::enclosing_subtree;
 pub use import::{ImportError, Imported, Importer, NewZnode, Stamp, StoredZnode};
 pub use in_doubt::{InDoubt, WriteOutcome};
 pub use keeper::{KeeperOperation, KeeperResult, MAX_UNDOABLE_REMOVALS};

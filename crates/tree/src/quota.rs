@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use crate::enclosing_subtree;
 use crate::tree::Tree;
 use crate::znodes::ZnodeId;
 
@@ -83,14 +84,7 @@ impl QuotaPaths {
         if self.0.is_empty() {
             return None;
         }
-        let mut prefix = path;
-        while !prefix.is_empty() {
-            if self.0.contains(prefix) {
-                return Some(prefix);
-            }
-            prefix = &prefix[..prefix.rfind('/')?];
-        }
-        None
+        enclosing_subtree(&self.0, path).filter(|subtree| !subtree.is_empty())
     }
 }
 

@@ -271,6 +271,13 @@ impl ZnodeStore {
         self.child(id, rest)
     }
 
+    /// The znode at `path`, or its nearest ancestor that exists. `None` for a relative path.
+    pub(crate) fn nearest(&self, path: &str) -> Option<ZnodeId> {
+        let mut names = path.split('/');
+        let root = names.next()?.is_empty().then_some(ZnodeId::ROOT);
+        std::iter::successors(root, |&id| self.child(id, names.next()?)).last()
+    }
+
     /// The child of `parent` with this name.
     pub(crate) fn child(&self, parent: ZnodeId, name: &str) -> Option<ZnodeId> {
         self.index.find(parent.0, name, |id| {
@@ -652,6 +659,18 @@ fn table(hash: u64) -> usize {
 mod tests {
     use super::*;
     use crate::digest;
+
+    #[test]
+    fn the_nearest_znode_is_found_in_one_descent() {
+        let znodes = crate::tree::Tree::built_in(0).znodes;
+        let long = format!("/zookeeper/{}{}", "x".repeat(300_000), "/a".repeat(300_000));
+        for (path, nearest) in
+            [("", "/"), ("/", "/"), ("//zookeeper", "/"), ("/zookeeper", "/zookeeper"), (&long, "/zookeeper")]
+        {
+            assert_eq!(znodes.nearest(path), znodes.lookup(nearest));
+        }
+        assert_eq!(znodes.nearest("a/zookeeper"), None);
+    }
 
     fn znode(name: &str) -> Znode {
         let meta = Meta {

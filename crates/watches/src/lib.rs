@@ -7,6 +7,7 @@
 mod paths;
 mod popular;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use foldhash::fast::FixedState;
@@ -122,16 +123,6 @@ impl From<Modes> for WatchModes {
     }
 }
 
-/// The ancestors of a path, nearest first.
-fn ancestors(path: &str) -> impl Iterator<Item = &str> {
-    let parents = std::iter::successors(Some(path), |path| match path.rfind('/')? {
-        _ if path.len() == 1 => None,
-        0 => Some("/"),
-        slash => Some(&path[..slash]),
-    });
-    parents.skip(1)
-}
-
 /// The connections that watch a path. The common case of a single connection needs no hash table.
 #[derive(Debug, Default)]
 enum Holders {
@@ -181,8 +172,8 @@ pub struct WatchTable {
     closed: Vec<WatcherId>,
     /// Connections whose watches only [`trigger_for`](Self::trigger_for) triggers.
     suspended: HashSet<ConnId, FixedState>,
-    /// Number of (connection, path) pairs with a recursive mode. If 0, the ancestors of a path need not be checked.
-    recursive: usize,
+    /// Number of (connection, path) pairs with a recursive mode, by the length of the path.
+    recursive: BTreeMap<usize, usize>,
     /// Number of (connection, path) pairs in each of ZooKeeper's two tables. A persistent watch is in both.
     data_entries: usize,
     child_entries: usize,
@@ -273,9 +264,9 @@ impl WatchTable {
                 self.take(path, watcher, one_shot);
             }
         }
-        if self.recursive > 0 && event != EventType::NodeChildrenChanged {
+        if !self.recursive.is_empty() && event != EventType::NodeChildrenChanged {
             let exact = notified.len();
-            for ancestor in ancestors(path) {
+            for ancestor in self.ancestors(path) {
                 if let Some(path) = self.paths.find(ancestor) {
                     hit.clear();
                     self.collect(path, Modes::RECURSIVE, &mut hit, notified);
@@ -324,9 +315,17 @@ impl WatchTable {
             self.take(id, watcher, Modes::consumed_by(event));
             return Some(modes.intersects(Modes::consumed_by(event)));
         }
-        let may_be_below = self.recursive > 0 && event != EventType::NodeChildrenChanged;
-        (may_be_below && ancestors(path).any(|ancestor| held(ancestor, Modes::RECURSIVE).is_some()))
+        let may_be_below = event != EventType::NodeChildrenChanged;
+        (may_be_below && self.ancestors(path).any(|ancestor| held(ancestor, Modes::RECURSIVE).is_some()))
             .then_some(false)
+    }
+
+    /// The ancestors of a path that may have a recursive watch, nearest first. Hashing all would be quadratic in the depth.
+    fn ancestors<'p>(&self, path: &'p str) -> impl Iterator<Item = &'p str> {
+        self.recursive.range(..path.len()).rev().filter_map(|(&len, _)| {
+            let (ancestor, rest) = path.split_at_checked(len)?;
+            (ancestor == "/" || len > 0 && rest.starts_with('/')).then_some(ancestor)
+        })
     }
 
     /// Collects the connections that have any of `modes` on a path, and separately those of them with a one-shot watch.
@@ -409,7 +408,7 @@ impl WatchTable {
     /// ancestor.
     pub fn watchers_of<'p>(&self, path: &'p str) -> Vec<(ConnId, &'p str, Modes)> {
         let mut all = Vec::new();
-        for watched in [path].into_iter().chain(ancestors(path)) {
+        for watched in [path].into_iter().chain(self.ancestors(path)) {
             let Some(id) = self.paths.find(watched) else { continue };
             let modes = if watched == path { Modes::ALL } else { Modes::RECURSIVE };
             let mut visit = |watcher: WatcherId, hold: &Hold| {
@@ -521,7 +520,15 @@ impl WatchTable {
             (true, false) => *count -= 1,
             _ => {}
         };
-        shift(&mut self.recursive, before.intersects(Modes::RECURSIVE), after.intersects(Modes::RECURSIVE));
+        let [was_recursive, is_recursive] = [before, after].map(|modes| modes.intersects(Modes::RECURSIVE));
+        if was_recursive != is_recursive {
+            let len = self.paths.text(path).len();
+            let count = self.recursive.entry(len).or_default();
+            shift(count, was_recursive, is_recursive);
+            if *count == 0 {
+                self.recursive.remove(&len);
+            }
+        }
         shift(
             &mut self.data_entries,
             before.intersects(Modes::DATA_TABLE),
@@ -540,6 +547,18 @@ mod tests {
     use super::*;
     use EventType::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn only_ancestors_with_the_length_of_a_recursive_watch_are_looked_up() {
+        let mut table = WatchTable::default();
+        ["", "/", "/b", "/bb", "/b/b/b"]
+            .into_iter()
+            .for_each(|path| table.add(ConnId(0), path, Modes::RECURSIVE));
+        assert!(table.ancestors(&"/a".repeat(100)).eq(["/a/a/a", "/a", "/"]));
+        assert!(table.ancestors("/ä").eq(["/"]) && table.ancestors("/").next().is_none());
+        table.remove_connection(ConnId(0));
+        assert!(table.recursive.is_empty());
+    }
     use std::collections::BTreeSet;
 
     fn fired(table: &mut WatchTable, event: EventType, path: &str) -> Vec<u32> {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_fairness::FanOut;
-use ostler_tree::{MAX_UNDOABLE_REMOVALS, State, footprint};
+use ostler_tree::{MAX_UNDOABLE_REMOVALS, State, enclosing_subtree, footprint};
 use ostler_types::{AuthId, CreateMode};
 use ostler_wire::keeper::{AnyWrite, Write, Writes};
 use ostler_wire::multi::WriteOp;
@@ -312,8 +312,8 @@ impl<'r> Growth<'r, '_> {
     }
 
     fn presence(&self, path: &str) -> Presence {
-        let mut above = path.match_indices('/').map(|(end, _)| &path[..end]);
-        if !self.cleared.is_empty() && above.any(|top| self.cleared.contains(top)) {
+        if path.rsplit_once('/').is_some_and(|(parent, _)| enclosing_subtree(&self.cleared, parent).is_some())
+        {
             return Presence::Unknown;
         }
         match (self.changed.get(path), self.state.lookup(path)) {

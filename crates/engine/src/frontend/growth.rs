@@ -42,6 +42,8 @@ pub(super) struct Cost {
     pub(super) kept: u64,
     /// Additional memory that is needed while the write is applied.
     pub(super) transient: u64,
+    /// The part of `kept` for ACLs.
+    pub(super) acls: u64,
     /// Number of znodes that the write changes or checks.
     pub(super) znodes: u64,
     /// Number of watch events on one I/O thread.
@@ -167,6 +169,7 @@ impl<'r> WriteRequest<'r> {
             };
             let acl = acl.map_or(0, |entries| of_acl(entries, auth));
             cost.znodes += 1;
+            cost.acls += acl;
             cost.kept += znode + data + acl;
             cost.transient += OPERATION_BYTES + acl + COPIES * data;
         });

@@ -30,6 +30,8 @@ const OWN_SCHEME: &str = "ostler";
 const FRAME_HEAD: usize = 12;
 /// The close of a session with more ephemeral znodes than this is scheduled like a write.
 const URGENT_EPHEMERALS: usize = 256;
+/// The ACLs of a write may take this many times the largest request, but at least that many MiB, once `auth` is expanded.
+const MAX_ACL_EXPANSION: u64 = 64;
 /// The zxid in replies to unknown operations.
 const NO_ZXID: Zxid = Zxid(-1);
 
@@ -399,6 +401,10 @@ impl Frontend {
         Cost { events: write.events(&self.shares.fan_out), ..write.cost(&self.connections[id].auth, state) }
     }
 
+    fn has_oversized_acls(&self, cost: Cost) -> bool {
+        cost.acls / MAX_ACL_EXPANSION > self.settings.max_frame.max(1 << 20) as u64
+    }
+
     fn can_apply(&self, Cost { kept, transient, .. }: Cost) -> bool {
         self.settings.admission.can_apply(kept, transient)
     }
@@ -426,6 +432,9 @@ impl Frontend {
         cost: Cost,
         state: &State,
     ) -> Option<ErrorCode> {
+        if self.has_oversized_acls(cost) {
+            return Some(ErrorCode::BadArguments);
+        }
         let admission = &self.settings.admission;
         let has_log = admission.writes_allowed() || only_deletes && admission.deletes_allowed();
         let grows = || write.is_some_and(|write| write.grows(&self.connections[id].auth, state));
@@ -551,7 +560,7 @@ impl Frontend {
                 break;
             };
             let cost = self.cost_of(id, WriteRequest::ZooKeeper(&request), None);
-            if !self.can_apply(cost) {
+            if !self.can_apply(cost) || self.has_oversized_acls(cost) {
                 break;
             }
             match self.clear_request(id, payload, now) {

@@ -177,11 +177,11 @@ impl Frontend {
         &mut self,
         id: ConnId,
         before: usize,
-        Cost { znodes, events, .. }: Cost,
+        Cost { znodes, acls, events, .. }: Cost,
         now: MonoTime,
     ) {
         let (connection, range) = (&mut self.connections[id], before..self.commands.len());
-        let cost = cost::of_write(range.len(), znodes) + cost::of_events(events);
+        let cost = cost::of_write(range.len(), znodes) + cost::of_acls(acls) + cost::of_events(events);
         self.flow.accounts.count(&connection.holder, |load| {
             load.writes += 1;
             load.write_bytes += range.len() as u64;

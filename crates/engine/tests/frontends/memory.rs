@@ -291,3 +291,17 @@ fn a_small_request_that_would_take_much_memory_to_apply_stays_out_of_the_log() {
     assert_eq!(world.call_raw(peer, 14, &keeper_multi(remove(), [])).err, 0);
     assert!(!world.exists("/a"));
 }
+
+#[test]
+fn an_acl_that_expands_to_more_than_the_limit_is_refused_whatever_the_memory() {
+    let mut world = World::new();
+    let peer = world.connect(0, 6_000).peer;
+    for user in 0..200 {
+        let auth = format!("user{user}:password");
+        world.must(peer, &Request::Auth { scheme: Some("digest".into()), auth: Some(auth.as_bytes()) });
+    }
+    for (entries, error) in [(4_000, code(ErrorCode::BadArguments)), (30, 0)] {
+        let request = Request::SetAcl { path: "/".into(), acl: acl_of("auth", "", entries), version: -1 };
+        assert_eq!(world.call(peer, 1, &request)[0].err, error);
+    }
+}

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 # An operation code and its body.
 Request = tuple[int, bytes]
-CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, MULTI, ADD_WATCH, REMOVE_RECURSIVE, CLOSE = 1, 2, 4, 5, 8, 14, 106, 503, -11
+CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, MULTI, AUTH, ADD_WATCH, REMOVE_RECURSIVE, CLOSE = 1, 2, 4, 5, 8, 14, 100, 106, 503, -11
 # Operations in a multi that builds or deletes a subtree.
 BATCH = 1000
 
@@ -115,4 +115,5 @@ FLOODS = {
     "remote-watches": Flood("writes that 1,000 sessions watch on another server", _small_writes, 1, 1000, watchers=1000, is_split=True),
     "sessions": Flood("new sessions", lambda *_: Script([]), 48, 1, mode="sessions"),
     "connections": Flood("writes on 1,000 connections", _small_writes, 1000, 16),
+    "auth": Flood("addauth requests", lambda *_: Script([(AUTH, encode(0, "digest", "user:password"))] * 1024), 48, 1000),
 }

@@ -752,9 +752,7 @@ impl Frontend {
                 break;
             }
             let rest = &available[at..];
-            if let Some(why) =
-                self.pause_reason(id).filter(|&why| why != Pause::Capacity || !request::is_ping(rest))
-            {
+            if let Some(why) = self.pause_reason_for(id, rest) {
                 self.pause(id, why);
                 break;
             }
@@ -839,6 +837,11 @@ impl Frontend {
     /// Returns the reason why a connection cannot take another request now.
     fn pause_reason(&self, id: ConnId) -> Option<Pause> {
         self.flow.pause_reason(&self.connections[id], &self.settings, self.long_replies.len())
+    }
+
+    /// The same for the request at the start of `input`. A ping needs no capacity.
+    fn pause_reason_for(&self, id: ConnId, input: &[u8]) -> Option<Pause> {
+        self.pause_reason(id).filter(|&why| why != Pause::Capacity || !request::is_ping(input))
     }
 
     fn pause(&mut self, id: ConnId, why: Pause) {
@@ -926,7 +929,7 @@ impl Frontend {
         }
         let was_paused = connection.flow.paused().is_some();
         if was_paused {
-            if let Some(why) = self.pause_reason(id) {
+            if let Some(why) = self.pause_reason_for(id, &connection.input) {
                 return self.pause(id, why);
             }
             self.flow.resume(&mut self.connections, id, now);

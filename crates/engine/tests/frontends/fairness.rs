@@ -176,6 +176,18 @@ fn a_ping_after_a_large_refused_write_needs_no_turn() {
     assert_eq!(world.frames(quiet).len(), 1);
 }
 
+#[test]
+fn a_ping_that_has_waited_for_a_turn_does_not_wait_for_capacity() {
+    let (mut world, flood, client) = two_clients(2);
+    world.hold_disk = true;
+    (0..5_000).for_each(|xid| world.ask(flood, xid, &Request::Ping));
+    world.ask(client, 1, &set("/quiet", b""));
+    world.ask_raw(client, 2, OpCode::SetData.code(), &[1; 20_000]);
+    world.ask(client, Xid::PING.0, &Request::Ping);
+    world.settle();
+    assert!(world.frames(client).iter().map(|reply| reply.xid).eq([Xid::PING.0]));
+}
+
 fn list(path: &str) -> Request<'_> {
     Request::GetChildren { path: path.into(), watch: false }
 }

@@ -1,6 +1,6 @@
 //! Estimates of the memory that the state takes, in bytes. Servers use them to admit writes; apply never reads them.
 
-use ostler_types::{Acl, AuthId};
+use ostler_types::{Acl, AuthId, Perms};
 
 use crate::command::AclEntry;
 use crate::{State, acl};
@@ -8,9 +8,10 @@ use crate::{State, acl};
 /// A znode without its name and data.
 pub const ZNODE: u64 = 180;
 
-/// An entry of an ACL: its fields and the allocations of its two strings.
+/// An entry of an ACL: its fields, the allocations of its two strings, and the parsed network in the index of a long list.
 pub fn of_acl_entry(scheme: &str, id: &str) -> u64 {
-    (size_of::<Acl>() + scheme.len().next_multiple_of(16) + id.len().next_multiple_of(16)) as u64
+    let network = if scheme == "ip" { size_of::<(acl::Network, Perms)>() } else { 0 };
+    (size_of::<Acl>() + network + scheme.len().next_multiple_of(16) + id.len().next_multiple_of(16)) as u64
 }
 
 pub(crate) fn of_acl(list: &[Acl]) -> u64 {

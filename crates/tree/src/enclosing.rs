@@ -4,7 +4,9 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-/// Returns `path` or its nearest ancestor in `subtrees`. The root is "". A lookup of each ancestor would be quadratic in the depth.
+/// Returns `path` or its nearest ancestor in `subtrees`. The root is "".
+///
+/// This takes one search for each level at which a member of the set branches off the path, instead of one for each ancestor.
 pub fn enclosing_subtree<'p>(
     subtrees: &BTreeSet<impl Borrow<str> + Ord>,
     mut path: &'p str,

@@ -547,6 +547,7 @@ mod tests {
     use super::*;
     use EventType::*;
     use proptest::prelude::*;
+    use std::collections::BTreeSet;
 
     #[test]
     fn only_ancestors_with_the_length_of_a_recursive_watch_are_looked_up() {
@@ -559,7 +560,6 @@ mod tests {
         table.remove_connection(ConnId(0));
         assert!(table.recursive.is_empty());
     }
-    use std::collections::BTreeSet;
 
     fn fired(table: &mut WatchTable, event: EventType, path: &str) -> Vec<u32> {
         let mut notified = vec![];

@@ -30,7 +30,7 @@ const OWN_SCHEME: &str = "ostler";
 const FRAME_HEAD: usize = 12;
 /// The close of a session with more ephemeral znodes than this is scheduled like a write.
 const URGENT_EPHEMERALS: usize = 256;
-/// The ACLs of a write may take this many times the largest request, but at least that many MiB, once `auth` is expanded.
+/// Limit for the expanded ACLs of a write, as a multiple of `jute.maxbuffer` or 1 MiB, whichever is larger.
 const MAX_ACL_EXPANSION: u64 = 64;
 /// The zxid in replies to unknown operations.
 const NO_ZXID: Zxid = Zxid(-1);

@@ -9,6 +9,7 @@ mod scheme;
 mod x509_scheme;
 
 use std::borrow::Cow;
+use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -28,10 +29,10 @@ use crate::digest;
 const MAX_SCANNED_ENTRIES: usize = 16;
 
 /// A znode's list. Cloning shares it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct AclList(Arc<Shared>);
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 struct Shared {
     entries: Box<[Acl]>,
     index: Option<Box<Index>>,
@@ -64,6 +65,12 @@ impl AclList {
             }
         }
         shown
+    }
+}
+
+impl fmt::Debug for AclList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("AclList").field(&self.0.entries).finish()
     }
 }
 

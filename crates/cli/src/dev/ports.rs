@@ -1,7 +1,8 @@
 //! Finds free TCP ports.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::net::{Ipv4Addr, TcpListener};
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
 use super::{DevError, Result};
 
@@ -29,7 +30,7 @@ pub(super) fn any(count: usize) -> Result<Vec<u16>> {
     let range = end - FIRST;
     let start = (RandomState::new().build_hasher().finish() % u64::from(range)) as u16;
     let around = (0..range).map(|step| FIRST + (start + step) % range);
-    let free: Vec<u16> = around.filter(|&port| try_listen(port).is_ok()).take(count).collect();
+    let free: Vec<u16> = around.filter(|&port| is_free(port)).take(count).collect();
     if free.len() < count {
         return Err(DevError::NoPorts { wanted: count, first: FIRST, last: end - 1 });
     }
@@ -48,6 +49,13 @@ fn ephemeral() -> Option<u16> {
     text.split_ascii_whitespace().next()?.parse().ok()
 }
 
+/// A port that is bound for UDP counts as taken: tests reserve the TCP ports of stopped servers that way.
+fn is_free(port: u16) -> bool {
+    let is_reserved =
+        UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+    !is_reserved && try_listen(port).is_ok()
+}
+
 fn try_listen(port: u16) -> std::io::Result<()> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop)
 }
@@ -63,6 +71,12 @@ mod tests {
         ports.dedup();
         assert_eq!(ports.len(), 30);
         assert!(ports.iter().all(|&port| port >= FIRST));
+    }
+
+    #[test]
+    fn a_reserved_port_is_not_free() {
+        let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        assert!(!is_free(reservation.local_addr().unwrap().port()));
     }
 
     #[test]

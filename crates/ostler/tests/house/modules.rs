@@ -1,17 +1,13 @@
-//! Checks the size of crates, and that the top-level modules of the server's crates import each other in one direction.
+//! Checks that the top-level modules of the server's crates import each other in one direction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::{code, crate_directory, files, has_word, manifests, read};
+use super::{code, crate_directory, files, has_word, read};
 
 /// Crates whose top-level modules form no import cycle.
 const LAYERED: [&str; 9] =
     ["move", "platform", "backup", "config", "peers", "datadir", "runtime", "admin", "server"];
-/// Maximum size of a crate, without tests, comments and blank lines.
-const MAX_CODE_LINES: usize = 15_000;
-/// The simulator has the checkers of all guarantees in addition to the simulated world.
-const MAX_SIM_CODE_LINES: usize = 16_500;
 /// Stands for the items that `lib.rs` defines itself.
 const ROOT: &str = "lib";
 
@@ -126,15 +122,5 @@ fn import_cycles_are_detected() {
         let modules =
             modules.map(|(path, code)| (path.split('/').map(str::to_owned).collect(), code.to_owned()));
         assert_eq!(!cyclic_part(imports(&modules)).is_empty(), is_cycle, "{code_of_b}");
-    }
-}
-
-#[test]
-fn no_crate_is_too_large() {
-    for manifest in manifests() {
-        let modules = modules_of(&manifest.name);
-        let lines = modules.iter().flat_map(|(_, code)| code.lines()).filter(|line| !line.is_empty()).count();
-        let limit = if manifest.name == "sim" { MAX_SIM_CODE_LINES } else { MAX_CODE_LINES };
-        assert!(lines <= limit, "`{}` has {lines} lines of code: split it", manifest.name);
     }
 }

@@ -489,6 +489,14 @@ impl Core {
         }
     }
 
+    /// Reports that a part of a frame from `node` has arrived.
+    pub fn receiving(&mut self, node: NodeId, now: MonoTime) {
+        if let Some(link) = self.links.get_mut(&node) {
+            link.heard = now;
+        }
+        self.replicator.receiving(node);
+    }
+
     /// Handles a frame from `node`.
     ///
     /// # Errors

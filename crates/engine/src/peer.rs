@@ -10,7 +10,9 @@ use crate::command::{CommandBuffer, CommandError, Fields};
 use crate::evidence::SessionEvidence;
 
 /// Newest supported version of the peer protocol. The oldest is 1.
-pub const VERSION: u16 = 7;
+pub const VERSION: u16 = 8;
+/// First version in which urgent frames overtake [bulk](is_bulk) ones.
+pub const FRAGMENTS_VERSION: u16 = 8;
 /// First version in which reports carry the sender's clock.
 pub(crate) const REPORT_CLOCK_VERSION: u16 = 2;
 /// First version in which a removed server is notified with `NotMember`.
@@ -157,6 +159,16 @@ pub enum FrameError {
     /// Forwarded commands that cannot enter the log.
     #[error("forwarded commands: {0}")]
     Commands(#[from] CommandError),
+}
+
+/// Whether an encoded frame may be long, or must stay behind such a frame. All other frames are urgent: they may
+/// overtake bulk frames, but not each other.
+pub fn is_bulk(frame: &[u8]) -> bool {
+    match frame {
+        [_, kind::CONSENSUS, message @ ..] => PeerMessage::is_bulk(message),
+        [_, kind::FORWARD | kind::NOT_MEMBER | kind::WATCHED, ..] => true,
+        _ => false,
+    }
 }
 
 impl PeerFrame {

@@ -402,6 +402,17 @@ impl Replicator {
         Ok(())
     }
 
+    /// Reports that a long message from `node` is arriving. Its heartbeats, or its responses to them, may be queued
+    /// behind that message in the network.
+    pub fn receiving(&mut self, node: NodeId) {
+        let raft = &mut self.node.raft;
+        if raft.state == StateRole::Follower && raft.leader_id == node.0 {
+            raft.election_elapsed = 0;
+        } else if let Some(progress) = raft.mut_prs().get_mut(node.0) {
+            progress.recent_active = true;
+        }
+    }
+
     /// Yields to a node that was just granted a pre-vote, because its vote request arrives only after an fsync. This
     /// happens at most once per term, since that node may never win. If two nodes request pre-votes from each other
     /// simultaneously, the lower id yields. Otherwise a split vote could leave the cluster without a leader until the

@@ -71,6 +71,15 @@ impl PeerMessage {
         number.try_into().ok().map(u64::from_be_bytes)
     }
 
+    /// Whether an encoded message carries a part of the log, or must stay behind those that do.
+    pub fn is_bulk(encoded: &[u8]) -> bool {
+        use MessageType::{MsgAppend, MsgSnapshot, MsgTimeoutNow};
+        matches!(
+            encoded.get(1).copied().and_then(message_type),
+            Some(MsgAppend | MsgSnapshot | MsgTimeoutNow)
+        )
+    }
+
     /// Appends the encoded message to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
         let m = &self.0;

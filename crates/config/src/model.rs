@@ -243,11 +243,12 @@ pub struct ExpiryConfig {
     pub alarm_percent: u32,
 }
 
-/// The range of session timeouts that are granted: never empty.
+/// The range of session timeouts that are granted, which is never empty, and the time that sessions wait for a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionTimeouts {
     min_ms: u32,
     max_ms: u32,
+    pub(crate) sync_limit: Option<Duration>,
 }
 
 /// Timing of elections and heartbeats. An election may take twice `election_ticks`.
@@ -393,7 +394,7 @@ impl SessionTimeouts {
     /// Returns `None` if the range is empty, begins at 0 or exceeds the protocol's 31 bits.
     pub fn new(min_ms: u32, max_ms: u32) -> Option<SessionTimeouts> {
         let fits = min_ms >= 1 && min_ms <= max_ms && max_ms <= i32::MAX as u32;
-        fits.then_some(SessionTimeouts { min_ms, max_ms })
+        fits.then_some(SessionTimeouts { min_ms, max_ms, sync_limit: None })
     }
 
     /// Shortest timeout granted, in milliseconds.
@@ -404,6 +405,11 @@ impl SessionTimeouts {
     /// Longest timeout granted, in milliseconds. At most 2^31-1.
     pub fn max_ms(self) -> u32 {
         self.max_ms
+    }
+
+    /// The longest outage between servers that connections wait for: `syncLimit` times `tickTime`, if it is set.
+    pub fn sync_limit(self) -> Option<Duration> {
+        self.sync_limit
     }
 
     /// Returns the timeout granted to a client that requests `requested_ms`.

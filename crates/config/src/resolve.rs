@@ -349,6 +349,7 @@ fn sessions(reader: &mut Reader) -> Option<SessionConfig> {
     let tick = reader.number("tickTime", POSITIVE);
     let min = session_timeout(reader, "minSessionTimeout", 2, tick);
     let max = session_timeout(reader, "maxSessionTimeout", 20, tick);
+    let sync_limit = sync_limit(reader, tick);
     let timeouts = min.zip(max).and_then(|(min, max)| {
         if min > max {
             let text = format!(
@@ -362,7 +363,9 @@ fn sessions(reader: &mut Reader) -> Option<SessionConfig> {
             };
             reader.problem(name, text);
         }
-        SessionTimeouts::new(min, max)
+        let mut timeouts = SessionTimeouts::new(min, max)?;
+        timeouts.sync_limit = sync_limit;
+        Some(timeouts)
     });
     let expiry = ExpiryConfig {
         per_second: limit(reader.number("ostler.sessionExpiriesPerSecond", NOT_NEGATIVE)),
@@ -372,6 +375,15 @@ fn sessions(reader: &mut Reader) -> Option<SessionConfig> {
     let records = records(reader);
     let is_migration_trial = reader.switch("ostler.migrationTrial");
     Some(SessionConfig { tick_ms: positive(tick), timeouts: timeouts?, expiry, records, is_migration_trial })
+}
+
+/// An invalid value is no error, because releases before 0.4.0 accept any.
+fn sync_limit(reader: &mut Reader, tick_ms: i64) -> Option<Duration> {
+    let ticks = reader.text("syncLimit")?.parse().ok().filter(|ticks| POSITIVE.contains(ticks));
+    if ticks.is_none() {
+        reader.note("syncLimit", "syncLimit is ignored: expected a positive number of ticks".to_owned());
+    }
+    ticks.map(|ticks: i64| millis(ticks * tick_ms))
 }
 
 fn records(reader: &mut Reader) -> RecordsConfig {

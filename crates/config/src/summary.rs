@@ -58,6 +58,8 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
     all.push(("tickTime", json!(tick_ms)));
     all.push(("minSessionTimeout", json!(timeouts.min_ms())));
     all.push(("maxSessionTimeout", json!(timeouts.max_ms())));
+    let sync_limit = timeouts.sync_limit().map(|limit| limit.as_millis() as u64 / u64::from(tick_ms.get()));
+    all.push(("syncLimit", json!(sync_limit)));
     let RequestLimits { max_frame_bytes, extra_bytes, max_outstanding } = requests;
     all.push(("jute.maxbuffer", json!(max_frame_bytes)));
     all.push(("jute.maxbuffer.extrasize", json!(extra_bytes)));

@@ -38,7 +38,7 @@ use crate::command::{CommandError, parse_membership_context};
 use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 use crate::group_commit::GroupCommit;
 use crate::leader::Leader;
-use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame};
+use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame, RECEIPTS_VERSION};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd, SlowCommands};
 use crate::{BetweenSteps, FrontendId, Lease};
 use agreement::Agreement;
@@ -53,7 +53,7 @@ use session_reports::SessionReports;
 pub(crate) use leadership::to_tree;
 pub use ostler_replication::HardState;
 
-/// Maximum number of rounds in flight to the disk. At the limit, further commands accumulate into one entry.
+/// Maximum number of rounds that are neither durable nor committed. At the limit, further commands accumulate into one entry.
 const MAX_ROUNDS_IN_FLIGHT: usize = 2;
 /// Target size of a proposal in bytes, which bounds the I/O and memory of a round. A single entry may exceed it.
 const MAX_PROPOSAL_BYTES: usize = 16 << 20;
@@ -103,6 +103,8 @@ pub enum CoreEffect {
         index: LogIndex,
         /// Voters and learners at that index.
         membership: Nodes,
+        /// Whether that entry is not yet durable in the local log.
+        is_ahead_of_log: bool,
     },
     /// Fetch a snapshot from a node, verify it, make it durable and restore it; then call
     /// [`Core::snapshot_fetched`] or [`Core::fetch_failed`].
@@ -220,6 +222,8 @@ pub struct CoreStatus {
     pub committed: LogIndex,
     /// Last entry applied.
     pub applied: LogIndex,
+    /// Last entry that is applied and durable in the local log.
+    pub durable: LogIndex,
     /// Last entry in the log.
     pub last: LogIndex,
     /// Voters and learners.
@@ -261,6 +265,8 @@ struct Link {
     /// Version of the protocol between servers.
     version: u16,
     up: bool,
+    /// Whether the node's port has refused a connection since the link was last up.
+    has_stopped: bool,
     /// Arrival time of the last frame.
     heard: MonoTime,
     /// When the link was last up.
@@ -285,6 +291,8 @@ pub struct Core {
     group_commit: GroupCommit,
     /// The last observed leader and term.
     known: (Option<NodeId>, Term),
+    /// The last leader that was known, with its term. It has the commands that were forwarded.
+    forwarded_to: Option<(NodeId, Term)>,
     /// Whether commands can be forwarded: this server leads, or its link to the leader is up.
     can_forward: bool,
     links: BTreeMap<NodeId, Link>,
@@ -308,6 +316,8 @@ pub struct Core {
     /// Whether the last snapshot could not be written.
     has_snapshot_failed: bool,
     no_snapshot_before: MonoTime,
+    /// Time since which a snapshot has been due and has waited for the local log.
+    snapshot_waits_since: Option<MonoTime>,
     campaigns: Option<failover::Campaigns>,
     membership: Nodes,
     reconfiguring: leadership::ReconfigProgress,
@@ -337,6 +347,7 @@ impl Core {
         let mut core = Core {
             settings,
             known: (None, replicator.term()),
+            forwarded_to: None,
             replicator,
             replica,
             lease,
@@ -362,6 +373,7 @@ impl Core {
             is_snapshot_requested: false,
             has_snapshot_failed: false,
             no_snapshot_before: MonoTime::ZERO,
+            snapshot_waits_since: None,
             campaigns: None,
             membership: Nodes::default(),
             reconfiguring: leadership::ReconfigProgress::default(),
@@ -386,6 +398,7 @@ impl Core {
     pub fn receive(&mut self, requests: FrontendRequests, now: MonoTime) {
         let FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs } =
             requests;
+        touches.iter().for_each(|&(session, _)| self.replica.silence.touch(session, now));
         self.contact.heard(frontend, touches, heard_through, barrier);
         self.replica.receive(frontend, commands, handshakes, installs, now);
     }
@@ -395,12 +408,8 @@ impl Core {
         self.measure_state();
         self.replicator.tick();
         self.lease.set_election_tick(self.replicator.election_tick());
-        // A leader with a stalled disk could keep leading without ever completing a write. If all disks are slow,
-        // another leader would do no better.
-        let stuck = self.rounds.oldest().map_or(Millis::ZERO, |since| now.since(since));
-        if stuck > self.lease.longest_election() && self.has_faster_voter() && self.hand_over() {
-            self.effects.push(CoreEffect::Notice(CoreNotice::DiskStalled { for_ms: stuck }));
-        }
+        self.leave_stalled_disk(now);
+        self.lease.set_quorum_stopped(self.is_quorum_stopped());
         self.retry_silent_fetchers(now);
         self.share_load(now);
     }
@@ -415,7 +424,10 @@ impl Core {
     /// Handles a new link to `node`, which belongs to `server`. `version` is the negotiated peer protocol version.
     pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: MonoTime) {
         let failed_fetches = (LogIndex(0), 0);
-        self.links.insert(node, Link { server, version, up: true, heard: now, was_up: now, failed_fetches });
+        self.links.insert(
+            node,
+            Link { server, version, up: true, has_stopped: false, heard: now, was_up: now, failed_fetches },
+        );
         self.compare_software();
         // Reports may have been lost with the previous link, or with an earlier process of that server.
         let slot = self.replica.state().read().membership().slot_of(server);
@@ -432,6 +444,7 @@ impl Core {
         self.unborn.remove(&server);
         self.link_changed(node);
         self.repeat_failure(node);
+        self.replicator.unreachable(node);
         // Send a heartbeat before the missing entries, so that a node that has lost acknowledged entries detects the
         // loss and stops.
         self.replicator.send_heartbeats();
@@ -442,6 +455,7 @@ impl Core {
     pub fn link_down(&mut self, node: NodeId, is_gone: bool, now: MonoTime) {
         if let Some(link) = self.links.get_mut(&node) {
             link.up = false;
+            link.has_stopped |= is_gone;
             link.was_up = now;
         }
         self.link_changed(node);
@@ -471,7 +485,7 @@ impl Core {
     }
 
     fn link_changed(&mut self, node: NodeId) {
-        if self.replicator.leader() == Some(node) {
+        if self.forwarded_to.is_some_and(|(leader, _)| leader == node) {
             // Commands on the old link may be lost.
             self.forward_again();
         }
@@ -519,6 +533,9 @@ impl Core {
                     if let Some(round) = message.answered_round() {
                         self.handle_round_answer(node, round, now);
                     }
+                    if let Some(servers) = message.confirmation_subject() {
+                        self.replica.silence.renewing(servers, now);
+                    }
                     self.consensus(node, message)?;
                 }
             }
@@ -533,7 +550,7 @@ impl Core {
             PeerFrame::Report(report) => self.handle_report(node, report, now),
             PeerFrame::ReportAck { number, commit } => {
                 if self.replicator.leader() == Some(node) {
-                    self.handle_report_ack(number, commit);
+                    self.handle_report_ack(node, number, commit, now);
                 }
             }
             PeerFrame::SnapshotFailed { .. } => self.handle_fetch_failure(node),
@@ -544,6 +561,7 @@ impl Core {
             PeerFrame::Usage(reports) => self.lease.sharing().meters.record_reports(node, reports, now),
             PeerFrame::Watched(paths) => self.lease.sharing().fan_out.set_remote(node, paths, now),
             PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
+            PeerFrame::Silences(silences) => self.handle_silences(node, &silences, now),
             PeerFrame::Findings(all) => self.handle_findings(all, now),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }
@@ -604,6 +622,9 @@ impl Core {
         self.budget.slow = SlowCommands::None;
         loop {
             self.observe_leader(now);
+            if self.replicator.is_disk_behind() {
+                self.rounds.overtake(self.replicator.committed(), now);
+            }
             if std::mem::take(&mut self.has_leader_work) {
                 self.run_leader_tasks(now, wall_ms);
             }
@@ -644,7 +665,11 @@ impl Core {
         let proposal = self.proposal_deadline_us().map(|at| MonoTime(at.div_ceil(1_000)));
         let others =
             [self.contact.next_deadline(), self.replica.next_deadline(), self.schedule.next_deadline()];
-        [leader, campaign, backlog, proposal].into_iter().chain(others).flatten().min()
+        let pace = self
+            .rounds
+            .next_overtake()
+            .filter(|_| self.replicator.is_disk_behind() && !self.batch.is_empty());
+        [leader, campaign, backlog, proposal, pace].into_iter().chain(others).flatten().min()
     }
 
     /// Sets the monotonic time and the duration of the last write to the log, both in microseconds. Without them, the
@@ -679,6 +704,7 @@ impl Core {
             term: self.replicator.term(),
             committed: self.replicator.committed(),
             applied: self.applied(),
+            durable: self.applied.min(self.replicator.durable()),
             last: self.replicator.last().0,
             membership: self.membership.clone(),
             peers: self.replicator.progress(),
@@ -720,6 +746,11 @@ impl Core {
         self.applied
     }
 
+    /// Returns the protocol version of the last link to `node`, or 0.
+    fn peer_version(&self, node: NodeId) -> u16 {
+        self.links.get(&node).map_or(0, |link| link.version)
+    }
+
     fn send(&mut self, node: NodeId, frame: &PeerFrame, must_deliver: bool) {
         self.effects.push(CoreEffect::Send { node, frame: frame.encode(), must_deliver });
     }
@@ -749,7 +780,13 @@ impl Core {
             self.batch.clear();
             (self.schedule, self.applied_commands) = Default::default();
             self.agreement.restart();
-            self.forward_again();
+            self.contact.restart();
+            // A leader that was only silent for a while has lost nothing.
+            if let (Some(leader), term) = known
+                && self.forwarded_to.replace((leader, term)) != Some((leader, term))
+            {
+                self.forward_again();
+            }
             if known.0 != had.0 {
                 self.status.leader_changes += u64::from(known.0.is_some());
                 let slot = known.0.and_then(|node| self.slot_of(node));
@@ -775,7 +812,14 @@ impl Core {
 
     /// Whether Raft and the disk can accept another entry now.
     fn may_propose(&self) -> bool {
-        self.replicator.may_propose() && self.rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT
+        self.replicator.may_propose()
+            && self.rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT
+            && !self.is_held_by_own_disk()
+    }
+
+    /// Whether this server is as far ahead of its disk as it may be.
+    fn is_held_by_own_disk(&self) -> bool {
+        self.replicator.is_backlog_full() && self.replicator.is_disk_behind()
     }
 
     fn propose(&mut self, now: MonoTime, wall_ms: i64) {
@@ -801,7 +845,9 @@ impl Core {
         let needs_disk = output.needs_disk();
         let Output { number, messages, install, append, hard_state, must_sync, .. } = output;
         for message in messages {
-            self.send(message.to(), &PeerFrame::Consensus(message), false);
+            if !message.is_receipt() || self.peer_version(message.to()) >= RECEIPTS_VERSION {
+                self.send(message.to(), &PeerFrame::Consensus(message), false);
+            }
         }
         if let Some((index, _)) = install {
             self.begin_install(index, number);
@@ -812,7 +858,7 @@ impl Core {
             .map(|message| (message.to(), PeerFrame::Consensus(message).encode()))
             .collect();
         if needs_disk || (!then_send.is_empty() && !self.rounds.are_durable()) {
-            self.rounds.sent(number, now);
+            self.rounds.sent(number, self.replicator.last().0, now);
             let entries = append;
             let persist = Persist { number, install, entries, hard_state, must_sync, then_send };
             self.effects.push(CoreEffect::Persist(persist));
@@ -829,7 +875,7 @@ impl Core {
             }
         }
         for (number, commit) in output.confirmed {
-            self.confirmed(number, commit);
+            self.confirmed(number, commit, now);
         }
         self.committed.extend(output.committed);
     }
@@ -896,6 +942,7 @@ impl Core {
         let change = leadership::to_tree(&change);
         self.replica.apply_membership((entry.term, entry.index), change, server, &mut self.woken);
         self.note_membership();
+        self.replica.silence.membership_changed();
         self.compare_software();
         self.has_leader_work = true;
         self.effects.push(CoreEffect::Notice(CoreNotice::Nodes(self.membership.clone())));

@@ -6,12 +6,14 @@
 //! * up to the start of the last round in which a majority confirmed that this server leads; and
 //! * while this server was running: stalls of its event loop do not count against any session.
 //!
-//! The extra third of the timeout is never less than the shortest serving lease.
+//! The extra third is the serving lease, and never less than the shortest one. Silence accumulates across stalls and
+//! elections, and a client that may have had to reconnect gets one extra third however many there are (decision 3).
 //!
 //! Overdue sessions expire in deadline order, subject to the configured rate limit. A session that the limit delays is
 //! checked again before it expires.
 
 mod alarm;
+mod earlier_leases;
 mod expiry_rate;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -22,29 +24,34 @@ use hashbrown::HashMap;
 use ostler_tree::{Command, EndCause, EndCondition};
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{Generation, SessionId, Slot};
+use ostler_types::{Generation, NodeId, SessionId, Slot};
 
 use crate::Evidence;
 use crate::command::CommandBuffer;
 use crate::deadlines::Deadlines;
 use crate::evidence::Findings;
 use crate::sender_clock::SenderClock;
+use crate::silence::{Silences, SilentSession};
 use alarm::Alarm;
 pub use alarm::ExpiryAlarm;
+pub(crate) use earlier_leases::EarlierLeases;
 use expiry_rate::ExpiryRateLimiter;
 
 /// A gap in the leader's loop longer than this is a stall: two ticks of 50 ms.
 const STALL_MS: Millis = Millis(100);
 /// Number of recent stalls kept for correcting late reports.
 const STALLS_KEPT: usize = 16;
-/// After a stall this long, clients have given up on their connections. They get time to reconnect.
+/// After a stall this long, clients may have given up on their connections.
 const LONG_STALL_MS: Millis = Millis(1_000);
 /// Maximum number of expiries proposed per round, so that other commands can be interleaved.
 const ROUND_EXPIRIES: usize = 128;
 /// Maximum number of sessions checked per round. All sessions that a new leader inherits become due at the same time.
 const ROUND_CHECKS: usize = 1024;
 /// A server's reports count as interrupted after this gap, which is five report intervals.
-const INTERRUPTED_MS: Millis = Millis(500);
+pub(crate) const INTERRUPTED_MS: Millis = Millis(500);
+/// A session whose server is not reporting is checked this many times per timeout, because a report may bring its
+/// deadline forward.
+const PROVISIONAL_CHECKS: u64 = 16;
 
 /// Session expiry settings, used while this server leads.
 #[derive(Clone, Debug, Default)]
@@ -77,11 +84,31 @@ enum ExpiryCheck {
     Overdue,
 }
 
+/// The source of the time at which a session was last heard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Heard {
+    InThisTerm,
+    /// The time is the start of the term.
+    Earlier,
+    /// The time was derived from the silence that the session's server has measured.
+    Measured {
+        had_outage: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Deadline {
+    at: MonoTime,
+    /// The time up to which the session's server has reported, or `None` if it is not reporting.
+    known_through: Option<MonoTime>,
+}
+
 #[derive(Debug)]
 struct Liveness {
     timeout_ms: u32,
     generation: Generation,
     last_heard: MonoTime,
+    heard: Heard,
     /// Total stall time of the leader when the session was last heard.
     stalled_when_heard: Millis,
     /// The server that owns the session.
@@ -94,11 +121,22 @@ struct Liveness {
     is_late: bool,
 }
 
+impl Liveness {
+    /// Brings the next check forward. The delay lets the servers resend their reports and attaches first.
+    fn check_soon(&mut self, session: SessionId, deadlines: &mut Deadlines, now: MonoTime) {
+        if now + INTERRUPTED_MS < self.queued {
+            self.queued = now + INTERRUPTED_MS;
+            deadlines.insert(self.queued, session);
+        }
+    }
+}
+
 /// The state of a server's reports, in this server's time.
 #[derive(Debug)]
 struct Reports {
     /// All client activity on that server up to this time has been reported.
     heard_through: MonoTime,
+    first: MonoTime,
     last: MonoTime,
     /// End of the last interruption of reports.
     interrupted_until: Option<MonoTime>,
@@ -124,8 +162,8 @@ pub(crate) struct Expiry {
     stalled: Millis,
     /// Start and end times of recent stalls.
     last_stalls: VecDeque<(MonoTime, MonoTime)>,
-    /// Start of the grace period. Sessions not heard since then get 4/3 of their timeout from this time.
-    grace_from: Option<MonoTime>,
+    /// End of the last long stall.
+    resumed: MonoTime,
     long_stall: Option<Millis>,
     /// Start of the last confirmed round.
     confirmed: MonoTime,
@@ -134,10 +172,11 @@ pub(crate) struct Expiry {
     /// Minimum lease. A server that has lost contact serves every session for this long, even if a third of its timeout
     /// is less.
     pub(crate) shortest_lease: Millis,
+    pub(crate) earlier_leases: EarlierLeases,
 }
 
 impl Expiry {
-    /// Creates the tracker of a new leader. All sessions get 4/3 of their timeout from `now`.
+    /// Creates the tracker of a new leader.
     pub(crate) fn new(server: Slot, settings: &ExpirySettings, now: MonoTime) -> Self {
         Expiry {
             server,
@@ -153,17 +192,48 @@ impl Expiry {
             last_observed: now,
             stalled: Millis::ZERO,
             last_stalls: VecDeque::new(),
-            grace_from: Some(now),
+            resumed: MonoTime::ZERO,
             long_stall: None,
             confirmed: MonoTime::ZERO,
             unconfirmed: None,
             shortest_lease: Millis::ZERO,
+            earlier_leases: EarlierLeases::default(),
         }
     }
 
-    /// Starts a grace period: sessions not heard after `now` get 4/3 of their timeout from `now`.
-    pub(crate) fn grant_all(&mut self, now: MonoTime) {
-        self.grace_from = Some(now);
+    /// Tracks a session of an earlier term.
+    pub(crate) fn inherit(
+        &mut self,
+        session: SessionId,
+        generation: Generation,
+        timeout_ms: u32,
+        server: Slot,
+        now: MonoTime,
+    ) {
+        if self.sessions.contains_key(&session) {
+            return;
+        }
+        self.add(session, generation, timeout_ms, server, now);
+        if let Some(liveness) = self.sessions.get_mut(&session) {
+            liveness.heard = Heard::Earlier;
+            liveness.check_soon(session, &mut self.deadlines, now);
+        }
+    }
+
+    /// Records the measurements of `node`, which is `server`.
+    pub(crate) fn record_silences(&mut self, node: NodeId, server: Slot, silences: &Silences, now: MonoTime) {
+        self.earlier_leases.record(node, silences, now);
+        for &SilentSession { session, generation, silent, had_outage } in &silences.sessions {
+            if let Some(liveness) = self.sessions.get_mut(&session)
+                && (liveness.heard, liveness.generation, liveness.server)
+                    == (Heard::Earlier, generation, server)
+                && now.saturating_sub(silent) < liveness.last_heard
+            {
+                liveness.last_heard = now.saturating_sub(silent);
+                liveness.heard = Heard::Measured { had_outage };
+                liveness.check_soon(session, &mut self.deadlines, now);
+            }
+        }
     }
 
     /// Tracks a session that was created or attached. It counts as heard now.
@@ -184,6 +254,7 @@ impl Expiry {
                 timeout_ms,
                 generation,
                 last_heard: now,
+                heard: Heard::InThisTerm,
                 stalled_when_heard,
                 server,
                 queued,
@@ -204,6 +275,7 @@ impl Expiry {
             && liveness.last_heard < at
         {
             liveness.last_heard = at;
+            liveness.heard = Heard::InThisTerm;
             // Reports from before or during a stall often arrive after it.
             let later = self.last_stalls.iter().rev().take_while(|&&(_, over)| over > at);
             let since: Millis = later.map(|&(began, over)| over - began.max(at)).sum();
@@ -223,6 +295,7 @@ impl Expiry {
     pub(crate) fn reported(&mut self, server: Slot, heard_through: MonoTime, now: MonoTime) {
         let reports = self.reports.entry(server).or_insert(Reports {
             heard_through,
+            first: now,
             last: now,
             interrupted_until: None,
         });
@@ -271,7 +344,7 @@ impl Expiry {
             }
         }
         if gap > LONG_STALL_MS {
-            self.grant_all(now);
+            self.resumed = now;
             self.long_stall = Some(gap);
         }
     }
@@ -316,6 +389,11 @@ impl Expiry {
                 continue;
             }
             let Some(liveness) = self.sessions.get_mut(&session) else { continue };
+            if liveness.heard == Heard::Earlier {
+                // Its server's last lease may have ended before this term.
+                liveness.last_heard =
+                    liveness.last_heard.min(liveness.queued - Millis::from(liveness.timeout_ms));
+            }
             let timeout_at = liveness.last_heard + Millis::from(liveness.timeout_ms);
             debug_assert!(timeout_at <= now, "invariant 8: a session never expires early");
             debug_assert!(
@@ -352,14 +430,14 @@ impl Expiry {
         if liveness.queued != due || liveness.ending {
             return None;
         }
-        let (deadline, known_through) = self.deadline(session, liveness, now);
+        let Deadline { at: deadline, known_through } = self.deadline(session, liveness, now);
         let late_from = deadline - Millis::from(liveness.timeout_ms) / 3;
         let again = if late_from > now {
             // The session was heard after it was queued.
             Some(late_from)
         } else if deadline > now {
             Some(deadline)
-        } else if deadline > known_through {
+        } else if known_through.is_some_and(|through| deadline > through) {
             // Its server has not reported up to the deadline yet.
             Some(now + STALL_MS)
         } else if deadline > self.confirmed {
@@ -368,6 +446,8 @@ impl Expiry {
         } else {
             None
         };
+        let provisional = now + (Millis::from(liveness.timeout_ms) / PROVISIONAL_CHECKS).max(STALL_MS);
+        let again = again.map(|at| if known_through.is_none() { at.min(provisional) } else { at });
         let liveness = self.sessions.get_mut(&session)?;
         let was_late = std::mem::replace(&mut liveness.is_late, late_from <= now);
         self.late = self.late + usize::from(liveness.is_late) - usize::from(was_late);
@@ -451,39 +531,42 @@ impl Expiry {
         }
     }
 
-    /// Returns a session's deadline, and the time up to which its silence is known.
-    fn deadline(&self, session: SessionId, liveness: &Liveness, now: MonoTime) -> (MonoTime, MonoTime) {
-        let timeout = Millis::from(liveness.timeout_ms);
-        let mut silent_until = liveness.last_heard + timeout + (self.stalled - liveness.stalled_when_heard);
-        let mut known_through = now;
-        let granted = timeout + (timeout / 3).max(self.shortest_lease);
-        match self.reports.get(&liveness.server) {
-            Some(reports) => {
-                let out_of_touch = now.since(reports.last) > INTERRUPTED_MS;
-                let was_interrupted =
-                    reports.interrupted_until.is_some_and(|until| until > liveness.last_heard);
-                if out_of_touch || was_interrupted {
-                    silent_until += timeout / 3;
-                }
-                if out_of_touch {
-                    // That server may have served the client until its lease ran out. The client may be missing from
-                    // the last report only because it was idle just before (see the `lease` model).
-                    silent_until = silent_until.max(reports.last + granted);
-                }
-                if !out_of_touch {
-                    known_through = reports.heard_through.min(now);
-                }
-            }
-            // The session's server has not reported in this term.
-            None => silent_until += granted - timeout,
+    fn deadline(&self, session: SessionId, liveness: &Liveness, now: MonoTime) -> Deadline {
+        let Liveness { last_heard, heard, server, timeout_ms, .. } = *liveness;
+        let timeout = Millis::from(timeout_ms);
+        let (third, lease) = (timeout / 3, (timeout / 3).max(self.shortest_lease));
+        let stalled = self.stalled - liveness.stalled_when_heard;
+        let clock_error = self.clocks.get(&server).map_or(Millis::ZERO, |clock| clock.error_of(last_heard));
+        let jitter = jitter_ms(session, timeout_ms, self.jitter_percent);
+        let Some(reports) = self.reports.get(&server) else {
+            let renewed = self.earlier_leases.last_renewal(server).filter(|_| heard == Heard::Earlier);
+            let contact = renewed.map_or(last_heard, |renewed| renewed.min(last_heard));
+            return Deadline { at: contact + lease + timeout + stalled + jitter, known_through: None };
+        };
+        let silent_until = last_heard + timeout + stalled + clock_error;
+        let is_reporting = now.since(reports.last) <= INTERRUPTED_MS;
+        let to_reconnect = if !is_reporting
+            || reports.interrupted_until.is_some_and(|until| until > last_heard)
+            || heard == (Heard::Measured { had_outage: true })
+        {
+            third
+        } else if stalled >= third {
+            (self.resumed + timeout).since(silent_until).min(third)
+        } else {
+            Millis::ZERO
+        };
+        // Before the first report, an earlier process of that server may have served the client.
+        let unreported = match heard {
+            Heard::InThisTerm | Heard::Earlier => reports.first.since(last_heard).min(lease),
+            Heard::Measured { .. } => Millis::ZERO,
+        };
+        let mut at = silent_until + to_reconnect.max(unreported);
+        if !is_reporting {
+            // That server may have served the client until its lease ran out. The client may be missing from the last
+            // report only because it was idle just before (see the `lease` model).
+            at = at.max(reports.last + lease + timeout);
         }
-        // A new or stalled leader has no information about earlier activity. Times converted with an earlier clock of
-        // the sender are not comparable either.
-        let clock_since = self.clocks.get(&liveness.server).map(SenderClock::since);
-        let grants = [self.grace_from, clock_since].into_iter().flatten();
-        let grants = grants.filter(|&from| liveness.last_heard <= from).map(|from| from + granted);
-        let earliest = grants.fold(silent_until, MonoTime::max);
-        (earliest + jitter_ms(session, liveness.timeout_ms, self.jitter_percent), known_through)
+        Deadline { at: at + jitter, known_through: is_reporting.then_some(reports.heard_through) }
     }
 
     /// Returns the time of the next check or expiry.
@@ -497,7 +580,7 @@ impl Expiry {
         let mut deadlines: Vec<_> = self
             .sessions
             .iter()
-            .map(|(&session, liveness)| (self.deadline(session, liveness, now).0, session))
+            .map(|(&session, liveness)| (self.deadline(session, liveness, now).at, session))
             .collect();
         deadlines.sort_unstable();
         deadlines

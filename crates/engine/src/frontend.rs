@@ -28,6 +28,7 @@ mod histogram;
 mod keeper;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
+mod leases;
 mod login;
 mod long_reply;
 mod namespaces;
@@ -84,8 +85,6 @@ use shares::Clearance;
 pub use snapshots::{SnapshotName, SnapshotRead};
 pub use stats::{ConnectionInfo, FrontendStats, Gauge, WatchInfo};
 
-/// Interval of the lease check while the lease does not hold for all connections.
-const LEASE_CHECK_INTERVAL_MS: Millis = Millis(10);
 /// A connection is closed when its unsent output exceeds this many bytes. Only watch events can add that much, because
 /// a connection is paused at [`flow_control::OUTPUT_HIGH_WATER`].
 const OUTPUT_LIMIT: usize = 64 << 20;
@@ -234,8 +233,7 @@ pub struct Frontend {
 
     /// Number of snapshots from the leader that have replaced the state. Each one closed all connections.
     installs: u64,
-    /// Time of the next lease check, while some leases have expired.
-    next_lease_check: MonoTime,
+    lease_checks: leases::LeaseChecks,
 
     long_replies: long_reply::LongReplies,
 
@@ -286,7 +284,7 @@ impl Frontend {
             notified: Vec::new(),
             disconnects: Vec::new(),
             installs: 0,
-            next_lease_check: MonoTime::ZERO,
+            lease_checks: leases::LeaseChecks::default(),
             long_replies: long_reply::LongReplies::default(),
             published: Zxid::ZERO,
             replays: replay::Replays::default(),
@@ -339,12 +337,7 @@ impl Frontend {
         let state = self.state.clone();
         let state = state.read();
         self.drain_inbox(&state, now);
-        if self.lease_holds(id, now) {
-            self.feed(id, bytes, &state, now);
-        } else {
-            self.record_heartbeat(id, now);
-            self.close(id, ConnectionEnd::LeaseOver);
-        }
+        self.feed(id, bytes, &state, now);
         self.run_ready(&state, now);
     }
 
@@ -725,6 +718,9 @@ impl Frontend {
             self.stats.bytes_received.add(bytes.len() as u64);
             self.record_heartbeat(id, now);
         }
+        if !bytes.is_empty() || !self.connections[id].input.is_empty() {
+            self.require_lease(id, now);
+        }
         let Some(connection) = self.connections.get_mut(id) else { return };
         // A connection that is about to wait for its turn would hold the buffer meanwhile.
         if self.shares.turns.may_read(connection.token.serial, &connection.turn) {
@@ -873,39 +869,6 @@ impl Frontend {
         let state = state.read();
         self.drain_inbox(&state, now);
         self.run_ready(&state, now);
-    }
-
-    /// Whether this connection may still be served.
-    fn lease_holds(&self, id: ConnId, now: MonoTime) -> bool {
-        if self.settings.lease.holds_for_all(now) {
-            return true;
-        }
-        let Some(connection) = self.connections.get(id) else { return true };
-        if connection.is_read_only {
-            // Read-only sessions exist only while there is no contact with a quorum.
-            return true;
-        }
-        let timeout_ms = match &connection.phase {
-            Phase::Established => connection.timeout_ms,
-            Phase::Checking(checking) => checking.timeout_ms,
-            Phase::Connecting(connecting) => connecting.timeout_ms,
-            Phase::Fresh | Phase::Text => return true,
-        };
-        self.settings.lease.holds(timeout_ms, now)
-    }
-
-    /// Closes connections whose lease has expired (invariant 8b). Call this after reading all available input, so that
-    /// it counts as heartbeats.
-    fn enforce_lease(&mut self, now: MonoTime) {
-        if self.settings.lease.holds_for_all(now) || now < self.next_lease_check {
-            return;
-        }
-        self.next_lease_check = now + LEASE_CHECK_INTERVAL_MS;
-        for id in self.connection_ids() {
-            if self.connections[id].end.is_none() && !self.lease_holds(id, now) {
-                self.close(id, ConnectionEnd::LeaseOver);
-            }
-        }
     }
 
     /// Serves all requests that can make progress, in the order of [`FlowControl::next_ready`].

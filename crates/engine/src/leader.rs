@@ -48,15 +48,14 @@ impl Leader {
         leader
     }
 
-    /// Loads the next inherited sessions into `expiry`. They count as heard now.
+    /// Loads the next inherited sessions into `expiry`.
     fn load_sessions(&mut self, state: &State, now: MonoTime) {
         let Some(next) = self.next_session else { return };
         let mut rows = state.sessions_from(next);
         for (session, row) in rows.by_ref().take(scaled(SESSIONS_PER_ITERATION)) {
-            self.expiry.add(session, row.generation, row.timeout_ms, row.server, now);
+            self.expiry.inherit(session, row.generation, row.timeout_ms, row.server, now);
         }
         self.next_session = rows.next().map(|(session, _)| session);
-        self.expiry.grant_all(now);
     }
 
     /// Runs the tasks that are due. `time` is the timestamp of the next entry. Expiries are decided only when they can
@@ -168,8 +167,11 @@ mod tests {
             (Some(Millis(20)), Some(Millis::ZERO))
         );
         assert!(leader.next_deadline() > Some(MonoTime::ZERO));
-        // All sessions get 4/3 of their timeout from the time when the last one was loaded.
+        // Their server has not reported, so each gets 4/3 of its timeout from the time when it was loaded.
         let ends = leader.expiry.deadlines(MonoTime(20));
-        assert_eq!((ends.len(), ends[0].0), (SESSIONS, MonoTime(1_353)));
+        assert_eq!(
+            (ends.len(), ends[0].0, ends[SESSIONS - 1].0),
+            (SESSIONS, MonoTime(1_333), MonoTime(1_353))
+        );
     }
 }

@@ -13,15 +13,18 @@ const MARGIN_MS: Millis = Millis(20);
 /// *Contact* is the last time at which this server is known to have been connected to a quorum. On a follower that is
 /// the send time of the newest report that the leader acknowledged and whose commit index is applied here; on the
 /// leader, the start of its last confirmed round. A session with timeout T is served until contact + H. H is a third of
-/// T, but at most three election timeouts as currently scaled, and at least one configured election timeout. So a read
-/// is at most H stale. No ended session is served: the sessions of a server that stops reporting survive for T, and for
-/// at least H.
+/// T, but at most the sync limit, and at least one configured election timeout. So a read is at most H stale. No ended
+/// session is served: the sessions of a server that stops reporting survive for T after their lease.
 ///
 /// The lease also carries the core's knowledge of the other servers' capabilities and load to the frontends.
 #[derive(Debug)]
 pub struct Lease {
     contact: AtomicU64,
     election_ms: Millis,
+    /// The longest outage that connections wait for.
+    sync_limit: Millis,
+    /// Whether the quorum is missing because servers have exited.
+    is_quorum_stopped: AtomicBool,
     /// Multiplier of the election timeout while disks or other servers respond slowly.
     election_scale: AtomicU64,
     is_any_id_known: AtomicBool,
@@ -31,6 +34,18 @@ pub struct Lease {
     sharing: Sharing,
 }
 
+/// The state of an established connection's lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeaseState {
+    Valid,
+    /// The lease has expired, and the connection waits for its renewal.
+    Suspended,
+    /// The connection must be closed.
+    Ended,
+}
+
+/// `syncLimit` times `tickTime` in ZooKeeper's sample configuration.
+const DEFAULT_SYNC_LIMIT_MS: Millis = Millis(10_000);
 /// The contact value of a standalone server.
 const ALONE: MonoTime = MonoTime::MAX;
 /// The contact value of a removed server: earlier than any clock reading.
@@ -47,12 +62,19 @@ impl Lease {
         Lease {
             contact,
             election_ms,
+            sync_limit: DEFAULT_SYNC_LIMIT_MS,
+            is_quorum_stopped: AtomicBool::new(false),
             election_scale,
             is_any_id_known,
             is_node,
             is_draining: AtomicBool::new(false),
             sharing: Sharing::default(),
         }
+    }
+
+    /// Sets the longest outage that connections wait for, if one is configured.
+    pub fn with_sync_limit(self, limit: Option<Millis>) -> Lease {
+        Lease { sync_limit: limit.unwrap_or(self.sync_limit), ..self }
     }
 
     /// Creates the lease of a standalone server, which never expires.
@@ -72,7 +94,28 @@ impl Lease {
 
     /// Returns H: the time for which a session with this timeout is served after the last contact, in milliseconds.
     pub fn length(&self, timeout_ms: u32) -> Millis {
-        (Millis::from(timeout_ms) / 3).min(3 * self.longest_election()).max(self.election_ms)
+        (Millis::from(timeout_ms) / 3).min(self.longest_wait()).max(self.shortest())
+    }
+
+    /// Returns the minimum of H, which is the configured maximum election timeout.
+    pub(crate) fn shortest(&self) -> Millis {
+        self.election_ms
+    }
+
+    /// Returns the time without contact after which the cause is more than a change of leader.
+    fn longest_failover(&self) -> Millis {
+        3 * self.longest_election()
+    }
+
+    /// Returns the time without contact after which all connections are closed. An outage may end with an election.
+    fn longest_wait(&self) -> Millis {
+        let is_stopped = self.is_quorum_stopped.load(Ordering::Relaxed);
+        let outage = if is_stopped { Millis::ZERO } else { self.sync_limit + self.election_ms };
+        outage.max(self.longest_failover())
+    }
+
+    pub(crate) fn set_quorum_stopped(&self, is_stopped: bool) {
+        self.is_quorum_stopped.store(is_stopped, Ordering::Relaxed);
     }
 
     /// Returns the current maximum election timeout, in milliseconds.
@@ -87,14 +130,38 @@ impl Lease {
 
     /// Whether a session of this timeout may be served now.
     pub fn holds(&self, timeout_ms: u32, now: MonoTime) -> bool {
+        self.is_within(self.length(timeout_ms), now)
+    }
+
+    /// Whether a handshake may proceed. Its client has no connection to lose, and tries another server early.
+    pub(crate) fn admits(&self, timeout_ms: u32, now: MonoTime) -> bool {
+        self.is_within(self.length(timeout_ms).min(self.longest_failover()), now)
+    }
+
+    /// Returns the state of an established connection. It is suspended for another third of its timeout, which clients
+    /// wait for the response to a ping. That leaves them two thirds to reach another server.
+    pub(crate) fn state(&self, timeout_ms: u32, now: MonoTime) -> LeaseState {
+        if self.holds(timeout_ms, now) {
+            LeaseState::Valid
+        } else if self.is_within((2 * Millis::from(timeout_ms) / 3).min(self.longest_wait()), now) {
+            LeaseState::Suspended
+        } else {
+            LeaseState::Ended
+        }
+    }
+
+    fn is_within(&self, length: Millis, now: MonoTime) -> bool {
+        !self.is_draining() && self.has_contact_within(length, now)
+    }
+
+    fn has_contact_within(&self, length: Millis, now: MonoTime) -> bool {
         let contact = self.contact();
-        let ends = contact.saturating_add(self.length(timeout_ms));
-        !self.is_draining() && (contact == ALONE || (contact > ENDED && now + MARGIN_MS < ends))
+        contact == ALONE || (contact > ENDED && now + MARGIN_MS < contact.saturating_add(length))
     }
 
     /// Whether every session may be served now, whatever its timeout.
     pub fn holds_for_all(&self, now: MonoTime) -> bool {
-        !self.is_draining() && self.has_recent_contact(now)
+        self.is_within(self.shortest(), now)
     }
 
     /// Whether the lease is suspended so that clients move to servers that can accept their writes.
@@ -109,11 +176,10 @@ impl Lease {
 
     /// Whether the last contact is recent enough for every session.
     pub fn has_recent_contact(&self, now: MonoTime) -> bool {
-        let contact = self.contact();
-        contact == ALONE || (contact > ENDED && now + MARGIN_MS < contact.saturating_add(self.election_ms))
+        self.has_contact_within(self.shortest(), now)
     }
 
-    /// Whether this server has had no contact with a quorum for so long that every session's lease has expired. Without
+    /// Whether this server has had no contact with a quorum for so long that it admits no session. Without
     /// any contact, the time counts from `started_at`. Always `false` for a removed server.
     pub fn is_cut_off(&self, started_at: MonoTime, now: MonoTime) -> bool {
         let contact = self.contact();
@@ -121,8 +187,8 @@ impl Lease {
             && contact != ENDED
             // A restart loses the `ENDED` marker, so check the membership too.
             && self.is_node.load(Ordering::Relaxed)
-            // This starts no later than `holds` ends, because a client that is disconnected then may reconnect at once.
-            && now + MARGIN_MS >= contact.max(started_at).saturating_add(self.length(u32::MAX).max(CUT_OFF_MS))
+            // This starts no later than `admits` ends, because a client that is disconnected then may reconnect at once.
+            && now + MARGIN_MS >= contact.max(started_at).saturating_add(self.longest_failover().max(CUT_OFF_MS))
     }
 
     /// Whether every participating server is believed to support server ids outside 1 to 254.
@@ -170,9 +236,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_lasts_a_third_of_the_timeout_within_one_and_three_elections() {
+    fn a_lease_lasts_a_third_of_the_timeout_between_an_election_and_the_sync_limit() {
         let lease = Lease::new(Millis(800));
-        assert_eq!([300, 3_000, 6_000, 40_000].map(|t| lease.length(t).get()), [800, 1_000, 2_000, 2_400]);
+        assert_eq!([300, 3_000, 6_000, 40_000].map(|t| lease.length(t).get()), [800, 1_000, 2_000, 10_800]);
         assert!(!lease.holds(40_000, MonoTime(5)), "there has been no contact yet");
         lease.renew(MonoTime(1_000));
         assert!(lease.holds(3_000, MonoTime(1_900)) && !lease.holds(3_000, MonoTime(2_000)));
@@ -183,13 +249,13 @@ mod tests {
 
     #[test]
     fn where_elections_take_longer_sessions_that_can_wait_are_served_for_longer() {
-        let lease = Lease::new(Millis(800));
+        let lease = Lease::new(Millis(800)).with_sync_limit(Some(Millis(1_000)));
         lease.set_election_tick(2);
         assert_eq!([300, 3_000, 6_000, 40_000].map(|t| lease.length(t).get()), [800, 1_000, 2_000, 4_800]);
     }
 
     #[test]
-    fn a_server_is_cut_off_when_every_lease_is_over_and_never_when_it_is_removed() {
+    fn a_server_is_cut_off_when_it_admits_no_session_and_never_when_it_is_removed() {
         let lease = Lease::new(Millis(800));
         assert!(
             !lease.is_cut_off(MonoTime(5_000), MonoTime(7_379))
@@ -201,7 +267,7 @@ mod tests {
             !lease.is_cut_off(MonoTime(5_000), MonoTime(12_379))
                 && lease.is_cut_off(MonoTime(5_000), MonoTime(12_380))
         );
-        assert!(lease.holds(u32::MAX, MonoTime(12_379)) && !lease.holds(u32::MAX, MonoTime(12_380)));
+        assert!(lease.admits(u32::MAX, MonoTime(12_379)) && !lease.admits(u32::MAX, MonoTime(12_380)));
         lease.end();
         assert!(
             !lease.is_cut_off(MonoTime(5_000), MonoTime(99_000))
@@ -210,6 +276,25 @@ mod tests {
         );
         lease.renew(MonoTime(100_000));
         assert!(lease.holds(30_000, MonoTime(100_001)));
+    }
+
+    #[test]
+    fn a_connection_waits_for_two_thirds_of_its_timeout_within_the_sync_limit() {
+        let lease = Lease::new(Millis(800)).with_sync_limit(Some(Millis(8_000)));
+        lease.renew(MonoTime(1_000) + MARGIN_MS);
+        let ends = |timeout_ms| {
+            let states = || (1_000..20_000).map(|now| lease.state(timeout_ms, MonoTime(now)));
+            let served = states().take_while(|&state| state == LeaseState::Valid).count();
+            (served, states().take_while(|&state| state != LeaseState::Ended).count())
+        };
+        assert_eq!(
+            [600, 9_000, 18_000, 60_000].map(ends),
+            [(800, 800), (3_000, 6_000), (6_000, 8_800), (8_800, 8_800)]
+        );
+        lease.set_quorum_stopped(true);
+        assert_eq!(ends(9_000), (2_400, 2_400));
+        lease.set_draining(true);
+        assert_eq!(ends(9_000), (0, 0));
     }
 
     #[test]

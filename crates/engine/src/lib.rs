@@ -35,6 +35,7 @@ mod replay;
 mod replica;
 mod reply;
 mod sender_clock;
+mod silence;
 
 pub use apply_guard::BetweenSteps;
 pub use audit::{Audit, AuditEntry, AuditResult, AuditedAct};
@@ -65,6 +66,7 @@ pub use peer::{
 };
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
+pub use silence::{Silences, SilentSession};
 
 /// Identifies a connection uniquely, even after its [`ConnId`] is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -8,11 +8,16 @@ use ostler_types::{LogIndex, SessionId, Term};
 
 use crate::command::{CommandBuffer, CommandError, Fields};
 use crate::evidence::SessionEvidence;
+use crate::silence::Silences;
 
 /// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 8;
 /// First version in which urgent frames overtake [bulk](is_bulk) ones.
 pub const FRAGMENTS_VERSION: u16 = 8;
+/// First version in which followers send receipts for entries that are not durable yet.
+pub(crate) const RECEIPTS_VERSION: u16 = 8;
+/// First version with [`Silences`], and with reports that are acknowledged without a confirmation round.
+pub(crate) const SILENCES_VERSION: u16 = 8;
 /// First version in which reports carry the sender's clock.
 pub(crate) const REPORT_CLOCK_VERSION: u16 = 2;
 /// First version in which a removed server is notified with `NotMember`.
@@ -62,6 +67,7 @@ mod kind {
     pub(super) const USAGE: u8 = 13;
     pub(super) const WAITS: u8 = 14;
     pub(super) const WATCHED: u8 = 15;
+    pub(super) const SILENCES: u8 = 16;
 }
 
 /// One frame between two cores.
@@ -127,6 +133,8 @@ pub enum PeerFrame {
     Waits(Vec<(SessionId, Millis)>),
     /// The paths with many persistent watchers on the sender. Since version 7.
     Watched(Vec<WatchedPath>),
+    /// The sender's measurements from before an election or an outage. Since version 8.
+    Silences(Silences),
 }
 
 /// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
@@ -258,6 +266,10 @@ impl PeerFrame {
                 out.put_u8(kind::WATCHED);
                 paths.iter().for_each(|path| path.put(&mut out));
             }
+            PeerFrame::Silences(silences) => {
+                out.put_u8(kind::SILENCES);
+                silences.put(&mut out);
+            }
             PeerFrame::Waits(waits) => {
                 out.put_u8(kind::WAITS);
                 for (session, waited) in waits {
@@ -346,6 +358,7 @@ impl PeerFrame {
                     all.collect::<Result<_, _>>().map_err(|_| FrameError::Malformed("truncated finding"))?;
                 return Ok(PeerFrame::Findings(all));
             }
+            kind::SILENCES => PeerFrame::Silences(Silences::read(&mut bytes).map_err(cut)?),
             kind::USAGE => PeerFrame::Usage(read_all(&mut bytes, UsageReport::read)?),
             kind::WATCHED => PeerFrame::Watched(read_all(&mut bytes, WatchedPath::read)?),
             kind::WAITS => PeerFrame::Waits(read_all(&mut bytes, |bytes| {

@@ -32,6 +32,7 @@ use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
 use crate::pending::{Key, Pending, Waiter};
 use crate::reply;
+use crate::silence::SilenceTracker;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};
 use crate::{Evidence, Finding};
 
@@ -219,6 +220,7 @@ pub struct Replica {
     pending: Pending,
     /// Sessions whose connection is on this server: their generations, and the frontends that have them.
     attached: HashMap<SessionId, (Generation, FrontendId), FixedState>,
+    pub(crate) silence: SilenceTracker,
     /// Pending writes that were submitted ahead of earlier reads of their sessions.
     pin_before: HashSet<WriteId, FixedState>,
     free_versions_at: MonoTime,
@@ -277,6 +279,7 @@ impl Replica {
             lane: Lane::Closed,
             pending: Pending::default(),
             attached: HashMap::default(),
+            silence: SilenceTracker::default(),
             pin_before: HashSet::default(),
             free_versions_at: MonoTime::ZERO,
             has_versions_backlog: false,
@@ -821,8 +824,9 @@ impl Replica {
         if let Some((_, frontend)) = before {
             self.published[frontend.0 as usize].push(Published::SessionMoved { session, generation });
         }
+        let server = state.session(session).map_or(self.slot, |row| row.server);
+        self.silence.attached(session, server == self.slot, now);
         if let Some(leader) = leader {
-            let server = state.session(session).map_or(self.slot, |row| row.server);
             leader.expiry.add(session, generation, timeout_ms, server, now);
         }
         if let Some(waiter) = waiter {
@@ -870,6 +874,7 @@ impl Replica {
             let ended = Published::SessionEnded { session, cause, zxid, closed_by };
             self.published[frontend.0 as usize].push(ended);
         }
+        self.silence.remove(session);
         let stalled_ms = leader.and_then(|leader| {
             let stalled = leader.expiry.stalled_ms_of(session);
             leader.expiry.remove(session);
@@ -968,6 +973,7 @@ impl Replica {
         self.held_back.clear();
         self.early.clear();
         self.attached.clear();
+        self.silence.forget_sessions();
         self.lane = Lane::Closed;
         for items in &mut self.published {
             items.push(Published::SnapshotInstalled);

@@ -20,14 +20,24 @@ pub(crate) struct SenderClock {
     ahead_us: i64,
     /// Local time of the last report.
     at: MonoTime,
-    /// Local time of the first report. Times converted before it are not comparable with later ones.
+    /// Local time since which this estimate has been in use.
     since: MonoTime,
+    /// The delay of the last report relative to the fastest one.
+    late: Millis,
+    /// The most by which a discarded estimate may have dated reports too early.
+    error: Millis,
 }
 
 impl SenderClock {
     /// Starts an estimate from a report that was sent at the sender's time `clock` and arrives now.
     pub(crate) fn new(clock: MonoTime, now: MonoTime) -> SenderClock {
-        SenderClock { ahead_us: difference_us(now, clock), at: now, since: now }
+        SenderClock {
+            ahead_us: difference_us(now, clock),
+            at: now,
+            since: now,
+            late: Millis::ZERO,
+            error: Millis::ZERO,
+        }
     }
 
     /// Returns the local send time of a report that arrives now. The result is never later than `now`.
@@ -36,18 +46,19 @@ impl SenderClock {
         let elapsed = i64::try_from(now.since(self.at).get()).unwrap_or(i64::MAX);
         let drifted = self.ahead_us.saturating_add(elapsed.saturating_mul(DRIFT_US_PER_S) / 1_000);
         if seen.saturating_sub(drifted) > CLOCK_JUMP_US {
-            *self = SenderClock::new(clock, now);
+            *self = SenderClock { error: self.error.max(self.late), ..SenderClock::new(clock, now) };
         } else {
             (self.ahead_us, self.at) = (seen.min(drifted), now);
         }
         // Subtract the delay of this report relative to the fastest one.
         let late_ms = seen.saturating_sub(self.ahead_us) / 1_000;
-        now.saturating_sub(Millis(late_ms.unsigned_abs()))
+        self.late = Millis(late_ms.unsigned_abs());
+        now.saturating_sub(self.late)
     }
 
-    /// Returns the local time since which this estimate has been in use.
-    pub(crate) fn since(&self) -> MonoTime {
-        self.since
+    /// Returns the most by which the converted time `at` is too early, compared with times that are converted now.
+    pub(crate) fn error_of(&self, at: MonoTime) -> Millis {
+        if at <= self.since { self.error } else { Millis::ZERO }
     }
 }
 
@@ -73,7 +84,7 @@ mod tests {
             MonoTime(1_306),
             "a second longer than usual, but for the drift"
         );
-        assert_eq!(clock.since(), MonoTime(1_030));
+        assert_eq!(clock.since, MonoTime(1_030));
     }
 
     #[test]
@@ -92,7 +103,7 @@ mod tests {
         let mut clock = SenderClock::new(MonoTime(90_000_000), MonoTime(50_000));
         assert_eq!(clock.sent_at(MonoTime(20_000), MonoTime(60_000)), MonoTime(60_000));
         assert_eq!(clock.sent_at(MonoTime(20_100), MonoTime(60_200)), MonoTime(60_101));
-        assert_eq!(clock.since(), MonoTime(60_000));
+        assert_eq!(clock.since, MonoTime(60_000));
     }
 
     #[test]

@@ -44,13 +44,20 @@ pub struct SnapshotRequest {
     /// Voters and learners at that index.
     pub membership: Nodes,
     pub walk: SnapshotWalk,
+    pub origin: Origin,
 }
 
 impl SnapshotRequest {
     /// Starts a snapshot of the current state, whose last entry has this index and term.
-    pub fn begin(state: &mut State, (index, term): (LogIndex, Term), membership: Nodes) -> SnapshotRequest {
+    pub fn begin(
+        state: &mut State,
+        (index, term): (LogIndex, Term),
+        membership: Nodes,
+        is_ahead_of_log: bool,
+    ) -> SnapshotRequest {
         let (zxid, walk) = (state.last_zxid(), state.begin_snapshot_walk());
-        SnapshotRequest { term, index, zxid, membership, walk }
+        let origin = if is_ahead_of_log { Origin::Received } else { Origin::Local };
+        SnapshotRequest { term, index, zxid, membership, walk, origin }
     }
 }
 
@@ -76,14 +83,14 @@ pub enum SnapshotWriteProgress {
 
 impl SnapshotInProgress {
     pub fn new(request: SnapshotRequest, identity: Identity, created_ms: u64) -> SnapshotInProgress {
-        let SnapshotRequest { term, index, zxid, membership, walk } = request;
+        let SnapshotRequest { term, index, zxid, membership, walk, origin } = request;
         let meta = SnapshotMeta {
             identity,
             index: index.0,
             term: term.0,
             zxid: zxid.0,
             created_ms,
-            origin: Origin::Local,
+            origin,
             // The state itself holds the membership.
             conf_state: Vec::new(),
         };
@@ -172,7 +179,7 @@ mod tests {
     fn begun() -> (SharedState, SnapshotInProgress) {
         let mut state = crate::initial_state(BTreeMap::new(), 7, 1);
         state.begin_entry(Term(2), LogIndex(5), 1);
-        let request = SnapshotRequest::begin(&mut state, (LogIndex(5), Term(2)), nodes());
+        let request = SnapshotRequest::begin(&mut state, (LogIndex(5), Term(2)), nodes(), false);
         (Arc::new(state.into()), SnapshotInProgress::new(request, ME, 1))
     }
 

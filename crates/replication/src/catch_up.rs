@@ -14,6 +14,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{Progress, ProgressState};
 
 use crate::entry::to_raft;
+use crate::flow::is_receipt;
 use crate::{LogEntry, Replicator};
 
 /// The log is preferred to a snapshot up to the size of the state, or this multiple of `keep_bytes` if that is more.
@@ -27,7 +28,7 @@ const READ_MESSAGES: usize = 8;
 const WINDOW_MESSAGES: usize = 32;
 /// Upper bound of the bytes that an entry adds to a message beyond its data.
 const ENTRY_OVERHEAD: usize = 32;
-/// The log is no longer kept for a follower that has been silent for longer. One with a stalled disk is silent too.
+/// The log is no longer kept for a follower that has been silent for longer. One with a stuck disk is silent too.
 const MAX_SILENT_TICKS: u64 = 200;
 /// A follower without memory for two states restarts from the snapshot, so it may be silent for one more tick per this
 /// many bytes of state.
@@ -120,8 +121,11 @@ impl CatchUps {
             self.leader_commit = message.commit;
         }
         if let Some(follower) = self.followers.get_mut(&NodeId(message.from)) {
-            follower.silent = 0;
-            follower.is_append_due |= message.get_msg_type() == MessageType::MsgHeartbeatResponse;
+            if !is_receipt(message) {
+                follower.silent = 0;
+            }
+            follower.is_append_due |=
+                message.get_msg_type() == MessageType::MsgHeartbeatResponse && message.index == 0;
         }
     }
 
@@ -233,12 +237,13 @@ impl Replicator {
         (self.settings.keep_bytes as u64).saturating_mul(MIN_LOG_FACTOR).max(self.catch_ups.state_bytes)
     }
 
-    /// Drops from memory the applied entries that need not be retained, and advances the horizon.
+    /// Drops from memory the applied, durable entries that need not be retained, and advances the horizon.
     pub(crate) fn release(&mut self) {
         let keep_bytes = if self.is_alone() { 0 } else { self.settings.keep_bytes };
         let limit = self.log_limit();
+        let on_disk = self.node.raft.raft_log.applied.min(self.durable().0);
         let log = self.node.mut_store();
-        log.release(self.applied, keep_bytes);
+        log.release(on_disk, keep_bytes);
         let (released, catch_ups) = (log.released_bytes(), &mut self.catch_ups);
         if catch_ups.marks.back().is_none_or(|&(_, bytes)| released - bytes > limit / MARKS) {
             catch_ups.marks.push_back((log.first() - 1, released));
@@ -246,18 +251,6 @@ impl Replicator {
         while let Some((index, _)) = catch_ups.marks.pop_front_if(|(_, bytes)| released - *bytes >= limit) {
             catch_ups.raise_horizon(index);
         }
-    }
-
-    /// Whether this message rejects the latest probe.
-    pub(crate) fn is_current_rejection(&self, message: &Message) -> bool {
-        let is_current = |progress: &Progress| {
-            progress.state == ProgressState::Probe && progress.next_idx - 1 == message.index
-        };
-        message.get_msg_type() == MessageType::MsgAppendResponse
-            && message.reject
-            && message.term == self.node.raft.term
-            && self.is_leader()
-            && self.node.raft.prs().get(message.from).is_some_and(is_current)
     }
 
     /// Continues after a rejected probe at the follower's commit index, where the logs match. The library does not

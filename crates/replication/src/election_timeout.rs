@@ -90,6 +90,11 @@ impl ElectionTiming {
         }
     }
 
+    /// Whether the recent rounds, or the current one, have taken more than a tick.
+    pub(crate) fn is_disk_slow(&self) -> bool {
+        self.disk.usual() > 0 || self.pending_rounds.front().is_some_and(|&(_, since)| self.now - since > 1)
+    }
+
     /// Whether a round has been pending for so long (6.4 s with the default timing) that the disk must be full or
     /// unresponsive rather than slow.
     pub(crate) fn is_disk_stuck(&self, election_ticks: usize) -> bool {

@@ -23,10 +23,12 @@
 //! assert_eq!(committed.last().unwrap().data, "batch");
 //! ```
 
+mod backlog;
 mod catch_up;
 mod commit_notice;
 mod election_timeout;
 mod entry;
+mod flow;
 mod log_view;
 mod message;
 
@@ -35,10 +37,11 @@ use ostler_types::{LogIndex, NodeId, Term};
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 
+use backlog::Backlog;
 use catch_up::CatchUps;
-use commit_notice::is_commit_notice;
 use election_timeout::ElectionTiming;
 use entry::from_raft;
+use flow::Flow;
 use log_view::LogView;
 
 pub use catch_up::{LogRead, LogReadOutcome};
@@ -82,9 +85,11 @@ pub struct Settings {
     pub seed: u64,
     /// Bytes of applied entries to keep in memory. Older entries are read from the disk ([`LogRead`]).
     pub keep_bytes: usize,
-    /// Maximum bytes of log entries in one message; a single entry may exceed it. Keep it small: heartbeats queue
-    /// behind a message, and up to 64 messages may be in flight to a follower.
+    /// Maximum bytes of log entries in one message; a single entry may exceed it. Up to 64 messages may be in
+    /// flight to a follower.
     pub message_bytes: usize,
+    /// Bytes that may wait for the disk while this node runs ahead of it.
+    pub backlog_bytes: usize,
 }
 
 /// The data recovered from the disk.
@@ -98,8 +103,8 @@ pub struct Recovered {
     pub entries: Vec<LogEntry>,
 }
 
-/// One round of work for the caller. Append first, then apply: committed entries were made durable by an earlier round,
-/// so they may be applied before this round is durable.
+/// One round of work for the caller. Committed entries are durable on a majority, so they may be applied before this
+/// round or earlier ones are durable here.
 #[derive(Debug, Default)]
 pub struct Output {
     /// Number to pass to [`Replicator::persisted`] when the round is durable. This reports all earlier rounds too.
@@ -117,7 +122,7 @@ pub struct Output {
     pub must_sync: bool,
     /// Messages to send once this round and all earlier rounds are durable.
     pub persisted_messages: Vec<PeerMessage>,
-    /// Entries that are committed and locally durable, in apply order.
+    /// Committed entries, in apply order.
     pub committed: Vec<LogEntry>,
     /// Leadership confirmations: the numbers passed to [`Replicator::confirm_leadership`], each with the commit index
     /// at that time.
@@ -182,6 +187,8 @@ pub struct PeerProgress {
     pub node: NodeId,
     /// The last entry known to be in its log.
     pub matched: LogIndex,
+    /// The last entry known to be in its log or its memory.
+    pub received: LogIndex,
     /// Whether it votes.
     pub voter: bool,
     /// Whether a message from it arrived within the last election timeout.
@@ -197,7 +204,10 @@ pub struct Replicator {
     /// A hard state in which only the commit index has changed. It need not be durable, because the index is recovered
     /// after a restart, so it is written together with the next entries.
     unwritten: Option<HardState>,
-    applied: u64,
+    /// The last entry in any [`Output::committed`].
+    returned: u64,
+    backlog: Backlog,
+    flow: Flow,
     catch_ups: CatchUps,
     /// Round and index of a snapshot that is being installed. This node must not campaign until the round is durable,
     /// because the library would read entries that the snapshot has replaced.
@@ -224,6 +234,7 @@ impl Settings {
             seed: node_id.0,
             keep_bytes: 32 << 20,
             message_bytes: 1 << 20,
+            backlog_bytes: 256 << 20,
         }
     }
 }
@@ -264,7 +275,9 @@ impl Replicator {
             node,
             settings,
             unwritten: None,
-            applied: snapshot_index,
+            returned: snapshot_index,
+            backlog: Backlog::default(),
+            flow: Flow::default(),
             catch_ups: CatchUps::new(snapshot_index),
             installing: None,
             vote,
@@ -385,16 +398,7 @@ impl Replicator {
         }
         let pre_candidate =
             (message.get_msg_type() == MessageType::MsgRequestPreVote).then_some(message.from);
-        let notice = is_commit_notice(&message).then_some((message.term, self.node.raft.msgs.len()));
-        let rejection = self.is_current_rejection(&message).then_some((message.from, message.commit));
-        // The only error is that the sender is no member.
-        let _ = self.node.step(message);
-        if let Some((node, commit)) = rejection {
-            self.skip_divergent_tail(node, commit);
-        }
-        if let Some((term, before)) = notice {
-            self.drop_notice_response(term, before);
-        }
+        self.step(message);
         if let Some(other) = pre_candidate {
             self.yield_to_candidate(other);
         }
@@ -530,6 +534,7 @@ impl Replicator {
             .map(|(&node, progress)| PeerProgress {
                 node: NodeId(node),
                 matched: LogIndex(progress.matched),
+                received: LogIndex(progress.matched.max(self.flow.received(node, self.node.raft.term))),
                 voter: prs.conf().voters().contains(node),
                 active: progress.recent_active,
                 in_snapshot: progress.state == ProgressState::Snapshot,
@@ -585,11 +590,13 @@ impl Replicator {
     }
 
     /// Requests confirmation of leadership from a quorum (Raft's ReadIndex). `number` must be unique, and is returned
-    /// in [`Output::confirmed`]. The request may be lost; retry with a new number.
-    pub fn confirm_leadership(&mut self, number: u64) {
+    /// in [`Output::confirmed`]. The request may be lost; retry with a new number. The other nodes see `subject`
+    /// in [`PeerMessage::confirmation_subject`].
+    pub fn confirm_leadership(&mut self, number: u64, subject: &[u8]) {
         if self.has_committed_in_term() {
             let mut context = self.settings.node_id.0.to_be_bytes().to_vec();
             context.extend_from_slice(&number.to_be_bytes());
+            context.extend_from_slice(subject);
             self.node.read_index(context);
         }
     }
@@ -604,11 +611,6 @@ impl Replicator {
     /// ([`LostLog`]).
     pub fn send_heartbeats(&mut self) {
         self.node.ping();
-    }
-
-    /// Reports that a message to `node` was dropped.
-    pub fn unreachable(&mut self, node: NodeId) {
-        self.node.report_unreachable(node.0);
     }
 
     /// Reports that `node` has aborted the download of the offered snapshot, or has timed out.
@@ -653,9 +655,10 @@ impl Replicator {
     pub fn poll(&mut self) -> Option<Output> {
         self.broadcast_commit();
         self.drive_catch_ups();
-        if !self.node.has_ready() {
+        if !self.node.has_ready() && !self.can_apply_ahead() {
             return None;
         }
+        self.shorten_probes(0);
         let mut ready = self.node.ready();
         let number = ready.number();
         self.open_round = Some(number);
@@ -679,19 +682,21 @@ impl Replicator {
             self.node.mut_store().install(metadata.index, metadata.term, conf_state);
             self.catch_ups.raise_horizon(metadata.index);
             self.installing = Some((ready.number(), metadata.index));
+            self.returned = metadata.index;
             (LogIndex(metadata.index), Term(metadata.term))
         });
         let entries = ready.take_entries();
         let append: Vec<LogEntry> = entries.iter().map(from_raft).collect();
         // From now on the library reads these entries from the view.
         self.node.mut_store().append(entries);
-        let committed = ready.take_committed_entries().iter().map(from_raft).collect();
+        let committed = self.take_committed(&ready.take_committed_entries());
+        self.backlog.submitted(number, &append, persisted_messages.len());
         let confirmed = ready
             .take_read_states()
             .into_iter()
             .filter_map(|state| {
                 let (node, number) = state.request_ctx.split_first_chunk::<8>()?;
-                let number = u64::from_be_bytes(number.try_into().ok()?);
+                let number = u64::from_be_bytes(*number.first_chunk()?);
                 (*node == self.settings.node_id.0.to_be_bytes()).then_some((number, LogIndex(state.index)))
             })
             .collect();
@@ -724,7 +729,8 @@ impl Replicator {
     /// The library sends a leader's messages immediately and defers all others. There are two exceptions. First, a sole
     /// voter becomes leader without requesting votes, so its term may not be durable yet. After a power failure it
     /// would reuse that term, with entries that differ from its learners'. Second, heartbeat responses would wait for
-    /// entries that they do not acknowledge, so leadership could not be confirmed on slow disks.
+    /// entries that they do not acknowledge, so leadership could not be confirmed on slow disks. The same holds for
+    /// other messages that promise nothing about the disk.
     fn split_messages(
         &mut self,
         at_once: Vec<Message>,
@@ -736,24 +742,35 @@ impl Replicator {
             self.timing.campaign_started(asking.term);
         }
         let is_early = self.pending_vote_round.is_none();
-        // A response would trigger more entries, which a stalled disk cannot write.
-        let may_answer = is_early && !self.timing.is_disk_stuck(self.settings.election_ticks);
+        let may_confirm = self.may_confirm_leader();
         let durable = self.node.raft.raft_log.persisted;
         let (mut now, mut later) = (Vec::new(), Vec::new());
         if is_early { &mut now } else { &mut later }.extend(at_once.into_iter().map(PeerMessage));
         for mut message in when_durable {
-            let promises_nothing = match message.get_msg_type() {
-                MessageType::MsgHeartbeatResponse => {
+            let is_now = match message.get_msg_type() {
+                _ if flow::is_receipt(&message) => true,
+                MessageType::MsgAppendResponse if message.reject => {
                     message.commit = message.commit.min(durable);
                     true
                 }
+                MessageType::MsgHeartbeatResponse if self.is_disk_stuck() => continue,
+                MessageType::MsgHeartbeatResponse => {
+                    message.commit = message.commit.min(durable);
+                    may_confirm
+                }
                 // Pre-vote messages depend on no durable state.
-                MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => true,
+                MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => may_confirm,
                 _ => false,
             };
-            if may_answer && promises_nothing { &mut now } else { &mut later }.push(PeerMessage(message));
+            if is_now { &mut now } else { &mut later }.push(PeerMessage(message));
         }
         (now, later)
+    }
+
+    /// Whether this node supports a leader or candidate without waiting for its disk. A majority that needs a stuck disk
+    /// could commit nothing.
+    fn may_confirm_leader(&self) -> bool {
+        self.pending_vote_round.is_none() && !self.is_disk_stuck()
     }
 
     /// Whether every round is known to be durable. The library keeps a record of each until then.
@@ -766,10 +783,11 @@ impl Replicator {
         self.pending_vote_round.take_if(|round| *round <= number);
         self.open_round.take_if(|round| *round <= number);
         self.timing.persisted(number);
+        self.backlog.persisted(number);
+        self.flow.persisted();
         self.node.on_persist_ready(number);
         if let Some((_, index)) = self.installing.take_if(|&mut (round, _)| round <= number) {
-            self.applied = self.applied.max(index);
-            self.node.advance_apply_to(self.applied);
+            self.applied(LogIndex(index));
         }
         self.set_election_timeout();
     }
@@ -777,9 +795,11 @@ impl Replicator {
     /// Reports that all entries up to `index` are applied. The newest of them stay in memory for followers, up to
     /// a limit. The log on disk keeps its entries until a snapshot covers them.
     pub fn applied(&mut self, index: LogIndex) {
+        // `advance_apply_to` refuses entries that are not locally durable, and does nothing else without joint consensus.
+        let log = &mut self.node.raft.raft_log;
+        assert!(index.0 <= log.committed, "invariant 1: only committed entries are applied");
         // A snapshot may have been installed meanwhile.
-        self.applied = self.applied.max(index.0);
-        self.node.advance_apply_to(self.applied);
+        log.applied = log.applied.max(index.0);
         self.release();
     }
 

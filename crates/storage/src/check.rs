@@ -249,7 +249,7 @@ impl Report {
                 self.problems.push(format!("{text}, which was created from it: entries are lost"));
             }
             Origin::Received => self.warnings.push(format!(
-                "{text}, which another server sent; the next start completes its installation"
+                "{text}, whose last entries came from other servers; the next start completes its installation"
             )),
         }
     }

@@ -254,8 +254,8 @@ impl World {
             }
             CoreEffect::Persist(round) => self.persist(server, round),
             CoreEffect::Wake(frontend) => self.wake_frontend(server, frontend.0 as usize),
-            CoreEffect::WriteSnapshot { term, index, membership } => {
-                self.begin_snapshot(server, (index, term), membership);
+            CoreEffect::WriteSnapshot { term, index, membership, is_ahead_of_log } => {
+                self.begin_snapshot(server, (index, term), membership, is_ahead_of_log);
             }
             CoreEffect::FetchSnapshot { node, offer } => self.fetch(server, node, offer),
             CoreEffect::Discard(_) => {}

@@ -25,12 +25,18 @@ const MAX_STALLED_STEPS: u32 = 10;
 
 impl World {
     /// Starts a snapshot of the current state, whose last entry is `last`.
-    pub(crate) fn begin_snapshot(&mut self, server: usize, last: (LogIndex, Term), membership: Nodes) {
+    pub(crate) fn begin_snapshot(
+        &mut self,
+        server: usize,
+        last: (LogIndex, Term),
+        membership: Nodes,
+        is_ahead_of_log: bool,
+    ) {
         let slow_slices = self.random.chance(SLOW_PERCENT).then(|| self.random.between(1, SLOW_SLICES));
         let (identity, incarnation) = (self.servers[server].identity(), self.servers[server].incarnation);
         let process = self.servers[server].process.as_mut().expect("the process is running");
         let digest = process.state.read().agreement_digest();
-        let request = SnapshotRequest::begin(&mut process.state.write(), last, membership);
+        let request = SnapshotRequest::begin(&mut process.state.write(), last, membership, is_ahead_of_log);
         process.writing =
             Some(Writing { snapshot: SnapshotInProgress::new(request, identity, 0), slow_slices, digest });
         self.note(format_args!("s{} snapshot of {} begun", server + 1, last.0));

@@ -43,7 +43,7 @@ pub fn conf(config: &ServerConfig, ports: [Option<u16>; 2], data: &DataSizes, me
         let ports = |port: fn(&PeerAddress) -> u16| {
             this.addresses.iter().map(|address| port(address).to_string()).collect::<Vec<_>>().join("|")
         };
-        // ZooKeeper's initLimit and syncLimit have no counterpart.
+        // ZooKeeper's initLimit has no counterpart, and syncLimit is optional.
         text += &format!(
             "electionAlg=3\nelectionPort={}\nquorumPort={}\npeerType={}\nmembership: \n{membership}",
             ports(|address| address.election_port),

@@ -41,8 +41,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "tickTime",
         "3000",
         "ms",
-        "Sets the unit of the default session timeouts. It does not affect session expiry, which has \
-         millisecond precision, or elections, which use `ostler.tickMs`.",
+        "Sets the unit of the default session timeouts and of `syncLimit`. It does not affect session \
+         expiry, which has millisecond precision, or elections, which use `ostler.tickMs`.",
     ),
     honoured(
         "minSessionTimeout",

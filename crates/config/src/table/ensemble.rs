@@ -70,7 +70,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Sets the timeout for a follower to connect and catch up.",
         RAFT_FOLLOWS,
     ),
-    no_effect("syncLimit", "(none)", "ticks", "Sets the maximum lag of a follower.", RAFT_FOLLOWS),
+    honoured(
+        "syncLimit",
+        "(10 s)",
+        "ticks",
+        "Sets the longest outage between servers, in units of `tickTime`, during which a server keeps its \
+         clients connected. No connection waits for more than two thirds of its session timeout.",
+    ),
     no_effect(
         "connectToLearnerMasterLimit",
         "0",

@@ -3,6 +3,8 @@
 //! While a quorum has space, a full server drains: it disconnects its clients, which then move to another server. Otherwise
 //! no server could take their writes, so all keep their clients and serve reads. All of them then refuse writes, because a
 //! voter that has used up its log's reserve stops answering heartbeats, and the ensemble would lose its leader.
+//!
+//! A server also drains while its backlog of entries that wait for the disk is full.
 
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId};
@@ -30,15 +32,17 @@ impl Core {
             self.broadcast(DISK_REPORT_VERSION, &PeerFrame::Disk { is_full });
         }
         let (own, voters) = (self.replicator.node_id(), &self.membership.voters);
+        let is_blocked = is_full || self.is_held_by_own_disk();
         let is_reported = |node: NodeId| self.disk_space.shortage.is_reported_by(node, now);
         let has_quorum = |oldest_version: u16| {
             let is_linked =
                 |node| self.links.get(&node).is_some_and(|link| link.up && link.version >= oldest_version);
-            let has_space = |node| if node == own { !is_full } else { is_linked(node) && !is_reported(node) };
+            let has_space =
+                |node| if node == own { !is_blocked } else { is_linked(node) && !is_reported(node) };
             voters.iter().filter(|&&node| has_space(node)).count() > voters.len() / 2
         };
         // Earlier releases do not report their disk space. They cause neither draining nor refused writes.
-        let is_full_alone = is_full && has_quorum(DISK_REPORT_VERSION);
+        let is_full_alone = is_blocked && has_quorum(DISK_REPORT_VERSION);
         let full_voter = voters.iter().copied().find(|&node| is_reported(node)).filter(|_| !has_quorum(0));
 
         let space = &mut self.disk_space;

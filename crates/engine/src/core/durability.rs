@@ -1,8 +1,13 @@
-//! Tracks which rounds of Raft output are durable.
+//! Tracks which rounds of Raft output are durable, and which of them delay the next proposal.
 
 use std::collections::VecDeque;
 
-use ostler_types::time::MonoTime;
+use ostler_types::LogIndex;
+use ostler_types::time::{Millis, MonoTime};
+
+/// A leader whose disk is behind waits at most this long for a commit before it proposes again. With distant followers,
+/// commands would otherwise wait for up to one more round trip.
+const PACE_MS: Millis = Millis(10);
 
 /// Rounds that are not yet reported as durable, in order. A round with nothing to write becomes durable together with
 /// its predecessor, because reporting it earlier would report the predecessor too.
@@ -10,6 +15,8 @@ use ostler_types::time::MonoTime;
 pub(super) struct PendingRounds {
     /// Each round's number and the time when it was submitted to the disk, or `None` if it has nothing to write.
     waiting: VecDeque<(u64, Option<MonoTime>)>,
+    /// The rounds [in flight](Self::in_flight): number, last index of the log, and submission time.
+    in_flight: VecDeque<(u64, LogIndex, MonoTime)>,
 }
 
 impl PendingRounds {
@@ -17,20 +24,35 @@ impl PendingRounds {
         self.waiting.is_empty()
     }
 
-    /// Number of rounds in flight to the disk.
+    /// Number of rounds that are neither durable here nor [overtaken](Self::overtake) by the other servers.
     pub(super) fn in_flight(&self) -> usize {
-        self.waiting.iter().filter(|(_, in_flight)| in_flight.is_some()).count()
+        self.in_flight.len()
     }
 
-    /// Submission time of the oldest round in flight.
+    /// Records that a majority has persisted the entries up to `committed` ahead of the local disk.
+    pub(super) fn overtake(&mut self, committed: LogIndex, now: MonoTime) {
+        while self
+            .in_flight
+            .pop_front_if(|(_, last, since)| *last <= committed || *since + PACE_MS <= now)
+            .is_some()
+        {}
+    }
+
+    /// Returns the time at which [`overtake`](Self::overtake) next has an effect without a commit.
+    pub(super) fn next_overtake(&self) -> Option<MonoTime> {
+        self.in_flight.front().map(|&(.., since)| since + PACE_MS)
+    }
+
+    /// Submission time of the oldest round that waits for the disk.
     pub(super) fn oldest(&self) -> Option<MonoTime> {
         self.waiting.iter().find_map(|&(_, since)| since)
     }
 
-    /// Records that round `number` was submitted to the disk.
-    pub(super) fn sent(&mut self, number: u64, now: MonoTime) {
+    /// Records that round `number` was submitted to the disk while the log ended at `last`.
+    pub(super) fn sent(&mut self, number: u64, last: LogIndex, now: MonoTime) {
         self.assert_is_newest(number);
         self.waiting.push_back((number, Some(now)));
+        self.in_flight.push_back((number, last, now));
     }
 
     /// Records that round `number` has nothing to write. Returns whether it is durable immediately.
@@ -39,6 +61,7 @@ impl PendingRounds {
             return true;
         }
         self.assert_is_newest(number);
+        self.waiting.pop_back_if(|(_, since)| since.is_none());
         self.waiting.push_back((number, None));
         false
     }
@@ -52,6 +75,7 @@ impl PendingRounds {
 
     /// Records that the disk has completed all rounds up to `number`. Returns the last round that is now durable.
     pub(super) fn persisted(&mut self, number: u64) -> u64 {
+        while self.in_flight.pop_front_if(|(round, ..)| *round <= number).is_some() {}
         let mut durable = number;
         while let Some(&(next, in_flight)) = self.waiting.front()
             && (next <= number || in_flight.is_none())
@@ -71,14 +95,26 @@ mod tests {
     fn a_round_without_work_for_the_disk_is_durable_with_the_one_before_it() {
         let mut rounds = PendingRounds::default();
         assert!(rounds.skipped(1));
-        rounds.sent(2, MonoTime(20));
+        rounds.sent(2, LogIndex(1), MonoTime(20));
         assert!(!rounds.skipped(3));
-        rounds.sent(4, MonoTime(40));
+        rounds.sent(4, LogIndex(2), MonoTime(40));
         assert!(!rounds.skipped(5));
         assert_eq!((rounds.in_flight(), rounds.oldest()), (2, Some(MonoTime(20))));
         assert_eq!(rounds.persisted(2), 3);
         assert_eq!((rounds.in_flight(), rounds.are_durable()), (1, false));
         assert_eq!(rounds.persisted(4), 5);
         assert!(rounds.are_durable());
+    }
+
+    #[test]
+    fn an_overtaken_round_delays_no_proposal_and_is_not_durable() {
+        let mut rounds = PendingRounds::default();
+        rounds.sent(1, LogIndex(7), MonoTime(20));
+        rounds.sent(2, LogIndex(8), MonoTime(21));
+        rounds.overtake(LogIndex(7), MonoTime(22));
+        assert_eq!((rounds.in_flight(), rounds.next_overtake()), (1, Some(MonoTime(31))));
+        rounds.overtake(LogIndex(7), MonoTime(31));
+        assert_eq!((rounds.in_flight(), rounds.oldest()), (0, Some(MonoTime(20))));
+        assert!(!rounds.are_durable());
     }
 }

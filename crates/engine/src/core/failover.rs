@@ -1,6 +1,6 @@
-//! Fast elections after the leader's process has exited, and leadership transfer before shutdown.
+//! Fast elections after the leader's process has exited, and leadership transfers.
 
-use super::CoreError;
+use super::{CoreEffect, CoreError, CoreNotice};
 use ostler_replication::PeerMessage;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Term};
@@ -64,10 +64,24 @@ impl super::Core {
         }
     }
 
-    /// Whether a voter has made more of this leader's log durable than the leader itself.
-    pub(super) fn has_faster_voter(&self) -> bool {
-        let durable = self.replicator.durable();
-        self.replicator.progress().iter().any(|peer| peer.voter && peer.matched > durable)
+    /// Transfers leadership if a majority commits without this server's disk, and that disk now limits the writes or
+    /// has stopped. A burst of writes that fills the backlog only briefly is no reason.
+    pub(super) fn leave_stalled_disk(&mut self, now: MonoTime) {
+        let for_ms = self.rounds.oldest().map_or(Millis::ZERO, |since| now.since(since));
+        let is_at_limit = self.replicator.is_backlog_full() && for_ms > self.lease.shortest();
+        if (is_at_limit || self.replicator.is_disk_stuck())
+            && self.replicator.is_disk_behind()
+            && self.hand_over()
+        {
+            self.effects.push(CoreEffect::Notice(CoreNotice::DiskStalled { for_ms }));
+        }
+    }
+
+    /// Whether so many voters have exited that the others form no quorum.
+    pub(super) fn is_quorum_stopped(&self) -> bool {
+        let voters = &self.membership.voters;
+        let stopped = voters.iter().filter(|node| self.links.get(node).is_some_and(|link| link.has_stopped));
+        2 * stopped.count() >= voters.len()
     }
 
     /// Shortens the startup of a new cluster: brings the next report forward, and optionally starts an election.

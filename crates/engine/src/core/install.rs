@@ -14,6 +14,10 @@ const SNAPSHOT_SILENCE_MS: Millis = Millis(30_000);
 /// Backoff after a failed snapshot write.
 const SNAPSHOT_PAUSE_MS: Millis = Millis(1_000);
 
+/// A snapshot waits this long for the log to reach its last entry, which lets recovery detect a truncated log. It cannot
+/// wait indefinitely, because a full log gets space only from a snapshot.
+const AWAIT_LOG_MS: Millis = Millis(500);
+
 /// A snapshot being installed.
 pub(super) enum Install {
     /// The snapshot is being fetched. The Raft message that offered it is deferred.
@@ -195,7 +199,7 @@ impl Core {
     }
 
     /// Begins a snapshot of the state at the last applied entry.
-    fn start_snapshot(&mut self) {
+    fn start_snapshot(&mut self, is_ahead_of_log: bool) {
         debug_assert_eq!(self.budget.done, 0, "invariant 16: a snapshot starts between two entries");
         self.snapshot_running = true;
         self.replica.set_snapshot_running(true);
@@ -205,7 +209,7 @@ impl Core {
         let (term, index) = (state.applied_term(), state.applied_index());
         drop(state);
         let membership = self.membership.clone();
-        self.effects.push(CoreEffect::WriteSnapshot { term, index, membership });
+        self.effects.push(CoreEffect::WriteSnapshot { term, index, membership, is_ahead_of_log });
     }
 
     /// Begins a snapshot if one is due, or if a follower needs a newer one. The caller must begin to walk the state
@@ -220,8 +224,15 @@ impl Core {
         }
         let is_wanted = self.replicator.wanted_snapshot().is_some_and(|wanted| self.applied() >= wanted);
         let is_due = is_wanted || self.is_snapshot_requested || self.replica.snapshot_due();
-        if is_due && !self.snapshot_running && self.install.is_none() {
-            self.start_snapshot();
+        let waits_since = self.snapshot_waits_since.take().unwrap_or(now);
+        if !is_due || self.snapshot_running || self.install.is_some() {
+            return;
+        }
+        let is_ahead_of_log = self.applied > self.replicator.durable();
+        if is_ahead_of_log && now < waits_since + AWAIT_LOG_MS {
+            self.snapshot_waits_since = Some(waits_since);
+        } else {
+            self.start_snapshot(is_ahead_of_log);
         }
     }
 }

@@ -9,6 +9,7 @@ use ostler_types::{ErrorCode, LogIndex, NodeId, ServerId, Slot};
 
 use super::Core;
 use crate::command::membership_context;
+use crate::expiry::EarlierLeases;
 use crate::leader::Leader;
 use crate::peer::{CERTIFICATES_VERSION, EVIDENCE_VERSION, FAIRNESS_VERSION, LARGE_REMOVALS_VERSION};
 
@@ -87,7 +88,8 @@ impl Core {
             &state,
             now,
         );
-        leader.expiry.shortest_lease = self.lease.length(0);
+        leader.expiry.shortest_lease = self.lease.shortest();
+        leader.expiry.earlier_leases = EarlierLeases::new(self.replicator.node_id(), &self.membership.voters);
         let has_members = !state.membership().members.is_empty();
         let grows = state.membership().members.len() == 1 && self.settings.own_members.len() > 1;
         let pending = state.membership().pending.as_ref().map(|pending| pending.begun);

@@ -21,6 +21,7 @@ impl Core {
             schedule,
             applied_commands: _,
             known: _,
+            forwarded_to: _,
             can_forward: _,
             // At most one entry per server.
             links: _,
@@ -39,6 +40,7 @@ impl Core {
             is_snapshot_requested,
             has_snapshot_failed: _,
             no_snapshot_before: _,
+            snapshot_waits_since: _,
             campaigns,
             membership: _,
             reconfiguring: _,

@@ -11,8 +11,7 @@ use crate::peer::{FAIRNESS_VERSION, PeerFrame};
 
 /// Target size of a `Forward` frame in bytes. A single run of commands may exceed it.
 const FORWARD_BYTES: usize = 1 << 20;
-/// Bytes of commands that are forwarded but not yet applied. A larger run is sent alone. The window keeps a new leader's
-/// heartbeats from queueing behind a follower's whole backlog.
+/// Bytes of commands that are forwarded but not yet applied. A larger run is sent alone.
 const FORWARD_WINDOW_BYTES: usize = 8 << 20;
 
 impl Core {
@@ -28,7 +27,7 @@ impl Core {
             return;
         }
         let (Some(leader), term) = self.known else { return };
-        let has_schedule = self.links.get(&leader).is_some_and(|link| link.version >= FAIRNESS_VERSION);
+        let has_schedule = self.peer_version(leader) >= FAIRNESS_VERSION;
         // Overflowing the send queue would break the link, and break it again after every reconnect.
         let window = FORWARD_WINDOW_BYTES.min(self.settings.queue_bytes / 2);
         let mut next = self.replica.next_to_forward(window);
@@ -63,7 +62,7 @@ impl Core {
             self.replicator.progress().into_iter().filter(|peer| is_linked(peer.node) && !peer.in_snapshot)
         };
         let watching = || peers().filter(|peer| fan_out.has_watchers(peer.node));
-        self.schedule.delivered(|| watching().map(|peer| peer.matched).min(), now);
+        self.schedule.delivered(|| watching().map(|peer| peer.received).min(), now);
         self.schedule.release(now, |commands| self.batch.append(&commands));
     }
 

@@ -9,8 +9,11 @@
 //! Confirmation rounds start on a timer, so several may be in flight. A late confirmation is still valid as of the
 //! start of its round: the nodes that replied were in the leader's term after that start, so no other leader can have
 //! been elected or have committed anything before it.
+//!
+//! If the leader and the reporting voter are a majority, the report itself is that confirmation, and is acknowledged at
+//! once.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -19,7 +22,8 @@ use ostler_types::{LogIndex, NodeId, SessionId};
 
 use super::Core;
 use crate::FrontendId;
-use crate::peer::{NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report};
+use crate::peer::{NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report, SILENCES_VERSION};
+use crate::silence::Silences;
 
 /// Interval between reports, and between the leader's confirmation rounds when none is requested.
 const REPORT_MS: Millis = Millis(100);
@@ -34,6 +38,8 @@ const MAX_UNACKNOWLEDGED: usize = 64;
 /// With this many unacknowledged reports, barriers wait for the next regular report. A report per barrier would evict
 /// reports that are about to be acknowledged.
 const MANY_UNACKNOWLEDGED: usize = 8;
+/// [`Silences`] lists at most one session per this many bytes of a link's queue, and so takes about 1 % of it.
+const QUEUE_BYTES_PER_SILENT_SESSION: usize = 2 << 10;
 
 /// The newest barrier of each frontend.
 type Barriers = BTreeMap<u16, u64>;
@@ -94,6 +100,8 @@ pub(super) struct SessionReports {
     /// Confirmation rounds in flight, oldest first.
     rounds: VecDeque<ConfirmationRound>,
     last_round: u64,
+    /// Whether the leader has this server's [`Silences`].
+    has_sent_silences: bool,
 }
 
 impl SessionReports {
@@ -110,6 +118,7 @@ impl SessionReports {
             counted: BTreeMap::new(),
             rounds: VecDeque::new(),
             last_round: 0,
+            has_sent_silences: false,
         }
     }
 
@@ -193,6 +202,7 @@ impl SessionReports {
             merge(&mut self.barriers, round.barriers);
         }
         self.counted.clear();
+        self.has_sent_silences = false;
         self.next_report = MonoTime::ZERO;
     }
 
@@ -301,12 +311,19 @@ impl Core {
                 barriers: std::mem::take(&mut self.contact.barriers),
                 reports: std::mem::take(&mut self.contact.counted),
             });
-            self.replicator.confirm_leadership(number);
+            // Confirming this round confirms the earlier ones too.
+            let nodes: BTreeSet<_> =
+                self.contact.rounds.iter().flat_map(|round| round.reports.keys()).collect();
+            let servers =
+                nodes.into_iter().filter_map(|&node| self.slot_of(node)).chain([self.replica.slot()]);
+            let servers: Vec<u8> = servers.map(|server| server.0).collect();
+            self.replica.silence.renewing(&servers, now);
+            self.replicator.confirm_leadership(number, &servers);
         }
     }
 
     /// Handles a majority's confirmation of leadership for round `number` and all earlier rounds.
-    pub(super) fn confirmed(&mut self, number: u64, commit: LogIndex) {
+    pub(super) fn confirmed(&mut self, number: u64, commit: LogIndex, now: MonoTime) {
         let Some(ConfirmationRound { started, tick, barriers, reports, .. }) =
             self.contact.take_rounds(number)
         else {
@@ -320,14 +337,53 @@ impl Core {
         for (node, number) in reports {
             self.send(node, &PeerFrame::ReportAck { number, commit }, false);
         }
+        if let Some(silences) = self.record_service(now) {
+            self.handle_silences(self.replicator.node_id(), &silences, now);
+        }
     }
 
     /// Handles the leader's acknowledgement of a report.
-    pub(super) fn handle_report_ack(&mut self, number: u64, commit: LogIndex) {
-        if let Some(sent) = self.contact.acknowledged(number, commit) {
-            // This was two round trips: from here to the leader, and from the leader to a majority.
-            let now = self.replicator.ticks();
-            self.replicator.record_round_trip(now - (now - sent) / 2);
+    pub(super) fn handle_report_ack(&mut self, leader: NodeId, number: u64, commit: LogIndex, now: MonoTime) {
+        let Some(sent) = self.contact.acknowledged(number, commit) else { return };
+        // A confirmation round adds a round trip from the leader to a majority.
+        let round_trips = if self.confirms_directly(leader) { 1 } else { 2 };
+        let tick = self.replicator.ticks();
+        self.replicator.record_round_trip(tick - (tick - sent) / round_trips);
+        if let Some(silences) = self.record_service(now)
+            && self.peer_version(leader) >= SILENCES_VERSION
+        {
+            self.send(leader, &PeerFrame::Silences(silences), false);
+        }
+    }
+
+    /// Whether reports between this server and `node` need no confirmation round.
+    fn confirms_directly(&self, node: NodeId) -> bool {
+        let voters = &self.membership.voters;
+        voters.len() <= 3
+            && [node, self.replicator.node_id()].iter().all(|node| voters.contains(node))
+            && self.peer_version(node) >= SILENCES_VERSION
+    }
+
+    /// Records that this server is in service. After an election or an outage, returns its measurements for the leader.
+    fn record_service(&mut self, now: MonoTime) -> Option<Silences> {
+        let ends_outage = self.replica.silence.acknowledged(now);
+        let has_sent = std::mem::replace(&mut self.contact.has_sent_silences, true);
+        (ends_outage || !has_sent).then(|| {
+            self.replica.silence.measure(
+                &self.replica.state().read(),
+                self.replica.slot(),
+                self.replicator.term(),
+                self.contact.heard_through(now),
+                self.settings.queue_bytes / QUEUE_BYTES_PER_SILENT_SESSION,
+            )
+        })
+    }
+
+    pub(super) fn handle_silences(&mut self, node: NodeId, silences: &Silences, now: MonoTime) {
+        if silences.term == self.replicator.term()
+            && let (Some(server), Some(leader)) = (self.slot_of(node), &mut self.leader)
+        {
+            leader.expiry.record_silences(node, server, silences, now);
         }
     }
 
@@ -342,7 +398,7 @@ impl Core {
         let Some(server) = self.slot_of(node).filter(|_| is_node) else {
             // The sender is unaware of its removal: its link may predate the removal, and it no longer receives the
             // log.
-            let understands = self.links.get(&node).is_some_and(|link| link.version >= NOT_MEMBER_VERSION);
+            let understands = self.peer_version(node) >= NOT_MEMBER_VERSION;
             if !is_node && understands && report.applied < self.applied {
                 self.send(node, &PeerFrame::NotMember { index: self.applied }, false);
             }
@@ -356,7 +412,7 @@ impl Core {
         if let Some((index, digest)) = report.checkpoint {
             self.compare(node, index, digest);
         }
-        // Ignore activity until the first entry of the term is applied. All sessions then get a grace period.
+        // Ignore activity until the first entry of the term is applied. All sessions count as heard then.
         let Some(leader) = &mut self.leader else { return };
         let sent = match report.clock {
             Some(clock) => leader.expiry.sent_at(server, clock, now),
@@ -365,7 +421,13 @@ impl Core {
         leader.expiry.touch_all(report.touches, sent);
         let heard_through = sent.saturating_sub(report.heard_through_age_ms.into());
         leader.expiry.reported(server, heard_through, now);
-        self.contact.counted.insert(node, report.number);
+        if self.confirms_directly(node) && self.replicator.has_committed_in_term() {
+            self.replica.silence.renewing(&[server.0], now);
+            let commit = self.replicator.committed();
+            self.send(node, &PeerFrame::ReportAck { number: report.number, commit }, false);
+        } else {
+            self.contact.counted.insert(node, report.number);
+        }
     }
 
     /// Sends a report to the leader if one is due and the leader is reachable.

@@ -15,7 +15,7 @@ fn expiry(server: Slot) -> Expiry {
 fn experienced(settings: &ExpirySettings, server: Slot) -> Expiry {
     let mut expiry = Expiry::new(ME, settings, MonoTime::ZERO);
     expiry.observe(MonoTime(9_950));
-    expiry.grace_from = Some(MonoTime::ZERO);
+    expiry.resumed = MonoTime::ZERO;
     expiry.stalled = Millis::ZERO;
     expiry.reported(server, MonoTime(9_950), MonoTime(9_950));
     expiry

@@ -120,6 +120,8 @@ pub(super) enum Pause {
     LongRequest,
     /// The next request waits for the connection's turn, or for its tenant's write rate.
     Share,
+    /// The next request waits for the renewal of the serving lease.
+    Lease,
     /// The connection closes for this reason once its requests are answered. It never resumes.
     Closing(ConnectionEnd),
 }

@@ -477,7 +477,12 @@ impl FlowControl {
             Pause::Capacity => enqueue_once(&mut self.capacity_queue, &mut flow.is_in_capacity_queue, *token),
             Pause::Input => enqueue_once(&mut self.input.queue, &mut flow.input.is_queued, *token),
             Pause::SharedOutput => self.wait_for_shared_output(connection),
-            Pause::Output | Pause::Session | Pause::LongRequest | Pause::Share | Pause::Closing(_) => {}
+            Pause::Output
+            | Pause::Session
+            | Pause::LongRequest
+            | Pause::Share
+            | Pause::Lease
+            | Pause::Closing(_) => {}
         }
     }
 

@@ -115,7 +115,7 @@ impl Frontend {
         let requested_ms = u32::try_from(request.timeout_ms).unwrap_or(0);
         let timeout_ms = requested_ms.clamp(*bounds.start(), *bounds.end());
         // Without a quorum this server cannot open a session. The client can try another server.
-        if !self.settings.lease.holds(timeout_ms, now) {
+        if !self.settings.lease.admits(timeout_ms, now) {
             if self.open_read_only(id, &request, timeout_ms, state, now) {
                 return;
             }

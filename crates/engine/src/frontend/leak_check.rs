@@ -36,7 +36,7 @@ impl Frontend {
             notified,
             disconnects,
             installs: _,
-            next_lease_check: _,
+            lease_checks: _,
             long_replies,
             published: _,
             replays,

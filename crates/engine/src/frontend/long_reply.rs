@@ -425,8 +425,7 @@ impl Frontend {
         now: MonoTime,
     ) -> Option<ActiveReply> {
         let (id, zxid) = (active.request.connection.id, active.pin.zxid());
-        if !self.lease_holds(id, now) {
-            self.close(id, ConnectionEnd::LeaseOver);
+        if self.close_if_lease_ended(id, now) {
             return None;
         }
         let &Deferred { xid, received, .. } = self.connections[id].flow.deferred().front()?;

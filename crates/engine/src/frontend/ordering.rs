@@ -19,7 +19,7 @@ use ostler_wire::OpCode;
 use ostler_wire::proxy::PROXY_XID;
 
 use super::Frontend;
-use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind, Pause};
+use super::connection::{Connection, Deferred, DeferredKind, Pause};
 use super::flow_control::OUTPUT_HIGH_WATER;
 use super::request::{RequestContext, is_read};
 use crate::ConnId;
@@ -151,8 +151,8 @@ impl Frontend {
 
     /// Serves a connection's deferred requests, up to the first that has to wait.
     pub(super) fn run_deferred(&mut self, id: ConnId, state: &State, now: MonoTime) {
-        if !self.lease_holds(id, now) {
-            return self.close(id, ConnectionEnd::LeaseOver);
+        if self.close_if_lease_ended(id, now) {
+            return;
         }
         self.serve_due_reads_early(id, state, now);
         loop {
@@ -175,7 +175,7 @@ impl Frontend {
                 // Other pauses may be over. A pause for capacity is not: other connections have waited longer.
                 if matches!(
                     connection.flow.paused(),
-                    Some(Pause::Output | Pause::SharedOutput | Pause::Share)
+                    Some(Pause::Output | Pause::SharedOutput | Pause::Share | Pause::Lease)
                 ) {
                     self.resume_input(id, state, now);
                 }

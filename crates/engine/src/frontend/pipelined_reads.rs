@@ -33,8 +33,8 @@ impl Frontend {
     /// after they arrived, so it follows everything that was committed by then.
     pub(super) fn serve_reads_before(&mut self, write: WriteId, pin: &Pin, state: &State, now: MonoTime) {
         let Some(id) = self.awaiting_connection(write) else { return };
-        if !self.lease_holds(id, now) {
-            return self.close(id, ConnectionEnd::LeaseOver);
+        if self.close_if_lease_ended(id, now) {
+            return;
         }
         while self.connections[id].due_read().is_some() {
             self.serve_due_read(id, pin, state, now);

@@ -107,9 +107,15 @@ impl BackupContext {
         role::decide(self.server.status.mode(), self.server.id, leader, &self.linked())
     }
 
-    /// Returns the index of the last applied entry, which is committed and durable in the local log.
+    /// Returns the index of the last applied entry.
     pub(super) fn applied(&self) -> u64 {
         self.server.state.read().applied_index().0
+    }
+
+    /// Returns an index up to which the local log has only committed entries. Beyond it, the replacements of uncommitted
+    /// entries may still wait for the disk.
+    pub(super) fn durable(&self) -> u64 {
+        self.server.status.core().durable.0
     }
 
     /// Returns a reader of this server's log, starting at `next`.

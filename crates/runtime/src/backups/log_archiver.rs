@@ -133,7 +133,7 @@ impl LogArchiver {
             None => self.store.insert(self.context.open()?).clone(),
         };
         let mut end = self.poll_store(&store, applied)?;
-        let is_same = self.has_same_history(&store, applied, now)?;
+        let is_same = self.has_same_history(&store, now)?;
         self.context.has_other_history.store(!is_same, Ordering::Relaxed);
         if !is_same {
             return Err(StoreError::OtherHistory.into());
@@ -195,11 +195,12 @@ impl LogArchiver {
 
     /// Returns whether the store matches this server's log, as far as that can be checked. It does not match if the
     /// servers were started from an old copy of their data.
-    fn has_same_history(&mut self, store: &Store, applied: u64, now: Instant) -> Result<bool, ArchiveError> {
+    fn has_same_history(&mut self, store: &Store, now: Instant) -> Result<bool, ArchiveError> {
         let Some(file) = self.unverified else {
             return Ok(!self.context.has_other_history.load(Ordering::Relaxed));
         };
-        if applied < file.last {
+        let durable = self.context.durable();
+        if durable < file.last {
             // A server that has just started receives the last entries from its peers.
             let since = *self.behind.get_or_insert(now);
             return Ok(now.duration_since(since) < self.takeover_delay() * PEER_WAIT_FACTOR);
@@ -210,7 +211,7 @@ impl LogArchiver {
             entries => entries?.pop(),
         };
         // The entry may have been purged.
-        let own = self.context.log_from(file.last).read(applied, 1).ok();
+        let own = self.context.log_from(file.last).read(durable, 1).ok();
         let own = own.and_then(|entries| entries.into_iter().next());
         self.unverified = None;
         Ok(archived.zip(own).is_none_or(|(archived, own)| archived == own))
@@ -227,7 +228,7 @@ impl LogArchiver {
         while end < applied {
             let context = &self.context;
             let reader = self.reader.get_or_insert_with(|| context.log_from(end + 1));
-            let entries = match reader.read(applied, context.buffer_bytes) {
+            let entries = match reader.read(context.durable(), context.buffer_bytes) {
                 Err(LogReadError::Gone { .. }) => {
                     (self.reader, self.newest) = (None, None);
                     let stuck = self.stuck.get_or_insert_with(Instant::now).elapsed();

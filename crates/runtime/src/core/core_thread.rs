@@ -439,8 +439,8 @@ impl CoreThread {
     fn exchange_disk_state(&mut self, now: MonoTime) {
         match self.core.update_disk_space(!self.resources.has_log_space(), now) {
             Some(true) => tracing::warn!(
-                "the log cannot grow here, and a quorum of other servers has space: clients are disconnected so that they \
-                 move there"
+                "the log cannot grow here, because its disk is full or far behind, and a quorum of other servers has \
+                 space: clients are disconnected so that they move there"
             ),
             Some(false) => tracing::info!("clients are accepted again"),
             None => {}
@@ -561,10 +561,10 @@ impl CoreThread {
                 self.follow_up.has_inbox_work = true;
             }
             CoreEffect::Wake(frontend) => self.workers[frontend.0 as usize].wake(),
-            CoreEffect::WriteSnapshot { term, index, membership } => {
+            CoreEffect::WriteSnapshot { term, index, membership, is_ahead_of_log } => {
                 // From here on, applying entries retains old records until the snapshot walk has reached them.
                 let mut state = self.state.write();
-                let request = SnapshotRequest::begin(&mut state, (index, term), membership);
+                let request = SnapshotRequest::begin(&mut state, (index, term), membership, is_ahead_of_log);
                 state.limit_stash(self.resources.memory().stash_limit(self.failed_snapshots));
                 drop(state);
                 self.log.budget().snapshot_began(clock::now());

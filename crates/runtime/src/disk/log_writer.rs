@@ -359,8 +359,8 @@ impl Writer {
             self.resources.faults().count(BurstKind::SlowFsync, took.as_millis() as u64, None);
             tracing::warn!(
                 took_ms = took.as_millis() as u64,
-                "writing the log took longer than fsync.warningthresholdms: the disk is slow or busy, and every \
-                 write waited for it"
+                "writing the log took longer than fsync.warningthresholdms: the disk is slow or busy, and \
+                 writes wait for it unless a majority of the disks is faster"
             );
         }
     }

@@ -326,7 +326,14 @@ mod tests {
     fn request(writer: &SnapshotWriter, index: u64) -> SnapshotRequest {
         let membership = Nodes { voters: vec![ostler_types::NodeId(2)], learners: vec![] };
         let walk = writer.state.write().begin_snapshot_walk();
-        SnapshotRequest { term: Term(1), index: LogIndex(index), zxid: Zxid(0), membership, walk }
+        SnapshotRequest {
+            term: Term(1),
+            index: LogIndex(index),
+            zxid: Zxid(0),
+            membership,
+            walk,
+            origin: ostler_storage::Origin::Local,
+        }
     }
 
     /// Writes snapshots at indexes 1 to `last`, and returns the log's purge limit.

@@ -181,6 +181,7 @@ mod tests {
     /// The status of a leader whose peers 2, 3 ... have these entries, or of a follower if there are none.
     fn status(committed: u64, matched: &[u64]) -> CoreStatus {
         let peer = |(node, &matched)| PeerProgress {
+            received: LogIndex(matched),
             node: NodeId(node),
             matched: LogIndex(matched),
             voter: true,

@@ -112,6 +112,7 @@ fn replicator(
         seed: ostler_platform::random::random_id(),
         keep_bytes: sizes.entries,
         message_bytes: sizes.message,
+        backlog_bytes: sizes.backlog,
         ..ConsensusSettings::new(NodeId(identity.node_id))
     };
     Ok(ostler_node::replicator(settings, log_tail, snapshot.as_ref(), membership)?)

@@ -61,7 +61,10 @@ impl Shared {
                     .with_four_letter_words(config.words)
                     .with_migration_trial(config.sessions.is_migration_trial),
             ),
-            lease: Arc::new(Lease::new(Millis::from_duration(config.elections.longest_election()))),
+            lease: Arc::new(
+                Lease::new(Millis::from_duration(config.elections.longest_election()))
+                    .with_sync_limit(config.sessions.timeouts.sync_limit().map(Millis::from_duration)),
+            ),
             read_memory: ReadMemory::new(long_reads, pinned),
             recorder: Arc::new(Recorder::new(settings::recorder_settings(config))),
             proxy_support,

@@ -51,7 +51,8 @@ const FOOTER_MAGIC: &[u8; 8] = b"OSTLREND";
 pub enum Origin {
     /// Created from this server's own log, which must therefore reach at least the snapshot's index.
     Local,
-    /// Received from another server. The log may still end before it or conflict with it.
+    /// Received from another server, or created from entries that only other servers had persisted. The log may still
+    /// end before it or conflict with it.
     Received,
 }
 

@@ -76,9 +76,10 @@ impl Frontend {
         let state = self.state.clone();
         let state = state.read();
         self.drain_inbox(&state, now);
-        if !self.lease_holds(id, now) {
-            self.close(id, ConnectionEnd::LeaseOver);
-        } else if is_much && !matches!(self.connections[id].phase, Phase::Established) {
+        if !self.close_if_lease_ended(id, now)
+            && is_much
+            && !matches!(self.connections[id].phase, Phase::Established)
+        {
             self.pause(id, Pause::Session);
         }
         self.feed_translated(id, &state, now);

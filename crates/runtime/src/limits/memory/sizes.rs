@@ -29,6 +29,8 @@ pub struct Sizes {
     pub message: usize,
     /// Applied log entries that are kept in memory for followers.
     pub entries: usize,
+    /// Log entries that wait for a disk which is slower than those of a majority.
+    pub backlog: usize,
     /// Log entries in one file of a backup, and a part of a snapshot that is read back from the store.
     pub backup: usize,
     /// Entries that wait for the audit log.
@@ -94,6 +96,7 @@ impl Sizes {
             queue: part(16, 4 * MIB, 64 * MIB),
             message: part(1_024, 64 * KIB, MIB),
             entries: part(128, 256 * KIB, 32 * MIB),
+            backlog: part(32, 2 * MIB, 256 * MIB),
             backup: part(256, 256 * KIB, 8 * MIB),
             audit: part(32, MIB, 32 * MIB),
             workers: part(64 * MIB as u64, 1, 512),
@@ -124,6 +127,7 @@ mod tests {
             queue: 4 * MIB,
             message: 64 * KIB,
             entries: 512 * KIB,
+            backlog: 2 * MIB,
             backup: 256 * KIB,
             audit: 2 * MIB,
             workers: 1,
@@ -141,6 +145,7 @@ mod tests {
             queue: 64 * MIB,
             message: MIB,
             entries: 32 * MIB,
+            backlog: 256 * MIB,
             backup: 8 * MIB,
             audit: 32 * MIB,
             workers: 512,

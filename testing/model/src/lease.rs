@@ -59,7 +59,7 @@ pub struct Rules {
     pub contact_waits_for_apply: bool,
     /// The deadline after an interruption of reports (8c).
     pub interrupted: Interrupted,
-    /// A new leader grants T + T/3, not T (8c).
+    /// A new leader grants T + T/3, not T, to the sessions of a server that does not report (8c).
     pub new_leader_grants_more: bool,
     /// While reports arrive, silence is measured up to heard-through, not to now (8d).
     pub silence_to_heard_through: bool,

@@ -19,16 +19,19 @@
 //!
 //! | model | invariants | world |
 //! |---|---|---|
+//! | [`lagging_disk`] | 1, 1a | logs in memory and on disk, power cuts, snapshots, backups, the replacement of a voter |
 //! | [`forwarding`] | 5, 6 | a client's writes, two servers, links, leaders |
 //! | [`boot`] | 5b | runs of one server, the sessions they create |
 //! | [`lease`] | 8a to 8d | a client, its server, the leader and its successor, time |
+//! | [`silence`] | 8e | a client, its server, leaders that alternate |
 //! | [`epoch`] | 10a | zxids on two servers, one of which restores a snapshot |
 //!
 //! `Rules` is a struct of switches. `Bounds` limits the number of faults of each kind. `Property` lists the properties
 //! that must hold. Liveness is checked too: from every state a settled one must be reachable without another fault.
 //! The tests search small bounds; `cargo run -p ostler-model --release --example deep` larger ones.
 //!
-//! Not modelled: several sessions, watches, changes of membership, drifting clocks, the in-doubt record (5d).
+//! Not modelled: several sessions, watches, sessions during changes of membership, drifting clocks, the in-doubt
+//! record (5d).
 //!
 //! A model shares no code with the server. It defines the rules; the tests of `engine` and `tree` check that the server
 //! keeps them.
@@ -36,8 +39,10 @@
 pub mod boot;
 pub mod epoch;
 pub mod forwarding;
+pub mod lagging_disk;
 pub mod lease;
 mod list;
 mod search;
+pub mod silence;
 
 pub use search::{Model, Report, Verdict, search};

@@ -104,7 +104,7 @@ async fn is_same_host(names: &[String], homes: &[PeerAddress], ip: IpAddr) -> bo
 
 async fn resolves_to<'h>(ip: IpAddr, hosts: impl Iterator<Item = &'h str>) -> bool {
     for host in hosts.take(MAX_NAMES) {
-        let found = resolve_host(&PeerAddress { host: host.to_owned(), port: 0 }).await.unwrap_or_default();
+        let found = resolve_host(PeerAddress { host: host.to_owned(), port: 0 }).await.unwrap_or_default();
         if found.iter().any(|address| address.ip().to_canonical() == ip.to_canonical()) {
             return true;
         }

@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use ostler_engine::FRAGMENTS_VERSION;
 use ostler_types::ServerId;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -25,7 +26,7 @@ use crate::{PeerEvent, PeerStatus, PeerTarget, certificate, tls};
 /// The backoff starts at zero, continues with this value, and doubles up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
-/// Interval between handshakes while either server is uninitialized.
+/// Interval between handshakes while either server is uninitialized, or a link is stalled.
 const HANDSHAKE_INTERVAL: Duration = Duration::from_millis(100);
 /// A link that lasted this long resets the backoff.
 const STABLE_LINK: Duration = Duration::from_secs(1);
@@ -124,13 +125,15 @@ impl Dialer {
     /// Runs until it is aborted or the server stops.
     pub async fn run(mut self) {
         loop {
+            let began = Instant::now();
             let pause = match self.attempt().await {
                 Attempt::Linked(lived) => {
                     self.pause.link_ended(lived);
                     self.pause.next()
                 }
                 Attempt::HandshakeOnly => HANDSHAKE_INTERVAL,
-                Attempt::Failed => self.pause.next(),
+                // A pause after a timeout would delay the recovery from an outage.
+                Attempt::Failed => self.pause.next().saturating_sub(began.elapsed()),
                 Attempt::Stopped => return,
             };
             if !pause.is_zero() {
@@ -150,8 +153,8 @@ impl Dialer {
             }
         };
         let is_trusted = connection.is_proven() || !self.shared.trust.is_required();
-        let mac = match connection.confirm().await {
-            Ok([mac, _]) => mac,
+        let macs = match connection.confirm().await {
+            Ok(macs) => macs,
             Err(error) => {
                 self.log_failure(&DialError::Handshake { address: connection.address, error });
                 return Attempt::Failed;
@@ -164,11 +167,11 @@ impl Dialer {
             self.shared.emit(PeerEvent::Heard { hello, standing: Some(standing), is_trusted });
             return Attempt::HandshakeOnly;
         }
-        self.link(connection, mac).await
+        self.link(connection, macs).await
     }
 
     /// Sends until the link is lost.
-    async fn link(&mut self, connection: OutboundConnection, mac: Option<Mac>) -> Attempt {
+    async fn link(&mut self, connection: OutboundConnection, macs: [Option<Mac>; 2]) -> Attempt {
         let OutboundConnection { stream, address, hello, version, standing, wants_secret, .. } = connection;
         let (server_id, node_id) = (self.server_id, hello.from.node_id);
         if let Err(refusal) = self.shared.check_node_is_unique(&hello) {
@@ -176,22 +179,22 @@ impl Dialer {
             return Attempt::Failed;
         }
         self.shared.membership.met(&hello);
-        self.known_good = Some(address);
         self.missed = None;
         let began = Instant::now();
         self.log_recovery();
         tracing::debug!(server = server_id.get(), %address, "peer connected");
-        let mut link = OpenLink::new(&self.shared, server_id, node_id, wants_secret);
-        let linked = LinkedPeer { address, version, node_id, incarnation: hello.from.incarnation };
+        let link = OpenLink::new(&self.shared, server_id, node_id, version, wants_secret);
+        let mut linked = LinkedPeer { address, version, node_id, incarnation: hello.from.incarnation };
         self.shared.links.linked.lock().insert(server_id, linked);
-        let is_proven = mac.is_some();
+        let is_proven = macs[0].is_some();
         let number = link.queue.number;
-        self.shared.emit(PeerEvent::Up { hello, version, standing, link: number });
+        self.shared.emit(PeerEvent::Up { hello, version, standing: standing.clone(), link: number });
         let end = tokio::select! {
-            end = link.queue.run(stream.split(), mac) => Some(end),
+            end = self.send(&link.queue, stream, macs, &mut linked, &standing) => Some(end),
             () = self.wait_for_shared_secret(), if !is_proven => None,
         };
         drop(link);
+        self.known_good = Some(linked.address);
         if let Some(LinkEnd::Stopped) = end {
             return Attempt::Stopped;
         }
@@ -202,6 +205,54 @@ impl Dialer {
             tracing::warn!(server = server_id.get(), %address, "peer connection lost: {end}");
         }
         Attempt::Linked(began.elapsed())
+    }
+
+    /// Runs a link, and moves it to a new connection whenever one can be established while the current one is stalled.
+    /// After an outage, TCP would wait for a retransmission timer that has grown to about the length of the outage.
+    async fn send(
+        &self,
+        queue: &LinkQueue,
+        mut stream: Stream,
+        mut macs: [Option<Mac>; 2],
+        peer: &mut LinkedPeer,
+        standing: &PeerStatus,
+    ) -> LinkEnd {
+        let expected = (peer.node_id, peer.incarnation, standing, macs[0].is_some());
+        loop {
+            if peer.version >= FRAGMENTS_VERSION {
+                socket::tune_resumable(&stream);
+            }
+            let mut next = tokio::select! {
+                biased;
+                end = queue.run(stream.split(), macs) => return end,
+                next = queue.while_stalled(async || self.reconnect(peer.address).await) => next,
+            };
+            let from = &next.hello.from;
+            if (from.node_id, from.incarnation, &next.standing, next.is_proven()) != expected {
+                return LinkEnd::NotResumed;
+            }
+            let Ok(confirmed) = next.confirm().await else { return LinkEnd::NotResumed };
+            (stream, macs, peer.address) = (next.stream, confirmed, next.address);
+            self.shared.links.linked.lock().insert(self.server_id, *peer);
+            tracing::debug!(server = self.server_id.get(), address = %peer.address, "replaced a stalled peer connection");
+        }
+    }
+
+    /// Dials until the server answers, at `address` or another. The peer keeps the current connection until the new one
+    /// is confirmed, so this can be cancelled.
+    async fn reconnect(&self, address: SocketAddr) -> OutboundConnection {
+        let (shared, purpose) = (&self.shared, Purpose::Link);
+        let same =
+            async || connect_to(shared, self.server_id, address, AddressSource::Unverified, purpose).await;
+        let others = async || {
+            tokio::time::sleep(MAX_BACKOFF).await;
+            let target = self.target.borrow().clone();
+            connect_to_any(shared, &target, Some(address), purpose).await
+        };
+        tokio::select! {
+            connection = retry(same) => connection,
+            connection = retry(others) => connection,
+        }
     }
 
     /// Waits until the two servers share a secret. An older link is then re-established, because its frames have no
@@ -277,6 +328,17 @@ impl Dialer {
     }
 }
 
+/// Repeats `dial` until it succeeds, at most once per [`HANDSHAKE_INTERVAL`].
+async fn retry(dial: impl AsyncFn() -> Result<OutboundConnection, DialError>) -> OutboundConnection {
+    loop {
+        let pause = tokio::time::sleep(HANDSHAKE_INTERVAL);
+        if let Ok(connection) = dial().await {
+            return connection;
+        }
+        pause.await;
+    }
+}
+
 /// Guard for an established link. Reports the link as down when dropped.
 struct OpenLink<'a> {
     queue: LinkQueue,
@@ -286,12 +348,18 @@ struct OpenLink<'a> {
 }
 
 impl OpenLink<'_> {
-    fn new(shared: &Shared, server_id: ServerId, node_id: u64, wants_secret: bool) -> OpenLink<'_> {
+    fn new(
+        shared: &Shared,
+        server_id: ServerId,
+        node_id: u64,
+        version: u16,
+        wants_secret: bool,
+    ) -> OpenLink<'_> {
         shared.open_links.update(|open| open + 1);
         if wants_secret {
             shared.without_secret.borrow_mut().insert(node_id);
         }
-        OpenLink { queue: shared.links.open(node_id), shared, server_id, node_id }
+        OpenLink { queue: shared.links.open(node_id, version), shared, server_id, node_id }
     }
 }
 
@@ -325,19 +393,20 @@ pub(crate) async fn connect_to_any(
 ) -> Result<OutboundConnection, DialError> {
     let mut failed = None;
     for configured in &target.addresses {
-        let found = match socket::resolve_host(configured).await {
+        let found = match shared.resolver.resolve(configured, socket::resolve_host(configured.clone())).await
+        {
             Ok(found) => found,
             Err(error) => {
                 failed.get_or_insert(DialError::LookUp { host: configured.host.clone(), error });
                 continue;
             }
         };
-        let source = if shared.is_home(target.server_id, configured) {
+        let source = if found.is_current() && shared.is_home(target.server_id, configured) {
             AddressSource::Membership
         } else {
             AddressSource::Unverified
         };
-        for address in found.into_iter().filter(|&address| Some(address) != tried) {
+        for address in found.addresses.into_iter().filter(|&address| Some(address) != tried) {
             match connect_to(shared, target.server_id, address, source, purpose).await {
                 Ok(connection) => return Ok(connection),
                 Err(error @ DialError::SecretSent { .. }) => return Err(error),
@@ -504,7 +573,7 @@ mod tests {
     #[tokio::test]
     async fn a_link_that_ends_leaves_no_trace() {
         let (shared, _events) = super::super::tests::shared();
-        let link = OpenLink::new(&shared, 2.into(), 7, true);
+        let link = OpenLink::new(&shared, 2.into(), 7, 1, true);
         let linked =
             LinkedPeer { address: ([127, 0, 0, 1], 1).into(), version: 1, node_id: 7, incarnation: 1 };
         shared.links.linked.lock().insert(2.into(), linked);

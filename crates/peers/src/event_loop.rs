@@ -55,6 +55,7 @@ pub async fn run(
                 // A removed server reconnects and then learns its new status.
                 let wanted = |server| targets.iter().any(|target| target.server_id == server);
                 shared.connected.borrow_mut().keep(wanted);
+                shared.resolver.keep(|name| targets.iter().any(|target| target.addresses.contains(name)));
                 dialers.set(targets);
             }
             Command::Myself(myself) => {

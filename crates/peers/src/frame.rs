@@ -1,7 +1,7 @@
 //! Framing of messages on a connection between servers; see `docs/reference/peer-protocol.md`.
 //!
 //! ```text
-//! 0  length   u32  of the payload, 1 to the connection's limit
+//! 0  length   u32  of the payload, 1 to the connection's limit; on a link, the top four bits are the frame's kind
 //! 4  crc      u32  CRC-32C of the length's four bytes and the payload
 //! 8  payload  length bytes
 //!    mac     16 bytes, between servers that have proven that they belong together
@@ -18,6 +18,8 @@ use crate::proof::{MAC_BYTES, Mac};
 pub(crate) const FRAME_HEADER: usize = 8;
 /// The longest payload on a link, in bytes. The longest log entry is shorter.
 pub const MAX_FRAME_BYTES: usize = (64 << 20) + (64 << 10);
+/// Bits of the length field below the kind.
+const LENGTH_BITS: u32 = 28;
 /// Memory offered to one read. A frame longer than this grows its buffer only as its bytes arrive.
 const READ_BYTES: usize = 256 << 10;
 /// Read size where only short frames are expected, as during the handshake.
@@ -48,6 +50,17 @@ pub enum BadFrame {
         /// The payload's length.
         length: usize,
     },
+    /// The frame is intact, but violates the protocol of a link.
+    #[error("unexpected frame of kind {kind} with {length} bytes")]
+    Unexpected {
+        /// The kind in the header.
+        kind: u8,
+        /// The payload's length.
+        length: usize,
+    },
+    /// The peer tried to continue a link from a position that this server does not have.
+    #[error("the link cannot be resumed")]
+    UnknownLink,
 }
 
 /// Failure to read a frame.
@@ -68,12 +81,17 @@ pub enum ReadError {
 /// # Panics
 /// If the payload is empty or longer than [`MAX_FRAME_BYTES`].
 pub(crate) fn frame_header(payload: &[u8]) -> [u8; FRAME_HEADER] {
+    header_of_kind(0, payload)
+}
+
+/// Like [`frame_header`], for any kind of frame on a link.
+pub(crate) fn header_of_kind(kind: u8, payload: &[u8]) -> [u8; FRAME_HEADER] {
     assert!(
         (1..=MAX_FRAME_BYTES).contains(&payload.len()),
         "{} bytes is not a valid frame length",
         payload.len()
     );
-    let length = (payload.len() as u32).to_le_bytes();
+    let length = (payload.len() as u32 | u32::from(kind) << LENGTH_BITS).to_le_bytes();
     let crc = crc32c::crc32c_append(crc32c::crc32c(&length), payload).to_le_bytes();
     let mut header = [0; FRAME_HEADER];
     header[..4].copy_from_slice(&length);
@@ -85,6 +103,7 @@ pub(crate) fn frame_header(payload: &[u8]) -> [u8; FRAME_HEADER] {
 pub struct FrameReader {
     buffer: BytesMut,
     limit: usize,
+    has_kinds: bool,
     /// Verifies the MAC of each frame, if set.
     mac: Option<Mac>,
 }
@@ -92,7 +111,7 @@ pub struct FrameReader {
 impl FrameReader {
     /// `limit` is the longest payload accepted, in bytes.
     pub fn new(limit: usize) -> FrameReader {
-        FrameReader { buffer: BytesMut::new(), limit, mac: None }
+        FrameReader { buffer: BytesMut::new(), limit, has_kinds: false, mac: None }
     }
 
     /// Appends received bytes to the buffer.
@@ -103,6 +122,15 @@ impl FrameReader {
     /// Sets the longest payload accepted.
     pub(crate) fn limit_to(&mut self, limit: usize) {
         self.limit = limit;
+    }
+
+    /// Accepts frames of kinds other than 0.
+    pub fn accept_kinds(&mut self) {
+        self.has_kinds = true;
+    }
+
+    pub(crate) fn has_bytes(&self) -> bool {
+        !self.buffer.is_empty()
     }
 
     /// Sets the MAC that all following frames must carry.
@@ -131,10 +159,19 @@ impl FrameReader {
     /// See [`BadFrame`].
     #[expect(clippy::should_implement_trait, reason = "bytes may follow: this is no iterator")]
     pub fn next(&mut self) -> Result<Option<Bytes>, BadFrame> {
+        Ok(self.next_with_kind()?.map(|(_, payload)| payload))
+    }
+
+    /// Like [`next`](Self::next), with the frame's kind.
+    ///
+    /// # Errors
+    /// See [`BadFrame`].
+    pub fn next_with_kind(&mut self) -> Result<Option<(u8, Bytes)>, BadFrame> {
         let Some((header, rest)) = self.buffer.split_first_chunk::<FRAME_HEADER>() else { return Ok(None) };
         let [a, b, c, d, crc @ ..] = *header;
         let claimed = u32::from_le_bytes([a, b, c, d]);
-        let length = claimed as usize;
+        let kind = if self.has_kinds { (claimed >> LENGTH_BITS) as u8 } else { 0 };
+        let length = (claimed - (u32::from(kind) << LENGTH_BITS)) as usize;
         if !(1..=self.limit).contains(&length) {
             return Err(BadFrame::Length { length: claimed, limit: self.limit });
         }
@@ -146,19 +183,19 @@ impl FrameReader {
             return Err(BadFrame::Checksum { length });
         }
         if let Some(expected) = &mut self.mac
-            && !bool::from(expected.next(payload).ct_eq(mac))
+            && !bool::from(expected.next_of_kind(kind, payload).ct_eq(mac))
         {
             return Err(BadFrame::Mark { length });
         }
         if length <= COPY_BYTES {
             let payload = Bytes::copy_from_slice(payload);
             self.buffer.advance(FRAME_HEADER + length + mac_bytes);
-            return Ok(Some(payload));
+            return Ok(Some((kind, payload)));
         }
         self.buffer.advance(FRAME_HEADER);
         let payload = self.buffer.split_to(length).freeze();
         self.buffer.advance(mac_bytes);
-        Ok(Some(payload))
+        Ok(Some((kind, payload)))
     }
 
     /// Waits for one frame.
@@ -191,11 +228,9 @@ pub(crate) async fn write_frame(
     payload: &[u8],
 ) -> std::io::Result<()> {
     let header: [u8; FRAME_HEADER] = frame_header(payload);
-    stream.write_all(&header).await?;
-    stream.write_all(payload).await?;
-    if let Some(mac) = mac {
-        stream.write_all(&mac.next(payload)).await?;
-    }
+    let mac = mac.as_mut().map(|mac| mac.next(payload));
+    let mac = mac.as_slice().as_flattened();
+    stream.write_all_buf(&mut Buf::chain(&header[..], payload).chain(mac)).await?;
     stream.flush().await
 }
 
@@ -253,6 +288,19 @@ mod tests {
         );
         let cut = marked[0].len() - 1;
         assert_eq!(read(&marked[0][..cut]), Ok((None, None)), "the mark has not come completely");
+    }
+
+    #[test]
+    fn the_mac_covers_the_kind() {
+        use super::super::proof::mac_for_tests as mac;
+        for (kind, expected) in [(2, Ok(Some((2, Bytes::from("a"))))), (1, Err(BadFrame::Mark { length: 1 }))]
+        {
+            let mut reader = FrameReader::new(1);
+            reader.accept_kinds();
+            reader.expect(Some(mac()));
+            reader.push(&[&header_of_kind(kind, b"a")[..], b"a", &mac().next_of_kind(2, b"a")].concat());
+            assert_eq!(reader.next_with_kind(), expected);
+        }
     }
 
     #[test]

@@ -143,7 +143,8 @@ impl Peers {
         self.command(Command::Listen(addresses));
     }
 
-    /// Sends frames to a node, all or none, without waiting. Unwritten bytes are queued.
+    /// Sends frames to a node, without waiting. Unwritten bytes are queued. Each class of frames is queued completely or
+    /// not at all, and a full bulk queue does not affect the urgent ones.
     ///
     /// # Panics
     /// If a frame is empty or longer than [`MAX_FRAME_BYTES`](crate::MAX_FRAME_BYTES).

@@ -13,7 +13,7 @@ use crate::hello::{BadGreeting, Greeting, Hello, MAGIC, Refusal};
 use crate::proof::{KeyError, MAX_CONFIRM_BYTES, Proofs};
 
 /// Timeout for each handshake message.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A failed handshake.
 #[derive(Debug, thiserror::Error)]

@@ -2,11 +2,13 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::rc::{Rc, Weak};
 
 use ostler_types::ServerId;
 use tokio::task::AbortHandle;
 
 use crate::hello::{Hello, Myself, Refusal, RefusalCode};
+use crate::link_reader::Inbox;
 use crate::links::LinkedPeer;
 
 /// The inbound links, at most one per server id.
@@ -15,6 +17,8 @@ pub struct InboundLinks {
     by_server: HashMap<ServerId, InboundLink>,
     /// Node id and incarnation of the last superseded process of each server.
     replaced: HashMap<ServerId, (u64, u64)>,
+    /// By node id, incarnation, and whether the connections are authenticated.
+    inboxes: HashMap<(u64, u64, bool), Weak<Inbox>>,
     counter: u64,
 }
 
@@ -86,6 +90,15 @@ impl InboundLinks {
             }
         }
         number
+    }
+
+    /// Returns the inbox of the process's previous connection if it still exists, or else a new one.
+    pub(crate) fn inbox(&mut self, from: &Myself, is_proven: bool, capacity: usize) -> Rc<Inbox> {
+        self.inboxes.retain(|_, inbox| inbox.strong_count() > 0);
+        let known = self.inboxes.entry((from.node_id, from.incarnation, is_proven)).or_default();
+        let inbox = known.upgrade().unwrap_or_else(|| Rc::new(Inbox::new(capacity)));
+        *known = Rc::downgrade(&inbox);
+        inbox
     }
 
     pub(crate) fn unregister(&mut self, server_id: ServerId, number: u64) {

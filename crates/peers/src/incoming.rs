@@ -7,22 +7,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use ostler_engine::FRAGMENTS_VERSION;
 use ostler_platform::log_rate_limit::{self, Line};
-use tokio::io::AsyncRead;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_local};
 
 use crate::compatibility::check_compatibility;
-use crate::frame::{FrameReader, MAX_FRAME_BYTES, ReadError};
+use crate::frame::{BadFrame, FrameReader, ReadError};
 use crate::handshake::{self, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
+use crate::link_reader::LinkReader;
 use crate::log_throttle::Subject;
 use crate::proof::{self, Mac, Transcript};
 use crate::shared::Shared;
 use crate::socket::{self, Stream};
-use crate::{Credit, PeerEvent, PeerStatus, certificate, request, snapshot_transfer, tls};
+use crate::{PeerEvent, PeerStatus, certificate, request, snapshot_transfer, tls};
 
 /// Maximum number of connections that have not completed the handshake; one more closes the oldest. An ensemble needs
 /// only a few, during startup.
@@ -96,6 +95,7 @@ pub async fn listen(shared: Rc<Shared>, listener: TcpListener) {
 /// A peer whose inbound connection was accepted.
 struct InboundPeer {
     hello: Hello,
+    version: u16,
     we_are_initialized: bool,
     is_trusted: bool,
     /// The MACs for the peer's frames and for ours.
@@ -123,7 +123,7 @@ async fn receive(
         }
     };
     drop(pending_handshake);
-    let InboundPeer { hello, we_are_initialized, is_trusted, macs: [theirs, ours] } = peer;
+    let InboundPeer { hello, version, we_are_initialized, is_trusted, macs: [theirs, ours] } = peer;
     if admit(&shared, &hello).is_err() {
         // Another connection won the race. The peer receives the refusal when it retries.
         return;
@@ -141,14 +141,18 @@ async fn receive(
     shared.membership.met(&hello);
     frames.expect(theirs);
     match hello.purpose {
-        Purpose::Link => receive_frames(shared, stream, address, hello, frames).await,
+        Purpose::Link => {
+            let reader =
+                LinkReader { stream, frames, mac: ours, version, server_id, node_id: hello.from.node_id };
+            receive_frames(shared, reader, address, hello).await;
+        }
         Purpose::Snapshot => {
             let Ok(_sending) = Arc::clone(&shared.sending).try_acquire_owned() else {
                 // The peer retries.
                 return;
             };
             if socket::extend_timeout(&stream).is_ok() {
-                snapshot_transfer::serve(&shared, &mut stream, &mut frames, ours, server_id).await;
+                snapshot_transfer::serve(&shared, &mut stream, &mut frames, ours, server_id, version).await;
             }
         }
         Purpose::Question => request::answer(&shared, &mut stream, &mut frames, ours).await,
@@ -242,7 +246,7 @@ async fn accept_handshake(
     if has_left || shared.identity() != identity {
         return Ok(None);
     }
-    Ok(Some(InboundPeer { hello, we_are_initialized, is_trusted, macs }))
+    Ok(Some(InboundPeer { hello, version, we_are_initialized, is_trusted, macs }))
 }
 
 /// Logs a refusal and sends it to the peer.
@@ -260,23 +264,22 @@ async fn refuse(shared: &Shared, stream: &mut Stream, address: SocketAddr, hello
 /// Receives frames until the link closes.
 async fn receive_frames(
     shared: Rc<Shared>,
-    mut stream: Stream,
+    mut reader: LinkReader<Stream>,
     address: SocketAddr,
     hello: Hello,
-    mut frames: FrameReader,
 ) {
-    let (server_id, node_id) = (hello.from.server_id, hello.from.node_id);
-    let is_proven = frames.is_marked();
+    let server_id = hello.from.server_id;
+    let (is_proven, is_resumable) = (reader.frames.is_marked(), reader.version >= FRAGMENTS_VERSION);
+    if is_resumable {
+        socket::tune_resumable(&reader.stream);
+    }
+    let inbox = shared.connected.borrow_mut().inbox(&hello.from, is_proven, 2 * shared.settings.queue_bytes);
     let task = spawn_local({
-        let shared = Rc::clone(&shared);
+        let (shared, inbox) = (Rc::clone(&shared), Rc::clone(&inbox));
         async move {
-            frames.limit_to(MAX_FRAME_BYTES);
-            // Reading pauses when this many bytes are unprocessed.
-            let unread_bytes = 2 * shared.settings.queue_bytes;
-            let emit = |frames, credit| shared.emit(PeerEvent::Frames { server_id, node_id, frames, credit });
-            let error = forward_frames(&mut stream, &mut frames, unread_bytes, emit).await;
+            let Err(error) = reader.run(&inbox, |event| shared.emit(event)).await;
             match error {
-                ReadError::Bad(error) => {
+                ReadError::Bad(error) if error != BadFrame::UnknownLink => {
                     if shared.should_log(Subject::From(server_id), &error.to_string()) {
                         tracing::error!(
                             server = server_id.get(),
@@ -300,95 +303,18 @@ async fn receive_frames(
     // The link is closed whether the task finished or was aborted.
     let _ = task.await;
     shared.connected.borrow_mut().unregister(server_id, number);
-}
-
-/// Emits frames as they arrive, and pauses while the unprocessed ones exceed the capacity.
-async fn forward_frames(
-    stream: &mut (impl AsyncRead + Unpin),
-    reader: &mut FrameReader,
-    capacity_bytes: usize,
-    emit: impl Fn(Vec<Bytes>, Credit),
-) -> ReadError {
-    let capacity = Arc::new(Semaphore::new(capacity_bytes));
-    loop {
-        let mut frames = Vec::new();
-        let mut bytes = 0;
-        let ended = loop {
-            match reader.next() {
-                Ok(Some(frame)) => {
-                    bytes += frame.len();
-                    frames.push(frame);
-                }
-                Ok(None) => break None,
-                Err(error) => break Some(error),
-            }
-        };
-        if !frames.is_empty() {
-            let bytes = bytes.min(capacity_bytes) as u32;
-            let permit =
-                Arc::clone(&capacity).acquire_many_owned(bytes).await.expect("the semaphore is never closed");
-            emit(frames, Credit(permit));
-        }
-        if let Some(error) = ended {
-            return error.into();
-        }
-        if let Err(error) = reader.fill(stream).await {
-            return error;
-        }
+    if is_resumable {
+        // Keeps the inbox, because the end of a connection may arrive before the handshake of its replacement.
+        tokio::time::sleep(handshake::HANDSHAKE_TIMEOUT).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::AsyncWriteExt;
     use tokio::task::yield_now;
 
-    use super::super::frame::frame_header;
     use super::*;
     use crate::inbound_links::InboundLinks;
-
-    #[tokio::test]
-    async fn unprocessed_frames_hold_buffer_capacity() {
-        // The pipe holds one frame, and the receive buffer two.
-        let payload = [7; 40];
-        let (mut theirs, mut ours) = tokio::io::duplex(48);
-        let passed = RefCell::new(Vec::new());
-        let mut reader = FrameReader::new(100);
-        let passes = forward_frames(&mut ours, &mut reader, 100, |frames, credit| {
-            passed.borrow_mut().push((frames, credit))
-        });
-        let deals = async {
-            for _ in 0..8 {
-                theirs.write_all(&frame_header(&payload)).await.unwrap();
-                theirs.write_all(&payload).await.unwrap();
-                for _ in 0..100 {
-                    yield_now().await;
-                }
-                let waiting = passed.borrow().len();
-                assert!(waiting <= 2, "{waiting} frames were passed on");
-                if passed.borrow().len() == 2 {
-                    // The next one is read, and waits.
-                    theirs.write_all(&frame_header(&payload)).await.unwrap();
-                    theirs.write_all(&payload).await.unwrap();
-                    for _ in 0..100 {
-                        yield_now().await;
-                    }
-                    assert_eq!(passed.borrow().len(), 2);
-                    let (frames, _) = passed.borrow_mut().remove(0);
-                    assert_eq!(frames, [&payload[..]]);
-                    for _ in 0..100 {
-                        yield_now().await;
-                    }
-                    assert_eq!(passed.borrow().len(), 2, "room for the one that waited");
-                    passed.borrow_mut().clear();
-                }
-            }
-        };
-        tokio::select! {
-            error = passes => panic!("{error}"),
-            () = deals => {}
-        }
-    }
 
     fn endless() -> AbortHandle {
         tokio::spawn(std::future::pending::<()>()).abort_handle()

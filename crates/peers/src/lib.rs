@@ -1,8 +1,9 @@
 //! Transport between the servers of an ensemble.
 //!
 //! Each server dials every other one to *send*, and receives on the connections that the others dialed. A link
-//! therefore has one direction, and its loss identifies exactly which frames are in doubt. Frames are opaque to this
-//! crate. They arrive in order and at most once; frames in flight are lost when a link breaks.
+//! therefore has one direction, and its loss identifies exactly which frames are in doubt. Frames arrive at most once,
+//! and in order, except that urgent ones may overtake [bulk](ostler_engine::is_bulk) ones. Frames in flight are lost when
+//! a link breaks.
 //! `docs/reference/peer-protocol.md` describes the wire format and the refusals.
 //!
 //! * [`Peers`] is the handle; [`PeerEvent`] is everything it reports.
@@ -25,13 +26,18 @@ mod handshake;
 mod hello;
 mod inbound_links;
 mod incoming;
+mod link_frame;
+mod link_reader;
 mod links;
 mod listeners;
 mod log_throttle;
 mod membership;
 mod proof;
+mod reassembly;
 mod request;
+mod resolver;
 mod secret;
+mod send_queue;
 mod settings;
 mod shared;
 mod snapshot_transfer;
@@ -43,6 +49,7 @@ mod tests;
 mod tls;
 mod tls_error;
 mod trust;
+mod window;
 
 pub use event::{Credit, FetchError, PeerEvent};
 pub use frame::{BadFrame, FrameReader, MAX_FRAME_BYTES};
@@ -59,9 +66,11 @@ pub use ostler_node::PeerStatus;
 /// The name of [`PeerStatus`] in release 0.2.0.
 #[doc(hidden)]
 pub use ostler_node::PeerStatus as Standing;
+pub use reassembly::Reassembly;
 pub use request::{AskError, Asked, MAX_ANSWER_BYTES, MAX_QUESTION_BYTES};
 pub use secret::{SECRET_FILE, Secret, SecretError};
 pub use settings::PeerSettings;
 pub use shared::{Answering, QUESTIONS, TRANSFERS};
+pub use socket::CONNECT_ATTEMPTS;
 pub use tls::PeerTls;
 pub use trust::{Secrets, SharedSecrets};

@@ -10,24 +10,30 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use ostler_types::ServerId;
-use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::sync::Notify;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::io::{AsyncRead, AsyncWriteExt};
+use tokio::sync::{Notify, watch};
 
-use crate::frame::{FRAME_HEADER, MAX_FRAME_BYTES, frame_header};
-use crate::proof::{MAC_BYTES, Mac};
+use crate::frame::{FrameReader, MAX_FRAME_BYTES, ReadError, header_of_kind};
+use crate::link_frame::{ACKNOWLEDGED, BUSY};
+use crate::proof::Mac;
+use crate::send_queue::{Batch, SendQueue};
 use crate::socket::Writer;
 
 /// Frames up to this size are coalesced into one write; longer ones are written without copying.
 const GATHER_BYTES: usize = 32 << 10;
-/// Bytes gathered for one write.
-const WRITE_BYTES: usize = 256 << 10;
 /// Maximum number of bytes that a sending thread writes itself. Copying and authenticating more is slower than waking
 /// the link's task.
 const AT_ONCE_BYTES: usize = 64 << 10;
+/// Interval for requesting an acknowledgement, if the volume of traffic does not require one sooner.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// A connection is stalled after this many checks without an expected reply. That leaves TCP time for its first
+/// retransmission.
+const STALL_CHECKS: u32 = 3;
 
 /// Policy for a frame that cannot be queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,14 +87,14 @@ struct Link {
     work: Notify,
     /// Notified when a [`Delivery::OrBreak`] frame did not fit into the queue.
     overflow: Notify,
+    /// Number of consecutive checks at which a reply was missing.
+    silence: watch::Sender<u32>,
 }
 
-#[derive(Default)]
 struct Outbox {
-    /// Frames not yet handed to the writer.
-    frames: Vec<Bytes>,
-    /// Bytes not yet written, headers included.
-    queued: usize,
+    queue: SendQueue,
+    /// Number of connections that the link has had.
+    connections: u64,
     /// `None` while a thread or the task is writing.
     writer: Option<LinkWriter>,
     /// Set when no more frames are accepted.
@@ -103,8 +109,8 @@ struct LinkWriter {
     mac: Option<Mac>,
     /// Unwritten frames with their headers and MACs.
     bytes: Vec<u8>,
-    /// Bytes of these frames that [`Outbox::queued`] counts.
-    counted: usize,
+    /// [`Outbox::connections`] when this writer was created.
+    connection: u64,
 }
 
 /// The task's end of a link. While it exists frames can be sent.
@@ -123,10 +129,12 @@ pub(crate) enum LinkEnd {
     Closed,
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("the peer sent unexpected data on a one-way connection")]
+    #[error("the peer sent an invalid acknowledgement")]
     UnexpectedData,
     #[error("the send queue overflowed because the peer reads too slowly")]
     Overflow,
+    #[error("the connection stalled, and the link cannot continue on a new one")]
+    NotResumed,
     #[error("this server is shutting down")]
     Stopped,
 }
@@ -143,10 +151,18 @@ impl Links {
     }
 
     /// Opens a link to a node that has none. Frames wait until it [runs](LinkQueue::run).
-    pub fn open(self: &Arc<Links>, node_id: u64) -> LinkQueue {
+    pub fn open(self: &Arc<Links>, node_id: u64, version: u16) -> LinkQueue {
         let number = self.opened.fetch_add(1, Ordering::Relaxed) + 1;
-        let link =
-            Arc::new(Link { number, outbox: Mutex::default(), work: Notify::new(), overflow: Notify::new() });
+        let queue = SendQueue::new(number, version, self.queue_bytes);
+        let outbox =
+            Mutex::new(Outbox { queue, connections: 0, writer: None, is_closed: false, broken: None });
+        let link = Arc::new(Link {
+            number,
+            outbox,
+            work: Notify::new(),
+            overflow: Notify::new(),
+            silence: watch::Sender::new(0),
+        });
         let before = self.by_node.lock().insert(node_id, Arc::clone(&link));
         if let Some(before) = before {
             before.close();
@@ -160,7 +176,7 @@ impl Links {
         assert!(frames.iter().all(fits), "a frame has 1 to {MAX_FRAME_BYTES} bytes");
         let open = self.by_node.lock().get(&node_id).cloned();
         match open.filter(|open| link.is_none_or(|number| number == open.number)) {
-            Some(open) => open.send(frames, delivery, self.queue_bytes),
+            Some(open) => open.send(frames, delivery),
             None => Sent::NoLink,
         }
     }
@@ -168,7 +184,7 @@ impl Links {
     /// Bytes that wait to be written to a node.
     #[cfg(test)]
     pub fn queued(&self, node_id: u64) -> usize {
-        self.by_node.lock().get(&node_id).map_or(0, |link| link.outbox.lock().queued)
+        self.by_node.lock().get(&node_id).map_or(0, |link| link.outbox.lock().queue.queued())
     }
 
     /// Stops accepting frames. Queued frames are still written.
@@ -179,69 +195,61 @@ impl Links {
 }
 
 impl Link {
-    /// `capacity` is the maximum number of queued bytes.
-    fn send(&self, frames: Vec<Bytes>, delivery: Delivery, capacity: usize) -> Sent {
-        let bytes: usize = frames.iter().map(|frame| FRAME_HEADER + frame.len()).sum();
+    fn send(&self, frames: Vec<Bytes>, delivery: Delivery) -> Sent {
         let mut outbox = self.outbox.lock();
         if outbox.is_closed {
             return Sent::NoLink;
         }
-        // An empty queue accepts any size, or a frame longer than the limit could never be sent.
-        if outbox.queued > 0 && outbox.queued + bytes > capacity {
-            if delivery == Delivery::OrBreak {
-                // Whatever came after the missing frame would be out of order.
-                outbox.is_closed = true;
-                outbox.broken = Some(LinkEnd::Overflow);
-                drop(outbox);
-                self.overflow.notify_one();
-            }
-            return Sent::Full;
-        }
-        outbox.queued += bytes;
-        if let Some(writer) = outbox.writer_for_sender(bytes) {
+        let sent = if outbox.queue.push(frames) { Sent::Queued } else { Sent::Full };
+        if (sent, delivery) == (Sent::Full, Delivery::OrBreak) {
+            // Whatever came after the missing frame would be out of order.
+            outbox.is_closed = true;
+            outbox.broken = Some(LinkEnd::Overflow);
             drop(outbox);
-            self.write_at_once(writer, &frames);
-            return Sent::Queued;
+            self.overflow.notify_one();
+        } else if let Some((writer, batch)) = outbox.writer_for_sender() {
+            drop(outbox);
+            self.write_at_once(writer, &batch);
+        } else {
+            self.wake_task(outbox);
         }
-        outbox.frames.extend(frames);
-        // The holder of the writer checks the queue before returning it.
-        let is_idle = outbox.writer.is_some();
+        sent
+    }
+
+    /// Wakes the task if it has work. If the writer is in use, its holder checks the queue when it returns it.
+    fn wake_task(&self, outbox: MutexGuard<'_, Outbox>) {
+        let has_work = outbox.has_work() || outbox.broken.is_some();
         drop(outbox);
-        if is_idle {
+        if has_work {
             self.work.notify_one();
         }
-        Sent::Queued
     }
 
     /// Writes these frames, as far as the socket takes them.
-    fn write_at_once(&self, mut writer: LinkWriter, frames: &[Bytes]) {
-        frames.iter().for_each(|frame| writer.add(frame));
+    fn write_at_once(&self, mut writer: LinkWriter, batch: &Batch) {
+        batch.iter().for_each(|(kind, payload)| writer.add(*kind, payload));
         let written = writer.socket.write_at_once(&writer.bytes);
         let mut outbox = self.outbox.lock();
+        if writer.connection != outbox.connections {
+            // The connection was replaced meanwhile, and the new one repeats these frames.
+            return;
+        }
         match written {
-            Ok(written) => {
-                writer.bytes.drain(..written);
-                if writer.bytes.is_empty() {
-                    outbox.queued -= std::mem::take(&mut writer.counted);
-                }
-            }
+            Ok(written) => drop(writer.bytes.drain(..written)),
             Err(error) => {
                 outbox.is_closed = true;
                 outbox.broken = Some(error.into());
             }
         }
-        let is_done = writer.bytes.is_empty() && outbox.frames.is_empty() && !outbox.is_closed;
-        outbox.writer = Some(writer);
-        drop(outbox);
-        if !is_done {
-            self.work.notify_one();
-        }
+        outbox.return_writer(writer);
+        self.wake_task(outbox);
     }
 
     /// Stops accepting frames. Queued frames are still written.
     fn close(&self) {
-        self.outbox.lock().is_closed = true;
-        self.work.notify_one();
+        let mut outbox = self.outbox.lock();
+        outbox.is_closed = true;
+        self.wake_task(outbox);
     }
 
     /// Writes the bytes that senders left to the link's task, until the link closes.
@@ -254,91 +262,128 @@ impl Link {
                 }
                 outbox.writer_for_task()
             };
-            let Some((mut writer, frames)) = next else {
+            let Some((mut writer, batch)) = next else {
                 self.work.notified().await;
                 continue;
             };
-            let is_end = writer.bytes.is_empty() && frames.is_empty();
-            let written = if is_end {
-                writer.socket.stream().shutdown().await
-            } else {
-                self.write(&mut writer, frames).await
-            };
+            let is_end = writer.bytes.is_empty() && batch.is_empty();
+            let written =
+                if is_end { writer.socket.stream().shutdown().await } else { writer.write(batch).await };
             match written {
                 Ok(()) if is_end => return LinkEnd::Stopped,
-                Ok(()) => self.outbox.lock().writer = Some(writer),
+                Ok(()) => self.outbox.lock().return_writer(writer),
                 Err(error) => return error.into(),
             }
         }
     }
 
-    /// Writes all frames, coalescing the short ones.
-    async fn write(&self, writer: &mut LinkWriter, frames: Vec<Bytes>) -> io::Result<()> {
-        for frame in frames {
-            if frame.len() > GATHER_BYTES {
-                let mac = writer.begin(&frame);
-                writer.socket.stream().write_all(&writer.bytes).await?;
-                writer.bytes.clear();
-                writer.socket.stream().write_all(&frame).await?;
-                writer.end(mac);
-                self.flush(writer).await?;
-            } else {
-                writer.add(&frame);
-                if writer.bytes.len() >= WRITE_BYTES {
-                    self.flush(writer).await?;
-                }
+    /// Handles the receiver's replies until the connection ends.
+    async fn read_replies(&self, mut stream: impl AsyncRead + Unpin, mac: Option<Mac>) -> LinkEnd {
+        let mut replies = FrameReader::new(ACKNOWLEDGED.len());
+        replies.expect(mac);
+        loop {
+            let reply = replies.read(&mut stream).await;
+            let mut outbox = self.outbox.lock();
+            match reply.as_deref() {
+                Ok(BUSY) => {}
+                Ok(ACKNOWLEDGED) if outbox.queue.acknowledge() => self.wake_task(outbox),
+                _ if outbox.is_closed => return outbox.broken.take().unwrap_or(LinkEnd::Stopped),
+                _ => return reply.map_or_else(LinkEnd::from, |_| LinkEnd::UnexpectedData),
             }
+            self.silence.send_replace(0);
         }
-        self.flush(writer).await
     }
 
-    async fn flush(&self, writer: &mut LinkWriter) -> io::Result<()> {
-        let stream = writer.socket.stream();
-        stream.write_all(&writer.bytes).await?;
-        stream.flush().await?;
-        writer.bytes.clear();
-        self.outbox.lock().queued -= std::mem::take(&mut writer.counted);
-        Ok(())
+    /// Requests acknowledgements periodically, and counts the checks at which one is missing.
+    async fn check_replies(&self) -> LinkEnd {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let mut outbox = self.outbox.lock();
+            outbox.queue.request_acknowledgement();
+            if outbox.queue.awaits_acknowledgement() {
+                self.silence.send_modify(|checks| *checks = checks.saturating_add(1));
+            }
+            if outbox.is_closed && outbox.queue.queued() == 0 && *self.silence.borrow() >= STALL_CHECKS {
+                return outbox.broken.take().unwrap_or(LinkEnd::Stopped);
+            }
+            self.wake_task(outbox);
+        }
+    }
+}
+
+impl From<ReadError> for LinkEnd {
+    fn from(error: ReadError) -> LinkEnd {
+        match error {
+            ReadError::Closed | ReadError::Cut => LinkEnd::Closed,
+            // The peer closed its socket with unread frames.
+            ReadError::Io(error) if error.kind() == io::ErrorKind::ConnectionReset => LinkEnd::Closed,
+            ReadError::Io(error) => LinkEnd::Io(error),
+            ReadError::Bad(_) => LinkEnd::UnexpectedData,
+        }
     }
 }
 
 impl Outbox {
-    /// Takes the writer if a sending thread can write this many bytes itself.
-    fn writer_for_sender(&mut self, bytes: usize) -> Option<LinkWriter> {
-        let is_next = self.frames.is_empty() && bytes <= AT_ONCE_BYTES;
-        self.writer.take_if(|writer| is_next && writer.bytes.is_empty() && writer.socket.writes_at_once())
+    /// Takes the writer and the next frames if a sending thread can write them itself.
+    fn writer_for_sender(&mut self) -> Option<(LinkWriter, Batch)> {
+        let is_short = self.queue.is_ready() && self.queue.queued() <= AT_ONCE_BYTES;
+        let writer = self
+            .writer
+            .take_if(|writer| is_short && writer.bytes.is_empty() && writer.socket.writes_at_once())?;
+        Some((writer, self.queue.take()))
     }
 
-    /// Takes the writer and the queued frames if the task has work. If both are empty, the link must be shut down.
-    fn writer_for_task(&mut self) -> Option<(LinkWriter, Vec<Bytes>)> {
-        let is_work = self.is_closed || !self.frames.is_empty();
-        let writer = self.writer.take_if(|writer| is_work || !writer.bytes.is_empty())?;
-        Some((writer, std::mem::take(&mut self.frames)))
+    /// Takes the writer and the next frames if the task has work. If both are empty, the link must be shut down.
+    fn writer_for_task(&mut self) -> Option<(LinkWriter, Batch)> {
+        if self.is_closed {
+            // A reply to a closed socket would reset the connection and discard its unsent bytes, so the link ends only
+            // when all are acknowledged.
+            self.queue.request_acknowledgement();
+        }
+        let has_work = self.has_work();
+        Some((self.writer.take_if(|_| has_work)?, self.queue.take()))
+    }
+
+    fn has_work(&self) -> bool {
+        let is_ending = self.is_closed && !self.queue.awaits_acknowledgement();
+        self.writer
+            .as_ref()
+            .is_some_and(|writer| !writer.bytes.is_empty() || self.queue.is_ready() || is_ending)
+    }
+
+    fn return_writer(&mut self, writer: LinkWriter) {
+        if writer.bytes.is_empty() {
+            self.queue.written();
+        }
+        self.writer = Some(writer);
     }
 }
 
 impl LinkWriter {
-    fn new(socket: Writer, mac: Option<Mac>) -> LinkWriter {
-        LinkWriter { socket, mac, bytes: Vec::new(), counted: 0 }
-    }
-
-    fn add(&mut self, frame: &Bytes) {
-        let mac = self.begin(frame);
-        self.bytes.extend_from_slice(frame);
-        self.end(mac);
-    }
-
-    /// Appends a frame's header and returns its MAC.
-    fn begin(&mut self, frame: &Bytes) -> Option<[u8; MAC_BYTES]> {
-        self.bytes.extend_from_slice(&frame_header(frame));
-        self.counted += FRAME_HEADER + frame.len();
-        self.mac.as_mut().map(|mac| mac.next(frame))
-    }
-
-    fn end(&mut self, mac: Option<[u8; MAC_BYTES]>) {
-        if let Some(mac) = mac {
-            self.bytes.extend_from_slice(&mac);
+    fn add(&mut self, kind: u8, payload: &[u8]) {
+        self.bytes.extend_from_slice(&header_of_kind(kind, payload));
+        self.bytes.extend_from_slice(payload);
+        if let Some(mac) = &mut self.mac {
+            self.bytes.extend_from_slice(&mac.next_of_kind(kind, payload));
         }
+    }
+
+    /// Writes the buffer and these frames, coalescing the short ones. Nothing stays in the buffer of TLS.
+    async fn write(&mut self, batch: Batch) -> io::Result<()> {
+        for (kind, payload) in batch {
+            if payload.len() <= GATHER_BYTES {
+                self.add(kind, &payload);
+                continue;
+            }
+            self.bytes.extend_from_slice(&header_of_kind(kind, &payload));
+            let mac = self.mac.as_mut().map(|mac| mac.next_of_kind(kind, &payload));
+            let mut all = Buf::chain(&self.bytes[..], payload).chain(mac.as_slice().as_flattened());
+            AsyncWriteExt::write_all_buf(&mut self.socket.stream(), &mut all).await?;
+            self.bytes.clear();
+        }
+        self.socket.stream().write_all(&self.bytes).await?;
+        self.bytes.clear();
+        self.socket.stream().flush().await
     }
 }
 
@@ -357,25 +402,43 @@ impl LinkQueue {
         outbox.writer = None;
     }
 
-    /// Sends on this connection until the link closes. Each frame carries a MAC if `mac` is set.
+    /// Sends on this connection until the link closes. `macs` are for this server's frames and for the replies. If the
+    /// future is dropped, another call continues the link on another connection.
     pub async fn run(
-        &mut self,
-        (mut reader, writer): (impl AsyncRead + Unpin, Writer),
-        mac: Option<Mac>,
+        &self,
+        (reader, socket): (impl AsyncRead + Unpin, Writer),
+        [mac, theirs]: [Option<Mac>; 2],
     ) -> LinkEnd {
-        self.link.outbox.lock().writer = Some(LinkWriter::new(writer, mac));
-        let reads = async {
-            match reader.read(&mut [0; 1]).await {
-                Ok(0) => LinkEnd::Closed,
-                Ok(_) => LinkEnd::UnexpectedData,
-                Err(error) => error.into(),
+        {
+            let mut outbox = self.link.outbox.lock();
+            if outbox.connections > 0 {
+                outbox.queue.rewind();
             }
-        };
+            outbox.connections += 1;
+            outbox.writer =
+                Some(LinkWriter { socket, mac, bytes: Vec::new(), connection: outbox.connections });
+        }
+        self.link.silence.send_replace(0);
         tokio::select! {
             biased;
             () = self.link.overflow.notified() => LinkEnd::Overflow,
-            end = reads => end,
+            end = self.link.read_replies(reader, theirs) => end,
+            end = self.link.check_replies() => end,
             end = self.link.write_rest() => end,
+        }
+    }
+
+    /// Runs `work` whenever the connection stalls, and cancels it when the connection recovers, until it completes.
+    pub async fn while_stalled<T>(&self, work: impl AsyncFn() -> T) -> T {
+        let mut silence = self.link.silence.subscribe();
+        loop {
+            // Waiting cannot fail, because the link owns the sender.
+            drop(silence.wait_for(|&checks| checks >= STALL_CHECKS).await);
+            tokio::select! {
+                biased;
+                _ = silence.wait_for(|&checks| checks < STALL_CHECKS) => {}
+                done = work() => return done,
+            }
         }
     }
 }
@@ -387,21 +450,23 @@ mod tests {
     use std::pin::pin;
 
     use ostler_platform::testing::TEST_TIMEOUT;
-    use tokio::io::{DuplexStream, ReadHalf};
+    use tokio::io::{AsyncReadExt, DuplexStream, ReadHalf};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::task::yield_now;
     use tokio::time::timeout;
 
-    use super::super::frame::FrameReader;
+    use super::super::frame::FRAME_HEADER;
     use super::super::proof::mac_for_tests;
     use super::super::socket::Stream;
     use super::*;
 
     const NODE: u64 = 7;
+    /// The last version in which a receiver need not reply.
+    const VERSION: u16 = 7;
 
     fn open(queue_bytes: usize) -> (Arc<Links>, LinkQueue) {
         let links = Arc::new(Links::new(queue_bytes));
-        let queue = links.open(NODE);
+        let queue = links.open(NODE, VERSION);
         (links, queue)
     }
 
@@ -451,7 +516,7 @@ mod tests {
     #[test]
     fn a_queue_that_is_replaced_does_not_close_its_successor() {
         let (links, mut first) = open(1000);
-        let mut second = links.open(NODE);
+        let mut second = links.open(NODE, VERSION);
         first.close();
         assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::Queued);
         second.close();
@@ -462,44 +527,44 @@ mod tests {
     fn frames_for_a_lost_link_are_not_sent_on_the_next_one() {
         let (links, first) = open(1000);
         assert_eq!(links.send(NODE, Some(first.number), frame(1), Delivery::OrBreak), Sent::Queued);
-        let second = links.open(NODE);
+        let second = links.open(NODE, VERSION);
         assert_eq!(links.send(NODE, Some(first.number), frame(1), Delivery::OrBreak), Sent::NoLink);
         assert_eq!(links.send(NODE, Some(second.number), frame(1), Delivery::OrBreak), Sent::Queued);
     }
 
     #[tokio::test]
     async fn a_gap_is_no_orderly_end_even_if_all_before_it_was_written() {
-        let (links, mut queue) = open(1000);
+        let (links, queue) = open(1000);
         assert_eq!(links.send(NODE, None, frame(900), Delivery::OrBreak), Sent::Queued);
         assert_eq!(links.send(NODE, None, frame(900), Delivery::OrBreak), Sent::Full);
         assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::NoLink);
         // The task was writing, and found the queue closed before it saw the overflow.
         queue.link.overflow.notified().await;
         let (ours, _theirs) = tokio::io::duplex(1 << 20);
-        assert!(matches!(queue.run(halves(ours), None).await, LinkEnd::Overflow));
+        assert!(matches!(queue.run(halves(ours), [None, None]).await, LinkEnd::Overflow));
     }
 
     #[tokio::test]
     async fn a_closed_queue_is_written_to_its_end() {
-        let (links, mut queue) = open(1 << 20);
+        let (links, queue) = open(1 << 20);
         for len in [1, GATHER_BYTES, GATHER_BYTES + 1, 300_000, 5] {
             assert_eq!(links.send(NODE, None, frame(len), Delivery::MayDrop), Sent::Queued);
         }
         let queued = links.queued(NODE);
         links.close();
         let (ours, mut theirs) = tokio::io::duplex(1 << 20);
-        assert!(matches!(queue.run(halves(ours), None).await, LinkEnd::Stopped));
+        assert!(matches!(queue.run(halves(ours), [None, None]).await, LinkEnd::Stopped));
         let mut written = Vec::new();
         theirs.read_to_end(&mut written).await.unwrap();
         assert_eq!(written.len(), queued);
-        assert_eq!(queue.link.outbox.lock().queued, 0);
+        assert_eq!(queue.link.outbox.lock().queue.queued(), 0);
     }
 
     #[tokio::test]
     async fn senders_write_themselves_until_the_socket_is_full_and_again_when_it_is_not() {
-        let (links, mut queue) = open(1 << 30);
+        let (links, queue) = open(1 << 30);
         let (ours, mut theirs) = connection().await;
-        let mut task = pin!(queue.run(Stream::Plain(ours).split(), Some(mac_for_tests())));
+        let mut task = pin!(queue.run(Stream::Plain(ours).split(), [Some(mac_for_tests()), None]));
         run_until_blocked(&mut task).await;
         let sent = Cell::new(0_u32);
         // Returns the number of bytes that the sender left unwritten.
@@ -539,12 +604,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_sender_that_cannot_write_ends_the_link() {
-        let (links, mut queue) = open(1000);
+        let (links, queue) = open(1000);
         let (ours, theirs) = connection().await;
         let (_, writer) = Stream::Plain(ours).split();
         // The reader does not notice that the peer has closed the connection.
         let (silent, _other) = tokio::io::duplex(1);
-        let mut task = pin!(queue.run((silent, writer), None));
+        let mut task = pin!(queue.run((silent, writer), [None, None]));
         run_until_blocked(&mut task).await;
         drop(theirs);
         while links.send(NODE, None, frame(1), Delivery::MayDrop) == Sent::Queued {}
@@ -554,9 +619,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_task_writes_what_a_sender_has_left_although_nothing_comes_after_it() {
-        let (links, mut queue) = open(1 << 30);
+        let (links, queue) = open(1 << 30);
         let ((ours, mut theirs), mut sent) = (connection().await, 1);
-        let mut task = pin!(queue.run(Stream::Plain(ours).split(), None));
+        let mut task = pin!(queue.run(Stream::Plain(ours).split(), [None, None]));
         // Senders write only to a socket that is known to take bytes.
         links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
         while links.queued(NODE) > 0 {
@@ -576,17 +641,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_link_keeps_nothing_back_and_ends_when_another_takes_its_place() {
-        let ((links, mut queue), (ours, mut theirs)) = (open(1000), tokio::io::duplex(1000));
+        let ((links, queue), (ours, mut theirs)) = (open(1000), tokio::io::duplex(1000));
         let (reader, writer) = tokio::io::split(ours);
-        let mut task =
-            pin!(queue.run((reader, Writer::Task(Box::new(tokio::io::BufWriter::new(writer)))), None));
+        let mut task = pin!(
+            queue.run((reader, Writer::Task(Box::new(tokio::io::BufWriter::new(writer)))), [None, None])
+        );
         links.send(NODE, None, frame(1), Delivery::MayDrop);
         run_until_blocked(&mut task).await;
         assert_eq!(
             timeout(TEST_TIMEOUT, theirs.read(&mut [0; 100])).await.unwrap().unwrap(),
             FRAME_HEADER + 1
         );
-        let _next = links.open(NODE);
+        let _next = links.open(NODE, VERSION);
         assert!(matches!(timeout(TEST_TIMEOUT, task).await, Ok(LinkEnd::Stopped)));
     }
 }

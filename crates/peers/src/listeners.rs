@@ -104,9 +104,9 @@ impl OpenPorts {
     async fn open(&self, address: ListenAddress) -> Result<bool, ListenError> {
         let found = match &address.host {
             // If the lookup fails, the bind fails too and reports the error.
-            Some(host) => resolve_host(&PeerAddress { host: host.clone(), port: address.port })
-                .await
-                .unwrap_or_default(),
+            Some(host) => {
+                resolve_host(PeerAddress { host: host.clone(), port: address.port }).await.unwrap_or_default()
+            }
             None => Vec::new(),
         };
         let is_open = |(open, _): &(SocketAddr, AbortHandle)| {

@@ -15,7 +15,7 @@ pub struct PeerTarget {
 }
 
 /// A quorum address as configured.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PeerAddress {
     /// A host name, resolved at each attempt, or an IP address without brackets.
     pub host: String,

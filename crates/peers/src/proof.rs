@@ -253,7 +253,13 @@ pub struct Mac {
 impl Mac {
     /// Returns the MAC of the next frame.
     pub fn next(&mut self, payload: &[u8]) -> [u8; MAC_BYTES] {
+        self.next_of_kind(0, payload)
+    }
+
+    /// Returns the MAC of the next frame, which also covers its kind.
+    pub(crate) fn next_of_kind(&mut self, kind: u8, payload: &[u8]) -> [u8; MAC_BYTES] {
         let mut nonce = [0; NONCE_LEN];
+        nonce[8] = kind;
         nonce[..8].copy_from_slice(&self.frames.to_le_bytes());
         self.frames += 1;
         // Several times as fast as an HMAC where the processor has no instructions for SHA-256.

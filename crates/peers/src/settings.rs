@@ -14,7 +14,7 @@ pub struct PeerSettings {
     /// The protocol versions to offer. Default: [`PROTOCOL`]. Other values are for upgrade tests: an unknown version
     /// behaves like the newest one of this release.
     pub versions: Versions,
-    /// Size of the send queue of one link; frames beyond it are not sent. The receive buffer is twice as large.
+    /// Size of the send queue per link and class; frames beyond it are not sent. The receive buffer is twice as large.
     /// Default: 64 MiB.
     pub queue_bytes: usize,
     /// Timeout for connecting. Default: 1 s.

@@ -17,6 +17,7 @@ use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
 use crate::inbound_links::InboundLinks;
 use crate::links::Links;
 use crate::log_throttle::{LogThrottle, Subject};
+use crate::resolver::Resolver;
 use crate::secret::Secret;
 use crate::tls::TlsHandshaker;
 use crate::trust::Trust;
@@ -47,6 +48,7 @@ pub struct Shared {
     pub tls_handshaker: Option<TlsHandshaker>,
     /// Linked nodes that had no secret when the link was established.
     pub(crate) without_secret: RefCell<HashSet<u64>>,
+    pub(crate) resolver: Resolver,
     pub links: Arc<Links>,
     pub connected: RefCell<InboundLinks>,
     /// [`UNAUTHENTICATED_GRACE`], except in tests.
@@ -90,6 +92,7 @@ impl Shared {
             trust: Rc::new(trust),
             tls_handshaker,
             without_secret: RefCell::default(),
+            resolver: Resolver::default(),
             links,
             connected: RefCell::default(),
             unauthenticated_grace: UNAUTHENTICATED_GRACE,

@@ -11,16 +11,19 @@
 //!          1  offset     u64
 //!          9  bytes of the file
 //! missing  0  kind       u8   2: there is no such snapshot (any more)
+//! ack      0  kind       u8   1: the reply to each chunk, since version 8
 //! ```
 //! Each message is one frame, with a MAC on authenticated connections. Integers are little-endian. The file's contents
 //! are verified when it is adopted.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use ostler_engine::FRAGMENTS_VERSION;
 use ostler_platform::bandwidth_limit::BandwidthLimit;
 use ostler_storage::{
     DiskError, IncomingSnapshot, SnapshotError, SnapshotFile, SnapshotStore, SnapshotTicket,
@@ -28,15 +31,18 @@ use ostler_storage::{
 use ostler_types::ServerId;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::dialer::connect_to_any;
 use crate::frame::{FrameReader, ReadError, write_frame};
 use crate::hello::Purpose;
+use crate::link_frame::ACKNOWLEDGED;
 use crate::log_throttle::Subject;
 use crate::proof::Mac;
 use crate::shared::Shared;
+use crate::window::{MAX_WINDOW_BYTES, Window};
 use crate::{FetchError, PeerEvent, PeerTarget};
 
 const REQUEST_BYTES: usize = 49;
@@ -103,6 +109,7 @@ pub async fn serve<S>(
     frames: &mut FrameReader,
     mut mac: Option<Mac>,
     to: ServerId,
+    version: u16,
 ) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -130,10 +137,21 @@ pub async fn serve<S>(
                 offset,
                 "sending a snapshot"
             );
-            match send_file(shared, stream, &mut mac, Arc::new(file), ticket.file_bytes, offset).await {
+            let (reader, mut writer) = tokio::io::split(stream);
+            let window = watch::Sender::new(Window::new(MAX_WINDOW_BYTES));
+            let mut acks = pin!(read_acknowledgements(reader, frames, &window));
+            let window = (version >= FRAGMENTS_VERSION).then_some(&window);
+            let sent = tokio::select! {
+                biased;
+                sent = send_file(shared, &mut writer, &mut mac, window, Arc::new(file), ticket.file_bytes, offset) => sent,
+                cause = &mut acks => Err(cause),
+            };
+            match sent {
                 Ok(()) => {
                     shared.links.snapshots_sent.fetch_add(1, Ordering::Relaxed);
                     tracing::info!(server = to.get(), index = ticket.index, "snapshot sent");
+                    // An acknowledgement to a closed socket would reset the connection and discard the last chunks.
+                    let _ = timeout(STALL_TIMEOUT, acks).await;
                 }
                 Err(cause) => {
                     tracing::info!(
@@ -168,10 +186,27 @@ async fn open(shared: &Shared, ticket: SnapshotTicket) -> Result<Option<Snapshot
     spawn_blocking(move || open(store)).await.unwrap_or(Ok(None))
 }
 
+/// Opens the window as chunks are acknowledged. Returns the reason for the end of the connection.
+async fn read_acknowledgements(
+    mut stream: impl AsyncRead + Unpin,
+    frames: &mut FrameReader,
+    window: &watch::Sender<Window>,
+) -> String {
+    loop {
+        match frames.read(&mut stream).await.as_deref() {
+            Ok(ACKNOWLEDGED) => window.send_modify(|window| window.acknowledged(Instant::now())),
+            Ok(_) => return "the peer sent an invalid acknowledgement".to_owned(),
+            Err(error) => return error.to_string(),
+        }
+    }
+}
+
+/// `window` is `None` if the peer's release does not acknowledge chunks.
 async fn send_file(
     shared: &Shared,
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    stream: &mut (impl AsyncWrite + Unpin),
     mac: &mut Option<Mac>,
+    window: Option<&watch::Sender<Window>>,
     file: Arc<SnapshotFile>,
     file_bytes: u64,
     mut offset: u64,
@@ -179,7 +214,13 @@ async fn send_file(
     let broken = |error: std::io::Error| error.to_string();
     let chunk_bytes = chunk_bytes(&shared.pace.borrow());
     while offset < file_bytes {
-        let bytes = chunk_bytes.min(file_bytes - offset);
+        let mut bytes = chunk_bytes.min(file_bytes - offset);
+        if let Some(window) = window {
+            if timeout(STALL_TIMEOUT, window.subscribe().wait_for(Window::is_open)).await.is_err() {
+                return Err("no acknowledgement for 30 seconds".to_owned());
+            }
+            bytes = bytes.min(window.borrow().piece_bytes() as u64);
+        }
         let at = shared.pace.borrow_mut().reserve(bytes, Instant::now());
         sleep_until(at.into()).await;
         let from = Arc::clone(&file);
@@ -192,6 +233,12 @@ async fn send_file(
         let (chunk, n) = read.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         if n < bytes {
             return Err("the file was truncated".to_owned());
+        }
+        if let Some(window) = window {
+            window.send_modify(|window| {
+                window.sent(bytes);
+                window.requested(Instant::now());
+            });
         }
         timeout(STALL_TIMEOUT, write_frame(stream, mac, &chunk))
             .await
@@ -234,7 +281,8 @@ async fn receive(
             Err(AttemptError::Failed(error)) => return Err(error),
             Err(AttemptError::Retry(cause)) => {
                 attempts = if received.bytes > before { 1 } else { attempts + 1 };
-                if shared.should_log(Subject::Snapshot(server_id), &cause) {
+                // Causes that differ only in the size of a chunk are the same problem.
+                if shared.should_log(Subject::Snapshot(server_id), &cause.replace(char::is_numeric, "")) {
                     tracing::warn!(
                         server = server_id.get(),
                         received = received.bytes,
@@ -301,6 +349,10 @@ async fn pull(shared: &Rc<Shared>, target: &PeerTarget, received: &mut Download)
             Err(_) => return Err(AttemptError::Retry("read timed out after 30 seconds".to_owned())),
         };
         received.take(shared, frame).await?;
+        if connection.version >= FRAGMENTS_VERSION {
+            // Chunks may remain to be read from a broken connection. The read after them reports the error.
+            let _ = write_frame(&mut stream, &mut mac, ACKNOWLEDGED).await;
+        }
     }
     Ok(())
 }

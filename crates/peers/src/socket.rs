@@ -1,6 +1,8 @@
 //! TCP and TLS streams between servers. The layers above work on either.
 
-use std::io;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
+use tokio::time::{MissedTickBehavior, interval_at, timeout};
 use tokio_rustls::TlsStream;
 
 use crate::PeerAddress;
@@ -69,6 +71,21 @@ impl AsyncWrite for Stream {
             Stream::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
             Stream::Tls(encrypted) => Pin::new(&mut encrypted.stream).poll_write(context, bytes),
         }
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Stream::Plain(stream) => Pin::new(stream).poll_write_vectored(context, slices),
+            Stream::Tls(encrypted) => Pin::new(&mut encrypted.stream).poll_write_vectored(context, slices),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -140,6 +157,17 @@ const TCP_TIMEOUT: Duration = Duration::from_secs(5);
 /// TCP timeout for connections whose peer may stop reading for a while.
 #[cfg(target_os = "linux")]
 const EXTENDED_TCP_TIMEOUT: Duration = Duration::from_secs(60);
+/// TCP timeout for a link that can continue on another connection, and thus the longest outage that it survives.
+#[cfg(target_os = "linux")]
+const RESUMABLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Limit for the bytes that the kernel has accepted but not sent: 1 ms at 1 Gbit/s. It matters when a path becomes
+/// narrower, until the send window has shrunk.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES: u32 = 128 << 10;
+/// Interval between overlapping connection attempts. The kernel repeats a lost SYN only after a second.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum number of overlapping attempts to connect to one address.
+pub const CONNECT_ATTEMPTS: usize = 4;
 /// Timeout for a DNS lookup, which delays only the link to that server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -156,7 +184,7 @@ pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr
 
 /// Connects to `address` within `limit`.
 pub async fn connect(address: SocketAddr, limit: Duration) -> io::Result<TcpStream> {
-    let stream = match timeout(limit, TcpStream::connect(address)).await {
+    let stream = match timeout(limit, first_to_finish(|| TcpStream::connect(address))).await {
         Ok(connected) => connected?,
         Err(_) => return Err(io::ErrorKind::TimedOut.into()),
     };
@@ -169,8 +197,31 @@ pub async fn connect(address: SocketAddr, limit: Duration) -> io::Result<TcpStre
     Ok(stream)
 }
 
+/// Starts an attempt every [`CONNECT_INTERVAL`] until one finishes. The first is never cancelled, because the round trip
+/// may be long.
+async fn first_to_finish<F: Future>(mut start: impl FnMut() -> F) -> F::Output {
+    let mut attempts = VecDeque::from([Box::pin(start())]);
+    let mut ticks = interval_at(tokio::time::Instant::now() + CONNECT_INTERVAL, CONNECT_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    poll_fn(|context| {
+        loop {
+            let finished =
+                attempts.iter_mut().map(|attempt| attempt.as_mut().poll(context)).find(Poll::is_ready);
+            if let Some(finished) = finished {
+                return finished;
+            }
+            std::task::ready!(ticks.poll_tick(context));
+            if attempts.len() == CONNECT_ATTEMPTS {
+                attempts.remove(1);
+            }
+            attempts.push_back(Box::pin(start()));
+        }
+    })
+    .await
+}
+
 /// Resolves a host name.
-pub async fn resolve_host(address: &PeerAddress) -> io::Result<Vec<SocketAddr>> {
+pub async fn resolve_host(address: PeerAddress) -> io::Result<Vec<SocketAddr>> {
     match timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((address.host.as_str(), address.port))).await {
         Ok(found) => Ok(found?.collect()),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "DNS lookup timed out")),
@@ -180,12 +231,28 @@ pub async fn resolve_host(address: &PeerAddress) -> io::Result<Vec<SocketAddr>> 
 /// Extends the TCP timeout for a peer that may block on its disk.
 #[cfg(target_os = "linux")]
 pub(crate) fn extend_timeout(stream: &Stream) -> io::Result<()> {
-    let stream = match stream {
+    socket_of(stream).set_tcp_user_timeout(Some(EXTENDED_TCP_TIMEOUT))
+}
+
+/// Sets the options of a link of version 8 or later. The link also works where the kernel rejects them.
+#[cfg(target_os = "linux")]
+pub(crate) fn tune_resumable(stream: &Stream) {
+    let socket = socket_of(stream);
+    let _ = socket.set_tcp_user_timeout(Some(RESUMABLE_TIMEOUT));
+    let _ = socket.set_tcp_notsent_lowat(UNSENT_BYTES);
+}
+
+#[cfg(target_os = "linux")]
+fn socket_of(stream: &Stream) -> SockRef<'_> {
+    SockRef::from(match stream {
         Stream::Plain(stream) => stream,
         Stream::Tls(encrypted) => encrypted.stream.get_ref().0,
-    };
-    SockRef::from(stream).set_tcp_user_timeout(Some(EXTENDED_TCP_TIMEOUT))
+    })
 }
+
+/// Only Linux has these options.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn tune_resumable(_: &Stream) {}
 
 /// Only Linux has a timeout for unacknowledged data.
 #[cfg(not(target_os = "linux"))]
@@ -201,4 +268,25 @@ fn tune(stream: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(TCP_TIMEOUT))?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn unanswered_attempts_do_not_delay_later_ones_and_are_bounded() {
+        let (sockets, mut started) = (Arc::new(()), 0);
+        let open = first_to_finish(|| {
+            started += 1;
+            let (socket, is_lost) = (Arc::clone(&sockets), started < CONNECT_ATTEMPTS + 2);
+            async move {
+                if is_lost {
+                    std::future::pending::<()>().await;
+                }
+                Arc::strong_count(&socket) - 1
+            }
+        });
+        assert_eq!(open.await, CONNECT_ATTEMPTS);
+    }
 }

@@ -12,8 +12,8 @@ const PER_WORKER: usize = 2;
 const LOG: usize = 5;
 /// One snapshot written and verified, one received, one restored, the directory listing, and the session records.
 const SNAPSHOTS: usize = 5;
-/// A link in each direction, a replacement link, a snapshot transfer, and a log segment for catching up.
-const PER_SERVER: usize = 5;
+/// A link in each direction, a snapshot transfer, a log segment for catching up, and the attempts to replace a link.
+const PER_SERVER: usize = 4 + ostler_peers::CONNECT_ATTEMPTS;
 /// Ensemble size to reserve for, so that the ensemble can grow without a restart of this server.
 const SERVERS: usize = 9;
 /// A capacity below this many clients causes a warning at startup.

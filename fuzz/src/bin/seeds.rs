@@ -354,6 +354,14 @@ fn peers(seeds: &mut Seeds) -> io::Result<()> {
         seeds.add("peer_codec", &format!("message-{number}"), &[&[2], &message[..]].concat())?;
         chunk(&mut all, message);
     }
+    // A link is opened, and resumed from its start after a fragment, an urgent message and a request.
+    let (open, resume) = ([&[1][..], &[0; 8]].concat(), [&[2][..], &[0; 24]].concat());
+    let mut link = vec![3];
+    for (kind, payload) in [(3, &open[..]), (0x81, b"f"), (0, b"u"), (3, &[3]), (3, &resume), (0x92, b"f")] {
+        link.push(kind);
+        chunk(&mut link, payload);
+    }
+    seeds.add("peer_codec", "link", &link)?;
     seeds.add("peer_codec", "frames", &all)
 }
 

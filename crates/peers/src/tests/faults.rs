@@ -305,10 +305,10 @@ fn a_cut_link_reconnects_without_a_gone_event() {
     one.wait_up(2);
     assert!(one.passed.is_empty() && one.events.try_recv().is_err());
     assert_eq!(log.count("peer connection lost: closed by the peer server=2"), 1);
-    // Data from the receiving side of a link is a protocol error.
-    (&link).write_all(b"x").unwrap();
+    // An acknowledgement without a request is a protocol error.
+    (&link).write_all(&[&frame_header(&[1])[..], &[1]].concat()).unwrap();
     one.wait_down(2);
-    log.wait("peer connection lost: the peer sent unexpected data on a one-way connection");
+    log.wait("peer connection lost: the peer sent an invalid acknowledgement");
     // The process ends: first its connections, then its listener.
     let link = accept_link(&listener, 2);
     one.wait_up(2);

@@ -21,14 +21,14 @@ fn three_servers_exchange_frames_in_order() {
             let hello = servers[from].wait_up(to as u8 + 1);
             assert_eq!(hello.from, myself(to as u8 + 1));
             for n in 0..1_000u32 {
-                let frames = vec![n.to_le_bytes().to_vec().into(), vec![n as u8; 1 + n as usize].into()];
+                let frames = vec![n.to_be_bytes().to_vec().into(), urgent(1 + n as usize)];
                 let node_id = servers[to].node_id();
                 assert_eq!(servers[from].peers.send(node_id, frames, Delivery::OrBreak), Sent::Queued);
             }
             let got = servers[to].wait_frames(from as u8 + 1, 2_000);
             for (n, pair) in got.chunks(2).enumerate() {
-                assert_eq!(pair[0], (n as u32).to_le_bytes()[..]);
-                assert_eq!(pair[1], vec![n as u8; 1 + n]);
+                assert_eq!(pair[0], (n as u32).to_be_bytes()[..]);
+                assert_eq!(pair[1], urgent(1 + n));
             }
         }
     }
@@ -73,7 +73,7 @@ fn the_event_callback_may_use_the_handle() {
 #[test]
 fn the_longest_frames_pass() {
     let (one, mut two) = pair();
-    let long = Bytes::from(vec![7; MAX_FRAME_BYTES]);
+    let long = bulk(MAX_FRAME_BYTES);
     for _ in 0..3 {
         assert_eq!(one.peers.send(two.node_id(), vec![long.clone()], Delivery::OrBreak), Sent::Queued);
         let frames = two.wait_frames(1, 1);
@@ -106,14 +106,11 @@ fn a_server_that_ends_is_gone_and_one_that_returns_is_linked_again() {
 fn what_is_queued_is_sent_before_a_stop() {
     let (one, mut two) = pair();
     for _ in 0..100 {
-        assert_eq!(
-            one.peers.send(two.node_id(), vec![vec![1; 100_000].into()], Delivery::MayDrop),
-            Sent::Queued
-        );
+        assert_eq!(one.peers.send(two.node_id(), vec![bulk(100_000)], Delivery::MayDrop), Sent::Queued);
     }
-    assert_eq!(one.send(&two, b"last"), Sent::Queued);
+    assert_eq!(one.send(&two, b"\x01\x02last"), Sent::Queued);
     one.peers.stop();
-    assert_eq!(two.wait_frames(1, 101).last().unwrap(), "last");
+    assert_eq!(two.wait_frames(1, 101).last().unwrap(), "\x01\x02last");
     two.wait_gone(1);
 }
 

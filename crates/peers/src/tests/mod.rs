@@ -6,6 +6,7 @@ mod refusals;
 mod requests;
 mod secrets;
 mod snapshots;
+mod stalls;
 mod tls;
 
 use std::io::{self, Write};
@@ -31,6 +32,22 @@ pub(crate) fn shared() -> (Shared, Receiver<PeerEvent>) {
     let (everybody, links) = (Arc::new(FixedStatus(Ok(PeerStatus::Member))), Arc::new(Links::new(1)));
     let on_event = Box::new(move |event| drop(sender.send(event)));
     (Shared::new(PeerSettings::default(), (trust, None), myself(1), everybody, on_event, links), events)
+}
+
+/// Returns a *forward* message of `len` bytes.
+pub(crate) fn bulk(len: usize) -> Bytes {
+    message(2, len)
+}
+
+/// Returns a *report* message of `len` bytes.
+pub(crate) fn urgent(len: usize) -> Bytes {
+    message(4, len)
+}
+
+fn message(kind: u8, len: usize) -> Bytes {
+    let mut bytes = Vec::from_iter(0..251).repeat(len / 251 + 1);
+    bytes[..2].copy_from_slice(&[1, kind]);
+    Bytes::from(bytes).slice(..len)
 }
 
 /// Returns settings with a configured secret.

@@ -46,7 +46,7 @@ fn another_cluster() {
 #[test]
 fn nothing_in_common() {
     let log = Log::start();
-    let settings = PeerSettings { versions: Versions { oldest: 8, newest: 9 }, ..PeerSettings::default() };
+    let settings = PeerSettings { versions: Versions { oldest: 9, newest: 10 }, ..PeerSettings::default() };
     refused(
         &log,
         &Server::new(1),
@@ -54,9 +54,9 @@ fn nothing_in_common() {
         concat!(
             "server 1 (ostler ",
             env!("CARGO_PKG_VERSION"),
-            ") speaks the peer protocol 1 to 7, but server 2 (ostler ",
+            ") speaks the peer protocol 1 to 8, but server 2 (ostler ",
             env!("CARGO_PKG_VERSION"),
-            ") speaks 8 to 9; remedy: upgrade through a release that speaks both"
+            ") speaks 9 to 10; remedy: upgrade through a release that speaks both"
         ),
     );
 }

@@ -131,11 +131,11 @@ fn a_snapshot_arrives_and_its_progress_is_reported() {
         .passed
         .iter()
         .filter_map(|event| match event {
-            PeerEvent::SnapshotProgress { received, .. } => Some(*received),
+            PeerEvent::SnapshotProgress { received, .. } => Some(*received >> 20),
             _ => None,
         })
         .collect();
-    assert_eq!(told, [16 << 20, 32 << 20]);
+    assert_eq!(told, [16, 32]);
 }
 
 #[test]

@@ -402,6 +402,7 @@ impl CoreThread {
                 }
                 drop(credit);
             }
+            PeerEvent::Receiving { node_id } => self.core.receiving(NodeId(node_id), now),
             PeerEvent::SnapshotProgress { ticket, received, .. } => tracing::info!(
                 index = ticket.index,
                 received,

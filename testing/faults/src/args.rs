@@ -16,8 +16,10 @@ use crate::fault::Kind;
 ///
 /// Exit status: 0 if all guarantees held, 1 if one was violated, 2 if the run could not be carried out.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "ostler-faults", version)]
+#[command(name = "ostler-faults", version, args_conflicts_with_subcommands = true)]
 pub struct Arguments {
+    #[command(subcommand)]
+    pub command: Option<crate::compare::Command>,
     /// Number of server processes
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     pub servers: u8,
@@ -139,7 +141,7 @@ impl std::fmt::Display for Workload {
     }
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+pub fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text.parse().map_err(|_| "not a number".to_owned())?;
     if !(0.1..=1e6).contains(&seconds) {
         return Err("expected 0.1 to 1000000".into());

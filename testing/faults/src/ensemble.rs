@@ -91,7 +91,7 @@ impl Ensemble {
             server.configure(&format!("{SETTINGS}{more}{members}"))?;
             servers.push(server);
         }
-        let mut ensemble = Ensemble {
+        let ensemble = Ensemble {
             servers,
             network,
             proxies: None,
@@ -102,11 +102,38 @@ impl Ensemble {
             _reserved: reserved,
             _library: library,
         };
-        for server in &mut ensemble.servers {
+        ensemble.start()
+    }
+
+    /// Starts servers that the caller has configured in namespaces, each with a mounted data directory.
+    pub fn of(
+        servers: Vec<Server>,
+        places: Vec<String>,
+        network: Network,
+        library: Library,
+        dir: &Path,
+        timeline: &Timeline,
+    ) -> Result<Ensemble> {
+        let ensemble = Ensemble {
+            servers,
+            network: Some(network),
+            proxies: None,
+            timeline: timeline.clone(),
+            dir: dir.to_owned(),
+            places,
+            isolated: true,
+            _reserved: None,
+            _library: Some(library),
+        };
+        ensemble.start()
+    }
+
+    fn start(mut self) -> Result<Ensemble> {
+        for server in &mut self.servers {
             server.start()?;
         }
-        ensemble.wait_until_all_serve()?;
-        Ok(ensemble)
+        self.wait_until_all_serve()?;
+        Ok(self)
     }
 
     /// Returns the client addresses.

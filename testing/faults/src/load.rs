@@ -126,7 +126,7 @@ impl Load {
         let _ = news.send(RoundProgress::Begun);
         // The histories so far are checked even on failure.
         let finished = finish(&world, tasks).await;
-        let tree = trees::compare(&self.addresses).await?;
+        let tree = trees::compare(&self.addresses, "/").await?;
         let mut round = Round { counts: world.counts.get(), ..Round::default() };
         round.violations = world.violations.take();
         if let Err(failure) = finished {

@@ -2,6 +2,7 @@
 
 mod args;
 mod client;
+mod compare;
 mod disk_faults;
 mod ensemble;
 mod fault;
@@ -36,7 +37,7 @@ enum Failure {
     #[error("{0}")]
     Run(String),
     /// The user lacks the privileges for --netns.
-    #[error("no network namespaces here ({0}); --netns needs root, or user namespaces, and iproute2")]
+    #[error("no network namespaces here ({0}); they need root, or user namespaces, and iproute2")]
     NoNamespaces(String),
     /// The user interrupted the run.
     #[error("interrupted")]
@@ -50,6 +51,16 @@ const NOT_RUN: u8 = 2;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if let Some(command) = &arguments.command {
+        return match command.run() {
+            Ok(true) => ExitCode::SUCCESS,
+            Ok(false) => BROKEN.into(),
+            Err(failure) => {
+                eprintln!("{failure}");
+                NOT_RUN.into()
+            }
+        };
+    }
     if arguments.netns && !arguments.inside {
         eprintln!("{}", isolation::enter());
         return NOT_RUN.into();

@@ -1,6 +1,8 @@
 //! One network namespace per server, joined by a bridge to this program and its clients, with link faults.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
 use std::process::Command;
 
 use crate::Result;
@@ -100,6 +102,31 @@ pub fn address(server: u8) -> String {
 /// The name of a server's namespace.
 pub fn namespace(server: u8) -> String {
     format!("server-{server}")
+}
+
+/// Opens a socket or device in a server's namespace, on a short-lived thread.
+pub fn within<T: Send + 'static>(
+    server: u8,
+    open: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let thread = std::thread::spawn(move || {
+        enter_network_namespace(&File::open(format!("/run/netns/{}", namespace(server)))?)?;
+        open()
+    });
+    thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread panicked")))
+}
+
+#[cfg(target_os = "linux")]
+fn enter_network_namespace(namespace: &File) -> io::Result<()> {
+    use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+    use std::os::fd::AsFd as _;
+
+    Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn enter_network_namespace(_: &File) -> io::Result<()> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "network namespaces need Linux"))
 }
 
 /// The bridge's end of a server's link.

@@ -1,9 +1,11 @@
-/* Preloaded into a server (LD_PRELOAD). Injects the disk and wall-clock faults set in the control file,
+/* Preloaded into a server (LD_PRELOAD). Injects the disk, wall-clock and DNS faults set in the control file,
  * whose fields preload.rs writes. Other calls go straight to the kernel. */
 
 #define _GNU_SOURCE
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <netdb.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdint.h>
@@ -28,6 +30,8 @@ struct control {
     _Atomic int64_t read_only;
     /* Log writes are acknowledged and discarded. */
     _Atomic int64_t loses;
+    /* If not 0, the last byte of the only address whose name resolves. */
+    _Atomic int64_t only_host;
 };
 
 static struct control *control;
@@ -56,6 +60,20 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return result;
 }
 
+/* Resolves the names of `host_name` in preload.rs. */
+int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
+    __typeof__(getaddrinfo) *next = dlsym(RTLD_NEXT, "getaddrinfo");
+    unsigned char a, b, c, d;
+    char address[16];
+    int end = 0;
+    if (control && name && sscanf(name, "ip-%hhu-%hhu-%hhu-%hhu.test%n", &a, &b, &c, &d, &end) == 4 && end) {
+        if (control->only_host && control->only_host != d) return EAI_AGAIN;
+        snprintf(address, sizeof address, "%d.%d.%d.%d", a, b, c, d);
+        name = address;
+    }
+    return next(name, service, hints, found);
+}
+
 static int refused(void) {
     if (!control || !control->read_only) return 0;
     control->met++;
@@ -63,12 +81,18 @@ static int refused(void) {
     return 1;
 }
 
+static int64_t monotonic_ns(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
 static int sync_file(long call, int file) {
     if (refused()) return -1;
     if (control && control->sync_ms) control->met++;
     /* Sleep in steps, so that a hung sync resumes when the fault is healed. */
-    for (int64_t waited = 0; control && waited < control->sync_ms; waited += 5) {
-        struct timespec step = {0, 5000000};
+    for (int64_t began = monotonic_ns(), left; control && (left = began + control->sync_ms * 1000000 - monotonic_ns()) > 0;) {
+        struct timespec step = {0, left < 5000000 ? left : 5000000};
         nanosleep(&step, NULL);
     }
     return (int)syscall(call, file);

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -29,7 +30,11 @@ impl Library {
         fs::write(&source, include_str!("preload.c")).map_err(convert_error)?;
         let library = Library { dir };
         let mut compiler = Command::new("cc");
-        compiler.args(["-std=gnu11", "-shared", "-fPIC", "-O1", "-o"]).arg(library.file()).arg(source);
+        compiler
+            .args(["-std=gnu11", "-shared", "-fPIC", "-O1", "-o"])
+            .arg(library.file())
+            .arg(source)
+            .arg("-ldl");
         match compiler.output() {
             Ok(output) if output.status.success() => {}
             Ok(output) => return Err(format!("cc: {}", String::from_utf8_lossy(&output.stderr).trim())),
@@ -59,6 +64,11 @@ impl Library {
     }
 }
 
+/// Returns a name that the library resolves to the address of a server in its namespace.
+pub fn host_name(server: u8) -> String {
+    format!("ip-{}.test", crate::network::address(server).replace('.', "-"))
+}
+
 /// A field of the control file, in the order of `struct control` in `preload.c`. Each is an `i64`.
 #[derive(Clone, Copy, Debug)]
 enum Field {
@@ -68,10 +78,11 @@ enum Field {
     SyncMs,
     ReadOnly,
     Loses,
+    OnlyHost,
 }
 
 /// Size of the control file in bytes.
-const CONTROL: u64 = 6 * 8;
+const CONTROL: u64 = 7 * 8;
 
 /// Controls the disk and clock faults of one server. Faults persist across restarts.
 #[derive(Debug)]
@@ -124,6 +135,16 @@ impl Control {
         self.set(Field::ClockMs, clock)?;
         let where_to = if clock < 0 { "back" } else { "ahead" };
         Ok(format!(", {:.1} days {where_to}", clock.abs() as f64 / DAY_MS as f64))
+    }
+
+    /// Sets the time that every sync takes, including those in progress.
+    pub fn delay_syncs(&self, delay: Duration) -> Result<()> {
+        self.set(Field::SyncMs, delay.as_millis().try_into().unwrap_or(HANGS_MS))
+    }
+
+    /// Makes the lookup of every [`host_name`] fail except that of one server. `None` heals the fault.
+    pub fn resolve_only(&self, server: Option<u8>) -> Result<()> {
+        self.set(Field::OnlyHost, server.map_or(0, i64::from))
     }
 
     /// Heals the fault. Returns whether it affected any call.

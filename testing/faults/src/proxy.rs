@@ -3,7 +3,6 @@
 //!
 //! TCP retransmits lost packets, so a loss is simulated as a pause of one retransmission timeout.
 
-use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::ensemble::PORTS;
 use crate::isolation::run;
-use crate::network::{address, namespace};
+use crate::network::{address, namespace, within};
 use crate::{Failure, Result};
 
 /// Latency and loss of a degraded link.
@@ -126,28 +125,9 @@ fn local_address(what: &str, inside: u8, of: u8) -> Result<()> {
 
 /// Listens in the namespace of server `inside` on the address of server `of`.
 fn listen(inside: u8, of: u8) -> io::Result<TcpListener> {
-    // Use a short-lived thread to enter the namespace.
-    let thread = std::thread::spawn(move || {
-        let namespace = File::open(format!("/run/netns/{}", namespace(inside)))?;
-        enter_network_namespace(&namespace)?;
-        let listener = TcpListener::bind((address(of), PORTS[1]))?;
-        listener.set_nonblocking(true)?;
-        Ok(listener)
-    });
-    thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread panicked")))
-}
-
-#[cfg(target_os = "linux")]
-fn enter_network_namespace(namespace: &File) -> io::Result<()> {
-    use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-    use std::os::fd::AsFd as _;
-
-    Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn enter_network_namespace(_: &File) -> io::Result<()> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "network namespaces need Linux"))
+    let listener = within(inside, move || TcpListener::bind((address(of), PORTS[1])))?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
 }
 
 fn accept(listener: &TcpListener, to: u8, shared: &Arc<Shared>, mut rng: fastrand::Rng) {

@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs all rounds and returns the report.
 pub fn run(arguments: &Arguments) -> Result<Report> {
-    let binary = binary(arguments)?;
+    let binary = binary(arguments.binary.as_deref())?;
     let library = Library::build(&binary);
     let means = Capabilities {
         servers: arguments.servers.into(),
@@ -37,7 +37,7 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
     if arguments.netns {
         isolation::prepare()?;
     }
-    let (dir, temporary) = directory(arguments)?;
+    let (dir, temporary) = directory(arguments.dir.as_deref())?;
     let interrupted = Arc::new(AtomicBool::new(false));
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
         signal_hook::flag::register(signal, interrupted.clone())
@@ -70,8 +70,10 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         },
     };
     let mut ensemble = Ensemble::form(arguments, &binary, library.ok(), &dir, &timeline)?;
-    let proxy =
-        arguments.proxy.then(|| SessionProxy::start(&binary, &ensemble.addresses(), &dir)).transpose()?;
+    let proxy = arguments
+        .proxy
+        .then(|| SessionProxy::start(&binary, &ensemble.addresses(), None, &dir))
+        .transpose()?;
     match run.rounds(&mut ensemble, proxy.as_ref(), &dir) {
         Ok(()) => {}
         Err(Failure::Interrupted) => run.report.interrupted = true,
@@ -119,9 +121,9 @@ fn kinds(arguments: &Arguments, means: &Capabilities) -> Result<Vec<Kind>> {
 }
 
 /// Returns the path of the server binary.
-fn binary(arguments: &Arguments) -> Result<PathBuf> {
+pub fn binary(named: Option<&Path>) -> Result<PathBuf> {
     let beside = || Some(std::env::current_exe().ok()?.parent()?.join("ostler"));
-    let binary = arguments.binary.clone().or_else(beside).unwrap_or_default();
+    let binary = named.map(Path::to_owned).or_else(beside).unwrap_or_default();
     match binary.canonicalize() {
         Ok(binary) => Ok(binary),
         Err(error) => Err(Failure::Run(format!(
@@ -132,9 +134,9 @@ fn binary(arguments: &Arguments) -> Result<PathBuf> {
 }
 
 /// Returns the working directory and, if it is temporary, the guard that removes it.
-fn directory(arguments: &Arguments) -> Result<(PathBuf, Option<tempfile::TempDir>)> {
+pub fn directory(named: Option<&Path>) -> Result<(PathBuf, Option<tempfile::TempDir>)> {
     let convert_error = |error| Failure::Run(format!("no directory: {error}"));
-    match &arguments.dir {
+    match named {
         Some(dir) => {
             std::fs::create_dir_all(dir).map_err(convert_error)?;
             if dir.read_dir().map_err(convert_error)?.next().is_some() {

@@ -1,7 +1,7 @@
 //! A server under test: its directory and, while it runs, its process.
 
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -27,6 +27,8 @@ pub struct Server {
     pub address: SocketAddr,
     home: PathBuf,
     binary: PathBuf,
+    /// The arguments that precede the configuration file.
+    pub arguments: Vec<String>,
     /// Whether it runs in a namespace of its own.
     isolated: bool,
     /// Control of disk and clock faults, if the preload library is used.
@@ -47,7 +49,9 @@ impl Server {
         control: Option<Control>,
     ) -> Result<Server> {
         let binary = binary.to_owned();
-        let server = Server { id, address, home, binary, isolated, control, child: None, paused: false };
+        let arguments = vec!["serve".into(), "--stop-on-eof".into()];
+        let server =
+            Server { id, address, home, binary, arguments, isolated, control, child: None, paused: false };
         file(&server.data(), fs::create_dir_all(server.data()))?;
         Ok(server)
     }
@@ -105,7 +109,7 @@ impl Server {
         }
         // Kill the servers, even paused ones, whenever this program exits.
         command.args(["--pdeathsig", "KILL"]).arg(&self.binary);
-        command.arg("serve").arg("--stop-on-eof").arg(self.config()).env_remove("OSTLER_LOG");
+        command.args(&self.arguments).arg(self.config()).env_remove("OSTLER_LOG");
         command.stdin(Stdio::piped()).stdout(log()?).stderr(log()?);
         command.envs(self.control.iter().flat_map(Control::environment));
         // Keep Ctrl-C from reaching the server.
@@ -117,6 +121,13 @@ impl Server {
 
     pub fn runs(&self) -> bool {
         self.child.is_some()
+    }
+
+    /// Returns the peak resident memory of the running process, in bytes.
+    pub fn peak_memory(&self) -> Option<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.as_ref()?.id())).ok()?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+        Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
     }
 
     pub fn is_paused(&self) -> bool {
@@ -194,15 +205,7 @@ impl Server {
 
     /// Returns the value after `label` in the reply to `srvr`, or `None` after `limit`.
     fn srvr(&self, label: &str, limit: Duration) -> Option<String> {
-        let ask = || -> std::io::Result<String> {
-            let mut socket = TcpStream::connect_timeout(&self.address, limit)?;
-            socket.set_read_timeout(Some(limit))?;
-            socket.write_all(b"srvr")?;
-            let mut answer = String::new();
-            socket.read_to_string(&mut answer)?;
-            Ok(answer)
-        };
-        let answer = ask().ok()?;
+        let answer = srvr(self.address, limit).ok()?;
         answer.lines().find_map(|line| line.strip_prefix(label)).map(str::to_owned)
     }
 
@@ -276,6 +279,14 @@ impl Drop for Server {
     }
 }
 
+/// Returns a server's reply to `srvr`.
+pub fn srvr(address: SocketAddr, limit: Duration) -> std::io::Result<String> {
+    let mut socket = TcpStream::connect_timeout(&address, limit)?;
+    socket.set_read_timeout(Some(limit))?;
+    socket.write_all(b"srvr")?;
+    std::io::read_to_string(socket)
+}
+
 /// Flips one bit of a file and returns the original byte.
 pub fn flip(path: &Path, byte: u64, bit: u8) -> Result<u8> {
     let mut bytes = file(path, fs::read(path))?;
@@ -297,6 +308,6 @@ pub fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
 }
 
 /// Adds the path to an I/O error.
-fn file<T>(path: &Path, result: std::io::Result<T>) -> Result<T> {
+pub fn file<T>(path: &Path, result: std::io::Result<T>) -> Result<T> {
     result.map_err(|error| Failure::Run(format!("{}: {error}", path.display())))
 }

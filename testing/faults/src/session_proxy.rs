@@ -33,12 +33,18 @@ pub struct ProxyCounts {
 
 impl SessionProxy {
     /// Starts the proxy on free loopback ports, with its log in `dir`.
-    pub fn start(binary: &Path, servers: &[SocketAddr], dir: &Path) -> Result<SessionProxy> {
+    pub fn start(
+        binary: &Path,
+        servers: &[SocketAddr],
+        client_configuration: Option<&Path>,
+        dir: &Path,
+    ) -> Result<SessionProxy> {
         let log = dir.join("proxy.log");
         let failed = |error| Failure::Run(format!("cannot start the proxy: {error}; see {}", log.display()));
         let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
         let mut child = Command::new(binary)
             .args(["proxy", "--stop-on-eof", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"])
+            .args(client_configuration.iter().flat_map(|&file| [Path::new("--client-configuration"), file]))
             .arg(servers.join(","))
             .env_remove("OSTLER_LOG")
             .stdin(Stdio::piped())

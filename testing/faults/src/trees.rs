@@ -16,18 +16,18 @@ pub type Tree = Subtree;
 /// Pause between two comparisons.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns the tree once it is identical on all servers. Retries, because abandoned sessions may expire during the
+/// Returns the tree below `root` once it is identical on all servers. Retries, because abandoned sessions may expire during the
 /// reads.
 ///
 /// # Errors
 /// [`Failure::Broken`] if they still differ after [`RECOVERY_TIMEOUT`], or cannot be read.
-pub async fn compare(addresses: &[SocketAddr]) -> Result<Tree> {
+pub async fn compare(addresses: &[SocketAddr], root: &str) -> Result<Tree> {
     let started = Instant::now();
     loop {
-        let first = read(addresses[0]).await?;
+        let first = read(addresses[0], root).await?;
         let mut difference = None;
         for &address in &addresses[1..] {
-            let other = read(address).await?;
+            let other = read(address, root).await?;
             if other != first {
                 difference = Some(subtree::differences(addresses[0], &first, address, &other));
             }
@@ -43,11 +43,11 @@ pub async fn compare(addresses: &[SocketAddr]) -> Result<Tree> {
 }
 
 /// Reads one server's tree after a sync.
-async fn read(address: SocketAddr) -> Result<Tree> {
+async fn read(address: SocketAddr, root: &str) -> Result<Tree> {
     let client = connect(address).await?;
     let convert_error = |error: Error| Failure::Broken(format!("cannot read the tree of {address}: {error}"));
     client.sync("/").await.map_err(convert_error)?;
-    let tree = subtree::read(&client, "/").await.map_err(convert_error)?;
+    let tree = subtree::read(&client, root).await.map_err(convert_error)?;
     client.close().await.map_err(convert_error)?;
     Ok(tree)
 }

@@ -2,7 +2,7 @@
 //! checkers are independent of the client.
 
 mod own;
-mod stock;
+pub mod stock;
 
 use std::net::SocketAddr;
 use std::time::Duration;

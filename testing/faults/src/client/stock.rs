@@ -251,7 +251,7 @@ fn stat(stat: zk::Stat) -> Stat {
 
 /// Converts a client error to a request outcome. The crate does not distinguish an unsent request from a lost reply, or
 /// show which request SessionExpired belongs to, so these outcomes are unknown.
-fn convert_error(error: zk::Error) -> Error {
+pub fn convert_error(error: zk::Error) -> Error {
     use zk::Error as Zk;
     let code = match error {
         Zk::NoNode => ErrorCode::NoNode,

@@ -1,0 +1,72 @@
+//! The named cases: one for each goal of the design, and for each way in which a release has been worse than ZooKeeper.
+
+/// Names and plans.
+pub const CASES: &[(&str, &str)] = &[
+    ("leader-disk-200ms", "--condition slow-disk:on=leader,sync=200ms --goal calm,connected"),
+    ("leader-disk-2s", "--condition slow-disk:on=leader,sync=2s --goal calm,connected"),
+    ("leader-disk-stall", "--condition stalled-disk:on=leader --seconds 10 --goal calm,connected"),
+    ("follower-disk-200ms", "--condition slow-disk:on=follower,sync=200ms --goal calm,connected"),
+    ("follower-disk-2s", "--condition slow-disk:on=follower,sync=2s --goal calm,connected"),
+    ("follower-disk-stall", "--condition stalled-disk:on=follower --seconds 10 --goal calm,connected"),
+    ("follower-disk-stall-4s", "--condition stalled-disk:on=follower --seconds 4 --goal calm,connected"),
+    ("leader-disk-decay", "--condition decaying-disk:on=leader,sync=2s --seconds 16 --goal calm,connected"),
+    (
+        "narrow-links",
+        "--condition link:rtt=30ms,rate=1MB --load values:size=1MB,count=1 \
+         --goal connected,no-election,answered",
+    ),
+    (
+        "lossy-links",
+        "--condition link:rtt=80ms,loss=1% --load values:size=300kB,count=2 --seconds 15 \
+         --goal connected,no-election,answered",
+    ),
+    (
+        "narrow-lossy-links",
+        "--condition link:rtt=80ms,loss=1%,rate=1MB --load values:size=1MB,count=1 \
+         --load values:size=100kB,count=2,on=leader --seconds 25 --timeout 30 \
+         --goal connected,no-election,answered",
+    ),
+    (
+        "catch-up",
+        "--condition down:on=follower,for=3s --condition link:on=follower,rtt=80ms,rate=2MB \
+         --load values:size=100kB,count=20,rest=0s,on=leader --seconds 15 \
+         --goal catch-up,serving,no-election",
+    ),
+    ("outage-2s", "--condition outage:for=2s --goal connected"),
+    ("outage-3s", "--condition outage:for=3s --goal connected"),
+    (
+        "lock-pauses",
+        "--dead-client --condition pause:on=leader,at=2s,for=1200ms,every=8s --seconds 25 \
+         --goal lock",
+    ),
+    (
+        "lock-elections",
+        "--dead-client --condition down:on=leader,at=2s,for=1s,every=6s --seconds 25 \
+         --goal lock",
+    ),
+    ("lock-restart", "--dead-client --condition down:for=1s --servers 1 --timeout 30 --goal lock"),
+    ("sync", "--condition link:rtt=200ms"),
+    (
+        "dns",
+        "--condition dns:on=others --condition down:on=follower,at=1s,for=2s --seconds 12 \
+         --goal serving",
+    ),
+    (
+        "slow-and-narrow",
+        "--condition slow-disk:on=leader,sync=200ms --condition link:rtt=30ms,rate=1MB \
+         --load values:size=500kB,count=3 --seconds 15 --goal connected,no-election,answered",
+    ),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::plan::Plan;
+
+    #[test]
+    fn every_case_is_a_valid_plan() {
+        for (name, text) in CASES {
+            assert_eq!(Plan::parse(text).err(), None, "{name}");
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Known defects. Their findings are reported but fail no run. Remove an entry together with its cause.
+
+use super::condition::{Fault, Target};
+use super::judge::{Finding, Measure};
+use super::plan::{Plan, System};
+
+/// Returns the known cause of a finding.
+pub fn cause(plan: &Plan, finding: &Finding) -> Option<&'static str> {
+    let proxied = finding.system == System::Proxied;
+    let limited = plan.memory_mib.is_some();
+    let interrupted = [Fault::Down, Fault::Pause, Fault::Outage].into_iter().any(|fault| plan.has(fault));
+    let all_disks_slow = plan.conditions.iter().any(|c| {
+        c.on == Target::All
+            && matches!(c.fault, Fault::SlowDisk(_) | Fault::DecayingDisk(_) | Fault::StalledDisk)
+    });
+    Some(match &finding.measure {
+        Measure::Error(code) if code == "ThrottledOp" && (plan.has(Fault::FullDisk) || limited) => {
+            "a server without disk space or memory refuses writes with a code that stock clients do not handle"
+        }
+        Measure::Disconnects if limited && plan.has_readers() => {
+            "under a memory limit, clients that wait for large replies are closed as not reading"
+        }
+        Measure::Memory if plan.tls => "TLS buffers are not counted against the memory limit",
+        Measure::Disconnects if proxied && interrupted && !plan.loads.is_empty() => {
+            "the proxy cannot move a session with large requests or replies in flight"
+        }
+        Measure::Disconnects if proxied && all_disks_slow => {
+            "the proxy treats servers with slow disks as failed"
+        }
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::cases::CASES;
+
+    fn is_known(plan: &str, system: System, measure: Measure) -> bool {
+        cause(&Plan::parse(plan).unwrap(), &Finding { system, measure, text: String::new() }).is_some()
+    }
+
+    #[test]
+    fn a_cause_covers_only_its_own_symptom() {
+        let of = |plan, code: &str| is_known(plan, System::Ostler, Measure::Error(code.into()));
+        assert!(of("--condition full-disk", "ThrottledOp"));
+        assert!(!of("--condition full-disk", "NoAuth"));
+        assert!(!of("--condition stalled-disk", "ThrottledOp"));
+    }
+
+    #[test]
+    fn no_named_case_is_excused_for_direct_clients() {
+        use Measure::*;
+        for (name, plan) in CASES {
+            for measure in [Guarantee, Write, Sync, Bulk, Gap, Disconnects, Lock, Elections, Bytes, Serving] {
+                assert!(!is_known(plan, System::Ostler, measure), "{name}");
+            }
+        }
+    }
+}

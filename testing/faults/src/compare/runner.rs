@@ -1,0 +1,154 @@
+//! Selects the plans, runs their trials, and prints the reports.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc;
+use std::time::Instant;
+
+use super::args::Arguments;
+use super::cases::CASES;
+use super::deployment::Program;
+use super::plan::{self, Plan, System};
+use super::report::Report;
+use super::seeds;
+use super::trial::Trial;
+use crate::run::{binary, directory};
+use crate::{Failure, Result};
+
+/// Returns whether every run passed.
+pub fn run(arguments: &Arguments) -> Result<bool> {
+    let plans = plans(arguments)?;
+    if arguments.list {
+        plans.iter().for_each(|(name, plan)| println!("{name:24} {plan}"));
+        return Ok(true);
+    }
+    let (dir, temporary) = directory(arguments.dir.as_deref())?;
+    let reports = Runner::new(arguments, &dir)?.run_all(&plans);
+    if let Some(mut temporary) = temporary {
+        temporary.disable_cleanup(reports.iter().any(|report| report.dir.is_some()));
+    }
+    if reports.len() < plans.len() {
+        eprintln!("left out: {} of {} runs", plans.len() - reports.len(), plans.len());
+    }
+    let list = |label: &str, select: fn(&Report) -> bool| {
+        let names: Vec<_> =
+            reports.iter().filter(|report| select(report)).map(|report| &*report.name).collect();
+        if !names.is_empty() {
+            eprintln!("{label}: {}", names.join(" "));
+        }
+        names.len()
+    };
+    list("with known defects", |report| !report.known.is_empty());
+    list("with unconfirmed findings", |report| !report.unconfirmed.is_empty());
+    let failed = list("failed", |report| !report.failures.is_empty());
+    let not_run = list("not run", |report| report.failures.is_empty() && report.error.is_some());
+    eprintln!("{} passed, {failed} failed", reports.len() - failed - not_run);
+    if failed == 0 && not_run > 0 {
+        return Err(Failure::Run(format!("{not_run} of the runs could not be carried out")));
+    }
+    Ok(failed == 0)
+}
+
+fn plans(arguments: &Arguments) -> Result<Vec<(String, Plan)>> {
+    let selects = |wanted: &str, name: &str| wanted == name || wanted == "all";
+    if let Some(unknown) =
+        arguments.cases.iter().find(|wanted| !CASES.iter().any(|case| selects(wanted, case.0)))
+    {
+        return Err(Failure::Run(format!("unknown case {unknown}; `all --list` prints the cases")));
+    }
+    let cases = CASES.iter().filter(|case| arguments.cases.iter().any(|wanted| selects(wanted, case.0)));
+    let mut texts: Vec<(String, String)> = cases.map(|&(name, text)| (name.into(), text.into())).collect();
+    texts.extend(
+        arguments.seeds.clone().into_iter().flatten().map(|seed| (format!("seed-{seed}"), seeds::plan(seed))),
+    );
+    if texts.is_empty() {
+        texts.push(("custom".into(), String::new()));
+    }
+    let parse = |(name, text): (String, String)| match Plan::parse(&text)
+        .and_then(|plan| plan.with(&arguments.plan))
+    {
+        Ok(plan) => Ok((name, plan)),
+        Err(error) => Err(Failure::Run(format!("{name}: {error}"))),
+    };
+    texts.into_iter().map(parse).collect()
+}
+
+struct Runner<'a> {
+    arguments: &'a Arguments,
+    dir: &'a Path,
+    programs: BTreeMap<System, Program>,
+    porcupine: PathBuf,
+}
+
+impl<'a> Runner<'a> {
+    fn new(arguments: &'a Arguments, dir: &'a Path) -> Result<Self> {
+        let missing =
+            |option| Failure::Run(format!("{option} is missing; testing/faults/compare provides it"));
+        let mut programs = BTreeMap::new();
+        for &system in &arguments.systems {
+            let program = match system {
+                System::Zookeeper => Program::Zookeeper {
+                    classpath: arguments.zookeeper.clone().ok_or_else(|| missing("--zookeeper"))?,
+                },
+                System::Ostler | System::Proxied => Program::Ostler(binary(arguments.binary.as_deref())?),
+            };
+            programs.insert(system, program);
+        }
+        let porcupine = arguments.porcupine.clone().ok_or_else(|| missing("--porcupine"))?;
+        Ok(Runner { arguments, dir, programs, porcupine })
+    }
+
+    /// Prints each report as soon as its run has ended.
+    fn run_all(&self, plans: &[(String, Plan)]) -> Vec<Report> {
+        let (started, next) = (Instant::now(), &AtomicUsize::new(0));
+        let (sender, reports) = mpsc::channel();
+        std::thread::scope(|scope| {
+            for sender in vec![sender; self.arguments.jobs.into()] {
+                scope.spawn(move || {
+                    while self.arguments.at_most.is_none_or(|limit| started.elapsed() < limit)
+                        && let Some((name, plan)) = plans.get(next.fetch_add(1, Ordering::Relaxed))
+                        && sender.send(self.run_one(name, plan)).is_ok()
+                    {}
+                });
+            }
+            let print = |report: &Report| {
+                if self.arguments.json {
+                    println!("{}", serde_json::to_string(report).expect("a report is plain data"));
+                } else {
+                    println!("{report}");
+                }
+            };
+            reports.into_iter().inspect(print).collect()
+        })
+    }
+
+    fn run_one(&self, name: &str, plan: &Plan) -> Report {
+        let dir = self.dir.join(name);
+        let mut report = Report::new(name.into(), plan.clone());
+        let attempts = (0..=self.arguments.confirm).try_for_each(|_| self.attempt(&mut report, &dir));
+        report.error = attempts.err().map(|failure| failure.to_string());
+        let is_clean = report.failures.is_empty() && report.unconfirmed.is_empty() && report.error.is_none();
+        let is_removed = is_clean && self.arguments.dir.is_none() && std::fs::remove_dir_all(&dir).is_ok();
+        report.dir = (!is_removed).then_some(dir);
+        report
+    }
+
+    fn attempt(&self, report: &mut Report, dir: &Path) -> Result<()> {
+        let mut outcomes = BTreeMap::new();
+        for (&system, program) in self.programs.iter().filter(|&(&system, _)| report.needs(system)) {
+            let trial = Trial {
+                plan: report.plan.clone(),
+                program: program.clone(),
+                proxied: system == System::Proxied,
+                porcupine: self.porcupine.clone(),
+            };
+            let dir = dir.join(format!("{}-{}", plan::name(&system), report.attempts.len() + 1));
+            outcomes.insert(system, trial.spawn(&dir)?);
+        }
+        if !outcomes.is_empty() {
+            report.add(outcomes);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! Derives a plan from a seed.
+
+use fastrand::Rng;
+
+/// Returns the options of the seed's plan.
+pub fn plan(seed: u64) -> String {
+    let rng = &mut Rng::with_seed(seed);
+    let servers = pick(rng, "1 3 3 3 3 5");
+    let mut options = vec![format!("--servers {servers} --timeout {}", pick(rng, "6 10 10"))];
+    if rng.u8(..4) == 0 {
+        options.push("--tls".into());
+    }
+    if rng.u8(..5) == 0 {
+        options.push(format!("--memory {}", pick(rng, "128 256")));
+    }
+    if rng.u8(..4) == 0 {
+        options.push("--dead-client --seconds 12".into());
+    }
+    let (mut conditions, targets) = if servers == "1" {
+        (vec![disk(rng), process(rng)], "all")
+    } else {
+        let outage = format!("outage:at={}s,for={}ms", rng.u8(1..3), pick(rng, "500 1300 2000 3000"));
+        (
+            vec![disk(rng), disk(rng), process(rng), link(rng), link(rng), outage],
+            "leader follower minority all",
+        )
+    };
+    rng.shuffle(&mut conditions);
+    conditions.truncate(rng.u8(1..=3).into());
+    options.extend(conditions.iter().map(|text| format!("--condition {text},on={}", pick(rng, targets))));
+    options.extend(load(rng).map(|text| format!("--load {text}")));
+    options.join(" ")
+}
+
+fn disk(rng: &mut Rng) -> String {
+    match rng.u8(..8) {
+        0..3 => format!("slow-disk:sync={}", pick(rng, "20ms 50ms 200ms 500ms 2s")),
+        3..5 => format!("decaying-disk:sync={}", pick(rng, "300ms 1s 2s")),
+        5..7 => format!("stalled-disk:at={}s,for={}s", rng.u8(..3), rng.u8(1..7)),
+        _ => format!("full-disk:at=1s,for={}s", rng.u8(2..6)),
+    }
+}
+
+fn process(rng: &mut Rng) -> String {
+    match rng.u8(..5) {
+        0..2 => format!("pause:at=1s,for={}ms,every={}s", pick(rng, "300 1200 2500"), rng.u8(4..9)),
+        2..4 => format!("cpu:share={}%", pick(rng, "20 50")),
+        _ => format!("down:at=1s,for={}s", rng.u8(1..4)),
+    }
+}
+
+fn link(rng: &mut Rng) -> String {
+    let (round_trip, loss) = (pick(rng, "2 10 30 80 160"), pick(rng, "0 0 0.1 1"));
+    format!("link:rtt={round_trip}ms,loss={loss}%,rate={}MB", pick(rng, "1 2 10 100"))
+}
+
+fn load(rng: &mut Rng) -> Option<String> {
+    match rng.u8(..5) {
+        0..2 => Some(format!("values:size={}", pick(rng, "30kB 100kB 300kB 1MB"))),
+        2 => Some(format!("multis:creates={},size={}", pick(rng, "50 200 700"), pick(rng, "10B 1kB"))),
+        3 => Some(format!("readers:{}", pick(rng, "clients=20,size=1MB clients=100,size=100kB"))),
+        _ => None,
+    }
+}
+
+fn pick(rng: &mut Rng, words: &'static str) -> &'static str {
+    rng.choice(words.split(' ').collect::<Vec<_>>()).expect("splitting yields at least one word")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::plan::Plan;
+
+    #[test]
+    fn seeds_give_valid_plans_of_every_kind() {
+        let plans: String = (0..200).map(|seed| Plan::parse(&plan(seed)).unwrap().to_string()).collect();
+        let parts = "servers 1,servers 5,tls,memory,dead-client,slow-,decaying-,stalled-,full-,link,outage,\
+                     pause,cpu,down,values,multis,readers";
+        for part in parts.split(',') {
+            assert!(plans.contains(part), "{part}");
+        }
+    }
+}

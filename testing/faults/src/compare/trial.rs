@@ -1,0 +1,197 @@
+//! A trial: one plan on one system, in a process with its own namespaces.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::clients::{self, REGISTERS};
+use super::deployment::{self, Program};
+use super::injector::Injector;
+use super::links::Links;
+use super::monitor::{self, Monitor};
+use super::outcome::{Outcome, milliseconds};
+use super::plan::Plan;
+use super::porcupine;
+use super::route::Endpoints;
+use super::session::Context;
+use super::tls::{self, Tls};
+use crate::ensemble::Ensemble;
+use crate::server::{POLL_INTERVAL, Server, file};
+use crate::session_proxy::SessionProxy;
+use crate::timeline::Timeline;
+use crate::workload::register::{self, Request};
+use crate::{Failure, Result, isolation, trees};
+
+const INPUT: &str = "trial.json";
+const OUTPUT: &str = "outcome.json";
+
+#[derive(Serialize, Deserialize)]
+pub struct Trial {
+    pub plan: Plan,
+    pub program: Program,
+    pub proxied: bool,
+    pub porcupine: PathBuf,
+}
+
+/// The entry point of the child process.
+pub fn main(dir: &Path) -> Result<()> {
+    isolation::prepare()?;
+    write(&dir.join(OUTPUT), &read::<Trial>(&dir.join(INPUT))?.run(dir)?)
+}
+
+impl Trial {
+    /// Runs the trial in a child process, with its files in `dir`.
+    pub fn spawn(&self, dir: &Path) -> Result<Outcome> {
+        file(dir, fs::create_dir_all(dir))?;
+        write(&dir.join(INPUT), self)?;
+        let log = dir.join("timeline.txt");
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", "KILL"]).arg(file(dir, std::env::current_exe())?).arg("trial").arg(dir);
+        command.env("TMPDIR", dir).stderr(file(&log, File::create(&log))?);
+        if !file(Path::new("setpriv"), command.status())?.success() {
+            let text = file(&log, fs::read_to_string(&log))?;
+            return Err(Failure::Run(format!(
+                "{}: {}",
+                log.display(),
+                text.lines().last().unwrap_or_default()
+            )));
+        }
+        read(&dir.join(OUTPUT))
+    }
+
+    fn run(&self, dir: &Path) -> Result<Outcome> {
+        let tls = self.plan.tls.then(|| Tls::create(dir, self.plan.servers)).transpose()?;
+        let (mut ensemble, links) =
+            deployment::start(&self.program, &self.plan, tls.as_ref(), dir, &Timeline::start())?;
+        let leads = |server: &Server| monitor::status(server.address).is_some_and(|status| status.leads);
+        let leader = ensemble.servers.iter().position(leads);
+        let mut roles: Vec<usize> = (0..ensemble.servers.len()).collect();
+        roles.rotate_left(
+            leader.ok_or_else(|| Failure::Run("the leader was lost before the calm phase".into()))?,
+        );
+
+        let mut addresses: Vec<_> = roles.iter().map(|&at| ensemble.servers[at].address).collect();
+        if tls.is_some() {
+            addresses.iter_mut().for_each(|address| address.set_port(tls::PORT));
+        }
+        let configuration = tls.as_ref().map(|tls| tls.client_configuration.as_path());
+        let start_proxy = || SessionProxy::start(self.program.binary(), &addresses, configuration, dir);
+        let proxy = self.proxied.then(start_proxy).transpose()?;
+        let endpoints = match &proxy {
+            Some(proxy) => Endpoints { addresses: vec![proxy.address], tls: None },
+            None => Endpoints { addresses, tls: tls.map(|tls| tls.connector) },
+        };
+
+        let (mut outcome, history) = self.measure(&mut ensemble, &links, &roles, endpoints)?;
+        match self.check(&mut ensemble, proxy.as_ref(), &history, dir, &mut outcome) {
+            Err(Failure::Broken(violation)) => outcome.violations.push(violation),
+            other => other?,
+        }
+        Ok(outcome)
+    }
+
+    /// Runs the clients through the calm phase, the fault phase and the recovery.
+    fn measure(
+        &self,
+        ensemble: &mut Ensemble,
+        links: &Links,
+        roles: &[usize],
+        endpoints: Endpoints,
+    ) -> Result<(Outcome, Vec<Request>)> {
+        let (plan, timeline, addresses) =
+            (self.plan.clone(), ensemble.timeline.clone(), ensemble.addresses());
+        let epoch = || {
+            addresses.iter().filter_map(|&address| Some(monitor::status(address)?.epoch)).max().unwrap_or(0)
+        };
+        let first_epoch = epoch();
+        let follower = roles.get(1).map(|&at| ensemble.servers[at].id);
+        let monitor = Monitor::start(&addresses, &timeline);
+        let mut injector = Injector::new(ensemble, links)?;
+
+        let context = Context {
+            endpoints,
+            timeout: plan.timeout,
+            timeline: timeline.clone(),
+            incidents: Default::default(),
+        };
+        let (announce, announced) = mpsc::channel();
+        let clients = std::thread::spawn(move || {
+            block_on(clients::run(&plan, context, |phases| _ = announce.send(phases)))
+        });
+        let panicked = || Failure::Run("the clients' thread panicked".into());
+        let Ok(phases) = announced.recv() else {
+            return Err(clients.join().ok().and_then(Result::err).unwrap_or_else(panicked));
+        };
+        let received_at = |time: Duration| {
+            std::thread::sleep(time.saturating_sub(timeline.elapsed()));
+            links.received()
+        };
+        let (at_calm, at_begin) = (received_at(phases.calm), received_at(phases.begin));
+        injector.run(&self.plan, phases.begin, roles, &monitor)?;
+        let not_serving = monitor.not_serving();
+        timeline.record("all faults are healed");
+        injector.heal()?;
+        while !clients.is_finished() {
+            std::thread::sleep(POLL_INTERVAL);
+            injector.heal()?;
+        }
+        let seen = clients.join().map_err(|_| panicked())??;
+        let at_end = links.received();
+
+        let mut outcome = seen.summarise(&self.plan, phases);
+        outcome.not_serving = not_serving;
+        outcome.peer_bytes = at_end.values().sum::<u64>() - at_begin.values().sum::<u64>();
+        if let Some(id) = &follower {
+            let calm_phases = (seen.finished - phases.begin).div_duration_f64(phases.begin - phases.calm);
+            let background = (at_begin[id] - at_calm[id]) as f64 * calm_phases;
+            outcome.catch_up_bytes = (at_end[id] - at_begin[id]).saturating_sub(background as u64);
+            outcome.elections = epoch().saturating_sub(first_epoch);
+        }
+        outcome.machine_lag_ms = milliseconds(injector.lag);
+        outcome.violations.append(&mut injector.exits);
+        outcome.peak_memory_bytes =
+            ensemble.servers.iter().filter_map(Server::peak_memory).max().unwrap_or(0);
+        Ok((outcome, seen.history))
+    }
+
+    /// Checks that all servers recover and agree, and that the history is linearizable.
+    fn check(
+        &self,
+        ensemble: &mut Ensemble,
+        proxy: Option<&SessionProxy>,
+        history: &[Request],
+        dir: &Path,
+        outcome: &mut Outcome,
+    ) -> Result<()> {
+        if let Some(proxy) = proxy {
+            outcome.proxy_closes = proxy.counts()?.closes;
+        }
+        ensemble.wait_until_all_serve()?;
+        let tree = block_on(trees::compare(&ensemble.addresses(), REGISTERS))?;
+        // A register that this checker leaves undecided still gets Porcupine's verdict.
+        let own = register::check_history(history, &tree, REGISTERS);
+        outcome.checked = own.checked;
+        outcome.violations.extend(own.violations);
+        outcome.violations.extend(porcupine::check(&self.porcupine, history, &tree, REGISTERS, dir)?);
+        Ok(())
+    }
+}
+
+fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Run(format!("cannot start a runtime: {error}")))?;
+    tokio::task::LocalSet::new().block_on(&runtime, work)
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    file(path, fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)))
+}
+
+fn write(path: &Path, value: &impl Serialize) -> Result<()> {
+    file(path, fs::write(path, serde_json::to_vec_pretty(value).expect("the value is plain data")))
+}

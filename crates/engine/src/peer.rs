@@ -386,7 +386,7 @@ mod tests {
     use super::*;
     use ostler_fairness::{Class, TenantUse, Ticket};
     use ostler_tree::Command;
-    use ostler_types::{ErrorCode, Generation, Sequence, WriteId};
+    use ostler_types::{ErrorCode, Generation, Sequence, Slot, WriteId};
 
     fn frames() -> Vec<PeerFrame> {
         let mut commands = CommandBuffer::default();
@@ -420,6 +420,17 @@ mod tests {
             PeerFrame::Usage(vec![UsageReport { tenant: 9, used, is_limited: true }]),
             PeerFrame::Waits(vec![(SessionId(-2), Millis(6))]),
             PeerFrame::Watched(vec![WatchedPath::new("/a", 20, 30)]),
+            PeerFrame::Silences(Silences {
+                term: Term(3),
+                any_lease: Millis(9),
+                leases: vec![(Slot(2), Millis(4))],
+                sessions: vec![crate::SilentSession {
+                    session: SessionId(-2),
+                    generation: Generation(5),
+                    silent: Millis(6),
+                    had_outage: true,
+                }],
+            }),
         ]
     }
 
@@ -444,6 +455,7 @@ mod tests {
                             Ok(PeerFrame::Report(_)
                                 | PeerFrame::Forward { .. }
                                 | PeerFrame::Usage(_)
+                                | PeerFrame::Silences(_)
                                 | PeerFrame::Watched(_)
                                 | PeerFrame::Waits(_))
                         )

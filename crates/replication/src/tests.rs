@@ -1,6 +1,7 @@
 //! Tests of consensus between a few nodes, without network or disk I/O.
 
 mod elections;
+mod flow;
 mod followers;
 
 use super::*;
@@ -144,7 +145,12 @@ fn commit_notice_gets_a_response_on_a_mismatch() {
         node.receive(PeerMessage(notice)).unwrap();
         let Some(round) = node.poll() else { return Vec::new() };
         node.persisted(round.number);
-        round.persisted_messages.iter().map(|response| (response.0.reject, response.0.term)).collect()
+        round
+            .messages
+            .iter()
+            .chain(&round.persisted_messages)
+            .map(|response| (response.0.reject, response.0.term))
+            .collect()
     };
     let term = log_term;
     assert!(answers_to(last, term).is_empty());
@@ -430,6 +436,7 @@ fn entries_sent_to_a_follower_with_a_stalled_disk_are_bounded() {
         .collect();
     nodes[0].campaign();
     exchange(&mut nodes);
+    nodes[2].settings.backlog_bytes = 100_000;
     let mut sent_in = |ticks: usize| -> usize {
         (0..ticks)
             .map(|_| {

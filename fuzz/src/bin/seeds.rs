@@ -312,6 +312,7 @@ fn peers(seeds: &mut Seeds) -> io::Result<()> {
         PeerFrame::Usage(Vec::new()),
         PeerFrame::Waits(Vec::new()),
         PeerFrame::Watched(Vec::new()),
+        PeerFrame::Silences(Default::default()),
         PeerFrame::NotLeading { term: Term(3) },
         PeerFrame::Report(Report {
             number: 1,

@@ -13,6 +13,8 @@ mod memory;
 mod programs;
 mod reconfig;
 mod session_reports;
+mod silence;
+mod slow_disks;
 mod snapshots;
 mod status;
 mod upgrade;
@@ -41,6 +43,7 @@ use crate::{ConnId, ConnToken, FrontendId, Lease};
 const TICK_MS: Millis = Millis(50);
 /// Entries between two snapshots: more than most tests have.
 const SNAP_COUNT: u64 = 20;
+const BACKLOG_BYTES: usize = 512 << 10;
 
 struct World {
     now: MonoTime,
@@ -85,7 +88,10 @@ fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<I
         0,
     )));
     let membership = Nodes { voters: ids.iter().copied().map(NodeId).collect(), learners: vec![] };
-    let settings = ostler_replication::Settings::new(NodeId(id));
+    let settings = ostler_replication::Settings {
+        backlog_bytes: BACKLOG_BYTES,
+        ..ostler_replication::Settings::new(NodeId(id))
+    };
     let replicator = Replicator::new(settings, recovered, &membership).unwrap();
     let inbox = Arc::new(Inbox::default());
     let recorder = Arc::default();
@@ -216,6 +222,14 @@ impl World {
     /// Elects node 1 and waits until all nodes serve.
     fn led_by_first(nodes: u64) -> World {
         World::led_by_first_with(nodes, &ExpirySettings::default())
+    }
+
+    /// Three nodes whose reports need confirmation rounds, as in larger ensembles.
+    fn with_rounds() -> World {
+        let mut world = World::led_by_first(3);
+        let links = world.cores.iter_mut().flat_map(|core| core.links.values_mut());
+        links.for_each(|link| link.version = crate::peer::SILENCES_VERSION - 1);
+        world
     }
 
     fn led_by_first_with(nodes: u64, expiry: &ExpirySettings) -> World {
@@ -521,13 +535,12 @@ fn an_unauthenticated_peer_counts_as_reachable_but_replaces_no_disk() {
 fn a_leader_whose_disk_has_stopped_hands_over() {
     let mut world = World::led_by_first(3);
     world.stuck.insert(1);
-    // The followers commit the first rounds. The leader then starts no more.
     for _ in 0..5 {
         world.ask_session(2);
         world.settle();
     }
-    assert!(world.sessions(2) < 5);
-    world.pass(Millis(3_000));
+    assert_eq!(world.sessions(2), 5);
+    world.pass(Millis(7_000));
     assert!(
         world.news.iter().any(|(node, news)| *node == 1 && matches!(news, CoreNotice::DiskStalled { .. }))
     );
@@ -889,8 +902,8 @@ fn unproposed_leader_commands_are_dropped_at_step_down() {
     world.settle();
     let now = world.now;
     let [(_, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
-    // The disk is busy, so no further entries are proposed.
-    world.stuck.insert(1);
+    // The disks are busy, so no further entries are proposed.
+    world.stuck.extend([1, 2]);
     for _ in 0..5 {
         world.ask_session(2);
         world.core(1).batch.mark_urgent();

@@ -17,6 +17,7 @@ fn experienced(settings: &ExpirySettings, server: Slot) -> Expiry {
     expiry.observe(MonoTime(9_950));
     expiry.resumed = MonoTime::ZERO;
     expiry.stalled = Millis::ZERO;
+    expiry.reported(server, MonoTime(9_500), MonoTime(9_500));
     expiry.reported(server, MonoTime(9_950), MonoTime(9_950));
     expiry
 }
@@ -315,23 +316,50 @@ fn only_the_last_stalls_are_kept() {
 }
 
 #[test]
-fn after_a_long_stall_all_sessions_get_a_timeout_and_a_third() {
+fn after_a_long_stall_a_client_has_its_timeout_to_reconnect() {
     let mut expiry = expiry(ME);
     assert_eq!(run(&mut expiry, MonoTime(10_000), MonoTime(10_100), Some(ME)), None);
-    assert_eq!(run(&mut expiry, MonoTime(70_000), MonoTime(90_000), Some(ME)), Some(MonoTime(71_350)));
+    expiry.observe(MonoTime(70_000));
+    assert_eq!(run(&mut expiry, MonoTime(70_000), MonoTime(90_000), Some(ME)), Some(MonoTime(71_000)));
 }
 
 #[test]
-fn a_new_leader_grants_all_sessions_a_timeout_and_a_third() {
-    for server in [ME, OTHER] {
+fn a_new_leader_grants_the_extra_third_only_while_the_server_may_hold_a_lease() {
+    for (first_report, end) in [(10_000, 11_000), (10_200, 11_200), (11_000, 11_350)] {
         let mut expiry = Expiry::new(ME, &ExpirySettings::default(), MonoTime(10_000));
-        expiry.reported(server, MonoTime(10_000), MonoTime(10_000));
-        expiry.add(S, Generation(1), 1_000, server, MonoTime(10_000));
-        // The client may have been reconnecting to another server.
+        expiry.inherit(S, Generation(1), 1_000, OTHER, MonoTime(10_000));
+        assert_eq!(run(&mut expiry, MonoTime(10_000), MonoTime(first_report), None), None);
         assert_eq!(
-            run(&mut expiry, MonoTime(10_000), MonoTime(20_000), Some(server)),
-            Some(MonoTime(11_350))
+            run(&mut expiry, MonoTime(first_report), MonoTime(20_000), Some(OTHER)),
+            Some(MonoTime(end))
         );
+    }
+}
+
+#[test]
+fn only_the_current_owner_reports_earlier_silence() {
+    for (server, generation, had_outage, end) in [
+        (OTHER, 2, false, 11_000),
+        (OTHER, 2, true, 12_000),
+        (OTHER, 1, false, 13_000),
+        (ME, 2, false, 13_000),
+    ] {
+        let now = MonoTime(10_000);
+        let mut expiry = Expiry::new(ME, &ExpirySettings::default(), now);
+        expiry.inherit(S, Generation(2), 3_000, OTHER, now);
+        let silent = SilentSession {
+            session: S,
+            generation: Generation(generation),
+            silent: Millis(2_000),
+            had_outage,
+        };
+        expiry.record_silences(
+            NodeId(2),
+            server,
+            &Silences { sessions: vec![silent], ..Silences::default() },
+            now,
+        );
+        assert_eq!(run(&mut expiry, now, MonoTime(20_000), Some(OTHER)), Some(MonoTime(end)));
     }
 }
 

@@ -24,6 +24,8 @@ pub(super) const START: MonoTime = MonoTime(1_000_000);
 const TIMEOUT_MS: u32 = 6_000;
 /// A third of the timeout.
 const LEASE_MS: Millis = Millis(2_000);
+/// The time after which a connection stops waiting for the renewal of its lease.
+const LEASE_END_MS: Millis = Millis(4_000);
 const S: SessionId = SessionId(0x0300_0001_0000_0001);
 
 struct Open;
@@ -207,21 +209,32 @@ pub(super) fn end(frontend: &mut Frontend, id: ConnId, now: MonoTime) -> Option<
 }
 
 #[test]
-fn nothing_is_read_when_the_lease_is_over() {
-    let (mut frontend, _inbox, id) = with_session();
-    let read = Request::GetData { path: "/".into(), watch: false };
-    send(&mut frontend, id, &read, START + LEASE_MS - Millis(30));
-    assert!(take_output(&mut frontend, id) > 0);
-    let now = START + LEASE_MS;
-    send(&mut frontend, id, &read, now);
-    assert_eq!(take_output(&mut frontend, id), 0);
-    assert_eq!(end(&mut frontend, id, now), Some(ConnectionEnd::LeaseOver));
+fn requests_wait_for_the_renewal_of_an_expired_lease() {
+    for is_renewed in [true, false] {
+        let (mut frontend, _inbox, id) = with_session();
+        send(&mut frontend, id, &get("/", false), START + LEASE_MS - Millis(30));
+        assert!(take_output(&mut frontend, id) > 0);
+        send(&mut frontend, id, &Request::Ping, START + LEASE_MS);
+        send(&mut frontend, id, &get("/", false), START + LEASE_MS);
+        send(&mut frontend, id, &Request::Delete { path: "/a".into(), version: -1 }, START + LEASE_MS);
+        let now = START + LEASE_END_MS - Millis(30);
+        frontend.tick(now);
+        assert_eq!((take_output(&mut frontend, id), frontend.end_of(id)), (0, None));
+        assert!(frontend.take_requests(now, now).unwrap().commands.is_empty());
+        if is_renewed {
+            frontend.settings.lease.renew(now);
+        }
+        frontend.tick(START + LEASE_END_MS);
+        let expected = if is_renewed { (2, None) } else { (0, Some(ConnectionEnd::LeaseOver)) };
+        assert_eq!((answers(&mut frontend, id).len(), frontend.end_of(id)), expected);
+        assert_eq!((frontend.wants_read(id), frontend.commands.count()), (is_renewed, is_renewed.into()));
+    }
 }
 
 #[test]
 fn a_request_after_lease_expiry_still_counts_as_a_heartbeat() {
     let (mut frontend, _inbox, id) = with_session();
-    let now = START + LEASE_MS;
+    let now = START + LEASE_END_MS;
     send(&mut frontend, id, &Request::Ping, now);
     assert_eq!(frontend.take_requests(now, now).unwrap().touches, [(S, now)]);
 }
@@ -241,22 +254,22 @@ fn a_read_at_the_port_for_linearizable_reads_waits_for_a_barrier() {
 }
 
 #[test]
-fn an_idle_connection_is_closed_when_the_lease_expires() {
+fn an_idle_connection_is_closed_when_the_lease_ends() {
     let (mut frontend, _inbox, id) = with_session();
-    frontend.tick(START + LEASE_MS - Millis(30));
+    frontend.tick(START + LEASE_END_MS - Millis(30));
     assert!(!frontend.is_closing(id));
-    let now = START + LEASE_MS;
+    let now = START + LEASE_END_MS;
     frontend.tick(now);
     assert!(frontend.is_closing(id));
     assert_eq!(end(&mut frontend, id, now), Some(ConnectionEnd::LeaseOver));
 }
 
 #[test]
-fn deferred_requests_are_not_served_after_lease_expiry() {
+fn deferred_requests_are_not_served_after_the_end_of_the_lease() {
     let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &Request::Sync { path: Some("/".into()) }, START + Millis(10));
     let ticket = frontend.take_requests(START + Millis(10), START + Millis(10)).unwrap().barrier.unwrap();
-    let now = START + LEASE_MS;
+    let now = START + LEASE_END_MS;
     publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), now);
     assert_eq!(take_output(&mut frontend, id), 0);
     assert_eq!(end(&mut frontend, id, now), Some(ConnectionEnd::LeaseOver));
@@ -307,7 +320,7 @@ fn a_closing_connection_sees_no_state_whose_events_it_missed() {
     // The client does not read its replies yet.
     send(&mut frontend, id, &Request::GetData { path: "/".into(), watch: true }, START);
     send(&mut frontend, id, &Request::CloseSession, START);
-    let now = START + LEASE_MS;
+    let now = START + LEASE_END_MS;
     frontend.tick(now);
     assert!(frontend.is_closing(id));
     let unsent = frontend.output(id).unwrap().unsent().len();

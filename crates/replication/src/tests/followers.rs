@@ -73,9 +73,10 @@ fn commit_notice_carries_more_entries_to_a_lagging_node() {
 }
 
 #[test]
-fn a_node_that_does_not_answer_is_sent_sixty_four_messages_or_one_if_it_cannot_be_reached() {
-    for (is_unreachable, most) in [(false, 64), (true, 1)] {
+fn a_node_that_does_not_answer_is_sent_sixty_four_messages_or_one_more_if_it_cannot_be_reached() {
+    for (is_unreachable, most) in [(false, 64), (true, 2)] {
         let mut leader = led_by_first(2).remove(0);
+        write(&mut leader);
         if is_unreachable {
             leader.unreachable(NodeId(2));
         }

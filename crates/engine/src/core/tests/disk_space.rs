@@ -7,7 +7,7 @@ use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
 
 impl World {
     /// Lets time pass while these nodes are full.
-    fn pass_full(&mut self, ms: Millis, full: &[u64]) {
+    pub(super) fn pass_full(&mut self, ms: Millis, full: &[u64]) {
         for _ in 0..ms.get() / TICK_MS.get() {
             self.pass(TICK_MS);
             let now = self.now;

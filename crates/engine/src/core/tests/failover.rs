@@ -31,7 +31,7 @@ fn servers_campaign_in_sequence_and_four_times_each() {
 
 #[test]
 fn high_latency_slows_elections_and_spreads_campaigns() {
-    let mut world = World::led_by_first(3);
+    let mut world = World::with_rounds();
     world.muted.insert(3);
     world.pass(Millis(1_300));
     // Three reports are acknowledged after a second and more, which is two round trips.
@@ -163,17 +163,17 @@ fn a_leader_hands_over_to_a_voter_that_is_linked_and_answers() {
 }
 
 #[test]
-fn a_leader_gives_its_disk_the_time_of_an_election_and_stays_if_no_other_is_quicker() {
-    for (stuck, hands_over) in [(&[1][..], true), (&[1, 2, 3], false)] {
+fn a_leader_leaves_a_stuck_disk_only_if_a_majority_is_quicker() {
+    for (stuck, hands_over) in [(&[1][..], true), (&[1, 2], false), (&[1, 2, 3], false)] {
         let mut world = World::led_by_first(3);
         world.stuck.extend(stuck);
         world.news.clear();
         world.ask_session(1);
         world.settle();
-        world.pass(Millis(800));
+        world.pass(Millis(6_400));
         assert_eq!(world.news, []);
         world.pass(TICK_MS);
-        assert_eq!(world.news.contains(&(1, CoreNotice::DiskStalled { for_ms: Millis(850) })), hands_over);
+        assert_eq!(world.news.contains(&(1, CoreNotice::DiskStalled { for_ms: Millis(6_450) })), hands_over);
         assert_eq!(world.core(1).is_leader(), !hands_over);
     }
 }

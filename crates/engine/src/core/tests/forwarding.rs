@@ -86,7 +86,7 @@ fn a_follower_that_is_asked_again_acknowledges_nothing_that_its_disk_has_not_wri
 #[test]
 fn heartbeats_do_not_queue_for_the_disk() {
     let mut world = World::led_by_first(3);
-    world.stuck.insert(1);
+    world.stuck.extend([1, 2]);
     world.ask_session(1);
     world.pass(Millis(300));
     assert_eq!(world.core(1).rounds.in_flight(), 1);
@@ -96,12 +96,15 @@ fn heartbeats_do_not_queue_for_the_disk() {
 fn a_follower_whose_queue_was_full_is_sent_one_append_until_it_answers() {
     let mut world = World::led_by_first(3);
     world.dead.insert(3);
+    world.ask_session(1);
+    world.settle();
+    world.sent.clear();
     world.core(1).unreachable(NodeId(3));
     for _ in 0..3 {
         world.ask_session(1);
         world.settle();
     }
-    assert_eq!((world.sessions(2), frames(&world, 1, 3).count()), (3, 1));
+    assert_eq!((world.sessions(2), frames(&world, 1, 3).count()), (4, 1));
 }
 
 #[test]
@@ -207,4 +210,22 @@ fn a_slow_command_is_left_to_the_cores_own_thread() {
     assert!(core.has_backlog() && core.replica.state().read().applied_index() == core.applied());
     core.advance(now, now.get() as i64).unwrap();
     assert!(!core.has_backlog());
+}
+
+#[test]
+fn commands_are_forwarded_again_to_a_leader_that_was_silent_only_if_its_link_broke() {
+    for is_broken in [false, true] {
+        let mut world = World::led_by_first(3);
+        world.stuck.extend([1, 3]);
+        world.ask_session(2);
+        world.settle();
+        world.core(2).replicator.leader_exited();
+        world.settle();
+        if is_broken {
+            world.link(1, 2, PEER_VERSION);
+        }
+        world.pass(Millis(200));
+        let forwards = frames(&world, 2, 1).filter(|frame| matches!(frame, PeerFrame::Forward { .. }));
+        assert_eq!(forwards.count(), 1 + usize::from(is_broken));
+    }
 }

@@ -103,7 +103,7 @@ fn restart_second(world: &mut World, nonce: u64) {
 
 #[test]
 fn an_acknowledgement_for_the_process_before_is_none_for_this_one() {
-    let mut world = World::led_by_first(3);
+    let mut world = World::with_rounds();
     passed(&world, 2);
     // The leader counts a report, and cannot be confirmed.
     world.muted.insert(3);
@@ -318,7 +318,7 @@ fn a_report_that_is_the_first_thing_after_a_stall_earns_no_credit_for_it() {
         Report { number: 99, clock: Some(now), heard_through_age_ms: 0, applied, checkpoint: None, touches };
     world.deliver(2, 1, PeerFrame::Report(report).encode());
     world.settle();
-    assert_eq!(world.core(1).deadlines(now), [(now + Millis(4_000) + Millis(4_000 / 3), session)]);
+    assert_eq!(world.core(1).deadlines(now), [(now + Millis(4_000), session)]);
 }
 
 #[test]
@@ -364,7 +364,7 @@ fn an_overlapping_round_starts_after_a_pause_if_requested() {
 
 #[test]
 fn a_round_in_flight_acknowledges_no_report_of_the_previous_process() {
-    let mut world = World::led_by_first(3);
+    let mut world = World::with_rounds();
     world.muted.extend([2, 3]);
     let now = world.now;
     world.core(1).frame(NodeId(2), PeerFrame::Report(Report::default()).encode(), now).unwrap();
@@ -378,7 +378,7 @@ fn a_round_in_flight_acknowledges_no_report_of_the_previous_process() {
 
 #[test]
 fn the_confirmation_of_a_round_counts_for_those_before_it() {
-    let mut world = World::led_by_first(3);
+    let mut world = World::with_rounds();
     world.dead.extend([2, 3]);
     // Each report has a round of its own.
     for node in [2, 3] {
@@ -386,7 +386,8 @@ fn the_confirmation_of_a_round_counts_for_those_before_it() {
         world.skip(Millis(30));
     }
     let commit = world.core(1).applied();
-    world.core(1).confirmed(u64::MAX, commit);
+    let now = world.now;
+    world.core(1).confirmed(u64::MAX, commit, now);
     world.settle();
     assert_eq!(contact(&mut world, 1), world.now);
     for node in [2, 3] {
@@ -462,10 +463,7 @@ fn a_short_session_outlasts_the_lease_of_a_server_that_is_not_heard() {
     world.settle();
     let expected = [(now + served_ms + Millis::from(TIMEOUT_MS), session)];
     assert_eq!(world.core(1).deadlines(now + Millis(5_000)), expected, "its reports have ended");
-    world.core(1).leader.as_mut().unwrap().expiry.grant_all(now);
-    assert_eq!(world.core(1).deadlines(now), expected, "a new leader knows nothing of them");
     let expiry = &mut world.core(1).leader.as_mut().unwrap().expiry;
-    expiry.grant_all(MonoTime::ZERO);
     expiry.add(session, Generation(2), TIMEOUT_MS, Slot(9), now);
     assert_eq!(world.core(1).deadlines(now), expected, "its server has never reported");
 }
@@ -478,4 +476,18 @@ fn a_leader_that_is_left_alone_before_its_first_contact_opens_its_lane() {
     assert!(!world.core(1).is_serving());
     world.pass(Millis(200));
     assert!(world.core(1).is_serving());
+}
+
+#[test]
+fn a_barrier_takes_one_round_trip_if_the_leader_and_the_sender_are_a_majority() {
+    for (voters, expected) in [(2, &[1][..]), (3, &[1]), (4, &[]), (5, &[])] {
+        let mut world = World::led_by_first(voters);
+        world.muted.extend(2..=voters);
+        ask_barrier(&mut world, 2, 1);
+        world.settle();
+        let (report, now) = (PeerFrame::Report(last_report(&world, 2).clone()), world.now);
+        world.core(1).frame(NodeId(2), report.encode(), now).unwrap();
+        world.settle();
+        assert_eq!(passed(&world, 2), expected, "{voters} voters");
+    }
 }

@@ -8,7 +8,7 @@ use ostler_wire::Request;
 
 use super::ordering::{applied, barrier, pile_up, read, unanswered, write};
 use super::{
-    LEASE_MS, S, START, answers, ask_session, connect, end, frontend, publish, send, sync, take_output,
+    LEASE_END_MS, S, START, answers, ask_session, connect, end, frontend, publish, send, sync, take_output,
     with_session,
 };
 use crate::frontend::flow_control::OUTPUT_HIGH_WATER;
@@ -33,8 +33,8 @@ fn a_write_is_answered_only_with_its_own_outcome() {
 fn a_closing_connection_gets_no_reply_to_its_write() {
     let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &write(), START);
-    frontend.tick(START + LEASE_MS);
-    publish(&mut frontend, &inbox, 6, reply(1, 1), START + LEASE_MS);
+    frontend.tick(START + LEASE_END_MS);
+    publish(&mut frontend, &inbox, 6, reply(1, 1), START + LEASE_END_MS);
     assert_eq!((frontend.is_closing(id), take_output(&mut frontend, id)), (true, 0));
 }
 

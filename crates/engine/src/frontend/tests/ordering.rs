@@ -7,7 +7,7 @@ use ostler_wire::keeper::{Dialect, KeeperOp, Transport};
 use ostler_wire::{Request, SetWatches};
 
 use super::{
-    LEASE_MS, START, answers, connect, encoded, end, publish, send, sync, take_output, with_session,
+    LEASE_END_MS, START, answers, connect, encoded, end, publish, send, sync, take_output, with_session,
 };
 use crate::ConnId;
 use crate::frontend::flow_control::OUTPUT_HIGH_WATER;
@@ -173,7 +173,7 @@ fn a_keeper_transport_gets_heartbeats_publications_and_lease_checks() {
         (START + Millis(10), 0)
     );
     take_output(&mut frontend, id);
-    frontend.receive(id, &read[1..], START + LEASE_MS);
+    frontend.receive(id, &read[1..], START + LEASE_END_MS);
     assert_eq!((take_output(&mut frontend, id), frontend.end_of(id)), (0, Some(ConnectionEnd::LeaseOver)));
 }
 
@@ -197,9 +197,9 @@ fn a_long_list_is_not_finished_when_the_lease_is_over() {
     frontend.settings.children_at_once = 1;
     send(&mut frontend, id, &Request::GetChildren { path: "/zookeeper".into(), watch: false }, START);
     // Both parts arrive between two periodic lease checks.
-    frontend.tick(START + LEASE_MS - Millis(25));
+    frontend.tick(START + LEASE_END_MS - Millis(25));
     assert!(!frontend.is_closing(id));
-    let now = START + LEASE_MS - Millis(19);
+    let now = START + LEASE_END_MS - Millis(19);
     frontend.tick(now);
     assert_eq!(take_output(&mut frontend, id), 0);
     assert_eq!(end(&mut frontend, id, now), Some(ConnectionEnd::LeaseOver));

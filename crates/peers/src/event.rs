@@ -51,15 +51,11 @@ pub enum PeerEvent {
         server_id: ServerId,
         /// The sender's node id.
         node_id: u64,
-        /// Each class in the order sent; at least one, none empty.
+        /// Each class in the order sent; none is empty. An empty list, at most every 50 ms, means that bytes of an
+        /// incomplete message were received, so the sender is alive.
         frames: Vec<Bytes>,
         /// Drop this when the frames are processed. Reading from the peer pauses while too much credit is held.
         credit: Credit,
-    },
-    /// Bytes of an incomplete message were received, so the sender is alive. Reported at most every 50 ms.
-    Receiving {
-        /// The sender's node id.
-        node_id: u64,
     },
     /// Progress of a snapshot transfer, reported every 16 MiB.
     SnapshotProgress {

@@ -50,7 +50,13 @@ pub enum BadFrame {
         /// The payload's length.
         length: usize,
     },
-    /// The frame is intact, but violates the protocol of a link.
+}
+
+/// An intact frame that violates the protocol of a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BadLinkFrame {
+    /// The kind is unknown, or the payload is invalid for it.
     #[error("unexpected frame of kind {kind} with {length} bytes")]
     Unexpected {
         /// The kind in the header.
@@ -72,6 +78,8 @@ pub enum ReadError {
     Cut,
     #[error(transparent)]
     Bad(#[from] BadFrame),
+    #[error(transparent)]
+    Link(#[from] BadLinkFrame),
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }

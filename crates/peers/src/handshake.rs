@@ -168,6 +168,6 @@ fn read_error(error: ReadError) -> HandshakeError {
     match error {
         ReadError::Closed | ReadError::Cut => HandshakeError::Closed,
         ReadError::Io(error) => error.into(),
-        error @ ReadError::Bad(_) => HandshakeError::Corrupt(error),
+        error @ (ReadError::Bad(_) | ReadError::Link(_)) => HandshakeError::Corrupt(error),
     }
 }

@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, spawn_local};
 
 use crate::compatibility::check_compatibility;
-use crate::frame::{BadFrame, FrameReader, ReadError};
+use crate::frame::{BadLinkFrame, FrameReader, ReadError};
 use crate::handshake::{self, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
 use crate::link_reader::LinkReader;
@@ -279,7 +279,7 @@ async fn receive_frames(
         async move {
             let Err(error) = reader.run(&inbox, |event| shared.emit(event)).await;
             match error {
-                ReadError::Bad(error) if error != BadFrame::UnknownLink => {
+                ReadError::Bad(_) | ReadError::Link(BadLinkFrame::Unexpected { .. }) => {
                     if shared.should_log(Subject::From(server_id), &error.to_string()) {
                         tracing::error!(
                             server = server_id.get(),

@@ -52,7 +52,7 @@ mod trust;
 mod window;
 
 pub use event::{Credit, FetchError, PeerEvent};
-pub use frame::{BadFrame, FrameReader, MAX_FRAME_BYTES};
+pub use frame::{BadFrame, BadLinkFrame, FrameReader, MAX_FRAME_BYTES};
 pub use handle::Peers;
 pub use hello::{
     BadGreeting, Greeting, Hello, MAX_MEMBERS_BYTES, Myself, PROTOCOL, Purpose, Refusal, RefusalCode,

@@ -12,12 +12,12 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::event::{Credit, PeerEvent};
-use crate::frame::{BadFrame, FrameReader, MAX_FRAME_BYTES, ReadError, write_frame};
+use crate::frame::{FrameReader, MAX_FRAME_BYTES, ReadError, write_frame};
 use crate::link_frame::{ACKNOWLEDGED, BUSY};
 use crate::proof::Mac;
 use crate::reassembly::Reassembly;
 
-/// Minimum interval between two [`PeerEvent::Receiving`] events, and between two [`BUSY`] replies.
+/// Minimum interval between two reports of an incomplete message, and between two [`BUSY`] replies.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state that successive connections from one process share.
@@ -69,7 +69,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> LinkReader<S> {
             let is_incomplete = self.frames.has_bytes() || inbox.reassembly.borrow().has_fragments();
             if is_incomplete && reported.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
                 reported = Some(Instant::now());
-                emit(PeerEvent::Receiving { node_id });
+                let credit = self.wait_for_credit(inbox, 0).await;
+                emit(PeerEvent::Frames { server_id, node_id, frames: Vec::new(), credit });
                 self.reply(BUSY).await;
             }
             self.frames.fill(&mut self.stream).await?;
@@ -77,7 +78,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> LinkReader<S> {
     }
 
     /// Handles the complete frames, and returns the number of requests for an acknowledgement.
-    fn parse(&mut self, reassembly: &mut Reassembly) -> Result<usize, BadFrame> {
+    fn parse(&mut self, reassembly: &mut Reassembly) -> Result<usize, ReadError> {
         let mut requests = 0;
         while let Some((kind, payload)) = self.frames.next_with_kind()? {
             requests += usize::from(reassembly.push(kind, payload)?);
@@ -158,7 +159,7 @@ mod tests {
             }
             let count = events
                 .try_iter()
-                .filter(|event| matches!(event, PeerEvent::Receiving { node_id: 7 }))
+                .filter(|event| matches!(event, PeerEvent::Frames { frames, .. } if frames.is_empty()))
                 .count();
             assert!((1..=1 + began.elapsed().div_duration_f64(PROGRESS_INTERVAL) as usize).contains(&count));
             assert_eq!(link.stream.writer().is_empty(), version == 7);

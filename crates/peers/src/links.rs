@@ -318,7 +318,7 @@ impl From<ReadError> for LinkEnd {
             // The peer closed its socket with unread frames.
             ReadError::Io(error) if error.kind() == io::ErrorKind::ConnectionReset => LinkEnd::Closed,
             ReadError::Io(error) => LinkEnd::Io(error),
-            ReadError::Bad(_) => LinkEnd::UnexpectedData,
+            ReadError::Bad(_) | ReadError::Link(_) => LinkEnd::UnexpectedData,
         }
     }
 }

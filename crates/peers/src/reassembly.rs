@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes};
 
-use crate::frame::{BadFrame, MAX_FRAME_BYTES};
+use crate::frame::{BadLinkFrame, MAX_FRAME_BYTES};
 use crate::link_frame::{BULK, CONTROL, Control, FRAGMENT, Position, URGENT};
 use crate::window::MIN_PIECE_BYTES;
 
@@ -23,9 +23,9 @@ impl Reassembly {
     ///
     /// # Errors
     /// The frame is invalid at this point of the link.
-    pub fn push(&mut self, kind: u8, mut payload: Bytes) -> Result<bool, BadFrame> {
+    pub fn push(&mut self, kind: u8, mut payload: Bytes) -> Result<bool, BadLinkFrame> {
         let length = payload.len();
-        let unexpected = BadFrame::Unexpected { kind, length };
+        let unexpected = BadLinkFrame::Unexpected { kind, length };
         match kind {
             URGENT => match advance(&mut self.next.urgent, &mut self.received.urgent, length) {
                 0 => self.messages.push(payload),
@@ -48,7 +48,7 @@ impl Reassembly {
                 Control::Resume { link, from } => {
                     let has_gap = from.urgent > self.received.urgent || from.bulk > self.received.bulk;
                     if self.link != Some(link) || has_gap {
-                        return Err(BadFrame::UnknownLink);
+                        return Err(BadLinkFrame::UnknownLink);
                     }
                     self.next = from;
                 }
@@ -103,11 +103,11 @@ mod tests {
     fn only_a_known_link_resumes_and_only_without_a_gap() {
         let resume = |link, urgent, bulk| Control::Resume { link, from: Position { urgent, bulk } }.encode();
         let mut link = Reassembly::default();
-        assert_eq!(link.push(CONTROL, resume(1, 0, 0)), Err(BadFrame::UnknownLink));
+        assert_eq!(link.push(CONTROL, resume(1, 0, 0)), Err(BadLinkFrame::UnknownLink));
         link.push(CONTROL, Control::Open { link: 1 }.encode()).unwrap();
         link.push(URGENT, "ab".into()).unwrap();
         for wrong in [resume(2, 0, 0), resume(1, 3, 0), resume(1, 0, 1)] {
-            assert_eq!(link.push(CONTROL, wrong), Err(BadFrame::UnknownLink));
+            assert_eq!(link.push(CONTROL, wrong), Err(BadLinkFrame::UnknownLink));
         }
         assert_eq!(link.push(CONTROL, resume(1, 2, 0)), Ok(false));
     }
@@ -125,9 +125,9 @@ mod tests {
     fn invalid_frames_and_endless_messages_are_rejected() {
         let mut link = Reassembly::default();
         for kind in [FRAGMENT, CONTROL, 4] {
-            assert_eq!(link.push(kind, "x".into()), Err(BadFrame::Unexpected { kind, length: 1 }));
+            assert_eq!(link.push(kind, "x".into()), Err(BadLinkFrame::Unexpected { kind, length: 1 }));
         }
         link.push(FRAGMENT, vec![0; MAX_FRAME_BYTES].into()).unwrap();
-        assert_eq!(link.push(BULK, "x".into()), Err(BadFrame::Unexpected { kind: BULK, length: 1 }));
+        assert_eq!(link.push(BULK, "x".into()), Err(BadLinkFrame::Unexpected { kind: BULK, length: 1 }));
     }
 }

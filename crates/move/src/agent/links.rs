@@ -155,6 +155,8 @@ fn receive(event: PeerEvent, events: &Sender<Event>) {
     match frames.last().map(|frame| serde_json::from_slice(frame)) {
         // The receiver is gone only while the process exits.
         Some(Ok(record)) => drop(events.send(Event::Heard(server_id.get(), record, clock::now()))),
+        // The message is incomplete.
+        None => {}
         _ => tracing::warn!(server = server_id.get(), "invalid message; run the same release on all hosts"),
     }
 }

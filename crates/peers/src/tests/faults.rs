@@ -275,7 +275,9 @@ fn a_receiver_that_is_not_done_stops_the_flow() {
             Sent::NoLink => panic!("the link is up"),
         }
         while let Ok(event) = two.events.try_recv() {
-            if let PeerEvent::Frames { frames, credit, .. } = event {
+            if let PeerEvent::Frames { frames, credit, .. } = event
+                && !frames.is_empty()
+            {
                 assert_eq!(frames.len(), 1);
                 credits.push(credit);
             }

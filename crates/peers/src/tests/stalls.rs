@@ -22,7 +22,9 @@ fn stalled() -> (Server, Server, TcpListener, [TcpStream; 2]) {
     let sockets = relay(&listener, two.address(), 200_000);
     one.wait_up(2);
     assert_eq!(one.peers.send(two.node_id(), vec![bulk(1 << 20)], Delivery::OrBreak), Sent::Queued);
-    two.wait("Receiving", |event| matches!(event, PeerEvent::Receiving { .. }).then_some(()));
+    two.wait("the first bytes", |event| {
+        matches!(event, PeerEvent::Frames { frames, .. } if frames.is_empty()).then_some(())
+    });
     (one, two, listener, sockets)
 }
 

@@ -396,13 +396,15 @@ impl CoreThread {
             PeerEvent::Frames { server_id, node_id, frames, credit } => {
                 let node = NodeId(node_id);
                 self.servers.insert(node, server_id);
+                if frames.is_empty() {
+                    self.core.receiving(node, now);
+                }
                 for frame in frames {
                     let taken = self.core.frame(node, frame, now);
                     self.exit_on_error(taken);
                 }
                 drop(credit);
             }
-            PeerEvent::Receiving { node_id } => self.core.receiving(NodeId(node_id), now),
             PeerEvent::SnapshotProgress { ticket, received, .. } => tracing::info!(
                 index = ticket.index,
                 received,

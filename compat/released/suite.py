@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
@@ -30,6 +31,8 @@ NEEDS_SERVER = False
 LIMIT_S = 900
 # Number of adjacent ports, for the checks that take the first one as an argument.
 PORTS = {"check-data": 1, "check-program": 2, "check-http": 12}
+# Checks whose ports are part of their data.
+FIXED_PORTS = ("check", "check-new")
 
 
 def prepare(kit: Kit) -> None:
@@ -45,16 +48,27 @@ def run(kit: Kit) -> list[outcomes.Case]:
     # The program is a workspace of its own, but shares the builds of what it has in common with this one.
     environment["CARGO_TARGET_DIR"] = str(toolchain.target())
     cases: list[outcomes.Case] = []
-    with open(kit.log_file(), "w") as log:
+    pending = []
+    # The checks of stored data mostly wait for servers, so they run beside the others if they have their own network.
+    with open(kit.log_file(), "w") as log, ThreadPoolExecutor(1) as background:
         for release in sorted(path for path in HERE.iterdir() if (path / "check-cli").is_file()):
             for check in sorted(release.glob("check*")):
-                cases.append(run_check(f"{release.name}.{check.name}", command(check, binary), environment, log))
+                arguments = (f"{release.name}.{check.name}", command(check, binary), environment, log)
+                if is_isolated(check):
+                    pending.append(background.submit(run_check, *arguments))
+                else:
+                    cases.append(run_check(*arguments))
             # Its program takes minutes to build.
             if kit.quick and not upgrade.is_built(release.name):
                 print(f"left out: the upgrade from {release.name}, which builds the program of that time")
             else:
                 cases.append(run_upgrade(release.name, Path(binary), kit.work("upgrade", release.name)))
-    return cases
+    return cases + [case.result() for case in pending]
+
+
+def is_isolated(check: Path) -> bool:
+    """Whether a check gets a network namespace, so that its fixed ports do not collide with concurrent runs."""
+    return check.name in FIXED_PORTS and bool(toolchain.has_namespaces())
 
 
 def command(check: Path, binary: str) -> list[str]:
@@ -64,8 +78,7 @@ def command(check: Path, binary: str) -> list[str]:
         line.insert(1, str(toolchain.REPOSITORY))
     if check.name in PORTS:
         line.append(str(free_ports(PORTS[check.name])[0]))
-    # Its ports are fixed, so concurrent runs need a network namespace each.
-    if check.name == "check" and toolchain.has_namespaces():
+    if is_isolated(check):
         return ["unshare", "--net", "sh", "-ec", '"$0" link set lo up; exec "$@"', toolchain.tool("ip"), *line]
     return line
 

@@ -32,6 +32,12 @@ pub const CASES: &[(&str, &str)] = &[
          --load values:size=100kB,count=20,rest=0s,on=leader --seconds 15 \
          --goal catch-up,serving,no-election",
     ),
+    (
+        "catch-up-20mb",
+        "--condition down:on=follower,for=3s --condition link:on=follower,rtt=30ms,rate=5MB \
+         --load values:size=1MB,count=20,rest=0s,on=leader --seconds 15 \
+         --goal catch-up,serving,no-election",
+    ),
     ("outage-2s", "--condition outage:for=2s --goal connected"),
     ("outage-3s", "--condition outage:for=3s --goal connected"),
     (
@@ -45,7 +51,7 @@ pub const CASES: &[(&str, &str)] = &[
          --goal lock",
     ),
     ("lock-restart", "--dead-client --condition down:for=1s --servers 1 --timeout 30 --goal lock"),
-    ("sync", "--condition link:rtt=200ms"),
+    ("sync", "--condition link:rtt=200ms --goal sync"),
     (
         "dns",
         "--condition dns:on=others --condition down:on=follower,at=1s,for=2s --seconds 12 \

@@ -19,7 +19,7 @@ struct Margin {
 const MEDIAN: Margin = Margin { factor: 1.5, slack: 25.0 };
 /// For times that rest on few requests. TCP doubles its retransmission timeout, and the slack allows for one election.
 const SINGLE_TIME: Margin = Margin { factor: 2.0, slack: 2_000.0 };
-/// The slack, in bytes, allows for heartbeats and small requests.
+/// The slack, in bytes, allows for variation in the rate of small requests.
 const BYTES: Margin = Margin { factor: 2.0, slack: 1e6 };
 /// No incident is tolerated where the reference has none.
 const INCIDENTS: Margin = Margin { factor: 2.0, slack: 0.0 };
@@ -139,6 +139,15 @@ impl Judge<'_> {
                 let time = own.lock.map_or(f64::INFINITY, |lock| lock.in_service_ms);
                 self.at_most(Measure::Lock, "ms in service until the lock is free", time, self.lock_limit());
             }
+            Goal::Sync => {
+                let limit = 1.5 * milliseconds(self.plan.round_trip());
+                self.at_most(
+                    Measure::Sync,
+                    "median sync in ms",
+                    worst(own, |probe| probe.sync.median_ms),
+                    limit,
+                );
+            }
             Goal::Serving => {
                 self.at_most(Measure::Serving, "servers out of service", own.not_serving as f64, 0.0)
             }
@@ -182,7 +191,7 @@ impl Judge<'_> {
         // Each value that the reference did not get to write travels to the leader and to every follower.
         let more_work = own.bulk_bytes.saturating_sub(other.bulk_bytes) * u64::from(plan.servers);
         let bytes = Margin { slack: BYTES.slack + BYTES.factor * more_work as f64, ..BYTES };
-        check(Measure::Bytes, "bytes between servers", bytes, &|o| o.peer_bytes as f64);
+        check(Measure::Bytes, "extra bytes between servers", bytes, &|o| o.extra_peer_bytes as f64);
     }
 }
 
@@ -218,7 +227,7 @@ mod tests {
             bulk_answered: 50,
             bulk_bytes: 1_000_000,
             catch_up_bytes: 1_100_000,
-            peer_bytes: 3_000_000,
+            extra_peer_bytes: 3_000_000,
             lock: lock(10_500.0),
             ..Outcome::default()
         };
@@ -248,7 +257,7 @@ mod tests {
             (Measure::Error("NoAuth".into()), |o| o.incidents.errors = [("NoAuth".into(), 1)].into()),
             (Measure::Lock, |o| o.lock = lock(15_100.0)),
             (Measure::Elections, |o| o.elections = 1),
-            (Measure::Bytes, |o| o.peer_bytes = 8_000_000),
+            (Measure::Bytes, |o| o.extra_peer_bytes = 8_000_000),
         ];
         for (measure, bad) in changes {
             let good: Change = |_| ();
@@ -262,7 +271,8 @@ mod tests {
 
     #[test]
     fn goals_and_guarantees_need_no_reference() {
-        let changes: [(&str, Measure, Change); 12] = [
+        let changes: [(&str, Measure, Change); 13] = [
+            ("--goal sync --condition link:rtt=80ms", Measure::Sync, |o| o.probes[1].sync.median_ms = 160.0),
             ("--goal calm", Measure::Write, |o| o.probes[2].write.median_ms = 6.1),
             ("--goal calm", Measure::Write, |o| o.probes[2].write = Latency::default()),
             ("--goal connected", Measure::Disconnects, |o| o.incidents.disconnects = 1),

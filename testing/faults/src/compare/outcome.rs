@@ -117,7 +117,9 @@ pub struct Outcome {
     /// Servers that did not serve at the end of the fault phase.
     pub not_serving: u64,
     pub peer_bytes: u64,
-    /// Bytes that the first follower received beyond its rate in the calm phase.
+    /// Bytes between servers beyond their rate in the calm phase.
+    pub extra_peer_bytes: u64,
+    /// The part of the extra bytes that the first follower received.
     pub catch_up_bytes: u64,
     pub peak_memory_bytes: u64,
     /// The longest time that the harness waited for a CPU.

@@ -44,6 +44,8 @@ pub enum Goal {
     CatchUp,
     /// The dead client's lock is free within 1.5 timeouts of time in service (1.1 on a standalone server)
     Lock,
+    /// The median sync of each client takes at most 1.5 round trips between servers
+    Sync,
     /// Every server serves at the end of the fault phase
     Serving,
 }
@@ -130,6 +132,15 @@ impl Plan {
         self.conditions.iter().any(|condition| condition.fault == fault)
     }
 
+    /// Returns the longest round trip between servers.
+    pub fn round_trip(&self) -> Duration {
+        let of = |condition: &Condition| match condition.fault {
+            Fault::Link(quality) => quality.round_trip,
+            _ => Duration::ZERO,
+        };
+        self.conditions.iter().map(of).max().unwrap_or_default()
+    }
+
     pub fn has_readers(&self) -> bool {
         self.loads.iter().any(|load| matches!(load.kind, Kind::Readers { .. }))
     }
@@ -153,6 +164,7 @@ impl Plan {
         for goal in &self.goals {
             let missing = match goal {
                 Goal::Lock if !self.dead_client => "--dead-client",
+                Goal::Sync if self.round_trip().is_zero() => "a link with an rtt",
                 Goal::Answered if self.loads.is_empty() => "a --load",
                 Goal::CatchUp if self.servers == 1 || !self.has_bulk_writes() => {
                     "a follower and a --load that writes"

@@ -123,7 +123,9 @@ const ROWS: &[Row] = &[
         o.lock.map(|lock| format!("{:.0} ({:.0})", lock.free_ms, lock.in_service_ms)).unwrap_or_default()
     }),
     ("elections, servers not serving", |o| format!("{}, {}", o.elections, o.not_serving)),
-    ("kB between servers", |o| (o.peer_bytes / 1_000).to_string()),
+    ("kB between servers (beyond calm)", |o| {
+        format!("{} ({})", o.peer_bytes / 1_000, o.extra_peer_bytes / 1_000)
+    }),
     ("kB to the follower, of bulk data", |o| match o.bulk_bytes {
         0 => String::new(),
         bytes => format!("{}, {}", o.catch_up_bytes / 1_000, bytes / 1_000),

@@ -148,8 +148,12 @@ impl Trial {
         outcome.peer_bytes = at_end.values().sum::<u64>() - at_begin.values().sum::<u64>();
         if let Some(id) = &follower {
             let calm_phases = (seen.finished - phases.begin).div_duration_f64(phases.begin - phases.calm);
-            let background = (at_begin[id] - at_calm[id]) as f64 * calm_phases;
-            outcome.catch_up_bytes = (at_end[id] - at_begin[id]).saturating_sub(background as u64);
+            let extra = |id: &u8| {
+                let background = (at_begin[id] - at_calm[id]) as f64 * calm_phases;
+                (at_end[id] - at_begin[id]).saturating_sub(background as u64)
+            };
+            outcome.extra_peer_bytes = at_end.keys().map(extra).sum();
+            outcome.catch_up_bytes = extra(id);
             outcome.elections = epoch().saturating_sub(first_epoch);
         }
         outcome.machine_lag_ms = milliseconds(injector.lag);
@@ -170,6 +174,7 @@ impl Trial {
     ) -> Result<()> {
         if let Some(proxy) = proxy {
             outcome.proxy_closes = proxy.counts()?.closes;
+            outcome.proxy_closes.remove("client_closed");
         }
         ensemble.wait_until_all_serve()?;
         let tree = block_on(trees::compare(&ensemble.addresses(), REGISTERS))?;

@@ -82,7 +82,7 @@ impl World {
             status.leader.is_none(),
             machine.started + RECENT_US > now,
             machine.paused_until > now,
-            machine.slow_disk.0.max(machine.stalled_until) > now,
+            machine.has_slow_disk(now),
             !process.gate.has_capacity(),
             !machine.clock.is_right(now),
             status.pending.1 > 0,

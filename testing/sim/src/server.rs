@@ -30,6 +30,7 @@ use ostler_wire::Limits;
 use crate::admission::AdmissionGate;
 use crate::bootstrap::{Discovering, line};
 use crate::client::SUPER;
+use crate::faults::slow_minority::SlowDisk;
 use crate::interleaving::CoreSlot;
 use crate::limits::ServerLimits;
 use crate::trace::hashed;
@@ -87,8 +88,7 @@ pub(crate) struct Server {
     pub(crate) started: Micros,
     /// The process is paused until this time.
     pub(crate) paused_until: Micros,
-    /// Extra duration of each fsync, and the end of that fault.
-    pub(crate) slow_disk: (Micros, Micros),
+    pub(crate) slow_disk: SlowDisk,
     /// The disk is stalled until this time.
     pub(crate) stalled_until: Micros,
     /// Set if a disk fault is armed.
@@ -126,6 +126,10 @@ pub(crate) enum CoreMessage {
     Frame {
         node: NodeId,
         bytes: bytes::Bytes,
+    },
+    /// A part of a frame has arrived.
+    Receiving {
+        node: NodeId,
     },
     LinkUp {
         peer: usize,
@@ -282,7 +286,7 @@ impl Server {
             is_powered: true,
             started: 0,
             paused_until: 0,
-            slow_disk: (0, 0),
+            slow_disk: SlowDisk::default(),
             stalled_until: 0,
             may_fail: false,
             short_until: 0,
@@ -330,6 +334,10 @@ impl Server {
     /// Returns whether no process is running.
     pub(crate) fn is_down(&self) -> bool {
         self.process.is_none() && self.discovering.is_none()
+    }
+
+    pub(crate) fn has_slow_disk(&self, now: Micros) -> bool {
+        self.slow_disk.until.max(self.stalled_until) > now
     }
 
     /// Returns the server's data paths.

@@ -193,6 +193,7 @@ impl World {
             CoreMessage::Persisted(number) => core.persisted(number),
             CoreMessage::LogRead(read, outcome) => core.log_read(read, outcome),
             CoreMessage::Frame { node, bytes } => core.frame(node, bytes, now)?,
+            CoreMessage::Receiving { node } => core.receiving(node, now),
             CoreMessage::LinkUp { peer, node, link, not_member } => {
                 process.links.insert(node, (peer, link));
                 process.rejoin.peer_in_same_cluster(id.into());
@@ -435,10 +436,8 @@ impl World {
         process.is_writing = true;
         let needs_sync = process.rounds.next_batches().iter().any(|batch| batch.must_sync);
         let usual = self.options.scenario.sync_us();
-        let mut delay = if needs_sync { self.random.between(200, 3_000) + usual } else { 50 };
-        if slow.0 > self.now {
-            delay += slow.1;
-        }
+        let delay = if needs_sync { self.random.between(200, 3_000) + usual } else { 50 };
+        let delay = delay + slow.extra_at(self.now);
         self.at_time((self.now + delay).max(stalled_until), Event::LogDone { server, incarnation });
     }
 

@@ -200,7 +200,7 @@ impl World {
         fetch.stalled_steps = 0;
         let path = self.links.path(sender, server);
         let extra = if path.slow.0 > self.now { path.slow.1 } else { 0 };
-        let delay = self.random.between(500, 60_000) + extra;
+        let delay = self.random.between(500, 60_000) + extra + path.transmission_us(read, self.now);
         self.servers[server].process.as_mut().expect("the process is running").fetch = Some(fetch);
         self.at(delay, Event::FetchStep { server, incarnation, number });
     }

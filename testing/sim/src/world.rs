@@ -37,6 +37,8 @@ pub(crate) enum Event {
     FetchStep { server: usize, incarnation: u64, number: u64 },
     /// An uninitialized server sends its discovery messages.
     Discovery { server: usize, incarnation: u64 },
+    /// A link can take the next piece of a frame.
+    Transmit { from: usize, to: usize },
     /// Frames arrive at a server.
     Frames { from: usize, to: usize },
     /// A server learns that its link to another one is lost.
@@ -354,6 +356,7 @@ impl World {
             Event::SnapshotStep { server, .. } => self.snapshot_step(server),
             Event::FetchStep { server, number, .. } => self.fetch_step(server, number),
             Event::Discovery { server, .. } => self.introduce(server),
+            Event::Transmit { from, to } => self.transmit(from, to),
             Event::Frames { from, to } => self.frames_arrive(from, to),
             Event::LinkDown { from, to, link, incarnation } => self.link_down(from, to, link, incarnation),
             Event::Dial { from, to, number } => self.dial(from, to, number),

@@ -2,6 +2,7 @@
 
 use ostler_types::NodeId;
 
+use super::slow_minority::SlowDisk;
 use super::{Fault, SECOND};
 use crate::server::Server;
 use crate::world::{Event, World};
@@ -16,7 +17,7 @@ impl World {
             extra / 1_000,
             length / 1_000
         ));
-        self.servers[server].slow_disk = (self.now + length, extra);
+        self.servers[server].slow_disk = SlowDisk::constant(self.now + length, extra);
         self.trouble(self.now + length + extra);
         true
     }
@@ -122,7 +123,7 @@ impl World {
     /// leader.
     fn may_forget(&mut self, server: usize) -> bool {
         let is_armed = self.servers.iter().any(|server| server.dies_after.is_some() || server.may_fail)
-            || self.servers.iter().any(|server| server.slow_disk.0 > self.now);
+            || self.servers.iter().any(|server| server.slow_disk.until > self.now);
         self.leader().is_some_and(|leader| leader != server)
             && self.is_steady()
             && !is_armed

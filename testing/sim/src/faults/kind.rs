@@ -39,12 +39,18 @@ named! {
         SlowLink = "slow-link",
         /// The latency of all links of a server increases.
         SlowServer = "slow-server",
+        /// The links of one server, or of all, have little bandwidth.
+        NarrowLinks = "narrow-links",
         /// Consensus frames and forwarded commands are delivered twice.
         TwiceSent = "twice-sent",
         /// Each fsync takes longer.
         SlowDisk = "slow-disk",
         /// A disk stalls for seconds.
         StalledDisk = "stalled-disk",
+        /// The disks of a minority take 200 ms or 2 s for each fsync, get slower and slower, or stall for 10 s.
+        SlowMinority = "slow-minority",
+        /// A server that has applied more than its slow disk holds loses power, alone or with all others.
+        LaggingPowerCut = "lagging-power-cut",
         /// A disk operation fails.
         DiskError = "disk-error",
         /// A disk is full for a while.

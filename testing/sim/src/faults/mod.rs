@@ -11,6 +11,7 @@ mod network;
 mod pressure;
 mod processes;
 mod scenario;
+pub(crate) mod slow_minority;
 mod stop;
 mod trigger;
 
@@ -169,6 +170,9 @@ impl Kind {
                 | BreakLink
                 | FlakyLink
                 | SlowLink
+                | NarrowLinks
+                | SlowMinority
+                | LaggingPowerCut
                 | TwiceSent
                 | WipedDisk
                 | OldDisk
@@ -204,7 +208,7 @@ impl World {
         for server in 0..self.servers.len() {
             let machine = &mut self.servers[server];
             over = over.max(machine.paused_until).max(machine.stalled_until);
-            machine.slow_disk = (0, 0);
+            machine.slow_disk = slow_minority::SlowDisk::default();
             machine.short_until = 0;
             machine.dies_after = None;
             machine.disk.clear_faults();
@@ -413,9 +417,12 @@ impl World {
             Kind::FlakyLink => self.inject_flaky_link(),
             Kind::SlowLink => self.inject_slow_link(),
             Kind::SlowServer => self.inject_slow_server(),
+            Kind::NarrowLinks => self.inject_narrow_links(),
             Kind::TwiceSent => self.inject_twice_sent(),
             Kind::SlowDisk => self.inject_slow_disk(),
             Kind::StalledDisk => self.inject_stalled_disk(),
+            Kind::SlowMinority => self.inject_slow_minority(),
+            Kind::LaggingPowerCut => self.inject_lagging_power_cut(),
             Kind::DiskError => self.inject_disk_error(),
             Kind::FullDisk => self.inject_full_disk(),
             Kind::ShortMemory => self.inject_short_memory(),

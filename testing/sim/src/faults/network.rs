@@ -165,6 +165,35 @@ impl World {
         true
     }
 
+    pub(super) fn inject_narrow_links(&mut self) -> bool {
+        let server = self.faults.chance(50).then(|| self.some_server());
+        // A request of maximum size takes from a quarter of a second to two seconds.
+        let bandwidth = self.max_frame.max(32 << 10) as u64 * self.faults.random.pick(&[1, 2, 8]) / 2;
+        let (length, latency) = (2 * self.faults.length(), self.faults.random.pick(&[0, 15_000, 40_000]));
+        self.narrow_links(server, bandwidth, latency, length);
+        true
+    }
+
+    /// Limits the links of one server, or of all, to `bandwidth` bytes per second each.
+    pub(crate) fn narrow_links(
+        &mut self,
+        server: Option<usize>,
+        bandwidth: u64,
+        latency: Micros,
+        length: Micros,
+    ) {
+        let whose = server.map_or("all servers".to_owned(), |server| format!("s{}", server + 1));
+        self.note(format_args!("links of {whose} carry {bandwidth} bytes/s for {} ms", length / 1_000));
+        let until = self.now + length;
+        for from in 0..self.servers.len() {
+            for to in (0..self.servers.len()).filter(|&to| server.is_none_or(|it| it == from || it == to)) {
+                let path = self.links.path(from, to);
+                (path.narrow, path.slow) = ((until, bandwidth), (until, latency));
+            }
+        }
+        self.trouble(until + latency);
+    }
+
     pub(super) fn inject_twice_sent(&mut self) -> bool {
         let Some((server, other)) = self.two_servers() else { return false };
         let length = self.faults.length();

@@ -72,7 +72,10 @@ impl Pressure {
 impl Kind {
     /// Returns whether the fault affects the whole ensemble, regardless of its target.
     pub(super) fn hits_all(self) -> bool {
-        matches!(self, Kind::PowerCut | Kind::NoQuorum | Kind::Partition | Kind::HandOver)
+        matches!(
+            self,
+            Kind::PowerCut | Kind::LaggingPowerCut | Kind::NoQuorum | Kind::Partition | Kind::HandOver
+        )
     }
 }
 

@@ -56,6 +56,8 @@ named! {
         SlowDisks = "slow-disks",
         /// The mix itself is drawn from the seed.
         Swarm = "swarm",
+        /// A minority of the disks is slow, and loses power while it lags; links are narrow.
+        Degraded = "degraded",
     }
 }
 
@@ -88,6 +90,7 @@ const FLAKY_NETWORK: &[(Kind, u32)] = &[
     (FlakyLink, 12),
     (SlowLink, 12),
     (SlowServer, 6),
+    (NarrowLinks, 10),
     (TwiceSent, 8),
     (ClientBlock, 10),
     (ClientReset, 10),
@@ -100,6 +103,8 @@ const CRASHY_DISKS: &[(Kind, u32)] = &[
     (PowerCut, 8),
     (SlowDisk, 12),
     (StalledDisk, 10),
+    (SlowMinority, 10),
+    (LaggingPowerCut, 15),
     (DiskError, 10),
     (BreakLink, 3),
 ];
@@ -146,6 +151,9 @@ const RECONFIGURATION: &[(Kind, u32)] = &[
     (Isolate, 4),
     (BreakLink, 5),
     (SlowDisk, 4),
+    (SlowMinority, 10),
+    (LaggingPowerCut, 10),
+    (NarrowLinks, 3),
     (HandOver, 6),
     (ClientReset, 2),
 ];
@@ -191,6 +199,17 @@ const CONTINENTS: &[(Kind, u32)] =
 
 const SLOW_DISKS: &[(Kind, u32)] =
     &[(Crash, 10), (HandOver, 10), (ClientReset, 10), (ClientMove, 10), (ClientVanish, 20)];
+
+const DEGRADED: &[(Kind, u32)] = &[
+    (SlowMinority, 35),
+    (LaggingPowerCut, 25),
+    (NarrowLinks, 15),
+    (Crash, 6),
+    (HandOver, 6),
+    (Stop, 4),
+    (BreakLink, 4),
+    (ClientMove, 5),
+];
 
 /// A random mix.
 fn swarm(random: &mut Random) -> Mix {
@@ -253,6 +272,7 @@ impl Scenario {
             Scenario::Continents => mix(CONTINENTS, (10 * SECOND, 15 * SECOND), 0),
             Scenario::SlowDisks => mix(SLOW_DISKS, (10 * SECOND, 15 * SECOND), 0),
             Scenario::Swarm => swarm(random),
+            Scenario::Degraded => mix(DEGRADED, (SECOND / 2, 4 * SECOND), 20),
         }
     }
 

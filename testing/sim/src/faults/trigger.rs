@@ -110,6 +110,9 @@ impl Kind {
                 | TwiceSent
                 | SlowDisk
                 | StalledDisk
+                | SlowMinority
+                | LaggingPowerCut
+                | NarrowLinks
                 | DiskError
         )
     }

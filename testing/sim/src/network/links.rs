@@ -10,6 +10,7 @@ use ostler_tree::PendingChange;
 use ostler_types::{LogIndex, NodeId, Slot};
 
 use super::DELAY_US;
+use super::send_queue::{Class, SendQueue};
 use crate::Micros;
 use crate::faults::Trigger;
 use crate::promises::peer_message::PeerMessage;
@@ -26,6 +27,16 @@ const LONGEST_PAUSE_US: Micros = 500_000;
 const OVERSHOOT_BYTES: usize = 256 << 10;
 /// Kinds of frames that may be duplicated: consensus and forwarded commands (`docs/reference/peer-protocol.md`).
 const TWICE: [u8; 2] = [1, 2];
+/// Bandwidth of a healthy link, in bytes per second: 10 Gbit/s.
+const WIDE: u64 = 1_250_000_000;
+/// An urgent frame waits for at most this many bytes of a bulk one.
+const FRAGMENT_BYTES: u64 = 16 << 10;
+/// Interval at which the core learns that an incomplete frame is arriving.
+const RECEIVING_US: Micros = 50_000;
+/// Percentage of bulk frames that wait for the sending thread on a healthy link, and the longest wait. All other frames
+/// bypass an empty queue there, which saves events.
+const WAITING_PERCENT: u64 = 10;
+const WAKEUP_US: Micros = 100;
 
 /// A frame in flight.
 #[derive(Debug)]
@@ -35,6 +46,7 @@ struct Frame {
     /// The sender's node id, and the process that the frame is addressed to.
     node: NodeId,
     incarnation: u64,
+    /// Empty for a part of a frame, which only shows activity.
     bytes: Bytes,
 }
 
@@ -59,6 +71,8 @@ pub(crate) struct NetworkPath {
     pub(crate) blocked_until: Micros,
     /// Extra latency of each frame, and the end of that fault.
     pub(crate) slow: (Micros, Micros),
+    /// End of the fault, and the bandwidth in bytes per second.
+    pub(crate) narrow: (Micros, u64),
     /// End of the fault, and N: one in N frames breaks the link.
     pub(crate) flaky: (Micros, u64),
     /// Frames are duplicated until this time.
@@ -71,6 +85,11 @@ pub(crate) struct NetworkPath {
     incoming: Option<NodeId>,
     /// The receiver's process that accepted the link.
     there: u64,
+    unsent: SendQueue,
+    /// Whether an event for `unsent` is scheduled.
+    is_sending: bool,
+    /// The earliest time of the next piece that is reported to the receiver's core.
+    next_notice: Micros,
     in_flight: VecDeque<Frame>,
     bytes_in_flight: usize,
     /// Whether a delivery event for `in_flight` is scheduled.
@@ -95,6 +114,15 @@ pub(crate) struct Links {
 }
 
 impl NetworkPath {
+    /// Returns the time that it takes to put `bytes` on the wire.
+    pub(crate) fn transmission_us(&self, bytes: usize, now: Micros) -> Micros {
+        bytes as u64 * 1_000_000 / self.bandwidth(now)
+    }
+
+    fn bandwidth(&self, now: Micros) -> u64 {
+        if self.narrow.0 > now { self.narrow.1 } else { WIDE }
+    }
+
     /// Returns whether the path was blocked at any time after `since`.
     pub(crate) fn is_held_up(&self, since: Micros) -> bool {
         self.blocked_until > since
@@ -124,7 +152,8 @@ impl Links {
         let paths = servers.iter().flat_map(|from| servers.iter().map(move |to| (from, to)));
         paths.filter(|(from, to)| from != to).map(|(from, to)| &self.paths[from * self.servers + to]).all(
             |path| {
-                path.blocked_until <= now && path.slow.0 <= now && path.flaky.0 <= now && path.link % 2 == 1
+                path.blocked_until.max(path.slow.0).max(path.narrow.0).max(path.flaky.0) <= now
+                    && path.link % 2 == 1
             },
         )
     }
@@ -132,13 +161,13 @@ impl Links {
     /// Returns whether the path from one server to another is blocked or slow.
     pub(crate) fn is_late(&self, from: usize, to: usize, now: Micros) -> bool {
         let path = &self.paths[from * self.servers + to];
-        path.blocked_until.max(path.slow.0) > now
+        path.blocked_until.max(path.slow.0).max(path.narrow.0) > now
     }
 
     /// Repairs all links. Delayed frames keep their delay.
     pub(crate) fn heal(&mut self) {
         for path in &mut self.paths {
-            (path.slow, path.flaky, path.twice_until) = ((0, 0), (0, 0), 0);
+            (path.slow, path.narrow, path.flaky, path.twice_until) = Default::default();
         }
     }
 
@@ -179,39 +208,76 @@ impl World {
     /// Queues a frame. Returns false if the queue is full.
     fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes, room: usize) -> bool {
         let bytes = self.planted_frame(bytes);
-        let (now, node, incarnation) = (self.now, self.servers[from].node, self.links.path(from, to).there);
-        let distance = self.options.scenario.distance_us();
-        let delay = self.random.between(DELAY_US.0, DELAY_US.1) + distance;
+        let (now, distance) = (self.now, self.options.scenario.distance_us());
+        let class = if ostler_engine::is_bulk(&bytes) { Class::Bulk } else { Class::Urgent };
         let path = self.links.path(from, to);
         // An empty queue accepts any frame. Frames in transit have left the queue, and a high-latency path always has
         // some.
         let waits = |last: &Frame| last.at >= now + distance || path.blocked_until >= now;
-        if path.in_flight.back().is_some_and(waits) && path.bytes_in_flight + bytes.len() > room {
+        let delayed = if path.in_flight.back().is_some_and(waits) { path.bytes_in_flight } else { 0 };
+        let queued = delayed + path.unsent.unsent_bytes(class);
+        if queued > 0 && queued + bytes.len() > room {
             return false;
         }
-        let extra = if path.slow.0 > now { path.slow.1 } else { 0 };
-        let last = path.in_flight.back().map_or(0, |frame| frame.at);
-        let at = last.max(now + delay + extra);
         let is_twice = path.twice_until > now && bytes.get(1).is_some_and(|kind| TWICE.contains(kind));
-        let link = path.link;
+        let (flaky_until, one_in) = path.flaky;
+        let must_wait = path.is_sending
+            || path.narrow.0 > now
+            || class == Class::Bulk && self.random.chance(WAITING_PERCENT);
         if let Some(message) = PeerMessage::read(&bytes) {
             let result = self.promises.consensus_sent(message);
             self.check(result);
         }
-        let path = self.links.path(from, to);
-        for _ in 0..1 + u8::from(is_twice) {
-            path.bytes_in_flight += bytes.len();
-            path.in_flight.push_back(Frame { at, link, node, incarnation, bytes: bytes.clone() });
+        for bytes in std::iter::repeat_n(bytes, 1 + usize::from(is_twice)) {
+            if must_wait {
+                self.links.path(from, to).unsent.push(class, bytes);
+            } else {
+                self.put_in_flight(from, to, bytes, now);
+            }
         }
-        let breaks = path.flaky.0 > now && path.flaky.1 > 0;
-        let one_in = path.flaky.1;
-        if !std::mem::replace(&mut path.is_watched, true) {
-            self.at_time(at, Event::Frames { from, to });
+        if must_wait && !std::mem::replace(&mut self.links.path(from, to).is_sending, true) {
+            let wakeup = self.random.below(WAKEUP_US);
+            self.at(wakeup, Event::Transmit { from, to });
         }
-        if breaks && self.random.below(one_in) == 0 {
+        if flaky_until > now && self.random.below(one_in) == 0 {
             self.break_link(from, to);
         }
         true
+    }
+
+    /// Puts the next piece of a queued frame on the wire.
+    pub(crate) fn transmit(&mut self, from: usize, to: usize) {
+        let (now, path) = (self.now, self.links.path(from, to));
+        let resumes = path.blocked_until;
+        if resumes > now {
+            return self.at_time(resumes, Event::Transmit { from, to });
+        }
+        let most = FRAGMENT_BYTES.min(path.bandwidth(now) * RECEIVING_US / 1_000_000);
+        let Some(piece) = path.unsent.take(most as usize) else {
+            path.is_sending = false;
+            return;
+        };
+        let sent = now + path.transmission_us(piece.length, now);
+        if let Some(frame) = piece.completes {
+            self.put_in_flight(from, to, frame, sent);
+        } else if sent >= path.next_notice {
+            path.next_notice = sent + RECEIVING_US;
+            self.put_in_flight(from, to, Bytes::new(), sent);
+        }
+        self.at_time(sent, Event::Transmit { from, to });
+    }
+
+    /// Schedules the arrival of bytes that have left the sender by the time `sent`.
+    fn put_in_flight(&mut self, from: usize, to: usize, bytes: Bytes, sent: Micros) {
+        let delay = self.random.between(DELAY_US.0, DELAY_US.1) + self.options.scenario.distance_us();
+        let (node, path) = (self.servers[from].node, self.links.path(from, to));
+        let extra = if path.slow.0 > self.now { path.slow.1 } else { 0 };
+        let at = path.in_flight.back().map_or(0, |frame| frame.at).max(sent + delay + extra);
+        path.bytes_in_flight += bytes.len();
+        path.in_flight.push_back(Frame { at, link: path.link, node, incarnation: path.there, bytes });
+        if !std::mem::replace(&mut path.is_watched, true) {
+            self.at_time(at, Event::Frames { from, to });
+        }
     }
 
     pub(crate) fn frames_arrive(&mut self, from: usize, to: usize) {
@@ -234,7 +300,13 @@ impl World {
             let is_let_in = frame.link == path.entered && path.incoming == Some(frame.node);
             let is_current = frame.link == path.link;
             if is_current_process && frame.incarnation == incarnation && is_let_in {
-                self.send_to_core(to, CoreMessage::Frame { node: frame.node, bytes: frame.bytes });
+                let Frame { node, bytes, .. } = frame;
+                let message = if bytes.is_empty() {
+                    CoreMessage::Receiving { node }
+                } else {
+                    CoreMessage::Frame { node, bytes }
+                };
+                self.send_to_core(to, message);
             } else if is_current && frame.incarnation != incarnation && self.servers[to].is_powered {
                 // The receiving machine does not know this connection.
                 self.lose_link(from, to);
@@ -262,6 +334,7 @@ impl World {
             return;
         }
         path.link += 1;
+        path.unsent = SendQueue::default();
         let (link, incarnation) = (path.link, self.servers[from].incarnation);
         let delay = self.random.between(50, 2_000);
         self.links.path(from, to).loss_reported_at = self.now + delay;
@@ -417,6 +490,7 @@ impl World {
                 path.bytes_in_flight -= frame.bytes.len();
             }
             path.link += path.link % 2;
+            path.unsent = SendQueue::default();
             path.missed = None;
             path.is_called_back = false;
             let entered = path.entered;

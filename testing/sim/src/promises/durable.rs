@@ -78,6 +78,10 @@ impl Durable {
         }
     }
 
+    pub(crate) fn last_on_disk(&self, node: u64) -> u64 {
+        self.nodes.get(&node).map_or(0, |node| node.on_disk)
+    }
+
     /// Checks an outgoing message.
     pub(crate) fn sent(&mut self, message: PeerMessage) -> CheckResult {
         let PeerMessage { kind: Kind::Appended, from, term, index, .. } = message else { return Ok(()) };

@@ -48,7 +48,7 @@ impl World {
             let until =
                 machine.paused_until.max(machine.stalled_until).max(self.cut_from(proxy.client, server));
             until <= now
-                && machine.slow_disk.0 <= now
+                && machine.slow_disk.until <= now
                 && machine.process.as_ref().is_some_and(|process| {
                     process.core.is_serving() && !process.stopping && process.gate.writes_allowed()
                 })

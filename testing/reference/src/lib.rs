@@ -10,6 +10,7 @@ mod entry;
 mod members;
 mod quota;
 mod sessions;
+mod tenants;
 mod writes;
 mod znodes;
 
@@ -24,6 +25,7 @@ pub use access::{READ, allows};
 pub use entry::{Command, Condition, Position, Stamp};
 pub use members::{Goal, Member, Members, Pending};
 pub use sessions::{End, Session};
+pub use tenants::TENANTS;
 pub use writes::{Answer, NO_AUTH};
 pub use znodes::{Change, Lifetime, VisibleChange, Znode, Znodes};
 

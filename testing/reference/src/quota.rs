@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::znodes::{TransactionTime, Znodes};
 
-const TOP: &str = "/zookeeper/quota";
+pub(crate) const TOP: &str = "/zookeeper/quota";
 
 /// The limits or the usage of a subtree; -1 means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,11 +53,11 @@ fn subtree_of<'a>(path: &'a str, name: &str) -> Option<&'a str> {
     subtree.starts_with('/').then_some(subtree)
 }
 
-fn limits_of(subtree: &str) -> String {
+pub(crate) fn limits_of(subtree: &str) -> String {
     format!("{TOP}{subtree}/zookeeper_limits")
 }
 
-fn stats_of(subtree: &str) -> String {
+pub(crate) fn stats_of(subtree: &str) -> String {
     format!("{TOP}{subtree}/zookeeper_stats")
 }
 

@@ -12,6 +12,8 @@ use ostler_wire::{AclEntry, Create, CreateForm, Limits, OpCode, Request, Respons
 
 use super::ModelSettings;
 use super::access::{ADMIN, CREATE, DELETE, READ, WRITE, allows, stored, stored_before};
+use super::quota::stats_of;
+use super::tenants::{Edit, definition_acl};
 use super::znodes::{CONFIG, Lifetime, New, TransactionTime, Znode, Znodes};
 
 pub(crate) const MARSHALLING_ERROR: i32 = -5;
@@ -332,7 +334,12 @@ impl Transaction<'_> {
     }
 
     fn has_capacity(&self, path: &str, count: i64, bytes: i64) -> Result<(), i32> {
-        let is_over = self.by.rules.enforces_quota && self.znodes.is_over_quota(path, count, bytes);
+        // A tenant's limits hold without enforceQuota, and never keep it from shrinking.
+        let is_over = if self.znodes.is_in_tenant(path) {
+            self.znodes.is_over_quota(path, count.max(0), bytes.max(0))
+        } else {
+            self.by.rules.enforces_quota && self.znodes.is_over_quota(path, count, bytes)
+        };
         if is_over { Err(QUOTA_EXCEEDED) } else { Ok(()) }
     }
 
@@ -380,8 +387,15 @@ impl Transaction<'_> {
         if parent.stat.ephemeral_owner != SessionId::NONE {
             return Err(NO_CHILDREN_FOR_EPHEMERALS);
         }
-        self.has_capacity(&path, 1, create.data.map_or(0, <[u8]>::len) as i64)?;
+        let data = create.data.unwrap_or_default();
+        let is_persistent = lasts == Lifetime::Plain && owner == SessionId::NONE;
+        let tenant = self.znodes.check_tenants(self.by, &path, Edit::Create { data, is_persistent })?;
+        self.has_capacity(&path, 1, data.len() as i64)?;
+        let acl = if tenant.is_some() { definition_acl() } else { acl };
         let stat = self.znodes.create(&path, New { data: create.data, acl, lasts, owner }, self.by.at);
+        if let Some(subtree) = tenant {
+            self.znodes.count_subtree(&stats_of(subtree), self.by.at);
+        }
         Ok((path, stat))
     }
 
@@ -396,6 +410,7 @@ impl Transaction<'_> {
         if znode.stat.num_children > 0 {
             return Err(NOT_EMPTY);
         }
+        self.znodes.check_tenants(self.by, path, Edit::Delete)?;
         self.znodes.remove(path, self.by.at);
         Ok(())
     }
@@ -443,6 +458,7 @@ impl Transaction<'_> {
         let growth = data.map_or(0, <[u8]>::len) as i64 - znode.bytes().len() as i64;
         self.has_capacity(path, 0, growth)?;
         has_version(version, znode.stat.version)?;
+        self.znodes.check_tenants(self.by, path, Edit::SetData(data.unwrap_or_default()))?;
         Ok(self.znodes.set(path, data, self.by.at))
     }
 
@@ -452,6 +468,7 @@ impl Transaction<'_> {
         let znode = self.there(path)?;
         self.permit(znode, ADMIN)?;
         has_version(version, znode.stat.aversion)?;
+        self.znodes.check_tenants(self.by, path, Edit::SetAcl)?;
         Ok(self.znodes.edit(path, self.by.at, |znode| {
             znode.acl = acl.into();
             znode.stat.aversion = znode.stat.aversion.wrapping_add(1);

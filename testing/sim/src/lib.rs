@@ -131,6 +131,11 @@ impl Options {
         }
     }
 
+    /// Returns whether clients define and use tenants.
+    pub(crate) fn has_tenants(&self) -> bool {
+        self.seed % 7 >= 4
+    }
+
     /// Returns the kinds of faults and their frequencies.
     pub(crate) fn mix(&self) -> Mix {
         let mut random = Random::new(self.seed ^ 0x5eed);

@@ -38,7 +38,7 @@ impl World {
             enforce_quota: !seed.is_multiple_of(3),
             digest_enabled: !seed.is_multiple_of(5),
             container_max_never_used_ms: if seed.is_multiple_of(4) { 3_000 } else { 0 },
-            feature_level: Settings::EXPIRY_EVIDENCE,
+            feature_level: Settings::NEWEST_LEVEL,
             ..Settings::default()
         };
         let bytes = (self.max_frame, self.links.queue_bytes);

@@ -185,6 +185,7 @@ pub const BUGS: &[Bug] = &[
     bug_of_programs(Plant::UncheckedFence, Promise::Fencing),
     bug(Plant::Inside(Planted::CleanableForgotten), Promise::State, Scenario::Chaos),
     bug(Plant::Inside(Planted::QuotasForgotten), Promise::State, Scenario::Chaos),
+    bug(Plant::Inside(Planted::TenantsForgotten), Promise::State, Scenario::Chaos),
     bug(Plant::Inside(Planted::PlaceKept), Promise::AtRest, Scenario::Calm),
     bug(Plant::Inside(Planted::DeadLeaderAwaited), Promise::Available, Scenario::Calm),
     bug(Plant::Inside(Planted::TimeStands), Promise::Cleaner, Scenario::Calm),

@@ -87,6 +87,15 @@ fn no_client_starves_during_floods() {
 }
 
 #[test]
+fn clients_reach_the_limits_of_tenants() {
+    let options = Options { servers: 3, clients: 12, faults_ms: 15_000, ..Options::of(Scenario::Calm, 5) };
+    let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
+    for what in ["reads refused at a tenant's limit", "writes refused at a tenant's limit"] {
+        assert!(outcome.rare.contains_key(what), "{what}: {:?}", outcome.rare);
+    }
+}
+
+#[test]
 fn ensembles_of_one_three_five_and_seven() {
     for servers in [1, 3, 5, 7] {
         keeps_its_promises(Options { servers, ..short(Scenario::Chaos, 200) });

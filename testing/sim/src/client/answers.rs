@@ -66,8 +66,9 @@ impl World {
                 let expected = state.pending.front().map(|sent| sent.xid);
                 checkers.fifo.answered(client, xid.0, expected)?;
                 let sent = state.pending.pop_front().expect("checked above");
-                let may_be_refused =
-                    header.err == ErrorCode::ThrottledOp.code() || header.err == OUT_OF_MEMORY;
+                let may_be_refused = header.err == ErrorCode::ThrottledOp.code()
+                    || header.err == OUT_OF_MEMORY
+                    || sent.is_metered() && header.err == ErrorCode::QuotaExceeded.code();
                 if matches!(sent.what, Purpose::Write(_)) && !may_be_refused {
                     checkers.fifo.placed(client, zxid, previous)?;
                 }
@@ -108,6 +109,9 @@ impl World {
         match &sent.what {
             Purpose::Records | Purpose::Kill(_) | Purpose::PutBack if error == NO_AUTH => {
                 return violation!(Access, "client {client} is the super user, and may not {:?}", sent.what);
+            }
+            _ if sent.is_metered() && error == ErrorCode::QuotaExceeded.code() => {
+                self.check_metered_refusal(client, sent)?;
             }
             // Throttled before it got a sequence number, for lack of disk space or memory.
             Purpose::Write(_) | Purpose::PutBack if error == ErrorCode::ThrottledOp.code() => {}

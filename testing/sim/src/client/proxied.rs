@@ -36,7 +36,7 @@ impl Client {
             oldest_us: self.pending.front().map_or(0, |sent| now - sent.at),
             has_unrepeatable: self.pending.iter().any(|sent| sent.op == OpCode::Reconfig)
                 || writes().any(is_virtual),
-            has_rejected: writes().any(|sent| matches!(sent.what, Purpose::Refused(_))),
+            has_rejected: writes().any(|sent| matches!(sent.what, Purpose::Refused(_)) || sent.is_metered()),
             has_unrecorded: writes().any(|sent| sent.body.len() > LONG_BYTES || is_translated(sent)),
             written_since: model
                 .transactions

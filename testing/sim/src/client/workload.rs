@@ -18,6 +18,7 @@ mod keeper;
 mod members;
 mod operator;
 mod special;
+mod tenants;
 
 use any::ANYTHING;
 pub(super) use floods::Role;
@@ -42,6 +43,8 @@ const REGISTER_PATHS: [&str; REGISTERS as usize] = ["/r0", "/r1", "/r2", "/r3"];
 pub(super) const PAIR: [&str; 2] = ["/one", "/other"];
 /// Percentage of requests that are drawn from the whole protocol.
 const ANY_PERCENT: u64 = 12;
+/// Percentage of requests that concern tenants, in runs that have them.
+const TENANT_PERCENT: u64 = 10;
 /// Number of znode names that are repeatedly created and deleted.
 const NAMES: u64 = 6;
 /// Index of the client that mostly reads.
@@ -334,6 +337,12 @@ impl World {
                 1..5 if is_keepers => self.ask_keeper(client),
                 _ => self.ask_anything(client),
             };
+        }
+        if self.options.has_tenants()
+            && self.random.chance(TENANT_PERCENT)
+            && !self.clients[client].is_rearming
+        {
+            return self.use_tenants(client);
         }
         let is_special = self.random.chance(25);
         match self.random.below(100) {

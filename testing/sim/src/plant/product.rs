@@ -87,6 +87,8 @@ pub enum Planted {
     EphemeralNotRenewed,
     /// A state restored from a snapshot loses its index of quotas.
     QuotasForgotten,
+    /// A state restored from a snapshot loses its index of tenants.
+    TenantsForgotten,
     /// A state restored from a snapshot loses its index of containers and TTL znodes.
     CleanableForgotten,
     /// A server never removes an ended session from its map of sessions to frontends.

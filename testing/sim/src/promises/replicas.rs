@@ -285,5 +285,8 @@ fn quotas(state: &State, model: &Model) -> Comparison {
         })
         .collect();
     due.sort_unstable_by_key(|quota| quota.subtree);
+    let mut tenants: Vec<_> = state.tenants().iter().map(|it| (&*it.name, &*it.subtree, it.weight)).collect();
+    tenants.sort_unstable();
+    same("tenants", tenants, model.znodes.tenants().collect())?;
     same("quotas", state.quotas_after("").collect::<Vec<_>>(), due)
 }

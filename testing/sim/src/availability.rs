@@ -42,7 +42,7 @@ impl World {
     }
 
     /// Returns whether there has been no fault for a while, and every server has the normal election timeout.
-    fn is_well(&self) -> bool {
+    pub(crate) fn is_well(&self) -> bool {
         let servers = usize::from(self.options.servers);
         let mut processes = self.servers[..servers].iter().filter_map(|server| server.process.as_ref());
         servers > 2

@@ -120,7 +120,7 @@ pub(crate) struct Client {
     doubts: in_doubt::Doubts,
     /// Set if the client only keeps its session alive.
     idler: Option<idlers::Idler>,
-    /// Set if the client takes part in floods.
+    /// Set if the client takes part in floods, or is a probe.
     role: Option<workload::Role>,
     /// The last byte of its IP address.
     host: u8,
@@ -248,7 +248,7 @@ impl Client {
 
     /// Returns whether the client is blocked until the next response arrives.
     fn awaits_answer(&self) -> bool {
-        let most = if self.is_in_floods() { 1 } else { PIPELINE };
+        let most = if self.has_role() { 1 } else { PIPELINE };
         self.pending.len() >= most || self.has_blocking_request()
     }
 
@@ -344,7 +344,8 @@ impl World {
     fn ask_session(&mut self, client: usize) {
         self.give_session_up(client);
         let servers = self.servers.len() as u64;
-        let server = self.random.below(servers) as usize;
+        let server =
+            self.clients[client].probed_server().unwrap_or_else(|| self.random.below(servers) as usize);
         let socket = self.client_connects(client, server);
         let timeout_ms = self.next_timeout(client);
         let Client { session, read_only, may_read_only, last_zxid, .. } = self.clients[client];
@@ -438,7 +439,9 @@ impl World {
 
     /// Handles the loss of the client's connection, for any reason, and schedules a reconnect.
     pub(crate) fn client_leaves(&mut self, client: usize, retry: Micros) {
-        if self.clients[client].is_in_floods() {
+        if let Some(server) = self.clients[client].probed_server() {
+            self.check(self.promises.unnoticed.disconnected(server));
+        } else if self.clients[client].has_role() {
             self.check(self.promises.fairness.disconnected(client));
         }
         let state = &mut self.clients[client];

@@ -131,6 +131,16 @@ impl Options {
         }
     }
 
+    /// Returns whether probes measure a degraded ensemble after the faults.
+    pub(crate) fn has_probes(&self) -> bool {
+        let is_chosen = match self.scenario {
+            Scenario::Calm | Scenario::LeaderChanges => true,
+            Scenario::Degraded => self.seed.is_multiple_of(2),
+            _ => false,
+        };
+        is_chosen && self.servers > 2 && !self.is_tight && self.pressure == 0
+    }
+
     /// Returns whether clients define and use tenants.
     pub(crate) fn has_tenants(&self) -> bool {
         self.seed % 7 >= 4

@@ -16,8 +16,10 @@ impl World {
         machine.incarnation += 1;
         machine.started = self.now;
         // In this scenario the surviving servers must keep their clients, and installing a snapshot would disconnect
-        // them. The same holds for a flood.
-        machine.remembers_log = self.options.scenario == Scenario::LeaderChanges || self.options.greedy > 0;
+        // them. The same holds for a flood, and for probes.
+        machine.remembers_log = self.options.scenario == Scenario::LeaderChanges
+            || self.options.greedy > 0
+            || self.options.has_probes();
         (machine.paused_until, machine.dies_after, machine.is_powered) = (0, None, true);
         self.promises.expiry.resumes(server, self.now);
         self.links_of_past(server);

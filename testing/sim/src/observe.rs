@@ -48,7 +48,8 @@ impl World {
     fn check_iteration(&mut self, server: usize) -> CheckResult {
         let (now, owners) = (self.now, self.servers.len() as u8);
         // An old or corrupt disk may lack entries that its server had acknowledged.
-        let is_suspect = self.servers.iter().any(|server| server.is_suspect || server.has_corrupt_snapshot);
+        let suspects = self.servers.iter().filter(|server| server.is_suspect || server.has_corrupt_snapshot);
+        let suspects: Vec<u64> = suspects.map(|server| server.node.0).collect();
         // An ensemble that never accepts a write has a different initial state.
         let (incarnation, cluster) = (self.servers[server].incarnation, self.servers[server].cluster);
         let takes_writes = self.writing == Some(cluster);
@@ -73,7 +74,10 @@ impl World {
             process.voters_since = now;
             std::mem::replace(&mut process.voters, voters().collect())
         });
-        if is_first && status.is_leader && !is_suspect {
+        if let (Some(before), Some((&last, _))) = (&before, process.mirror.last_key_value()) {
+            checkers.majority.replaced(before, last);
+        }
+        if is_first && status.is_leader && suspects.is_empty() {
             let either = [before.as_ref().unwrap_or(&process.voters), &process.voters];
             checkers.durable.committed(status.node.0, status.committed.0, either.map(Vec::as_slice))?;
         }
@@ -86,6 +90,12 @@ impl World {
                     server + 1
                 );
             };
+            // `acknowledged` covers a single server.
+            if self.options.servers > 1 {
+                let has_it =
+                    |node| suspects.contains(&node) || checkers.durable.is_on_disk(node, index, entry);
+                checkers.majority.applied(server, index, &process.voters, has_it)?;
+            }
             checkers.history.applied(server, index, entry)?;
             checkers.model.applied(index, entry);
         }

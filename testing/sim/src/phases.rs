@@ -35,9 +35,13 @@ impl World {
         if self.options.greedy > 0 {
             self.judge_flood();
         }
+        if self.options.has_probes() {
+            self.judge_degradation();
+        }
         // Continue until every checker has checked something.
+        let deadline = self.now.max(faults + AFTERWARDS) + DRILLS;
         while self.failure.is_none()
-            && self.now < faults + AFTERWARDS + DRILLS
+            && self.now < deadline
             && self.promises.none_was_idle(&self.options).is_err()
         {
             self.run_until(self.now + SECOND);

@@ -34,6 +34,8 @@ pub enum Plant {
     VotesForAll,
     /// Entries are acknowledged to the leader before they are on the disk.
     AppendedBeforeDurable,
+    /// Heartbeats wait behind entries, and the core learns of a frame only when it is complete.
+    HeartbeatsQueued,
     /// Forwarded commands are silently lost.
     LostForward,
     /// Every forwarded frame arrives twice: harmless.
@@ -133,6 +135,7 @@ pub const BUGS: &[Bug] = &[
         ..bug(Plant::Inside(Planted::UnconfirmedLeader), Promise::Lease, Scenario::FlakyNetwork)
     },
     bug(Plant::Inside(Planted::EarlyBarrier), Promise::Barrier, Scenario::Chaos),
+    bug(Plant::HeartbeatsQueued, Promise::Unnoticed, Scenario::Calm),
     bug(Plant::LostForward, Promise::Recovery, Scenario::Chaos),
     bug(Plant::RenumberedForward, Promise::ExactlyOnce, Scenario::Chaos),
     bug(Plant::FastClocks, Promise::Expiry, Scenario::Chaos),

@@ -31,6 +31,7 @@ pub(crate) mod freshness;
 pub(crate) mod history;
 pub(crate) mod keeper;
 pub(crate) mod lease;
+pub(crate) mod majority;
 pub(crate) mod moved;
 pub(crate) mod multi;
 pub(crate) mod order;
@@ -43,6 +44,7 @@ pub(crate) mod secrets;
 pub(crate) mod sent_once;
 pub(crate) mod sequential;
 pub(crate) mod session_ends;
+pub(crate) mod unnoticed;
 pub(crate) mod view;
 pub(crate) mod votes;
 pub(crate) mod watches;
@@ -89,6 +91,8 @@ promises! {
     Votes = "votes", "invariant 1, raft's election safety";
     /// Votes and entries that a node has acknowledged are on its disk, and stay there.
     Durable = "durable", "invariants 1, 2";
+    /// A majority of the voters has an entry on disk before any server applies it.
+    Majority = "majority", "invariant 1";
     /// Servers that have applied the same entries have the same state.
     Agreement = "agreement", "invariant 4";
     /// Each server's whole state equals the model's, including after a start from a snapshot.
@@ -165,6 +169,8 @@ promises! {
     AtRest = "at-rest", "docs/reference/semantics.md, limits and back-pressure";
     /// After a server fails, the ensemble soon accepts writes again.
     Available = "available", "docs/manual/operations.md, stops and failures";
+    /// A minority of slow disks delays no client, narrow links cause no election, and neither ends a connection.
+    Unnoticed = "unnoticed", "docs/manual/operations.md, stops and failures";
     /// After the last fault, all clients are soon served again.
     Recovery = "recovery", "invariant 6a, liveness";
 }
@@ -232,6 +238,7 @@ pub(crate) struct Checkers {
     pub(crate) fifo: fifo::Fifo,
     pub(crate) freshness: freshness::Freshness,
     pub(crate) lease: lease::Lease,
+    pub(crate) majority: majority::Majority,
     pub(crate) moved: moved::Moved,
     pub(crate) multi: multi::Multi,
     pub(crate) order: order::Order,
@@ -241,6 +248,7 @@ pub(crate) struct Checkers {
     pub(crate) sent_once: sent_once::SentOnce,
     pub(crate) sequential: sequential::Sequential,
     pub(crate) session_ends: session_ends::SessionEnds,
+    pub(crate) unnoticed: unnoticed::Unnoticed,
     pub(crate) view: view::View,
     pub(crate) votes: votes::Votes,
     pub(crate) watches: watches::Watches,
@@ -266,6 +274,7 @@ impl Checkers {
             Promise::Diagnosis => self.diagnosis.checks,
             Promise::Votes => self.votes.checks,
             Promise::Durable => self.durable.checks,
+            Promise::Majority => self.majority.checks,
             Promise::Agreement => self.history.comparisons,
             Promise::State => self.replicas.checks,
             Promise::Acknowledged => self.acknowledged.checks,
@@ -302,6 +311,7 @@ impl Checkers {
             Promise::ProxySilence => self.proxy_silence.checks,
             Promise::Fairness => self.fairness.checks,
             Promise::Available => self.available.checks,
+            Promise::Unnoticed => self.unnoticed.checks,
         })
     }
 
@@ -420,7 +430,9 @@ fn idle(checks: &BTreeMap<Promise, u64>, options: &Options) -> Vec<Promise> {
 fn may_be_idle(promise: Promise, options: &Options) -> bool {
     match promise {
         // A single server has no peers to compare with or send messages to.
-        Promise::Agreement | Promise::Votes | Promise::Durable | Promise::Lease => options.servers == 1,
+        Promise::Agreement | Promise::Votes | Promise::Durable | Promise::Majority | Promise::Lease => {
+            options.servers == 1
+        }
         // In these scenarios sessions outlast most client faults.
         Promise::Expiry | Promise::Ephemerals | Promise::ClientExpiry | Promise::Continuity
             if options.scenario == Scenario::SlowDisks =>
@@ -444,6 +456,7 @@ fn may_be_idle(promise: Promise, options: &Options) -> bool {
         | Promise::Fencing => options.programs == 0,
         Promise::ProxyMoves | Promise::ProxySilence => !options.is_proxied,
         Promise::Fairness => options.greedy == 0,
+        Promise::Unnoticed => !options.has_probes(),
         _ => false,
     }
 }
@@ -462,6 +475,7 @@ mod tests {
             let has_read_only = scenario == Scenario::NoQuorum;
             let must_work = |promise| match promise {
                 Promise::ReadOnly => has_read_only,
+                Promise::Unnoticed => options.has_probes(),
                 Promise::Available | Promise::Diagnosis => false,
                 Promise::Dates => !options.mix().has(Kind::WallJump),
                 Promise::Expiry | Promise::Ephemerals | Promise::ClientExpiry | Promise::Continuity => {
@@ -478,7 +492,12 @@ mod tests {
                 let alone = Options { servers: 1, ..options.clone() };
                 let is_excused = matches!(
                     promise,
-                    Promise::Agreement | Promise::Votes | Promise::Durable | Promise::Lease
+                    Promise::Agreement
+                        | Promise::Votes
+                        | Promise::Durable
+                        | Promise::Majority
+                        | Promise::Lease
+                        | Promise::Unnoticed
                 );
                 assert_eq!(idle(&checks, &alone).is_empty(), is_excused, "{scenario}");
             }

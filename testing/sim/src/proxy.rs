@@ -59,8 +59,8 @@ impl World {
     /// Opens a connection for a stock client: to `server`, or to a proxy that tries this server first.
     pub(crate) fn client_connects(&mut self, client: usize, server: usize) -> usize {
         // One client in four stays direct, so that both kinds share servers and znodes.
-        let is_in_floods = self.clients.get(client).is_some_and(|client| client.is_in_floods());
-        if !self.options.is_proxied || is_in_floods || (self.options.seed / 2 + client as u64) % 4 == 3 {
+        let has_role = self.clients.get(client).is_some_and(|client| client.has_role());
+        if !self.options.is_proxied || has_role || (self.options.seed / 2 + client as u64) % 4 == 3 {
             return self.connect(client, server);
         }
         let local = self.connect(client, server);

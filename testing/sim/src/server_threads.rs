@@ -269,6 +269,7 @@ impl World {
         match news {
             CoreNotice::Leader { leader, .. } => {
                 self.outcome.leader_changes += 1;
+                self.check(self.promises.unnoticed.leader_changed(server));
                 match leader {
                     None => self.trigger(server, Trigger::Orphan),
                     Some(node) if node == self.servers[server].node => self.trigger(server, Trigger::Lead),

@@ -155,6 +155,7 @@ impl World {
             .collect();
         // Usually ample, sometimes small enough to fill up.
         let queue_bytes = random.pick(&[QUEUE_BYTES, QUEUE_BYTES, 64 << 10]);
+        let queue_bytes = if options.has_probes() { QUEUE_BYTES } else { queue_bytes };
         let window = random.pick(&[256 << 10, 16 << 10, 4 << 10]);
         // Usually small, so that requests of maximum size are cheap to simulate.
         let max_frame =
@@ -245,6 +246,12 @@ impl World {
         }
         for client in Client::for_floods(self.clients.len(), &self.options, &mut self.random) {
             self.add_client(client);
+        }
+        if self.options.has_probes() {
+            for server in 0..self.options.servers.into() {
+                let probe = Client::probe(self.clients.len(), server, &mut self.random);
+                self.add_client(probe);
+            }
         }
         for number in 0..self.options.programs {
             let program = Program::new(&mut self.random, self.options.plant);

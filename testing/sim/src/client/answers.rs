@@ -73,6 +73,10 @@ impl World {
                     checkers.fifo.placed(client, zxid, previous)?;
                 }
                 checkers.fairness.answered(client, may_be_refused, self.now)?;
+                if let Some(server) = state.probed_server() {
+                    let is_write = matches!(sent.what, Purpose::Write(_)) && header.err == 0;
+                    checkers.unnoticed.answered(server, is_write, self.now - sent.at)?;
+                }
                 self.outcome.answers += 1;
                 self.answered(client, &sent, header, body)?;
                 // The pipeline has a free slot for the next request.

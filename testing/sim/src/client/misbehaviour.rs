@@ -82,7 +82,7 @@ impl World {
             return None;
         }
         if self.is_calm {
-            return if self.clients[client].is_in_floods() { None } else { self.drill(client, socket) };
+            return if self.clients[client].has_role() { None } else { self.drill(client, socket) };
         }
         if self.clients[client].misbehaviour.next > now {
             return None;

@@ -17,6 +17,7 @@ mod floods;
 mod keeper;
 mod members;
 mod operator;
+mod probes;
 mod special;
 mod tenants;
 
@@ -267,7 +268,7 @@ impl World {
         let is_free = |state: &Client| {
             matches!(state.link, Link::Up { socket: own } if own == socket)
                 && state.idler.is_none()
-                && !state.is_in_floods()
+                && !state.has_role()
                 && !state.awaits_answer()
         };
         if !self.is_quiet

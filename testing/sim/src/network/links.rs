@@ -11,11 +11,11 @@ use ostler_types::{LogIndex, NodeId, Slot};
 
 use super::DELAY_US;
 use super::send_queue::{Class, SendQueue};
-use crate::Micros;
 use crate::faults::Trigger;
 use crate::promises::peer_message::PeerMessage;
 use crate::server::CoreMessage;
 use crate::world::{Event, World};
+use crate::{Micros, Plant};
 
 /// Timeout after which a blocked link, or a link to a dead machine, is closed.
 const DEAD_AFTER_US: Micros = 5_000_000;
@@ -209,7 +209,8 @@ impl World {
     fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes, room: usize) -> bool {
         let bytes = self.planted_frame(bytes);
         let (now, distance) = (self.now, self.options.scenario.distance_us());
-        let class = if ostler_engine::is_bulk(&bytes) { Class::Bulk } else { Class::Urgent };
+        let is_bulk = ostler_engine::is_bulk(&bytes) || self.options.plant == Some(Plant::HeartbeatsQueued);
+        let class = if is_bulk { Class::Bulk } else { Class::Urgent };
         let path = self.links.path(from, to);
         // An empty queue accepts any frame. Frames in transit have left the queue, and a high-latency path always has
         // some.
@@ -260,7 +261,7 @@ impl World {
         let sent = now + path.transmission_us(piece.length, now);
         if let Some(frame) = piece.completes {
             self.put_in_flight(from, to, frame, sent);
-        } else if sent >= path.next_notice {
+        } else if sent >= path.next_notice && self.options.plant != Some(Plant::HeartbeatsQueued) {
             path.next_notice = sent + RECEIVING_US;
             self.put_in_flight(from, to, Bytes::new(), sent);
         }

@@ -78,6 +78,12 @@ impl Durable {
         }
     }
 
+    pub(crate) fn is_on_disk(&self, node: u64, index: u64, entry: EntryId) -> bool {
+        self.nodes.get(&node).is_some_and(|node| {
+            node.snapshot >= index || (node.on_disk >= index && node.log.get(&index) == Some(&entry))
+        })
+    }
+
     pub(crate) fn last_on_disk(&self, node: u64) -> u64 {
         self.nodes.get(&node).map_or(0, |node| node.on_disk)
     }
@@ -111,14 +117,10 @@ impl Durable {
         let Some(entry) = self.nodes.get(&leader).and_then(|node| node.log.get(&index)) else {
             return Ok(());
         };
-        let has_it = |node: &&u64| {
-            self.nodes.get(node).is_some_and(|node| {
-                node.snapshot >= index || (node.on_disk >= index && node.log.get(&index) == Some(entry))
-            })
-        };
+        self.checks += 1;
+        let has_it = |node: &&u64| self.is_on_disk(**node, index, *entry);
         let is_enough =
             |voters: &[u64]| voters.len() == 1 || voters.iter().filter(has_it).count() > voters.len() / 2;
-        self.checks += 1;
         if voters.iter().any(|voters| is_enough(voters)) {
             return Ok(());
         }

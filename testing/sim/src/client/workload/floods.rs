@@ -27,11 +27,12 @@ const POLL_US: Micros = 2_000;
 /// Maximum size of a check in a multi.
 const CHECK_BYTES: usize = 32;
 
-/// The part of a client in floods.
+/// The part of a client whose service is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::client) enum Role {
     Quiet,
     Greedy,
+    Probe { server: usize },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +57,7 @@ impl Client {
         greedy.chain(quiet).zip(first..).map(new).collect()
     }
 
-    pub(crate) fn is_in_floods(&self) -> bool {
+    pub(crate) fn has_role(&self) -> bool {
         self.role.is_some()
     }
 }
@@ -64,6 +65,9 @@ impl Client {
 impl World {
     /// Returns the shortest session timeout of a client. It outlasts the wait that the fairness checker allows with tight limits.
     pub(in crate::client) fn shortest_timeout_ms(&self, client: usize) -> u32 {
+        if self.clients[client].probed_server().is_some() {
+            return super::probes::TIMEOUT_MS;
+        }
         let is_slowed = self.options.is_tight && self.clients[client].role == Some(Role::Greedy);
         self.options.scenario.shortest_timeout_ms().max(if is_slowed { 10_000 } else { 0 })
     }
@@ -107,14 +111,16 @@ impl World {
         self.promises.fairness.end();
     }
 
+    /// An idle client may not have noticed yet that its server lost power.
+    pub(super) fn is_served(&self, client: &Client) -> bool {
+        client.socket().is_some_and(|it| self.sockets[it].at_server.is_some())
+    }
+
     fn is_ready_for_flood(&self) -> bool {
-        // An idle client may not have noticed yet that its server lost power.
-        let is_served =
-            |client: &Client| client.socket().is_some_and(|it| self.sockets[it].at_server.is_some());
         let is_ready = |client: &Client| match client.role {
-            Some(Role::Greedy) => client.is_idle() && is_served(client),
-            Some(Role::Quiet) => client.is_up() && is_served(client),
-            None => true,
+            Some(Role::Greedy) => client.is_idle() && self.is_served(client),
+            Some(Role::Quiet) => client.is_up() && self.is_served(client),
+            Some(Role::Probe { .. }) | None => true,
         };
         self.trouble_until + self.options.scenario.slack_us() + 5 * SECOND < self.now
             && self.leader().is_some()
@@ -136,7 +142,7 @@ impl World {
                     self.clients[client].next_request = self.now;
                     self.client_at(client, self.now + POLL_US);
                 }
-                None => {}
+                Some(Role::Probe { .. }) | None => {}
             }
         }
     }
@@ -202,7 +208,9 @@ impl World {
     /// Runs one iteration of a connected client. A quiet one sends one request at a time.
     pub(in crate::client) fn play_role(&mut self, client: usize, role: Role) {
         let state = &mut self.clients[client];
-        if role == Role::Greedy {
+        if let Role::Probe { server } = role {
+            self.play_probe(client, server);
+        } else if role == Role::Greedy {
             state.next_request = Micros::MAX;
         } else if !self.is_quiet && state.next_request <= self.now && state.pending.is_empty() {
             state.next_request = self.now + if self.promises.fairness.has_backlog() { 0 } else { QUIET_US };

@@ -47,7 +47,7 @@ impl World {
     fn some_session(&mut self, client: usize) -> SessionId {
         let other = self.random.below(self.clients.len() as u64) as usize;
         // The fairness checker would take a kill for an effect of the load.
-        let is_spared = other == client || self.is_calm && self.clients[other].is_in_floods();
+        let is_spared = other == client || self.is_calm && self.clients[other].has_role();
         let session = if is_spared { None } else { self.clients[other].session() };
         session.unwrap_or(SessionId(7))
     }

@@ -89,6 +89,8 @@ struct Waiting<T> {
     since: Option<MonoTime>,
     /// Whether [`Demand`] counts the write.
     is_counted: bool,
+    /// Whether it is counted, and found no write of its class or stream in the queue.
+    is_quiet: bool,
 }
 
 #[derive(Debug)]
@@ -168,20 +170,29 @@ impl<T> LogSchedule<T> {
         // A quiet application may share its address or tenant with a flood, and must not be held back with it.
         let is_quiet =
             || !is_heavy || !self.queue.has_class(ticket.class) && self.demand.may_skip_queue(ticket);
-        let fits = self.windows_of(ticket).all(|it| it.cost[Part::Light as usize] + cost <= window / 4);
-        if is_counted && fits && is_quiet() && !self.queue.has_stream(ticket.stream) {
+        if is_counted && self.fits_light(ticket) && is_quiet() && !self.queue.has_stream(ticket.stream) {
             if is_heavy {
                 self.queue.charge(ticket);
             }
             return self.record(ticket, Part::Light, is_counted, append(value), now);
         }
         let is_backlog = is_counted && (size == Size::Long || self.queue.has_class(ticket.class));
-        self.queue.push(ticket, size, Waiting { value, since: is_backlog.then_some(now), is_counted });
+        let is_quiet = is_counted && !is_backlog && !self.queue.has_stream(ticket.stream);
+        self.queue.push(
+            ticket,
+            size,
+            Waiting { value, since: is_backlog.then_some(now), is_counted, is_quiet },
+        );
     }
 
     /// Appends the queued writes that are due.
     pub fn release(&mut self, now: MonoTime, mut append: impl FnMut(T) -> u64) {
         self.deadline = self.gap.observe(now);
+        while let Some(group) = self.next_quiet()
+            && let Some((ticket, waiting)) = self.queue.pop_from(group, Size::Short)
+        {
+            self.record(ticket, Part::Light, waiting.is_counted, append(waiting.value), now);
+        }
         while !self.queue.is_empty()
             && let Some((group, size)) = [Size::Short, Size::Long]
                 .into_iter()
@@ -289,6 +300,20 @@ impl<T> LogSchedule<T> {
 
     fn windows_of(&self, ticket: Ticket) -> impl Iterator<Item = &Occupied> {
         std::iter::once(&self.in_log).chain((ticket.event_cost > 0).then_some(&self.undelivered))
+    }
+
+    fn fits_light(&self, ticket: Ticket) -> bool {
+        self.windows_of(ticket)
+            .all(|it| it.cost[Part::Light as usize] + u64::from(ticket.cost) <= self.window() / 4)
+    }
+
+    /// Returns a heavy group whose next write was queued only because others were skipping the queue, if it may follow them now.
+    fn next_quiet(&self) -> Option<u64> {
+        self.demand.rivals().iter().copied().find(|&group| {
+            self.queue.head_of(group, Size::Short).is_some_and(|(ticket, waiting)| {
+                waiting.is_quiet && self.demand.may_skip_queue(ticket) && self.fits_light(ticket)
+            })
+        })
     }
 
     fn has_space(&self, occupied: &Occupied, size: Size, now: MonoTime) -> bool {

@@ -166,11 +166,14 @@ impl<T> FairQueue<T> {
 
     /// Returns the next item of each group, in the order in which the groups are due.
     pub fn heads(&self, size: Size) -> impl Iterator<Item = (Ticket, &T)> {
-        self.order[size as usize].iter().filter_map(move |(_, group)| {
-            let Reverse((_, _, stream)) = self.groups[group].by_size[size as usize].order.peek()?;
-            let Item { ticket, value, .. } = &self.streams[stream].first;
-            Some((*ticket, value))
-        })
+        self.order[size as usize].iter().filter_map(move |&(_, group)| self.head_of(group, size))
+    }
+
+    /// Returns the next item of a group.
+    pub fn head_of(&self, group: u64, size: Size) -> Option<(Ticket, &T)> {
+        let Reverse((_, _, stream)) = self.groups.get(&group)?.by_size[size as usize].order.peek()?;
+        let Item { ticket, value, .. } = &self.streams[stream].first;
+        Some((*ticket, value))
     }
 
     /// Removes the item that is due next.

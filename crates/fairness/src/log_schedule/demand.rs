@@ -95,6 +95,10 @@ impl Demand {
         is_heavy
     }
 
+    pub(super) fn rivals(&self) -> &[u64] {
+        &self.rivals
+    }
+
     /// Whether a write of a heavy group is small enough, together with earlier such writes, to leave the shares unaffected.
     pub(super) fn may_skip_queue(&self, ticket: Ticket) -> bool {
         self.groups.get(&ticket.class.group).is_some_and(|group| {

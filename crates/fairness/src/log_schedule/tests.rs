@@ -96,6 +96,40 @@ fn a_quiet_client_is_not_held_back_with_a_flood_of_its_group() {
 }
 
 #[test]
+fn a_quiet_write_skips_the_queue_once_the_earlier_ones_of_its_group_are_applied() {
+    let (mut schedule, now) = (LogSchedule::default(), MonoTime(1));
+    let mut submit = |stream, group, cost, position| {
+        let ticket = Ticket::new(stream, Class { group, member: stream, weight: 1 }, cost);
+        let mut is_appended = false;
+        schedule.submit(ticket, stream, now, |_| {
+            is_appended = true;
+            position
+        });
+        is_appended
+    };
+    // Two groups contend. Their long writes wait, so that later writes find a queue.
+    for stream in [1, 2, 1, 2] {
+        submit(stream, stream, 30_000, 0);
+    }
+    assert!(submit(3, 1, 96, 1), "this write uses all that its group may skip");
+    // A third group fills the window for short writes.
+    for _ in 0..20 {
+        submit(4, 3, 1_500, 0);
+    }
+    schedule.release(now, |_| 2);
+    let quiet = Ticket::new(5, Class { group: 1, member: 5, weight: 1 }, 6);
+    schedule.submit(quiet, 5, now, |_| panic!("it skips too early"));
+
+    schedule.applied(1, LogIndex(0), now);
+    let mut released = Vec::new();
+    schedule.release(now, |stream| {
+        released.push(stream);
+        3
+    });
+    assert_eq!(released, [5]);
+}
+
+#[test]
 fn tenants_share_by_weight_whatever_their_pipelines_and_sizes() {
     for (first, second) in [
         (((1, 64), 7), ((1, 64), 7)),

@@ -437,7 +437,9 @@ impl World {
         process.is_writing = true;
         let needs_sync = process.rounds.next_batches().iter().any(|batch| batch.must_sync);
         let usual = self.options.scenario.sync_us();
-        let delay = if needs_sync { self.random.between(200, 3_000) + usual } else { 50 };
+        // With scaled thresholds each write of a flood may need an fsync of its own, while the leader's window still holds hundreds.
+        let longest = if self.options.is_tight && self.promises.fairness.has_backlog() { 200 } else { 3_000 };
+        let delay = if needs_sync { self.random.between(200, longest) + usual } else { 50 };
         let delay = delay + slow.extra_at(self.now);
         self.at_time((self.now + delay).max(stalled_until), Event::LogDone { server, incarnation });
     }

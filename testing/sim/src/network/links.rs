@@ -18,7 +18,7 @@ use crate::world::{Event, World};
 use crate::{Micros, Plant};
 
 /// Timeout after which a blocked link, or a link to a dead machine, is closed.
-const DEAD_AFTER_US: Micros = 5_000_000;
+const DEAD_AFTER_US: Micros = 10_000_000;
 /// Timeout for connecting to an unresponsive server.
 const CONNECT_TIMEOUT_US: Micros = 1_000_000;
 /// Longest pause between attempts.
@@ -91,7 +91,8 @@ pub(crate) struct NetworkPath {
     /// The earliest time of the next piece that is reported to the receiver's core.
     next_notice: Micros,
     in_flight: VecDeque<Frame>,
-    bytes_in_flight: usize,
+    /// By class.
+    bytes_in_flight: [usize; 2],
     /// Whether a delivery event for `in_flight` is scheduled.
     is_watched: bool,
     /// Number of the current dial attempt, and attempts since the last good link.
@@ -109,7 +110,7 @@ pub(crate) struct NetworkPath {
 pub(crate) struct Links {
     servers: usize,
     paths: Vec<NetworkPath>,
-    /// Capacity of the send queue for one server, in bytes.
+    /// Capacity of the send queue for one server and class, in bytes.
     pub(crate) queue_bytes: usize,
 }
 
@@ -209,13 +210,14 @@ impl World {
     fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes, room: usize) -> bool {
         let bytes = self.planted_frame(bytes);
         let (now, distance) = (self.now, self.options.scenario.distance_us());
-        let is_bulk = ostler_engine::is_bulk(&bytes) || self.options.plant == Some(Plant::HeartbeatsQueued);
-        let class = if is_bulk { Class::Bulk } else { Class::Urgent };
+        let class =
+            if self.options.plant == Some(Plant::HeartbeatsQueued) { Class::Bulk } else { Class::of(&bytes) };
         let path = self.links.path(from, to);
         // An empty queue accepts any frame. Frames in transit have left the queue, and a high-latency path always has
         // some.
         let waits = |last: &Frame| last.at >= now + distance || path.blocked_until >= now;
-        let delayed = if path.in_flight.back().is_some_and(waits) { path.bytes_in_flight } else { 0 };
+        let delayed =
+            if path.in_flight.back().is_some_and(waits) { path.bytes_in_flight[class as usize] } else { 0 };
         let queued = delayed + path.unsent.unsent_bytes(class);
         if queued > 0 && queued + bytes.len() > room {
             return false;
@@ -274,7 +276,7 @@ impl World {
         let (node, path) = (self.servers[from].node, self.links.path(from, to));
         let extra = if path.slow.0 > self.now { path.slow.1 } else { 0 };
         let at = path.in_flight.back().map_or(0, |frame| frame.at).max(sent + delay + extra);
-        path.bytes_in_flight += bytes.len();
+        path.bytes_in_flight[Class::of(&bytes) as usize] += bytes.len();
         path.in_flight.push_back(Frame { at, link: path.link, node, incarnation: path.there, bytes });
         if !std::mem::replace(&mut path.is_watched, true) {
             self.at_time(at, Event::Frames { from, to });
@@ -296,7 +298,7 @@ impl World {
                 return self.at_time(at, Event::Frames { from, to });
             }
             let frame = path.in_flight.pop_front().expect("the queue is not empty");
-            path.bytes_in_flight -= frame.bytes.len();
+            path.bytes_in_flight[Class::of(&frame.bytes) as usize] -= frame.bytes.len();
             // Links older than the accepted one are closed.
             let is_let_in = frame.link == path.entered && path.incoming == Some(frame.node);
             let is_current = frame.link == path.link;
@@ -323,7 +325,7 @@ impl World {
         }
         let kept = self.random.below(2 * path.in_flight.len() as u64 + 1) as usize;
         for frame in path.in_flight.drain(kept.min(path.in_flight.len())..) {
-            path.bytes_in_flight -= frame.bytes.len();
+            path.bytes_in_flight[Class::of(&frame.bytes) as usize] -= frame.bytes.len();
         }
         self.lose_link(from, to);
     }
@@ -488,7 +490,7 @@ impl World {
             let path = self.links.path(server, peer);
             let kept = self.random.below(2 * path.in_flight.len() as u64 + 1) as usize;
             for frame in path.in_flight.drain(kept.min(path.in_flight.len())..) {
-                path.bytes_in_flight -= frame.bytes.len();
+                path.bytes_in_flight[Class::of(&frame.bytes) as usize] -= frame.bytes.len();
             }
             path.link += path.link % 2;
             path.unsent = SendQueue::default();

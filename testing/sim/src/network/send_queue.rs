@@ -6,9 +6,15 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Class {
+pub(super) enum Class {
     Urgent,
     Bulk,
+}
+
+impl Class {
+    pub(super) fn of(frame: &[u8]) -> Class {
+        if ostler_engine::is_bulk(frame) { Class::Bulk } else { Class::Urgent }
+    }
 }
 
 /// Consecutive bytes of one frame.

@@ -28,11 +28,11 @@ impl Sent {
 impl World {
     pub(super) fn use_tenants(&mut self, client: usize) {
         let state = &self.clients[client];
-        // Keeper's clients get other error codes at these limits.
-        let subtree = if state.keeper.is_none() && self.random.chance(50) { METERED } else { SIZED };
-        if self.random.chance(if state.is_super() { 70 } else { 5 }) {
+        // Keeper's clients get other error codes at the limits.
+        if state.keeper.is_some() || self.random.chance(if state.is_super() { 70 } else { 5 }) {
             return self.change_tenant(client);
         }
+        let subtree = self.random.pick(&[SIZED, METERED]);
         let path = match self.promises.model.znodes.now(subtree) {
             Some(_) => format!("{subtree}/{}", self.random.below(5)),
             None => return self.send_as_is(client, &Request::Create(create(subtree, b"", 0))),

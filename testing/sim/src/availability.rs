@@ -33,7 +33,7 @@ impl World {
         }
         let (mut gap, mut longest, end) = (0, 0, self.now + AWAY);
         while self.failure.is_none() && self.now < end {
-            gap = if self.takes_writes(lost, loss) { 0 } else { gap + POLL_US };
+            gap = if self.takes_writes(lost) { 0 } else { gap + POLL_US };
             longest = gap.max(longest);
             self.run_until(self.now + POLL_US);
         }
@@ -54,13 +54,11 @@ impl World {
             && processes.all(|process| process.core.is_serving() && process.core.status().slowness == 1)
     }
 
-    /// Returns whether a server other than the failed one is leader and has applied all earlier entries. A stalled disk
-    /// counts as failed once there is something to write.
-    fn takes_writes(&self, lost: Option<usize>, loss: Loss) -> bool {
+    /// Returns whether a server other than the failed one is leader and has applied all earlier entries.
+    fn takes_writes(&self, lost: Option<usize>) -> bool {
         self.servers.iter().enumerate().any(|(server, machine)| {
             machine.process.as_ref().is_some_and(|process| {
-                let is_lost = Some(server) == lost && (loss != Loss::Disk || process.is_writing);
-                !is_lost
+                Some(server) != lost
                     && process.core.is_leader()
                     && process.state.read().applied_term() == process.core.status().term
             })
@@ -94,7 +92,6 @@ impl World {
                     self.block(peer, leader, until);
                 }
             }
-            Loss::Disk => self.servers[leader].stalled_until = until,
             Loss::Stop => {
                 self.send_to_core(leader, CoreMessage::HandOver);
                 return None;

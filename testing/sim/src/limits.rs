@@ -19,6 +19,8 @@ pub(crate) struct ServerLimits {
     /// Writes between two snapshots. If `None`, each start draws a random number.
     pub(crate) snap_count: Option<u64>,
     pub(crate) snap_bytes: Option<u64>,
+    /// The most by which a server may run ahead of its disk, unless it is the default.
+    pub(crate) backlog_bytes: Option<usize>,
     pub(crate) expiry: ExpirySettings,
     pub(crate) recorder: RecorderSettings,
     pub(crate) history: HistoryLimits,
@@ -32,6 +34,7 @@ impl ServerLimits {
             unsent_bytes: 64 << 20,
             snap_count: options.snap_count,
             snap_bytes: None,
+            backlog_bytes: None,
             expiry: ExpirySettings::default(),
             recorder: RecorderSettings::default(),
             // As on a server with 4 GiB. Tight runs reach the limit, which one overwritten value of the largest size exceeds.
@@ -46,6 +49,9 @@ impl ServerLimits {
             held_bytes: random.pick(&[200, 4 << 10, usual.held_bytes]),
             unsent_bytes: random.pick(&[16 << 10, usual.unsent_bytes]),
             snap_bytes: random.pick(&[Some(20 << 10), None]),
+            // Where all disks are always slow, servers would send their clients away without any fault.
+            backlog_bytes: Some(random.pick(&[4 << 10, 64 << 10]))
+                .filter(|_| options.scenario.sync_us() == 0),
             expiry: ExpirySettings {
                 // With a rate limit, each expiry takes an fsync of its own.
                 per_second: NonZeroU32::new(random.pick(&[0, 10]))

@@ -41,10 +41,13 @@ use crate::{Clock, Micros, Random};
 const TICK_MS: Millis = Millis(50);
 /// Longest election timeout, as in a real server with 8 ticks of 50 ms.
 pub(crate) const ELECTION_MS: Millis = Millis(800);
+/// The default of syncLimit times tickTime.
+const SYNC_LIMIT_MS: Millis = Millis(10_000);
 
 /// Returns the serving lease H of a session when elections are slowed by the factor `slowness` (invariant 8b).
 pub(crate) fn lease_us(timeout_ms: u32, slowness: u64) -> Micros {
-    (Millis::from(timeout_ms) / 3).clamp(ELECTION_MS, 3 * ELECTION_MS * slowness).get() * 1_000
+    let longest = (SYNC_LIMIT_MS + ELECTION_MS).max(3 * ELECTION_MS * slowness);
+    (Millis::from(timeout_ms) / 3).clamp(ELECTION_MS, longest).get() * 1_000
 }
 /// Small, so that segments change often.
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -209,6 +212,7 @@ pub(crate) type Mirror = BTreeMap<u64, (u64, u64)>;
 pub(crate) struct Process {
     pub(crate) core: CoreSlot,
     pub(crate) state: SharedState,
+    pub(crate) lease: Arc<Lease>,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) workers: Vec<Worker>,
     pub(crate) messages: VecDeque<CoreMessage>,
@@ -436,6 +440,7 @@ impl Server {
         let core = Core::new(settings, replicator, replica, lease.clone(), frontends, now);
         self.process = Some(Process {
             core: core.into(),
+            lease,
             recorder,
             state,
             workers,
@@ -493,6 +498,7 @@ impl Server {
             seed,
             keep_bytes: if self.remembers_log { usual.keep_bytes } else { kept },
             message_bytes: scaled(usual.message_bytes).max(MIN_MESSAGE_BYTES),
+            backlog_bytes: self.bounds.backlog_bytes.unwrap_or(usual.backlog_bytes),
             ..usual
         };
         ostler_node::replicator(settings, log_tail, snapshot, membership).map_err(|error| error.to_string())

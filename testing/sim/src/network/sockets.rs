@@ -423,7 +423,10 @@ impl World {
                 worker.frontend.receive(id, &bytes, now);
                 self.promises.expiry.may_live(socket.session, at);
                 let is_reading = deaf_until <= at && socket.at_client;
-                if socket.session != SessionId::NONE && is_reading && !worker.frontend.is_closing(id) {
+                // A connection outlasts its lease, but its client is not served then.
+                let row = self.promises.model.sessions.get(&socket.session);
+                let is_served = row.is_some_and(|row| process.lease.holds(row.timeout_ms, now));
+                if is_served && is_reading && !worker.frontend.is_closing(id) {
                     self.promises.expiry.heard(socket.session, at);
                 }
             }

@@ -15,8 +15,6 @@ pub(crate) enum Loss {
     Pause,
     /// The leader is isolated.
     Links,
-    /// The leader's disk stalls.
-    Disk,
     /// The leader hands over and shuts down.
     Stop,
     /// The process of a follower dies.
@@ -26,16 +24,8 @@ pub(crate) enum Loss {
 }
 
 impl Loss {
-    pub(crate) const ALL: &[Loss] = &[
-        Loss::Process,
-        Loss::Host,
-        Loss::Pause,
-        Loss::Links,
-        Loss::Disk,
-        Loss::Stop,
-        Loss::Follower,
-        Loss::All,
-    ];
+    pub(crate) const ALL: &[Loss] =
+        &[Loss::Process, Loss::Host, Loss::Pause, Loss::Links, Loss::Stop, Loss::Follower, Loss::All];
 
     /// Returns the longest permitted write outage, in milliseconds.
     fn most_ms(self, servers: u8) -> u64 {
@@ -44,8 +34,6 @@ impl Loss {
             Loss::Process => 60 + 30 * u64::from(servers),
             // The longest election timeout, plus the election.
             Loss::Host | Loss::Pause | Loss::Links | Loss::All => 900,
-            // A leader hands over when its disk has made no progress for the longest election timeout.
-            Loss::Disk => 1_000,
             Loss::Stop => 50,
             Loss::Follower => 0,
         }

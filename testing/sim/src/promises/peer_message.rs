@@ -28,10 +28,12 @@ pub(crate) struct PeerMessage {
 
 const CONSENSUS: u8 = 1;
 const REJECT: u8 = 1;
+/// The end of a receipt: a context of the one byte 2, and no entries.
+const RECEIPT: [u8; 9] = [0, 0, 0, 1, 2, 0, 0, 0, 0];
 
 impl PeerMessage {
     /// Decodes the header of a frame. Returns `None` if it is not a consensus message or does not carry the sender's
-    /// term.
+    /// durable term.
     pub(crate) fn read(frame: &[u8]) -> Option<PeerMessage> {
         let (&[_, CONSENSUS, _, code, flags], rest) = frame.split_first_chunk::<5>()? else { return None };
         let is_refusal = flags & REJECT != 0;
@@ -44,7 +46,10 @@ impl PeerMessage {
             4 if !is_refusal => Kind::Appended,
             5 => Kind::Stands,
             6 if !is_refusal => Kind::Votes,
-            4 | 6 | 9 => Kind::Other,
+            // Rejected appends and receipts count for no quorum, so their term need not be durable.
+            4 => return None,
+            9 if rest.get(9 * 8..) == Some(&RECEIPT) => return None,
+            6 | 9 => Kind::Other,
             // Pre-votes and their responses carry the next term; reads carry none.
             _ => return None,
         };
@@ -73,7 +78,9 @@ mod tests {
         assert_eq!(read, PeerMessage { kind: Kind::Appended, to: 2, from: 3, term: 7, index: 40 });
         let kind = |code, flags| PeerMessage::read(&frame(code, flags)).map(|read| read.kind);
         assert_eq!(kind(6, 0), Some(Kind::Votes));
-        assert_eq!((kind(6, 1), kind(4, 1)), (Some(Kind::Other), Some(Kind::Other)), "a refusal");
+        assert_eq!((kind(6, 1), kind(4, 1)), (Some(Kind::Other), None), "a refusal");
+        let receipt = [&frame(9, 0)[..5 + 9 * 8], &RECEIPT].concat();
+        assert_eq!((kind(9, 0), PeerMessage::read(&receipt)), (Some(Kind::Other), None));
         assert_eq!((kind(17, 0), kind(18, 0)), (None, None), "before an election");
         let mut forward = frame(4, 0);
         forward[1] = 2;

@@ -177,10 +177,20 @@ impl World {
     /// the log, and for a write refused for lack of capacity.
     fn error_of(&self, client: usize, sent: &Sent, header: ReplyHeader) -> i32 {
         let state = &self.clients[client];
-        if header.err != OUT_OF_MEMORY || !state.has_keepers_codes() {
+        if !state.has_keepers_codes() {
             return header.err;
         }
         let found = self.promises.model.transactions.get(&header.zxid.0);
+        let is_over_quota = found.is_some_and(|found| {
+            found.answer == Err(ErrorCode::QuotaExceeded.code()) && found.body == sent.body
+        });
+        // In an ensemble with tenants, the code for a quota is another one.
+        if header.err == ErrorCode::BadArguments.code() && is_over_quota && self.options.has_tenants() {
+            return ErrorCode::QuotaExceeded.code();
+        }
+        if header.err != OUT_OF_MEMORY {
+            return header.err;
+        }
         let is_its = found.is_some_and(|found| {
             (Some(found.session), found.op, &found.body) == (state.session(), sent.code, &sent.body)
         });

@@ -7,6 +7,7 @@ use ostler_types::SessionId;
 use ostler_wire::{ConnectResponse, frame};
 
 use crate::Micros;
+use crate::faults::slow_minority::SLOWEST_US;
 use crate::network::Socket;
 use crate::promises::{CheckResult, Promise, Violation};
 use crate::world::World;
@@ -41,7 +42,7 @@ impl World {
             let steady_since = (!self.changes_members()).then(|| self.steady_since());
             self.sockets[socket].closing = Some((self.now, steady_since));
             let server = self.sockets[socket].server;
-            let has_disk_fault = self.servers[server].may_fail;
+            let has_disk_fault = self.may_refuse_entries(server);
             self.promises.diagnosis.server_closes(socket, end, has_disk_fault, self.now);
             self.observe_close(socket, Some(end));
         }
@@ -50,7 +51,7 @@ impl World {
     /// Notes the close of a connection by the server, or by the client if `end` is `None`.
     pub(crate) fn observe_close(&mut self, socket: usize, end: Option<ConnectionEnd>) {
         if let Socket { is_answered: false, client, server, first_arrival, .. } = self.sockets[socket] {
-            let had_disk_fault = self.servers[server].may_fail;
+            let had_disk_fault = self.may_refuse_entries(server);
             self.promises.diagnosis.interrupted(Interrupted {
                 client,
                 server,
@@ -60,6 +61,14 @@ impl World {
                 had_disk_fault,
             });
         }
+    }
+
+    /// Returns whether a server's disk may be full, or so far behind that its backlog is.
+    fn may_refuse_entries(&self, server: usize) -> bool {
+        let machine = &self.servers[server];
+        // An fsync outlasts the fault during which it began.
+        let is_slow = machine.has_slow_disk(self.now.saturating_sub(SLOWEST_US));
+        machine.may_fail || machine.bounds.backlog_bytes.is_some() && is_slow
     }
 
     /// Queries the sessions that have just expired.

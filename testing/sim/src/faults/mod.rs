@@ -208,7 +208,7 @@ impl World {
         for server in 0..self.servers.len() {
             let machine = &mut self.servers[server];
             over = over.max(machine.paused_until).max(machine.stalled_until);
-            machine.slow_disk = slow_minority::SlowDisk::default();
+            machine.slow_disk.until = machine.slow_disk.until.min(now);
             machine.short_until = 0;
             machine.dies_after = None;
             machine.disk.clear_faults();

@@ -28,7 +28,7 @@ impl SlowDisk {
 }
 
 /// The longest fsync of a disk that has not stalled.
-const SLOWEST_US: Micros = 2 * SECOND;
+pub(crate) const SLOWEST_US: Micros = 2 * SECOND;
 /// The usual duration of the fault.
 pub(crate) const LAG_US: Micros = 10 * SECOND;
 

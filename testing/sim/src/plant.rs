@@ -34,6 +34,8 @@ pub enum Plant {
     VotesForAll,
     /// Entries are acknowledged to the leader before they are on the disk.
     AppendedBeforeDurable,
+    /// Followers take every entry that they receive for committed.
+    AppliedOnArrival,
     /// Heartbeats wait behind entries, and the core learns of a frame only when it is complete.
     HeartbeatsQueued,
     /// Forwarded commands are silently lost.
@@ -135,6 +137,7 @@ pub const BUGS: &[Bug] = &[
         ..bug(Plant::Inside(Planted::UnconfirmedLeader), Promise::Lease, Scenario::FlakyNetwork)
     },
     bug(Plant::Inside(Planted::EarlyBarrier), Promise::Barrier, Scenario::Chaos),
+    bug(Plant::AppliedOnArrival, Promise::Majority, Scenario::Degraded),
     bug(Plant::HeartbeatsQueued, Promise::Unnoticed, Scenario::Calm),
     bug(Plant::LostForward, Promise::Recovery, Scenario::Chaos),
     bug(Plant::RenumberedForward, Promise::ExactlyOnce, Scenario::Chaos),
@@ -191,6 +194,8 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::TenantsForgotten), Promise::State, Scenario::Chaos),
     bug(Plant::Inside(Planted::PlaceKept), Promise::AtRest, Scenario::Calm),
     bug(Plant::Inside(Planted::DeadLeaderAwaited), Promise::Available, Scenario::Calm),
+    bug(Plant::Inside(Planted::ApplyAwaitsDisk), Promise::Unnoticed, Scenario::Calm),
+    bug(Plant::Inside(Planted::LeaderAwaitsDisk), Promise::Unnoticed, Scenario::Calm),
     bug(Plant::Inside(Planted::TimeStands), Promise::Cleaner, Scenario::Calm),
     bug_of_proxies(Planted::LostReadRepeatedLate, Promise::View),
     bug_of_proxies(Planted::AppliedWriteResent, Promise::ExactlyOnce),
@@ -328,12 +333,13 @@ impl World {
 
     /// The frame that is sent to another server in place of `frame`.
     pub(crate) fn planted_frame(&self, frame: Bytes) -> Bytes {
-        let is_refused_vote = frame.get(1) == Some(&CONSENSUS) && frame.get(3) == Some(&VOTE_ANSWER);
-        if self.options.plant != Some(Plant::VotesForAll) || !is_refused_vote {
-            return frame;
-        }
+        let (field, byte) = match (self.options.plant, &frame[..]) {
+            (Some(Plant::VotesForAll), [_, CONSENSUS, _, VOTE_ANSWER, ..]) => (REFUSAL_AT, 0),
+            (Some(Plant::AppliedOnArrival), [_, CONSENSUS, _, APPEND, ..]) => (COMMIT_AT, 1),
+            _ => return frame,
+        };
         let mut frame = frame.to_vec();
-        frame[REFUSAL_AT] = 0;
+        frame[field] = byte;
         frame.into()
     }
 
@@ -370,6 +376,9 @@ const SHORT_MS: Millis = Millis(30);
 const CONSENSUS: u8 = 1;
 const VOTE_ANSWER: u8 = 6;
 const REFUSAL_AT: usize = 4;
+/// The code of an append, and the offset of the highest byte of its commit index.
+const APPEND: u8 = 3;
+const COMMIT_AT: usize = 5 + 5 * 8;
 /// Command kind of a client's write, in the log and in forwarded frames.
 const WRITE: u8 = 5;
 /// Offset of a write's sequence number: after length, kind, session and generation.

@@ -87,6 +87,15 @@ fn no_client_starves_during_floods() {
 }
 
 #[test]
+fn servers_restart_behind_the_entries_that_they_have_applied() {
+    let only = Some([Kind::SlowMinority, Kind::LaggingPowerCut].into());
+    let options = Options { servers: 3, is_tight: false, only, ..Options::of(Scenario::Degraded, 2) };
+    let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
+    assert!(outcome.faults.contains_key(&Kind::LaggingPowerCut), "{:?}", outcome.faults);
+    assert!(outcome.checks[&Promise::Unnoticed] > 0);
+}
+
+#[test]
 fn clients_reach_the_limits_of_tenants() {
     let options = Options { servers: 3, clients: 12, faults_ms: 15_000, ..Options::of(Scenario::Calm, 5) };
     let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));

@@ -95,6 +95,10 @@ pub enum Planted {
     PlaceKept,
     /// Servers that learn of the death of the leader's process still wait for the election timeout.
     DeadLeaderAwaited,
+    /// A server applies only the entries that its own disk has.
+    ApplyAwaitsDisk,
+    /// A leader proposes only when its own disk has all earlier entries.
+    LeaderAwaitsDisk,
     /// A leader does not advance the witnessed time.
     TimeStands,
     /// A proxy repeats a lost read for the current state, although the session's next write was applied.
@@ -136,7 +140,7 @@ pub enum Planted {
 /// A set of bugs in the product's code.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Plants {
-    set: u64,
+    set: u128,
 }
 
 impl FromIterator<Planted> for Plants {

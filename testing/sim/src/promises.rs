@@ -170,7 +170,7 @@ promises! {
     /// After a server fails, the ensemble soon accepts writes again.
     Available = "available", "docs/manual/operations.md, stops and failures";
     /// A minority of slow disks delays no client, narrow links cause no election, and neither ends a connection.
-    Unnoticed = "unnoticed", "docs/manual/operations.md, stops and failures";
+    Unnoticed = "unnoticed", "decision 22";
     /// After the last fault, all clients are soon served again.
     Recovery = "recovery", "invariant 6a, liveness";
 }

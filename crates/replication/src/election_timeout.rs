@@ -42,8 +42,8 @@ pub(crate) struct ElectionTiming {
     /// Time from starting an election until a vote arrives. Used only until round trips are measured under a leader.
     votes: LatencySamples,
     pending_rounds: VecDeque<(u64, u64)>,
-    /// Terms in which this node campaigned, each with its start tick.
-    elections: VecDeque<(u64, u64)>,
+    /// Terms in which this node campaigned, each with its start tick and the timeout at that time.
+    elections: VecDeque<(u64, u64, u64)>,
     /// Ticks since the last election tick.
     since_counted: u64,
 }
@@ -103,9 +103,10 @@ impl ElectionTiming {
     }
 
     /// Records that this node requests votes in `term`.
-    pub(crate) fn campaign_started(&mut self, term: u64) {
-        if self.elections.back().is_none_or(|&(last, _)| last < term) {
-            self.elections.push_back((term, self.now));
+    pub(crate) fn campaign_started(&mut self, term: u64, election_ticks: usize) {
+        if self.elections.back().is_none_or(|&(last, ..)| last < term) {
+            let timeout = self.election_tick(election_ticks) * election_ticks as u64;
+            self.elections.push_back((term, self.now, timeout));
         }
         if self.elections.len() > TRACKED_ELECTIONS {
             self.elections.pop_front();
@@ -113,11 +114,10 @@ impl ElectionTiming {
     }
 
     /// Records a vote response for `term`, even a late one.
-    pub(crate) fn vote_received(&mut self, term: u64, election_ticks: usize) {
-        if let Some(&(_, since)) = self.elections.iter().find(|&&(stood, _)| stood == term) {
-            // A vote may have been delayed by a partition, so each sample is capped at twice the current timeout.
-            let most = 2 * self.election_tick(election_ticks) * election_ticks as u64;
-            self.votes.add((self.now - since).min(most));
+    pub(crate) fn vote_received(&mut self, term: u64) {
+        if let Some(&(_, since, timeout)) = self.elections.iter().find(|&&(stood, ..)| stood == term) {
+            // A vote may have been delayed by a partition, so each sample is capped at twice its election's timeout.
+            self.votes.add((self.now - since).min(2 * timeout));
         }
     }
 
@@ -165,13 +165,13 @@ mod tests {
     #[test]
     fn late_vote_extends_the_next_timeout() {
         let mut timing = ElectionTiming::default();
-        timing.campaign_started(5);
+        timing.campaign_started(5, ELECTION);
         pass(&mut timing, 12);
-        timing.campaign_started(6);
+        timing.campaign_started(6, ELECTION);
         pass(&mut timing, 4);
-        timing.vote_received(5, ELECTION);
+        timing.vote_received(5);
         assert_eq!(timing.election_tick(ELECTION), 4);
-        timing.vote_received(4, ELECTION);
+        timing.vote_received(4);
         assert_eq!(timing.election_tick(ELECTION), 4, "it never stood then");
         let since = timing.now();
         timing.answered(since);
@@ -213,9 +213,9 @@ mod tests {
     fn fsyncs_of_a_vote_do_not_count_as_network_latency() {
         let mut timing = ElectionTiming::default();
         write(&mut timing, 12);
-        timing.campaign_started(1);
+        timing.campaign_started(1, ELECTION);
         pass(&mut timing, 2 * 12 + 8);
-        timing.vote_received(1, ELECTION);
+        timing.vote_received(1);
         assert_eq!(timing.election_tick(ELECTION), (2 * 12 + 2 * 8) / 8);
     }
 
@@ -226,23 +226,34 @@ mod tests {
         pass(&mut timing, 12);
         timing.answered(since);
         assert_eq!(timing.election_tick(ELECTION), 3);
-        timing.campaign_started(1);
+        timing.campaign_started(1, ELECTION);
         pass(&mut timing, 10_000);
-        timing.vote_received(1, ELECTION);
+        timing.vote_received(1);
         assert_eq!(timing.election_tick(ELECTION), 12);
+    }
+
+    #[test]
+    fn late_votes_of_one_election_extend_the_timeout_only_once() {
+        let mut timing = ElectionTiming::default();
+        timing.campaign_started(1, ELECTION);
+        pass(&mut timing, 10_000);
+        for _ in 0..6 {
+            timing.vote_received(1);
+            assert_eq!(timing.election_tick(ELECTION), 4);
+        }
     }
 
     #[test]
     fn the_last_eight_elections_are_remembered_however_often_each_asks() {
         let mut timing = ElectionTiming::default();
         for term in 1..=9 {
-            timing.campaign_started(term);
-            timing.campaign_started(term);
+            timing.campaign_started(term, ELECTION);
+            timing.campaign_started(term, ELECTION);
         }
         pass(&mut timing, 16);
-        timing.vote_received(1, ELECTION);
+        timing.vote_received(1);
         assert_eq!(timing.election_tick(ELECTION), 1);
-        timing.vote_received(2, ELECTION);
+        timing.vote_received(2);
         assert_eq!(timing.election_tick(ELECTION), 4);
     }
 }

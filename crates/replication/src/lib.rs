@@ -394,7 +394,7 @@ impl Replicator {
             return Ok(());
         }
         if message.get_msg_type() == MessageType::MsgRequestVoteResponse {
-            self.timing.vote_received(message.term, self.settings.election_ticks);
+            self.timing.vote_received(message.term);
         }
         let pre_candidate =
             (message.get_msg_type() == MessageType::MsgRequestPreVote).then_some(message.from);
@@ -739,7 +739,7 @@ impl Replicator {
         if let Some(asking) =
             when_durable.iter().find(|message| message.get_msg_type() == MessageType::MsgRequestVote)
         {
-            self.timing.campaign_started(asking.term);
+            self.timing.campaign_started(asking.term, self.settings.election_ticks);
         }
         let is_early = self.pending_vote_round.is_none();
         let may_confirm = self.may_confirm_leader();

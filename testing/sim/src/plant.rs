@@ -136,7 +136,8 @@ pub const BUGS: &[Bug] = &[
         servers: 5,
         ..bug(Plant::Inside(Planted::UnconfirmedLeader), Promise::Lease, Scenario::FlakyNetwork)
     },
-    bug(Plant::Inside(Planted::EarlyBarrier), Promise::Barrier, Scenario::Chaos),
+    // On narrow links, the acknowledgement of a report overtakes the entries that it names.
+    bug(Plant::Inside(Planted::EarlyBarrier), Promise::Barrier, Scenario::Degraded),
     bug(Plant::AppliedOnArrival, Promise::Majority, Scenario::Degraded),
     bug(Plant::HeartbeatsQueued, Promise::Unnoticed, Scenario::Calm),
     bug(Plant::LostForward, Promise::Recovery, Scenario::Chaos),

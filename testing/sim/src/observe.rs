@@ -120,7 +120,9 @@ impl World {
             checkers.history.digest(server, applied, state.agreement_digest())?;
         }
         let found = checkers.model.read(cluster).map_err(|why| Violation::new(Promise::History, why))?;
-        let exists = |path: &str| state.lookup(path).is_some();
+        // The entries may be those of another server, which has stopped in the middle of a later one.
+        let has_applied = checkers.model.index <= applied;
+        let exists = |path: &str| has_applied && state.lookup(path).is_some();
         let mut voids = BTreeSet::new();
         for found in &found {
             if let LogEffect::Void(void) = found {

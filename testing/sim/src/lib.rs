@@ -131,6 +131,21 @@ impl Options {
         }
     }
 
+    /// Returns whether probes measure a degraded ensemble after the faults.
+    pub(crate) fn has_probes(&self) -> bool {
+        let is_chosen = match self.scenario {
+            Scenario::Calm | Scenario::LeaderChanges => true,
+            Scenario::Degraded => self.seed.is_multiple_of(2),
+            _ => false,
+        };
+        is_chosen && self.servers > 2 && !self.is_tight && self.pressure == 0
+    }
+
+    /// Returns whether clients define and use tenants.
+    pub(crate) fn has_tenants(&self) -> bool {
+        self.seed % 7 >= 4
+    }
+
     /// Returns the kinds of faults and their frequencies.
     pub(crate) fn mix(&self) -> Mix {
         let mut random = Random::new(self.seed ^ 0x5eed);

@@ -30,6 +30,7 @@ use ostler_wire::Limits;
 use crate::admission::AdmissionGate;
 use crate::bootstrap::{Discovering, line};
 use crate::client::SUPER;
+use crate::faults::slow_minority::SlowDisk;
 use crate::interleaving::CoreSlot;
 use crate::limits::ServerLimits;
 use crate::trace::hashed;
@@ -40,10 +41,13 @@ use crate::{Clock, Micros, Random};
 const TICK_MS: Millis = Millis(50);
 /// Longest election timeout, as in a real server with 8 ticks of 50 ms.
 pub(crate) const ELECTION_MS: Millis = Millis(800);
+/// The default of syncLimit times tickTime.
+const SYNC_LIMIT_MS: Millis = Millis(10_000);
 
 /// Returns the serving lease H of a session when elections are slowed by the factor `slowness` (invariant 8b).
 pub(crate) fn lease_us(timeout_ms: u32, slowness: u64) -> Micros {
-    (Millis::from(timeout_ms) / 3).clamp(ELECTION_MS, 3 * ELECTION_MS * slowness).get() * 1_000
+    let longest = (SYNC_LIMIT_MS + ELECTION_MS).max(3 * ELECTION_MS * slowness);
+    (Millis::from(timeout_ms) / 3).clamp(ELECTION_MS, longest).get() * 1_000
 }
 /// Small, so that segments change often.
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -87,8 +91,7 @@ pub(crate) struct Server {
     pub(crate) started: Micros,
     /// The process is paused until this time.
     pub(crate) paused_until: Micros,
-    /// Extra duration of each fsync, and the end of that fault.
-    pub(crate) slow_disk: (Micros, Micros),
+    pub(crate) slow_disk: SlowDisk,
     /// The disk is stalled until this time.
     pub(crate) stalled_until: Micros,
     /// Set if a disk fault is armed.
@@ -126,6 +129,10 @@ pub(crate) enum CoreMessage {
     Frame {
         node: NodeId,
         bytes: bytes::Bytes,
+    },
+    /// A part of a frame has arrived.
+    Receiving {
+        node: NodeId,
     },
     LinkUp {
         peer: usize,
@@ -205,6 +212,7 @@ pub(crate) type Mirror = BTreeMap<u64, (u64, u64)>;
 pub(crate) struct Process {
     pub(crate) core: CoreSlot,
     pub(crate) state: SharedState,
+    pub(crate) lease: Arc<Lease>,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) workers: Vec<Worker>,
     pub(crate) messages: VecDeque<CoreMessage>,
@@ -282,7 +290,7 @@ impl Server {
             is_powered: true,
             started: 0,
             paused_until: 0,
-            slow_disk: (0, 0),
+            slow_disk: SlowDisk::default(),
             stalled_until: 0,
             may_fail: false,
             short_until: 0,
@@ -330,6 +338,10 @@ impl Server {
     /// Returns whether no process is running.
     pub(crate) fn is_down(&self) -> bool {
         self.process.is_none() && self.discovering.is_none()
+    }
+
+    pub(crate) fn has_slow_disk(&self, now: Micros) -> bool {
+        self.slow_disk.until.max(self.stalled_until) > now
     }
 
     /// Returns the server's data paths.
@@ -428,6 +440,7 @@ impl Server {
         let core = Core::new(settings, replicator, replica, lease.clone(), frontends, now);
         self.process = Some(Process {
             core: core.into(),
+            lease,
             recorder,
             state,
             workers,
@@ -485,6 +498,7 @@ impl Server {
             seed,
             keep_bytes: if self.remembers_log { usual.keep_bytes } else { kept },
             message_bytes: scaled(usual.message_bytes).max(MIN_MESSAGE_BYTES),
+            backlog_bytes: self.bounds.backlog_bytes.unwrap_or(usual.backlog_bytes),
             ..usual
         };
         ostler_node::replicator(settings, log_tail, snapshot, membership).map_err(|error| error.to_string())

@@ -37,6 +37,8 @@ pub(crate) enum Event {
     FetchStep { server: usize, incarnation: u64, number: u64 },
     /// An uninitialized server sends its discovery messages.
     Discovery { server: usize, incarnation: u64 },
+    /// A link can take the next piece of a frame.
+    Transmit { from: usize, to: usize },
     /// Frames arrive at a server.
     Frames { from: usize, to: usize },
     /// A server learns that its link to another one is lost.
@@ -153,6 +155,7 @@ impl World {
             .collect();
         // Usually ample, sometimes small enough to fill up.
         let queue_bytes = random.pick(&[QUEUE_BYTES, QUEUE_BYTES, 64 << 10]);
+        let queue_bytes = if options.has_probes() { QUEUE_BYTES } else { queue_bytes };
         let window = random.pick(&[256 << 10, 16 << 10, 4 << 10]);
         // Usually small, so that requests of maximum size are cheap to simulate.
         let max_frame =
@@ -243,6 +246,12 @@ impl World {
         }
         for client in Client::for_floods(self.clients.len(), &self.options, &mut self.random) {
             self.add_client(client);
+        }
+        if self.options.has_probes() {
+            for server in 0..self.options.servers.into() {
+                let probe = Client::probe(self.clients.len(), server, &mut self.random);
+                self.add_client(probe);
+            }
         }
         for number in 0..self.options.programs {
             let program = Program::new(&mut self.random, self.options.plant);
@@ -354,6 +363,7 @@ impl World {
             Event::SnapshotStep { server, .. } => self.snapshot_step(server),
             Event::FetchStep { server, number, .. } => self.fetch_step(server, number),
             Event::Discovery { server, .. } => self.introduce(server),
+            Event::Transmit { from, to } => self.transmit(from, to),
             Event::Frames { from, to } => self.frames_arrive(from, to),
             Event::LinkDown { from, to, link, incarnation } => self.link_down(from, to, link, incarnation),
             Event::Dial { from, to, number } => self.dial(from, to, number),

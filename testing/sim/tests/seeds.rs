@@ -68,7 +68,7 @@ fn clients_of_servers_that_stay_do_not_notice_a_change_of_leader() {
 
 #[test]
 fn proxies_move_sessions_and_replay_their_requests() {
-    let options = Options::of(Scenario::Chaos, 32);
+    let options = Options::of(Scenario::Chaos, 34);
     assert!(options.is_proxied);
     let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
     for what in ["moved: connection_lost", "moved: rebalanced", "replayed reads", "replayed writes"] {
@@ -83,6 +83,24 @@ fn no_client_starves_during_floods() {
         let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
         assert!(outcome.checks[&Promise::Fairness] > 0);
         assert_eq!(outcome.rare.contains_key("floods during faults"), scenario == Scenario::Chaos);
+    }
+}
+
+#[test]
+fn servers_restart_behind_the_entries_that_they_have_applied() {
+    let only = Some([Kind::SlowMinority, Kind::LaggingPowerCut].into());
+    let options = Options { servers: 3, is_tight: false, only, ..Options::of(Scenario::Degraded, 2) };
+    let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
+    assert!(outcome.faults.contains_key(&Kind::LaggingPowerCut), "{:?}", outcome.faults);
+    assert!(outcome.checks[&Promise::Unnoticed] > 0);
+}
+
+#[test]
+fn clients_reach_the_limits_of_tenants() {
+    let options = Options { servers: 3, clients: 12, faults_ms: 15_000, ..Options::of(Scenario::Calm, 5) };
+    let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
+    for what in ["reads refused at a tenant's limit", "writes refused at a tenant's limit"] {
+        assert!(outcome.rare.contains_key(what), "{what}: {:?}", outcome.rare);
     }
 }
 

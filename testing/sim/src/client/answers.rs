@@ -66,12 +66,17 @@ impl World {
                 let expected = state.pending.front().map(|sent| sent.xid);
                 checkers.fifo.answered(client, xid.0, expected)?;
                 let sent = state.pending.pop_front().expect("checked above");
-                let may_be_refused =
-                    header.err == ErrorCode::ThrottledOp.code() || header.err == OUT_OF_MEMORY;
+                let may_be_refused = header.err == ErrorCode::ThrottledOp.code()
+                    || header.err == OUT_OF_MEMORY
+                    || sent.is_metered() && header.err == ErrorCode::QuotaExceeded.code();
                 if matches!(sent.what, Purpose::Write(_)) && !may_be_refused {
                     checkers.fifo.placed(client, zxid, previous)?;
                 }
                 checkers.fairness.answered(client, may_be_refused, self.now)?;
+                if let Some(server) = state.probed_server() {
+                    let is_write = matches!(sent.what, Purpose::Write(_)) && header.err == 0;
+                    checkers.unnoticed.answered(server, is_write, self.now - sent.at)?;
+                }
                 self.outcome.answers += 1;
                 self.answered(client, &sent, header, body)?;
                 // The pipeline has a free slot for the next request.
@@ -108,6 +113,9 @@ impl World {
         match &sent.what {
             Purpose::Records | Purpose::Kill(_) | Purpose::PutBack if error == NO_AUTH => {
                 return violation!(Access, "client {client} is the super user, and may not {:?}", sent.what);
+            }
+            _ if sent.is_metered() && error == ErrorCode::QuotaExceeded.code() => {
+                self.check_metered_refusal(client, sent)?;
             }
             // Throttled before it got a sequence number, for lack of disk space or memory.
             Purpose::Write(_) | Purpose::PutBack if error == ErrorCode::ThrottledOp.code() => {}
@@ -169,10 +177,20 @@ impl World {
     /// the log, and for a write refused for lack of capacity.
     fn error_of(&self, client: usize, sent: &Sent, header: ReplyHeader) -> i32 {
         let state = &self.clients[client];
-        if header.err != OUT_OF_MEMORY || !state.has_keepers_codes() {
+        if !state.has_keepers_codes() {
             return header.err;
         }
         let found = self.promises.model.transactions.get(&header.zxid.0);
+        let is_over_quota = found.is_some_and(|found| {
+            found.answer == Err(ErrorCode::QuotaExceeded.code()) && found.body == sent.body
+        });
+        // In an ensemble with tenants, the code for a quota is another one.
+        if header.err == ErrorCode::BadArguments.code() && is_over_quota && self.options.has_tenants() {
+            return ErrorCode::QuotaExceeded.code();
+        }
+        if header.err != OUT_OF_MEMORY {
+            return header.err;
+        }
         let is_its = found.is_some_and(|found| {
             (Some(found.session), found.op, &found.body) == (state.session(), sent.code, &sent.body)
         });

@@ -17,7 +17,9 @@ mod floods;
 mod keeper;
 mod members;
 mod operator;
+mod probes;
 mod special;
+mod tenants;
 
 use any::ANYTHING;
 pub(super) use floods::Role;
@@ -42,6 +44,8 @@ const REGISTER_PATHS: [&str; REGISTERS as usize] = ["/r0", "/r1", "/r2", "/r3"];
 pub(super) const PAIR: [&str; 2] = ["/one", "/other"];
 /// Percentage of requests that are drawn from the whole protocol.
 const ANY_PERCENT: u64 = 12;
+/// Percentage of requests that concern tenants, in runs that have them.
+const TENANT_PERCENT: u64 = 10;
 /// Number of znode names that are repeatedly created and deleted.
 const NAMES: u64 = 6;
 /// Index of the client that mostly reads.
@@ -264,7 +268,7 @@ impl World {
         let is_free = |state: &Client| {
             matches!(state.link, Link::Up { socket: own } if own == socket)
                 && state.idler.is_none()
-                && !state.is_in_floods()
+                && !state.has_role()
                 && !state.awaits_answer()
         };
         if !self.is_quiet
@@ -334,6 +338,12 @@ impl World {
                 1..5 if is_keepers => self.ask_keeper(client),
                 _ => self.ask_anything(client),
             };
+        }
+        if self.options.has_tenants()
+            && self.random.chance(TENANT_PERCENT)
+            && !self.clients[client].is_rearming
+        {
+            return self.use_tenants(client);
         }
         let is_special = self.random.chance(25);
         match self.random.below(100) {

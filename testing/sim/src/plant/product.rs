@@ -87,12 +87,18 @@ pub enum Planted {
     EphemeralNotRenewed,
     /// A state restored from a snapshot loses its index of quotas.
     QuotasForgotten,
+    /// A state restored from a snapshot loses its index of tenants.
+    TenantsForgotten,
     /// A state restored from a snapshot loses its index of containers and TTL znodes.
     CleanableForgotten,
     /// A server never removes an ended session from its map of sessions to frontends.
     PlaceKept,
     /// Servers that learn of the death of the leader's process still wait for the election timeout.
     DeadLeaderAwaited,
+    /// A server applies only the entries that its own disk has.
+    ApplyAwaitsDisk,
+    /// A leader proposes only when its own disk has all earlier entries.
+    LeaderAwaitsDisk,
     /// A leader does not advance the witnessed time.
     TimeStands,
     /// A proxy repeats a lost read for the current state, although the session's next write was applied.
@@ -134,7 +140,7 @@ pub enum Planted {
 /// A set of bugs in the product's code.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Plants {
-    set: u64,
+    set: u128,
 }
 
 impl FromIterator<Planted> for Plants {

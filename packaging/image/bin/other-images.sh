@@ -6,7 +6,7 @@ is_met() {
     case $1 in
     SERVER_ID | MY_ID | MYID | ID) [ "$2" = "$(cat "$data/myid" 2>/dev/null)" ] && return 0 ;;
     PORT | PORT_NUMBER) [ "$2" = "$(setting clientPort)" ] && return 0 ;;
-    # These have no effect as settings either.
+    # initLimit has no effect. Earlier releases start with either, and syncLimit has a safe default.
     INIT_LIMIT | SYNC_LIMIT) return 0 ;;
     esac
     printf '%s\n' "$shown" | tr -d ' ",._' | grep -qixF -- "$(printf '%s:%s' "$1" "$2" | tr -d ' ",._')"

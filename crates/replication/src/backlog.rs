@@ -20,6 +20,7 @@ pub(crate) struct Backlog {
     /// Number and size of each round, oldest first.
     rounds: VecDeque<(u64, usize)>,
     bytes: usize,
+    is_out_of_space: bool,
 }
 
 impl Backlog {
@@ -45,9 +46,14 @@ impl Replicator {
         self.committed() > self.durable()
     }
 
-    /// Whether so much waits for the disk that this node proceeds only at the speed of its disk.
+    /// Whether the backlog may not grow, so that this node proceeds only at the speed of its disk.
     pub fn is_backlog_full(&self) -> bool {
-        self.backlog.bytes >= self.settings.backlog_bytes
+        self.backlog.bytes >= self.settings.backlog_bytes || self.backlog.is_out_of_space
+    }
+
+    /// Sets whether the log is out of disk space. It gets no backlog then, because that might never fit.
+    pub fn set_out_of_space(&mut self, is_out_of_space: bool) {
+        self.backlog.is_out_of_space = is_out_of_space;
     }
 
     /// Whether the disk has spent so long on one round that it must be full or unresponsive.

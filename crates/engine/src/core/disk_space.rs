@@ -28,6 +28,7 @@ impl Core {
     /// Records whether this server's log is out of space, and reports it to the other servers. Call on every tick.
     /// Returns the new draining state if it has changed.
     pub fn update_disk_space(&mut self, is_full: bool, now: MonoTime) -> Option<bool> {
+        self.replicator.set_out_of_space(is_full);
         if self.disk_space.shortage.should_report(is_full, now) {
             self.broadcast(DISK_REPORT_VERSION, &PeerFrame::Disk { is_full });
         }

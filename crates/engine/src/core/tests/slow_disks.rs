@@ -85,3 +85,17 @@ fn a_server_with_a_full_backlog_neither_leads_nor_serves() {
         );
     }
 }
+
+#[test]
+fn a_leader_without_disk_space_builds_no_backlog() {
+    let mut world = World::led_by_first(3);
+    world.pass_full(TICK_MS, &[1]);
+    world.stuck.insert(1);
+    for _ in 0..200 {
+        world.ask_session(2);
+        world.pass_full(TICK_MS, &[1]);
+    }
+    assert_eq!((world.sessions(1), world.sessions(2) > 0), (0, true));
+    let status = world.core(1).status();
+    assert!(!status.is_leader && status.last.0 - status.durable.0 <= 64, "{status:?}");
+}

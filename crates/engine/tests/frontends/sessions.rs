@@ -37,7 +37,6 @@ fn the_timeout_is_clamped_and_renegotiated_when_the_session_is_attached_again() 
 fn a_silent_session_expires_after_its_timeout_and_not_before() {
     let mut world = World::new();
     let (silent, alive) = (world.connect(0, 4_000), world.connect(1, 4_000));
-    // Move past the initial grace period, which gives every session a timeout and a third.
     world.advance(Millis(100));
     world.must(silent.peer, &create("/e", EPHEMERAL));
     let heard = world.now;
@@ -102,7 +101,8 @@ fn the_servers_own_stalls_cost_no_session() {
         world.settle();
         assert!(world.has_session(&s));
     }
-    world.advance(Millis(1_900));
+    // One second of silence has accumulated, of a timeout and a third.
+    world.advance(Millis(1_600));
     let back = world.resume(1, &s).expect("there is time to reconnect");
     assert!(world.core.status().stalled_ms >= Millis(300_000));
     world.advance(Millis(2_300));

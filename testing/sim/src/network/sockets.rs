@@ -77,7 +77,7 @@ pub(crate) struct Socket {
     /// Both directions are blocked until this time.
     pub(crate) blocked_until: Micros,
     /// Set if the connection is to be reset within the next data sent.
-    resets_soon: bool,
+    pub(crate) resets_soon: bool,
     /// Set if a reset is to replace the server's next data, so that requests are executed and their responses lost.
     pub(crate) loses_next_answer: bool,
     /// The time at which the server decided to close the connection, and the time since which the ensemble was steady then.

@@ -111,9 +111,11 @@ impl World {
         self.promises.fairness.end();
     }
 
-    /// An idle client may not have noticed yet that its server lost power.
+    /// An idle client may not have noticed yet that its server lost power, or that a fault has reset its connection.
     pub(super) fn is_served(&self, client: &Client) -> bool {
-        client.socket().is_some_and(|it| self.sockets[it].at_server.is_some())
+        client
+            .socket()
+            .is_some_and(|it| self.sockets[it].at_server.is_some() && !self.sockets[it].resets_soon)
     }
 
     fn is_ready_for_flood(&self) -> bool {

@@ -6,6 +6,7 @@
 //! others. All writes that are in doubt at any time were therefore sent on the same connection.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use ostler_types::{Generation, Xid, Zxid};
 use ostler_wire::{OpCode, Request as Frame, Response, WriteEnd, WritesInDoubt, in_doubt};
@@ -16,6 +17,7 @@ use super::requests::{self, Reply, Request};
 use super::serving::Purpose;
 use super::{Caller, Machine, Phase};
 use crate::error::Error;
+use crate::state::SessionEnd;
 use ostler_connection::LossCause;
 
 /// Delivery state of a queued request.
@@ -215,13 +217,18 @@ impl<T: Caller> Machine<T> {
     }
 
     /// Fails the writes in doubt when the session has ended and their outcome can no longer be queried.
-    pub(super) fn fail_writes_in_doubt(&mut self) {
+    pub(super) fn fail_writes_in_doubt(&mut self, end: &Arc<SessionEnd>) {
         let (mut unknown, mut marked) = (0, 0);
         let mut others = VecDeque::new();
         for mut request in std::mem::take(&mut self.queue) {
             match std::mem::take(&mut request.delivery) {
                 DeliveryState::ToSend | DeliveryState::BeforeDoubt => others.push_back(request),
-                DeliveryState::Answered(answer) => self.replied_to_user(request, *answer),
+                DeliveryState::Answered(answer) => {
+                    // A server's results are delivered in order, so no earlier read can wait for a successor.
+                    self.answer_ended(std::mem::take(&mut others), end);
+                    marked = 0;
+                    self.replied_to_user(request, *answer);
+                }
                 DeliveryState::InDoubt(doubt) => {
                     doubt.overtakes().mark(&mut others, &mut marked);
                     unknown += 1;

@@ -103,8 +103,8 @@ impl<T: Caller> Machine<T> {
         if !self.config.successor {
             return self.finish(cause, State::Expired);
         }
-        self.fail_writes_in_doubt();
         let end = self.end_of_session(cause);
+        self.fail_writes_in_doubt(&end);
         // A session to resume counts even if no server has resumed it.
         self.sessions = self.sessions.max(1);
         self.status.ended = Some(end.clone());
@@ -152,7 +152,7 @@ impl<T: Caller> Machine<T> {
         } else {
             attempt = Some(phase);
         }
-        self.fail_writes_in_doubt();
+        self.fail_writes_in_doubt(&end);
         let queue = std::mem::take(&mut self.queue);
         self.answer_ended(queue, &end);
         for identity in std::mem::take(&mut self.identities) {
@@ -207,7 +207,7 @@ impl<T: Caller> Machine<T> {
     }
 
     /// Answers the requests that were waiting for a connection when the session ended.
-    fn answer_ended(&mut self, requests: VecDeque<Request<T>>, end: &Arc<SessionEnd>) {
+    pub(super) fn answer_ended(&mut self, requests: VecDeque<Request<T>>, end: &Arc<SessionEnd>) {
         let mut unknown = 0;
         for request in requests {
             let error = if request.may_be_applied() {

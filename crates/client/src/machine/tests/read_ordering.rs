@@ -4,9 +4,9 @@ use ostler_types::{AddWatchMode, ErrorCode, Stat, Zxid};
 use ostler_wire::{OpCode, Request};
 
 use super::doubts::{end, outcomes, remembers, script, xid};
-use super::model::{Id, submission};
+use super::model::{Id, TIMEOUT, submission};
 use super::scripts::{Script, read, write};
-use crate::error::Outcome;
+use crate::error::{Error, Outcome};
 use crate::machine::{Effect, Submission};
 
 /// The client has seen transaction 100. It sends `first` and a write, and loses the connection.
@@ -118,4 +118,24 @@ fn reads_without_a_stat_fail_and_a_sync_is_sent_again() {
     let mut script = lost(submission(Id(0), &Request::Sync { path: Some("/".into()) }, Effect::None));
     script.connect();
     assert_eq!(script.ops(), [OpCode::GetData, OpCode::Sync]);
+}
+
+#[test]
+fn a_read_is_not_kept_for_the_successor_if_a_later_write_has_its_result() {
+    let mut script = Script::new(|config| (config.exactly_once, config.successor) = (true, true));
+    script.connect();
+    remembers(&mut script, 1, 0, vec![]);
+    script.submit(read(0));
+    script.submit(write(1));
+    script.sent();
+    script.lose();
+    script.connect();
+    remembers(&mut script, 2, 1, vec![end(xid(3, 0), 110, ErrorCode::BadVersion.code(), None)]);
+    script.submit(read(2));
+    script.sent();
+    script.lose();
+    script.0.advance(TIMEOUT * 2);
+    let answers = script.answers();
+    let [(0, Err(Error::SessionEnded(_))), (1, Err(refusal))] = &answers[..] else { panic!("{answers:?}") };
+    assert_eq!(refusal.code(), Some(ErrorCode::BadVersion));
 }

@@ -23,6 +23,9 @@ const MAX_REFUSALS: u32 = 3;
 const MAX_FAILURES: u32 = 4;
 /// A voluntary move is abandoned if the requests in flight take longer than this, or than a twelfth of the session timeout.
 const DRAIN_TIMEOUT: Millis = Millis(1_000);
+/// An abandoned handshake may still arrive for this long, whatever the session timeout. Linux retransmits the data of a
+/// closed socket for about 100 s.
+const HANDSHAKE_LIFETIME: Millis = Millis(120_000);
 
 pub(super) enum Phase {
     Down,
@@ -89,6 +92,8 @@ pub(super) struct Move {
     /// The time at which the client would abandon a direct connection.
     give_up_at: MonoTime,
     refusals: u32,
+    /// The reason for giving up: the last refusal, if a server has accepted the session at all.
+    failure: CloseReason,
     timeouts: u32,
     /// Numbers of the requests that replays have answered.
     pub(super) reads: usize,
@@ -102,8 +107,26 @@ pub(super) struct Attempts {
     next_at: MonoTime,
     /// Number of connections that were lost with requests in flight since the last reply.
     pub(super) without_reply: u32,
-    /// Until this time, an abandoned handshake may still attach the session and displace the current connection.
-    pub(super) stale_attach_until: MonoTime,
+    /// Number of abandoned handshakes that may still attach the session, and the time of the last one.
+    abandoned: (u32, MonoTime),
+}
+
+impl Attempts {
+    fn abandon_handshake(&mut self, now: MonoTime) {
+        self.abandoned = (self.abandoned_handshakes(now).saturating_add(1), now);
+    }
+
+    fn abandoned_handshakes(&self, now: MonoTime) -> u32 {
+        let (count, last) = self.abandoned;
+        if now.since(last) < HANDSHAKE_LIFETIME { count } else { 0 }
+    }
+
+    /// Returns whether an abandoned handshake can have displaced the current connection. Each can do so once.
+    pub(super) fn take_abandoned_handshake(&mut self, now: MonoTime) -> bool {
+        let count = self.abandoned_handshakes(now);
+        self.abandoned.0 = count.saturating_sub(1);
+        count > 0
+    }
 }
 
 impl Relay {
@@ -203,7 +226,7 @@ impl Relay {
             (Phase::Down, _) => return,
             (Phase::Plain, _) if self.is_four_letter_word() => return self.close(CloseReason::Answered),
             (Phase::Plain, _) => return self.close(CloseReason::PlainRelay),
-            (Phase::Handshake, _) => self.attempts.stale_attach_until = now + self.session_timeout(),
+            (Phase::Handshake, _) => self.attempts.abandon_handshake(now),
             (Phase::Serving | Phase::Draining { .. }, Some(session)) => {
                 // A connection that the proxy closes on purpose may have been idle, but has not failed.
                 let heard = if reason == MoveReason::Rebalanced { now } else { self.link.heard };
@@ -217,6 +240,7 @@ impl Relay {
                     started: now,
                     give_up_at,
                     refusals: 0,
+                    failure: CloseReason::NoServer,
                     timeouts: 0,
                     reads: 0,
                     writes: 0,
@@ -241,6 +265,7 @@ impl Relay {
     pub(super) fn refused(&mut self, reason: CloseReason, now: MonoTime) {
         if let Some(moving) = &mut self.moving {
             moving.refusals += 1;
+            moving.failure = reason;
             if moving.refusals >= MAX_REFUSALS {
                 self.close(reason);
             }
@@ -326,8 +351,8 @@ impl Relay {
     }
 
     pub(super) fn tick_link(&mut self, now: MonoTime) {
-        if self.moving.as_ref().is_some_and(|moving| now >= moving.give_up_at) {
-            self.close(CloseReason::NoServer);
+        if let Some(moving) = self.moving.as_ref().filter(|moving| now >= moving.give_up_at) {
+            self.close(moving.failure);
         } else if now >= self.response_deadline() {
             if let Some(moving) = &mut self.moving {
                 moving.timeouts += 1;

@@ -116,7 +116,7 @@ impl Relay {
         let moves = match reason {
             "shutdown" => MoveReason::ServerStopped,
             "lease_over" | "snapshot_installed" => MoveReason::ServerNotServing,
-            "moved" if now < self.attempts.stale_attach_until => MoveReason::ConnectionLost,
+            "moved" if self.attempts.take_abandoned_handshake(now) => MoveReason::ConnectionLost,
             _ => {
                 self.handle_frames(frames, now)?;
                 self.server_reason = Some(reason.to_owned());

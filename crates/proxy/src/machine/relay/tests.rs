@@ -11,22 +11,29 @@ const NOW: MonoTime = MonoTime(1_000);
 
 /// Returns a relay whose session was established at [`NOW`], by a handshake that began at `opened`.
 fn established(opened: MonoTime) -> Relay {
-    let (mut request, mut response, password) = (Vec::new(), Vec::new(), Some(&[7; 16][..]));
+    let (mut request, password) = (Vec::new(), Some(&[7; 16][..]));
     let (timeout_ms, read_only) = (TIMEOUT_MS, Some(false));
     let (last_zxid_seen, session) = (Zxid::ZERO, SessionId::NONE);
     ConnectRequest { protocol_version: 0, last_zxid_seen, timeout_ms, session, password, read_only }
         .encode(&mut request);
+
+    let mut relay = Relay::new(RelayOptions::default(), opened);
+    relay.client_sent(&request, opened);
+    connect(&mut relay, opened, NOW);
+    relay
+}
+
+/// Performs a handshake that begins at `opened` and ends at `now`.
+fn connect(relay: &mut Relay, opened: MonoTime, now: MonoTime) {
+    let (mut response, password, timeout_ms, read_only) =
+        (Vec::new(), Some(&[7; 16][..]), TIMEOUT_MS, Some(false));
     ConnectResponse { protocol_version: 0, timeout_ms, session: SessionId(9), password, read_only }
         .encode(&mut response);
     Welcome { ensemble: 1, server: ServerId::from(1_u8), generation: Generation(1), max_frame: 1 << 20 }
         .append_to(&mut response, 0);
-
-    let mut relay = Relay::new(RelayOptions::default(), opened);
-    relay.client_sent(&request, opened);
     relay.connecting(Some(0), opened);
     relay.wrote_to_server(relay.to_server().len(), opened);
-    relay.server_sent(&response, NOW);
-    relay
+    relay.server_sent(&response, now);
 }
 
 /// Passes requests to the relay in one piece.
@@ -133,4 +140,31 @@ fn a_client_with_a_full_queue_is_attached_only_while_it_sends() {
     assert!(!relay.wants_server(later));
     relay.client_has_input();
     assert!(relay.wants_server(later));
+}
+
+#[test]
+fn an_abandoned_handshake_may_displace_the_session_once_and_long_after_its_timeout() {
+    let mut moved = Vec::new();
+    Notice::Closing { reason: "moved".into() }.encode(&mut moved);
+    let mut relay = established(NOW);
+    relay.server_closed(NOW);
+    relay.connecting(Some(0), NOW);
+    relay.server_closed(NOW);
+    connect(&mut relay, NOW, NOW);
+    let later = NOW + Millis(3 * TIMEOUT_MS as u64);
+    relay.server_sent(&moved, later);
+    assert_eq!(relay.close_reason, None);
+    connect(&mut relay, later, later);
+    relay.server_sent(&moved, later);
+    assert_eq!(relay.close_reason, Some(CloseReason::ServerClosed));
+}
+
+#[test]
+fn a_move_that_runs_out_of_time_ends_with_the_last_refusal() {
+    let mut relay = established(NOW);
+    relay.server_closed(NOW);
+    relay.connecting(Some(0), NOW);
+    relay.refused(CloseReason::HistoryUnavailable, NOW);
+    relay.tick(NOW + Millis(TIMEOUT_MS as u64));
+    assert_eq!(relay.close_reason, Some(CloseReason::HistoryUnavailable));
 }

@@ -222,11 +222,12 @@ impl Dialer {
             if peer.version >= FRAGMENTS_VERSION {
                 socket::tune_resumable(&stream);
             }
-            let mut next = tokio::select! {
+            let next = tokio::select! {
                 biased;
                 end = queue.run(stream.split(), macs) => return end,
                 next = queue.while_stalled(async || self.reconnect(peer.address).await) => next,
             };
+            let Some(mut next) = next else { return LinkEnd::NotResumed };
             let from = &next.hello.from;
             if (from.node_id, from.incarnation, &next.standing, next.is_proven()) != expected {
                 return LinkEnd::NotResumed;
@@ -239,11 +240,16 @@ impl Dialer {
     }
 
     /// Dials until the server answers, at `address` or another. The peer keeps the current connection until the new one
-    /// is confirmed, so this can be cancelled.
-    async fn reconnect(&self, address: SocketAddr) -> OutboundConnection {
+    /// is confirmed, so this can be cancelled. Returns `None` if the port at `address` is closed.
+    async fn reconnect(&self, address: SocketAddr) -> Option<OutboundConnection> {
         let (shared, purpose) = (&self.shared, Purpose::Link);
         let same =
-            async || connect_to(shared, self.server_id, address, AddressSource::Unverified, purpose).await;
+            async || match connect_to(shared, self.server_id, address, AddressSource::Unverified, purpose)
+                .await
+            {
+                Err(error) if error.is_refused_connection() => Ok(None),
+                other => other.map(Some),
+            };
         let others = async || {
             tokio::time::sleep(MAX_BACKOFF).await;
             let target = self.target.borrow().clone();
@@ -251,7 +257,7 @@ impl Dialer {
         };
         tokio::select! {
             connection = retry(same) => connection,
-            connection = retry(others) => connection,
+            connection = retry(others) => Some(connection),
         }
     }
 
@@ -329,7 +335,7 @@ impl Dialer {
 }
 
 /// Repeats `dial` until it succeeds, at most once per [`HANDSHAKE_INTERVAL`].
-async fn retry(dial: impl AsyncFn() -> Result<OutboundConnection, DialError>) -> OutboundConnection {
+async fn retry<T>(dial: impl AsyncFn() -> Result<T, DialError>) -> T {
     loop {
         let pause = tokio::time::sleep(HANDSHAKE_INTERVAL);
         if let Ok(connection) = dial().await {

@@ -47,3 +47,10 @@ fn a_stalled_link_ends_when_another_process_answers_at_a_new_address() {
     one.wait_down(2);
     assert_eq!(one.wait_up(2).from.incarnation, 99);
 }
+
+#[test]
+fn a_stalled_link_ends_when_the_port_is_closed() {
+    let (mut one, _two, listener, _first) = stalled();
+    drop(listener);
+    one.wait("the exit", |event| matches!(event, PeerEvent::Gone { .. }).then_some(()));
+}

@@ -42,6 +42,8 @@ pub(crate) struct ElectionTiming {
     /// Time from starting an election until a vote arrives. Used only until round trips are measured under a leader.
     votes: LatencySamples,
     pending_rounds: VecDeque<(u64, u64)>,
+    /// When the disk last completed a round.
+    last_persisted: u64,
     /// Terms in which this node campaigned, each with its start tick and the timeout at that time.
     elections: VecDeque<(u64, u64, u64)>,
     /// Ticks since the last election tick.
@@ -87,6 +89,7 @@ impl ElectionTiming {
         }
         if let Some(since) = last {
             self.disk.add(self.now - since);
+            self.last_persisted = self.now;
         }
     }
 
@@ -95,11 +98,13 @@ impl ElectionTiming {
         self.disk.usual() > 0 || self.pending_rounds.front().is_some_and(|&(_, since)| self.now - since > 1)
     }
 
-    /// Whether a round has been pending for so long (6.4 s with the default timing) that the disk must be full or
+    /// Whether the disk has completed nothing for so long (6.4 s with the default timing) that it must be full or
     /// unresponsive rather than slow.
     pub(crate) fn is_disk_stuck(&self, election_ticks: usize) -> bool {
         let longest = MAX_ELECTION_TICK * election_ticks as u64;
-        self.pending_rounds.front().is_some_and(|&(_, since)| self.now - since > longest)
+        self.pending_rounds
+            .front()
+            .is_some_and(|&(_, since)| self.now - since.max(self.last_persisted) > longest)
     }
 
     /// Records that this node requests votes in `term`.
@@ -207,6 +212,17 @@ mod tests {
         assert!(timing.is_disk_stuck(ELECTION));
         timing.persisted(1);
         assert!(!timing.is_disk_stuck(ELECTION));
+    }
+
+    #[test]
+    fn a_disk_that_works_through_a_long_queue_is_not_stuck() {
+        let mut timing = ElectionTiming::default();
+        (1..=10).for_each(|round| timing.submitted(round));
+        for round in 1..=10 {
+            pass(&mut timing, 40);
+            assert!(!timing.is_disk_stuck(ELECTION));
+            timing.persisted(round);
+        }
     }
 
     #[test]

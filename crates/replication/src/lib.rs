@@ -219,6 +219,8 @@ pub struct Replicator {
     open_round: Option<u64>,
     /// The last term in which this node yielded to another candidate.
     yielded_in_term: u64,
+    /// The last term whose leader is known to have stepped down.
+    leaderless_term: u64,
     /// The last commit index that this node sent to the others as leader.
     broadcast_commit_index: u64,
     timing: ElectionTiming,
@@ -284,6 +286,7 @@ impl Replicator {
             pending_vote_round: None,
             open_round: None,
             yielded_in_term: 0,
+            leaderless_term: 0,
             broadcast_commit_index: 0,
             timing: ElectionTiming::default(),
         };
@@ -367,6 +370,9 @@ impl Replicator {
     /// must stop.
     pub fn receive(&mut self, message: PeerMessage) -> Result<(), HistoryError> {
         let message = message.0;
+        if self.is_from_deposed_leader(&message) {
+            return Ok(());
+        }
         self.catch_ups.heard(&message);
         let last = self.node.raft.raft_log.last_index();
         // A heartbeat's commit index never exceeds the index that the follower has acknowledged.
@@ -404,6 +410,21 @@ impl Replicator {
         }
         self.set_election_timeout();
         Ok(())
+    }
+
+    /// Whether a leader sent this message before it stepped down. On a narrow link its appends keep arriving for
+    /// seconds, and each would postpone the election. Its request for pre-votes overtakes them.
+    fn is_from_deposed_leader(&mut self, message: &Message) -> bool {
+        let raft = &self.node.raft;
+        match message.get_msg_type() {
+            MessageType::MsgRequestPreVote if message.from == raft.leader_id && message.term > raft.term => {
+                self.leaderless_term = raft.term;
+                self.node.raft.leader_id = raft::INVALID_ID;
+                false
+            }
+            MessageType::MsgAppend => message.term == self.leaderless_term && message.term == raft.term,
+            _ => false,
+        }
     }
 
     /// Reports that a long message from `node` is arriving. Its heartbeats, or its responses to them, may be queued

@@ -156,3 +156,30 @@ fn a_long_message_causes_no_election() {
     let leaders: Vec<_> = nodes.iter().map(Replicator::leader).collect();
     assert_eq!(leaders, [Some(NodeId(1)), Some(NodeId(1)), None], "only the leader's bytes count");
 }
+
+#[test]
+fn late_appends_of_a_deposed_leader_do_not_postpone_the_election() {
+    let mut nodes = led_by_first(3);
+    let mut links = Vec::new();
+    for _ in 0..MAX_INFLIGHT_MESSAGES {
+        write(&mut nodes[0]);
+        exchange_through(&mut nodes, None, |message| {
+            links.push(message.clone());
+            false
+        });
+    }
+    while nodes[0].is_leader() {
+        nodes[0].tick();
+        exchange(&mut nodes[..1]);
+    }
+    let term = nodes[0].term();
+    // One append reaches each follower in every tick, for less than three election timeouts.
+    for appends in links.chunks(2).take(3 * Settings::new(NodeId(1)).election_ticks) {
+        for append in appends {
+            nodes[append.to as usize - 1].receive(PeerMessage(append.clone())).unwrap();
+        }
+        nodes.iter_mut().for_each(Replicator::tick);
+        exchange(&mut nodes);
+    }
+    assert!(nodes.iter().any(|node| node.is_leader() && node.term() > term));
+}

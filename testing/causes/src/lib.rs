@@ -28,6 +28,8 @@ struct Connection {
     last_arrival: Micros,
     /// The last silence of about a timeout that has ended.
     gap: Option<(Micros, Micros)>,
+    /// The end of the last silence that the server may have reported.
+    resumed: Option<Micros>,
     /// The last time at which the server could not send, or had long left input unread.
     congested_until: Option<Micros>,
     client: usize,
@@ -113,6 +115,7 @@ impl Diagnosis {
             established: now,
             last_arrival: now,
             gap: None,
+            resumed: None,
             congested_until: None,
             client,
             client_closed: None,
@@ -131,6 +134,9 @@ impl Diagnosis {
             let before = std::mem::replace(&mut connection.last_arrival, now);
             if now - before >= connection.timeout * 19 / 20 {
                 connection.gap = Some((before, now));
+            }
+            if now - before >= connection.timeout * 9 / 20 {
+                connection.resumed = Some(now);
             }
         }
     }
@@ -232,8 +238,10 @@ impl Diagnosis {
                 use ConnectionEnd::{AuthFailed, BadFrame, NotReading, ReadTooLarge};
                 matches!(end, BadFrame | AuthFailed | NotReading | ReadTooLarge)
             };
+            // The server died before it could tell the others that the silence had ended.
+            let is_unwithdrawn = last.resumed.zip(died).is_some_and(|(at, died)| died < at + SHARING_US);
             of_client = vec![
-                (Cause::ClientSilent, silence >= timeout * 9 / 20 || was_congested),
+                (Cause::ClientSilent, silence >= timeout * 9 / 20 || was_congested || is_unwithdrawn),
                 (Cause::ClientGone, last.client_closed.is_some() && !was_overdue && !has_given_up),
                 (Cause::ClientMisbehaved, end.is_some_and(is_error)),
             ];
@@ -368,6 +376,18 @@ mod tests {
         let causes = [Cause::ClientSilent, Cause::ServerStopped, Cause::ClientGone, Cause::Unknown];
         assert_eq!(causes.map(|cause| accepts(11 * SECOND, cause)), [false, true, false, true]);
         assert_eq!(causes.map(|cause| accepts(17 * SECOND, cause)), [true, false, false, true]);
+    }
+
+    #[test]
+    fn a_silence_stays_a_cause_only_if_its_server_dies_as_it_ends() {
+        for (death, is_accepted) in [(14 * SECOND + 1_000, true), (15 * SECOND, false)] {
+            let mut judge = Diagnosis::default();
+            judge.established((0, 0, 0), (SESSION, 1), 8 * SECOND, 10 * SECOND);
+            judge.arrived(0, 14 * SECOND);
+            judge.died(0, death);
+            judge.judge(SESSION, &FACTS, 25 * SECOND);
+            assert_eq!(judge.reported(SESSION, Cause::ClientSilent).is_ok(), is_accepted);
+        }
     }
 
     #[test]

@@ -439,6 +439,8 @@ fn may_be_idle(promise: Promise, options: &Options) -> bool {
         {
             true
         }
+        // Such a run may have only a few hundred writes, none of which empties a container or creates a TTL znode.
+        Promise::Cleaner => options.scenario == Scenario::SlowDisks,
         // Checked only in some runs, to save time, and only in healthy ensembles.
         Promise::Available => true,
         // The record of the only expired session may be lost before it is queried.

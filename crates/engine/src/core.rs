@@ -44,7 +44,7 @@ use crate::{BetweenSteps, FrontendId, Lease};
 use agreement::Agreement;
 use clock::LogClock;
 use disk_space::DiskSpace;
-use durability::PendingRounds;
+use durability::{BacklogPressure, PendingRounds};
 use findings::SharedFindings;
 use install::Install;
 use memory::Shortage;
@@ -307,6 +307,7 @@ pub struct Core {
     disk_space: DiskSpace,
     agreement: Agreement,
     rounds: PendingRounds,
+    backlog_pressure: BacklogPressure,
     install: Option<Install>,
     /// The last snapshot offer, if this server has reported its failure to the sender.
     failed_offer: Option<(NodeId, LogIndex)>,
@@ -367,6 +368,7 @@ impl Core {
             findings: SharedFindings::default(),
             agreement: Agreement::default(),
             rounds: PendingRounds::default(),
+            backlog_pressure: BacklogPressure::default(),
             install: None,
             failed_offer: None,
             snapshot_running: false,
@@ -408,6 +410,7 @@ impl Core {
         self.measure_state();
         self.replicator.tick();
         self.lease.set_election_tick(self.replicator.election_tick());
+        self.backlog_pressure.observe(self.is_held_by_own_disk());
         self.leave_stalled_disk(now);
         self.lease.set_quorum_stopped(self.is_quorum_stopped());
         self.retry_silent_fetchers(now);

@@ -78,7 +78,9 @@ impl LogPurge {
     /// Returns the index up to which the log is to be purged now, if that has advanced. Call this after
     /// [`cover`](Self::cover) and on every tick.
     pub fn take_due(&mut self, core: &Core) -> Option<u64> {
-        let up_to = core.log_needed_after().map_or(self.covered, |needed| self.covered.min(needed.0));
+        // A snapshot may be ahead of the log, which cannot overwrite entries once they are purged.
+        let covered = self.covered.min(core.durable().0);
+        let up_to = core.log_needed_after().map_or(covered, |needed| covered.min(needed.0));
         (up_to > self.purged).then(|| {
             self.purged = up_to;
             up_to

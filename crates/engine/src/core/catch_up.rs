@@ -24,6 +24,11 @@ impl Core {
         self.replicator.log_needed_after()
     }
 
+    /// Returns the last entry that the local disk is known to have. Later ones there may still be overwritten.
+    pub fn durable(&self) -> LogIndex {
+        self.replicator.durable()
+    }
+
     /// Tells the replicator the size of a snapshot.
     pub(super) fn measure_state(&mut self) {
         let state = self.replica.state().read();

@@ -33,7 +33,7 @@ impl Core {
             self.broadcast(DISK_REPORT_VERSION, &PeerFrame::Disk { is_full });
         }
         let (own, voters) = (self.replicator.node_id(), &self.membership.voters);
-        let is_blocked = is_full || self.is_held_by_own_disk();
+        let is_blocked = is_full || self.backlog_pressure.is_present();
         let is_reported = |node: NodeId| self.disk_space.shortage.is_reported_by(node, now);
         let has_quorum = |oldest_version: u16| {
             let is_linked =

@@ -9,6 +9,29 @@ use ostler_types::time::{Millis, MonoTime};
 /// commands would otherwise wait for up to one more round trip.
 const PACE_MS: Millis = Millis(10);
 
+/// Whether the backlog stays at its limit. A slow disk takes it below the limit with every fsync, and a burst of writes
+/// takes that of a fast disk up to it. Neither counts: the backlog must be full in more than three ticks out of four.
+#[derive(Debug, Default)]
+pub(super) struct BacklogPressure(u8);
+
+impl BacklogPressure {
+    /// 800 ms with the default timing.
+    const SUSTAINED: u8 = 16;
+
+    /// Call on every tick.
+    pub(super) fn observe(&mut self, is_at_limit: bool) {
+        self.0 = if is_at_limit { (self.0 + 1).min(Self::SUSTAINED) } else { self.0.saturating_sub(3) };
+    }
+
+    pub(super) fn is_present(&self) -> bool {
+        self.0 > 0
+    }
+
+    pub(super) fn is_sustained(&self) -> bool {
+        self.0 == Self::SUSTAINED
+    }
+}
+
 /// Rounds that are not yet reported as durable, in order. A round with nothing to write becomes durable together with
 /// its predecessor, because reporting it earlier would report the predecessor too.
 #[derive(Debug, Default)]
@@ -104,6 +127,18 @@ mod tests {
         assert_eq!((rounds.in_flight(), rounds.are_durable()), (1, false));
         assert_eq!(rounds.persisted(4), 5);
         assert!(rounds.are_durable());
+    }
+
+    #[test]
+    fn pressure_is_sustained_only_if_the_backlog_is_nearly_always_full() {
+        for (period, is_sustained) in [(2, false), (4, false), (5, true), (20, true)] {
+            let mut pressure = BacklogPressure::default();
+            let mut observe = |tick: u32| {
+                pressure.observe(!tick.is_multiple_of(period));
+                pressure.is_sustained()
+            };
+            assert_eq!((0..100).any(&mut observe), is_sustained, "{period}");
+        }
     }
 
     #[test]

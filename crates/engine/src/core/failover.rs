@@ -65,11 +65,10 @@ impl super::Core {
     }
 
     /// Transfers leadership if a majority commits without this server's disk, and that disk now limits the writes or
-    /// has stopped. A burst of writes that fills the backlog only briefly is no reason.
+    /// has stopped.
     pub(super) fn leave_stalled_disk(&mut self, now: MonoTime) {
         let for_ms = self.rounds.oldest().map_or(Millis::ZERO, |since| now.since(since));
-        let is_at_limit = self.replicator.is_backlog_full() && for_ms > self.lease.shortest();
-        if (is_at_limit || self.replicator.is_disk_stuck())
+        if (self.backlog_pressure.is_sustained() || self.replicator.is_disk_stuck())
             && self.replicator.is_disk_behind()
             && self.hand_over()
         {

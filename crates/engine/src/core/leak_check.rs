@@ -34,6 +34,7 @@ impl Core {
             disk_space: _,
             agreement: _,
             rounds,
+            backlog_pressure: _,
             install,
             failed_offer: _,
             snapshot_running,

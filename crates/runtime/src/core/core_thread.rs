@@ -265,7 +265,7 @@ impl CoreTask for CoreThread {
         }
         let now = clock::now();
         let stop_by = *self.stop_by.get_or_insert(now + STOP_MS);
-        // The leader may keep sending entries. They can be dropped, because they have not been acknowledged.
+        // The leader may keep sending entries. They can be dropped, because this server has not acknowledged them.
         self.core.is_durable() || self.is_log_abandoned || now >= stop_by
     }
 }
@@ -294,6 +294,7 @@ impl CoreThread {
                     // The download thread runs until shutdown.
                     let _ = self.archive.send(DownloadEvent::Written(requesters, index));
                 }
+                self.log.budget().set_durable(self.core.durable().0);
                 self.log.budget().snapshot_ended(offer.as_ref().map(|offer| offer.index.0), now);
                 self.log.wake();
                 self.failed_snapshots =
@@ -336,6 +337,7 @@ impl CoreThread {
     }
 
     fn purge_log(&mut self) {
+        self.log.budget().set_durable(self.core.durable().0);
         if let Some(up_to) = self.purge.take_due(&self.core) {
             self.log.purge(up_to);
         }

@@ -69,6 +69,8 @@ pub struct DiskBudget {
     is_needed: AtomicBool,
     /// Index up to which only lagging followers need the log.
     covered: AtomicU64,
+    /// The log after this index may still be overwritten by a queued round, even if a snapshot covers it.
+    durable: AtomicU64,
     schedule: Mutex<Schedule>,
     sizes: Mutex<DiskUsage>,
 }
@@ -118,6 +120,7 @@ impl DiskBudget {
             is_shared,
             is_needed: AtomicBool::new(false),
             covered: AtomicU64::new(0),
+            durable: AtomicU64::new(u64::MAX),
             schedule: Mutex::new(Schedule { newest, ..Schedule::default() }),
             sizes: Mutex::default(),
         });
@@ -162,6 +165,11 @@ impl DiskBudget {
     /// Records that the retained snapshots no longer need the log up to `index`.
     pub(crate) fn log_covered(&self, index: u64) {
         self.covered.store(index, Ordering::Relaxed);
+    }
+
+    /// Records the last entry that the log is known to keep.
+    pub(crate) fn set_durable(&self, index: u64) {
+        self.durable.store(index, Ordering::Relaxed);
     }
 
     /// Records that the leader's snapshot has replaced the state.
@@ -242,7 +250,8 @@ impl DiskBudget {
             return Ok(());
         }
         // A follower that loses this part of the log only needs another snapshot.
-        log.purge(self.covered.load(Ordering::Relaxed).min(sizes.index))?;
+        let limit = sizes.index.min(self.durable.load(Ordering::Relaxed));
+        log.purge(self.covered.load(Ordering::Relaxed).min(limit))?;
         if has_enough(log)? {
             return Ok(());
         }
@@ -253,8 +262,8 @@ impl DiskBudget {
             wanted = wanted.saturating_sub(self.store.used_bytes()?[1]).max(2 * self.segment);
             self.purger.until_free(wanted, newest.max(MIN_RETAINED_SNAPSHOTS));
         }
-        let second_newest = self.store.log_purge_limit(2)?.unwrap_or(0).min(sizes.index);
-        for up_to in [second_newest, sizes.index] {
+        let second_newest = self.store.log_purge_limit(2)?.unwrap_or(0).min(limit);
+        for up_to in [second_newest, limit] {
             if is_full || log.free_bytes()? < wanted {
                 log.purge(up_to)?;
             }
@@ -421,6 +430,18 @@ pub(crate) mod tests {
             server.budget.review(&mut server.log, true);
         }
         assert_eq!(server.snapshots(), MIN_RETAINED_SNAPSHOTS);
+    }
+
+    #[test]
+    fn a_tail_that_a_queued_round_replaces_is_not_purged() {
+        let mut server = Server::new();
+        (1..=50).for_each(|_| _ = server.write(8_000));
+        write_snapshot(&server.store, 60, b"tree");
+        server.budget.set_durable(20);
+        server.budget.snapshot_ended(Some(60), MonoTime::ZERO);
+        server.budget.log_covered(60);
+        server.budget.review(&mut server.log, true);
+        assert!((2..=21).contains(&server.log.first_index()));
     }
 
     #[test]

@@ -43,7 +43,7 @@ struct SharedLog {
     /// Duration of the last synced write, in microseconds.
     took_us: AtomicU64,
     thread: OnceLock<Thread>,
-    /// Set when the core has stopped. The log thread finishes the queued work and exits.
+    /// Set when the core has stopped. The log thread makes a last write and exits.
     has_core_stopped: AtomicBool,
     /// See [`LogWriterHandle::abandon_if_full`].
     abandons_if_full: AtomicBool,
@@ -231,7 +231,7 @@ impl LogWriter {
         (LogWriter(shared.clone()), LogWriterHandle(shared))
     }
 
-    /// Runs until the core has stopped and all its rounds are written or abandoned.
+    /// Runs until the core has stopped, and then makes at most one more write.
     pub fn run(self) {
         let shared = &*self.0;
         // There is only one log thread.
@@ -272,6 +272,10 @@ impl LogWriter {
                 WriteOutcome::Nothing if shared.has_work() => {}
                 WriteOutcome::Nothing if is_over => break,
                 WriteOutcome::Nothing => std::thread::park_timeout(RETRY_INTERVAL),
+            }
+            // A slow disk may have minutes of backlog. No commit depends on it.
+            if is_over && matches!(written, WriteOutcome::Done { .. }) {
+                break;
             }
         }
         if let Err(error) = shared.writer.lock().log.sync() {
@@ -651,6 +655,16 @@ mod tests {
         writer.run();
         assert!(matches!(core.try_recv(), Ok(CoreEvent::Persisted(1))));
         assert!(!disk.has_unsynced(|path| path.extension().is_some_and(|found| found == "wal")));
+    }
+
+    #[test]
+    fn a_stop_does_not_wait_for_a_backlog() {
+        let Fixture { writer, handle, core, .. } = fixture();
+        (1..=3).for_each(|number| handle.push(round(number, 8 << 20, true)));
+        drop(handle);
+        writer.run();
+        assert!(matches!(core.try_recv(), Ok(CoreEvent::Persisted(1))));
+        assert!(core.try_recv().is_err());
     }
 
     #[test]

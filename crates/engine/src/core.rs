@@ -22,6 +22,7 @@ mod memory;
 mod removal;
 mod scheduling;
 mod session_reports;
+mod silences;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -398,9 +399,18 @@ impl Core {
 
     /// Accepts a frontend's commands, handshakes and session activity.
     pub fn receive(&mut self, requests: FrontendRequests, now: MonoTime) {
-        let FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs } =
-            requests;
+        let FrontendRequests {
+            frontend,
+            commands,
+            handshakes,
+            touches,
+            detached,
+            heard_through,
+            barrier,
+            installs,
+        } = requests;
         touches.iter().for_each(|&(session, _)| self.replica.silence.touch(session, now));
+        self.replica.detach(detached);
         self.contact.heard(frontend, touches, heard_through, barrier);
         self.replica.receive(frontend, commands, handshakes, installs, now);
     }
@@ -414,6 +424,7 @@ impl Core {
         self.leave_stalled_disk(now);
         self.lease.set_quorum_stopped(self.is_quorum_stopped());
         self.retry_silent_fetchers(now);
+        self.announce_detached(now);
         self.share_load(now);
     }
 
@@ -441,6 +452,7 @@ impl Core {
             self.findings.all.set_stopped(slot, false);
         }
         self.repeat_findings();
+        self.replica.silence.detached.repeat_to(node);
         self.contact.forget(node);
         self.clock.linked();
         // A linked server is initialized.
@@ -565,6 +577,7 @@ impl Core {
             PeerFrame::Watched(paths) => self.lease.sharing().fan_out.set_remote(node, paths, now),
             PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
             PeerFrame::Silences(silences) => self.handle_silences(node, &silences, now),
+            PeerFrame::Detached { applied, sessions } => self.handle_detached(applied, &sessions, now),
             PeerFrame::Findings(all) => self.handle_findings(all, now),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }
@@ -789,6 +802,7 @@ impl Core {
                 && self.forwarded_to.replace((leader, term)) != Some((leader, term))
             {
                 self.forward_again();
+                self.replica.silence.detached.repeat_to(leader);
             }
             if known.0 != had.0 {
                 self.status.leader_changes += u64::from(known.0.is_some());

@@ -2,12 +2,13 @@
 //!
 //! A late expiry is harmless, an early one is not. So silence counts only
 //! * up to the time through which the session's server has processed its sockets. If that server's reports were
-//!   interrupted, the session instead gets 4/3 of its timeout from the last report;
+//!   interrupted, a session that had a connection instead gets 4/3 of its timeout from the last report;
 //! * up to the start of the last round in which a majority confirmed that this server leads; and
 //! * while this server was running: stalls of its event loop do not count against any session.
 //!
 //! The extra third is the serving lease, and never less than the shortest one. Silence accumulates across stalls and
-//! elections, and a client that may have had to reconnect gets one extra third however many there are (decision 3).
+//! elections, and a client that may have had to reconnect gets one extra third however many there are (decision 3). No
+//! lease covers a session without a connection, so it gets at most that third, whatever its server does.
 //!
 //! Overdue sessions expire in deadline order, subject to the configured rate limit. A session that the limit delays is
 //! checked again before it expires.
@@ -31,7 +32,7 @@ use crate::command::CommandBuffer;
 use crate::deadlines::Deadlines;
 use crate::evidence::Findings;
 use crate::sender_clock::SenderClock;
-use crate::silence::{Silences, SilentSession};
+use crate::silence::{DetachedSession, Silences, SilentSession};
 use alarm::Alarm;
 pub use alarm::ExpiryAlarm;
 pub(crate) use earlier_leases::EarlierLeases;
@@ -103,6 +104,14 @@ struct Deadline {
     known_through: Option<MonoTime>,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Detached {
+    /// The client has not been served since.
+    since: MonoTime,
+    /// Total stall time of the leader when it learnt of that.
+    stalled: Millis,
+}
+
 #[derive(Debug)]
 struct Liveness {
     timeout_ms: u32,
@@ -111,6 +120,8 @@ struct Liveness {
     heard: Heard,
     /// Total stall time of the leader when the session was last heard.
     stalled_when_heard: Millis,
+    /// Set if the session has no connection.
+    detached: Option<Detached>,
     /// The server that owns the session.
     server: Slot,
     /// The session's current deadline in the queue. Entries with other deadlines are stale.
@@ -140,6 +151,8 @@ struct Reports {
     last: MonoTime,
     /// End of the last interruption of reports.
     interrupted_until: Option<MonoTime>,
+    /// The last report of the server's previous process, and the first one of its current process.
+    restart: Option<(MonoTime, MonoTime)>,
 }
 
 #[derive(Debug)]
@@ -157,6 +170,8 @@ pub(crate) struct Expiry {
     /// Number of sessions with `is_late` set.
     late: usize,
     reports: BTreeMap<Slot, Reports>,
+    /// The number of each server's last report.
+    numbers: BTreeMap<Slot, u64>,
     clocks: BTreeMap<Slot, SenderClock>,
     last_observed: MonoTime,
     stalled: Millis,
@@ -188,6 +203,7 @@ impl Expiry {
             alarm: Alarm::new(settings.alarm_percent),
             late: 0,
             reports: BTreeMap::new(),
+            numbers: BTreeMap::new(),
             clocks: BTreeMap::new(),
             last_observed: now,
             stalled: Millis::ZERO,
@@ -210,13 +226,8 @@ impl Expiry {
         server: Slot,
         now: MonoTime,
     ) {
-        if self.sessions.contains_key(&session) {
-            return;
-        }
-        self.add(session, generation, timeout_ms, server, now);
-        if let Some(liveness) = self.sessions.get_mut(&session) {
-            liveness.heard = Heard::Earlier;
-            liveness.check_soon(session, &mut self.deadlines, now);
+        if !self.sessions.contains_key(&session) {
+            self.track(session, (generation, timeout_ms, server), Heard::Earlier, now);
         }
     }
 
@@ -236,6 +247,20 @@ impl Expiry {
         }
     }
 
+    /// Records that a session has no connection.
+    pub(crate) fn record_detached(&mut self, detached: DetachedSession, now: MonoTime) {
+        let new = Detached { since: now.saturating_sub(detached.silent), stalled: self.stalled };
+        if let Some(liveness) = self.sessions.get_mut(&detached.session)
+            && liveness.generation == detached.generation
+            && liveness.detached.is_none_or(|known| new.since < known.since + (new.stalled - known.stalled))
+        {
+            liveness.detached = Some(new);
+            if liveness.heard != Heard::InThisTerm {
+                liveness.check_soon(detached.session, &mut self.deadlines, now);
+            }
+        }
+    }
+
     /// Tracks a session that was created or attached. It counts as heard now.
     pub(crate) fn add(
         &mut self,
@@ -245,7 +270,19 @@ impl Expiry {
         server: Slot,
         now: MonoTime,
     ) {
-        let queued = now + time_to_be_late(timeout_ms);
+        self.track(session, (generation, timeout_ms, server), Heard::InThisTerm, now);
+    }
+
+    fn track(
+        &mut self,
+        session: SessionId,
+        (generation, timeout_ms, server): (Generation, u32, Slot),
+        heard: Heard,
+        now: MonoTime,
+    ) {
+        let late = time_to_be_late(timeout_ms);
+        // An inherited session may have been silent for long.
+        let queued = now + if heard == Heard::Earlier { late.min(INTERRUPTED_MS) } else { late };
         let stalled_when_heard = self.stalled;
         self.deadlines.insert(queued, session);
         let before = self.sessions.insert(
@@ -254,8 +291,9 @@ impl Expiry {
                 timeout_ms,
                 generation,
                 last_heard: now,
-                heard: Heard::InThisTerm,
+                heard,
                 stalled_when_heard,
+                detached: None,
                 server,
                 queued,
                 ending: false,
@@ -291,6 +329,17 @@ impl Expiry {
         }
     }
 
+    /// Records the number of a report, before [`reported`](Self::reported). Each process counts from a random number, so a
+    /// jump shows a restart.
+    pub(crate) fn numbered(&mut self, server: Slot, number: u64, now: MonoTime) {
+        if let Some(last) = self.numbers.insert(server, number)
+            && !(1..=u32::MAX.into()).contains(&number.wrapping_sub(last))
+            && let Some(reports) = self.reports.get_mut(&server)
+        {
+            reports.restart = Some((reports.last, now));
+        }
+    }
+
     /// Records a report of `server` that covers all client activity up to `heard_through`.
     pub(crate) fn reported(&mut self, server: Slot, heard_through: MonoTime, now: MonoTime) {
         let reports = self.reports.entry(server).or_insert(Reports {
@@ -298,6 +347,7 @@ impl Expiry {
             first: now,
             last: now,
             interrupted_until: None,
+            restart: None,
         });
         if now.since(reports.last) > INTERRUPTED_MS {
             reports.interrupted_until = Some(now);
@@ -389,10 +439,14 @@ impl Expiry {
                 continue;
             }
             let Some(liveness) = self.sessions.get_mut(&session) else { continue };
-            if liveness.heard == Heard::Earlier {
-                // Its server's last lease may have ended before this term.
-                liveness.last_heard =
-                    liveness.last_heard.min(liveness.queued - Millis::from(liveness.timeout_ms));
+            if liveness.heard != Heard::InThisTerm {
+                // The client's last activity is unknown, but not later than the end of its connection or lease.
+                let lease = lease_of(liveness.timeout_ms, self.shortest_lease);
+                let renewed = self.earlier_leases.last_renewal(liveness.server);
+                let lease_end =
+                    renewed.filter(|_| !self.reports.contains_key(&liveness.server)).map(|at| at + lease);
+                let ends = [lease_end, liveness.detached.map(|detached| detached.since)];
+                liveness.last_heard = ends.into_iter().flatten().fold(liveness.last_heard, MonoTime::min);
             }
             let timeout_at = liveness.last_heard + Millis::from(liveness.timeout_ms);
             debug_assert!(timeout_at <= now, "invariant 8: a session never expires early");
@@ -532,16 +586,31 @@ impl Expiry {
     }
 
     fn deadline(&self, session: SessionId, liveness: &Liveness, now: MonoTime) -> Deadline {
+        let Deadline { mut at, known_through } = self.deadline_if_connected(liveness, now);
+        if let Some(Detached { since, stalled }) = liveness.detached {
+            let mut silent_from = since + (self.stalled - stalled);
+            if liveness.heard == Heard::InThisTerm {
+                // Activity may be dated late, or come from an earlier connection on another server.
+                silent_from =
+                    silent_from.max(liveness.last_heard + (self.stalled - liveness.stalled_when_heard));
+            }
+            let timeout = Millis::from(liveness.timeout_ms);
+            at = at.min(silent_from + timeout + timeout / 3);
+        }
+        Deadline { at: at + jitter_ms(session, liveness.timeout_ms, self.jitter_percent), known_through }
+    }
+
+    /// Returns the deadline, without jitter, on the assumption that the session's server may still serve it.
+    fn deadline_if_connected(&self, liveness: &Liveness, now: MonoTime) -> Deadline {
         let Liveness { last_heard, heard, server, timeout_ms, .. } = *liveness;
         let timeout = Millis::from(timeout_ms);
-        let (third, lease) = (timeout / 3, (timeout / 3).max(self.shortest_lease));
+        let (third, lease) = (timeout / 3, lease_of(timeout_ms, self.shortest_lease));
         let stalled = self.stalled - liveness.stalled_when_heard;
         let clock_error = self.clocks.get(&server).map_or(Millis::ZERO, |clock| clock.error_of(last_heard));
-        let jitter = jitter_ms(session, timeout_ms, self.jitter_percent);
         let Some(reports) = self.reports.get(&server) else {
             let renewed = self.earlier_leases.last_renewal(server).filter(|_| heard == Heard::Earlier);
             let contact = renewed.map_or(last_heard, |renewed| renewed.min(last_heard));
-            return Deadline { at: contact + lease + timeout + stalled + jitter, known_through: None };
+            return Deadline { at: contact + lease + timeout + stalled, known_through: None };
         };
         let silent_until = last_heard + timeout + stalled + clock_error;
         let is_reporting = now.since(reports.last) <= INTERRUPTED_MS;
@@ -561,12 +630,16 @@ impl Expiry {
             Heard::Measured { .. } => Millis::ZERO,
         };
         let mut at = silent_until + to_reconnect.max(unreported);
+        if let Some((last, first)) = reports.restart.filter(|&(_, first)| last_heard < first) {
+            // The activity after that report was lost with the process.
+            at = at.max(first.min(last + lease) + timeout + stalled);
+        }
         if !is_reporting {
             // That server may have served the client until its lease ran out. The client may be missing from the last
             // report only because it was idle just before (see the `lease` model).
             at = at.max(reports.last + lease + timeout);
         }
-        Deadline { at: at + jitter, known_through: is_reporting.then_some(reports.heard_through) }
+        Deadline { at, known_through: is_reporting.then_some(reports.heard_through) }
     }
 
     /// Returns the time of the next check or expiry.
@@ -585,6 +658,11 @@ impl Expiry {
         deadlines.sort_unstable();
         deadlines
     }
+}
+
+/// Returns the longest time for which a server serves a session after its last contact.
+fn lease_of(timeout_ms: u32, shortest: Millis) -> Millis {
+    (Millis::from(timeout_ms) / 3).max(shortest)
 }
 
 /// Silence in milliseconds after which a session counts as late: two thirds of its timeout.

@@ -391,7 +391,7 @@ impl Frontend {
         {
             return None;
         }
-        let touches = if report {
+        let (touches, detached) = if report {
             self.assess_connections(now);
             self.proxy_support.count_sessions(&mut self.counted_sessions, self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
@@ -400,9 +400,9 @@ impl Frontend {
             let paused = (self.flow.paused(), &*self.settings.recorder);
             let touches = self.heartbeats.take_report(&mut self.connections, paused, heard_through, now);
             self.poll_for_pings(now);
-            touches
+            (touches, self.heartbeats.take_detached())
         } else {
-            Vec::new()
+            Default::default()
         };
         self.commands.held_bytes = self.flow.held_bytes();
         Some(FrontendRequests {
@@ -410,6 +410,7 @@ impl Frontend {
             commands: std::mem::take(&mut self.commands),
             handshakes: std::mem::take(&mut self.handshakes),
             touches,
+            detached,
             heard_through: self.heartbeats.reported_through(),
             barrier: self.barriers.take_request(&mut self.connections, ordering::can_share_barrier),
             installs: self.installs,
@@ -525,6 +526,9 @@ impl Frontend {
         self.path_sampler.connection_closed(id);
         self.shares.connection_removed(id);
         let mut connection = self.flow.remove(&mut self.connections, id);
+        if connection.end.is_none() {
+            self.heartbeats.connection_ended(&connection);
+        }
         let end = connection.end.take().unwrap_or(end);
         self.stats.close(end);
         self.heartbeats.connection_removed(&connection);
@@ -658,6 +662,7 @@ impl Frontend {
         let connection = &mut self.connections[id];
         if connection.end.is_none() {
             connection.report_closing(end, self.published);
+            self.heartbeats.connection_ended(connection);
             connection.end = Some(end);
             connection.input = Vec::new();
             connection.send_rejection(end);

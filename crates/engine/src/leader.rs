@@ -3,13 +3,14 @@
 use ostler_tree::{Command, Moment, Settings, State};
 use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
-use ostler_types::{SessionId, Slot};
+use ostler_types::{NodeId, SessionId, Slot};
 
 use crate::batch::BatchBuilder;
 use crate::cleaner::{Cleaner, CleanerSettings};
 use crate::command::CommandBuffer;
 use crate::evidence::Findings;
 use crate::expiry::{Expiry, ExpirySettings};
+use crate::silence::{DetachedSession, Silences};
 
 /// State of the leader's tasks in one term. Created when the first entry of the term is applied, so that all earlier
 /// entries are applied too. Unproposed commands are dropped at the end of the term, and the next leader generates its
@@ -56,6 +57,35 @@ impl Leader {
             self.expiry.inherit(session, row.generation, row.timeout_ms, row.server, now);
         }
         self.next_session = rows.next().map(|(session, _)| session);
+    }
+
+    /// Loads a session ahead of its turn.
+    fn load_session(&mut self, state: &State, session: SessionId, now: MonoTime) {
+        if self.next_session.is_some()
+            && let Some(row) = state.session(session)
+        {
+            self.expiry.inherit(session, row.generation, row.timeout_ms, row.server, now);
+        }
+    }
+
+    /// Records the measurements of `node`, which is `server`.
+    pub(crate) fn record_silences(
+        &mut self,
+        state: &State,
+        node: NodeId,
+        server: Slot,
+        silences: &Silences,
+        now: MonoTime,
+    ) {
+        silences.sessions.iter().for_each(|silent| self.load_session(state, silent.session, now));
+        self.expiry.record_silences(node, server, silences, now);
+    }
+
+    pub(crate) fn record_detached(&mut self, state: &State, sessions: &[DetachedSession], now: MonoTime) {
+        for &detached in sessions {
+            self.load_session(state, detached.session, now);
+            self.expiry.record_detached(detached, now);
+        }
     }
 
     /// Runs the tasks that are due. `time` is the timestamp of the next entry. Expiries are decided only when they can
@@ -112,6 +142,7 @@ mod tests {
     use ostler_types::time::Millis;
 
     use super::*;
+    use crate::SilentSession;
     use ostler_tree::Outcome;
     use ostler_types::{Generation, LogIndex, Term};
 
@@ -159,6 +190,23 @@ mod tests {
         let time = Moment { time_ms: 0, witnessed_ms: 0 };
         assert_eq!(leader.expiry.silent_ms(last, MonoTime::ZERO), None);
         assert_eq!(leader.next_deadline(), Some(MonoTime::ZERO));
+        let silent = SilentSession {
+            session: last,
+            generation: Generation(1),
+            silent: Millis(500),
+            had_outage: false,
+        };
+        let mut told = Leader::new(
+            Slot(1),
+            &Settings::default(),
+            CleanerSettings::default(),
+            &expiry,
+            &state.read(),
+            MonoTime(900),
+        );
+        let silences = Silences { sessions: vec![silent], ..Silences::default() };
+        told.record_silences(&state.read(), NodeId(1), Slot(1), &silences, MonoTime(900));
+        assert_eq!(told.expiry.silent_ms(last, MonoTime(900)), Some(Millis(500)), "loaded ahead of its turn");
         for now in [10, 20] {
             leader.tick(&state, None, true, MonoTime(now), time);
         }

@@ -66,7 +66,7 @@ pub use peer::{
 };
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
-pub use silence::{Silences, SilentSession};
+pub use silence::{DetachedSession, Silences, SilentSession};
 
 /// Identifies a connection uniquely, even after its [`ConnId`] is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

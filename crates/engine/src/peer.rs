@@ -8,7 +8,7 @@ use ostler_types::{LogIndex, SessionId, Term};
 
 use crate::command::{CommandBuffer, CommandError, Fields};
 use crate::evidence::SessionEvidence;
-use crate::silence::Silences;
+use crate::silence::{DetachedSession, Silences};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 8;
@@ -16,7 +16,7 @@ pub const VERSION: u16 = 8;
 pub const FRAGMENTS_VERSION: u16 = 8;
 /// First version in which followers send receipts for entries that are not durable yet.
 pub(crate) const RECEIPTS_VERSION: u16 = 8;
-/// First version with [`Silences`], and with reports that are acknowledged without a confirmation round.
+/// First version with [`Silences`] and [`DetachedSession`], and with reports that are acknowledged without a confirmation round.
 pub(crate) const SILENCES_VERSION: u16 = 8;
 /// First version in which reports carry the sender's clock.
 pub(crate) const REPORT_CLOCK_VERSION: u16 = 2;
@@ -68,6 +68,7 @@ mod kind {
     pub(super) const WAITS: u8 = 14;
     pub(super) const WATCHED: u8 = 15;
     pub(super) const SILENCES: u8 = 16;
+    pub(super) const DETACHED: u8 = 17;
 }
 
 /// One frame between two cores.
@@ -135,6 +136,12 @@ pub enum PeerFrame {
     Watched(Vec<WatchedPath>),
     /// The sender's measurements from before an election or an outage. Since version 8.
     Silences(Silences),
+    /// Sessions without a connection. Since version 8.
+    Detached {
+        /// The sender's applied index. The sessions had not ended by then.
+        applied: LogIndex,
+        sessions: Vec<DetachedSession>,
+    },
 }
 
 /// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
@@ -174,7 +181,7 @@ pub enum FrameError {
 pub fn is_bulk(frame: &[u8]) -> bool {
     match frame {
         [_, kind::CONSENSUS, message @ ..] => PeerMessage::is_bulk(message),
-        [_, kind::FORWARD | kind::NOT_MEMBER | kind::WATCHED, ..] => true,
+        [_, kind::FORWARD | kind::NOT_MEMBER | kind::WATCHED | kind::DETACHED, ..] => true,
         _ => false,
     }
 }
@@ -270,6 +277,11 @@ impl PeerFrame {
                 out.put_u8(kind::SILENCES);
                 silences.put(&mut out);
             }
+            PeerFrame::Detached { applied, sessions } => {
+                out.put_u8(kind::DETACHED);
+                out.put_u64(applied.0);
+                sessions.iter().for_each(|session| session.put(&mut out));
+            }
             PeerFrame::Waits(waits) => {
                 out.put_u8(kind::WAITS);
                 for (session, waited) in waits {
@@ -359,6 +371,10 @@ impl PeerFrame {
                 return Ok(PeerFrame::Findings(all));
             }
             kind::SILENCES => PeerFrame::Silences(Silences::read(&mut bytes).map_err(cut)?),
+            kind::DETACHED => PeerFrame::Detached {
+                applied: LogIndex(bytes.try_get_u64().map_err(cut)?),
+                sessions: read_all(&mut bytes, DetachedSession::read)?,
+            },
             kind::USAGE => PeerFrame::Usage(read_all(&mut bytes, UsageReport::read)?),
             kind::WATCHED => PeerFrame::Watched(read_all(&mut bytes, WatchedPath::read)?),
             kind::WAITS => PeerFrame::Waits(read_all(&mut bytes, |bytes| {
@@ -431,6 +447,14 @@ mod tests {
                     had_outage: true,
                 }],
             }),
+            PeerFrame::Detached {
+                applied: LogIndex(9),
+                sessions: vec![DetachedSession {
+                    session: SessionId(-2),
+                    generation: Generation(5),
+                    silent: Millis(6),
+                }],
+            },
         ]
     }
 
@@ -456,6 +480,7 @@ mod tests {
                                 | PeerFrame::Forward { .. }
                                 | PeerFrame::Usage(_)
                                 | PeerFrame::Silences(_)
+                                | PeerFrame::Detached { .. }
                                 | PeerFrame::Watched(_)
                                 | PeerFrame::Waits(_))
                         )

@@ -88,6 +88,9 @@ pub struct FrontendRequests {
     pub handshakes: Vec<Handshake>,
     /// Active sessions, each with the time of its last activity.
     pub touches: Vec<(SessionId, MonoTime)>,
+    /// Sessions whose connection has ended, each with the generation of that connection. All their activity is in this
+    /// message or an earlier one.
+    pub detached: Vec<(SessionId, Generation)>,
     /// All client activity up to this time is in this message or an earlier one.
     pub heard_through: MonoTime,
     /// The frontend's newest barrier, if it is new. It is passed when everything that was committed anywhere by now is
@@ -221,6 +224,8 @@ pub struct Replica {
     /// Sessions whose connection is on this server: their generations, and the frontends that have them.
     attached: HashMap<SessionId, (Generation, FrontendId), FixedState>,
     pub(crate) silence: SilenceTracker,
+    /// The first session that [`detach_inherited`](Self::detach_inherited) has not examined.
+    next_inherited: Option<SessionId>,
     /// Pending writes that were submitted ahead of earlier reads of their sessions.
     pin_before: HashSet<WriteId, FixedState>,
     free_versions_at: MonoTime,
@@ -280,6 +285,7 @@ impl Replica {
             pending: Pending::default(),
             attached: HashMap::default(),
             silence: SilenceTracker::default(),
+            next_inherited: None,
             pin_before: HashSet::default(),
             free_versions_at: MonoTime::ZERO,
             has_versions_backlog: false,
@@ -330,11 +336,35 @@ impl Replica {
         }
         let state = self.state.read();
         self.settings.recorder.caught_up(&state);
+        self.next_inherited = state.sessions().next().map(|(session, _)| session);
         let boot = state.lane(self.slot).map_or(0, |(boot, _)| boot) + 1;
         drop(state);
         self.lane = Lane::Registering;
         let (server, nonce) = (self.slot, self.settings.nonce);
         self.push_pending(&Command::RegisterBoot { server, boot, nonce }, None);
+    }
+
+    /// Records that the connections of these sessions have ended.
+    pub(crate) fn detach(&mut self, sessions: Vec<(SessionId, Generation)>) {
+        for (session, generation) in sessions {
+            if self.attached.get(&session).is_some_and(|&(current, _)| current == generation) {
+                self.silence.detach(session, generation);
+            }
+        }
+    }
+
+    /// Examines the next `count` sessions for those of this server that lost their connection before it registered: with
+    /// the previous process, or when a snapshot was installed.
+    pub(crate) fn detach_inherited(&mut self, count: usize) {
+        let Some(next) = self.next_inherited else { return };
+        let state = self.state.read();
+        let mut rows = state.sessions_from(next);
+        for (session, row) in rows.by_ref().take(count) {
+            if row.server == self.slot && !self.attached.contains_key(&session) {
+                self.silence.detach(session, row.generation);
+            }
+        }
+        self.next_inherited = rows.next().map(|(session, _)| session);
     }
 
     fn push_pending(&mut self, command: &Command<'_>, waiter: Option<Waiter>) {
@@ -825,7 +855,7 @@ impl Replica {
             self.published[frontend.0 as usize].push(Published::SessionMoved { session, generation });
         }
         let server = state.session(session).map_or(self.slot, |row| row.server);
-        self.silence.attached(session, server == self.slot, now);
+        self.silence.attached(session, generation, server == self.slot, now);
         if let Some(leader) = leader {
             leader.expiry.add(session, generation, timeout_ms, server, now);
         }
@@ -973,7 +1003,6 @@ impl Replica {
         self.held_back.clear();
         self.early.clear();
         self.attached.clear();
-        self.silence.forget_sessions();
         self.lane = Lane::Closed;
         for items in &mut self.published {
             items.push(Published::SnapshotInstalled);
@@ -984,6 +1013,7 @@ impl Replica {
     /// Replaces the state by that of a snapshot. Returns the old one, which may take long to drop.
     pub(crate) fn install(&mut self, state: State, woken: &mut Vec<FrontendId>) -> State {
         self.checkpoints.clear();
+        self.silence.install(&state);
         self.auth_cache = AuthCache::default();
         for items in &mut self.published {
             items.push(Published::StateReplaced);

@@ -4,6 +4,8 @@
 //! helped to renew each other server's lease. Time is in service while a confirmed leader acknowledges this server's
 //! reports. All results are lower bounds.
 
+mod detached;
+
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -14,6 +16,9 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot, Term};
 
 use crate::expiry::INTERRUPTED_MS;
+pub use detached::DetachedSession;
+use detached::DetachedSessions;
+pub(crate) use detached::Recipients;
 
 /// One server's measurements, for the leader of `term`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +56,7 @@ pub(crate) struct SilenceTracker {
     since: ServiceTime,
     /// The last activity of each session that has been attached to this server since.
     heard: HashMap<SessionId, ServiceTime, FixedState>,
+    pub(crate) detached: DetachedSessions,
     any_lease: Millis,
     leases: BTreeMap<Slot, Millis>,
 }
@@ -68,20 +74,46 @@ impl SilenceTracker {
     /// Returns the latest reading that `now` can turn out to have.
     fn at(&self, now: MonoTime) -> ServiceTime {
         let (last, time) = self.acknowledged;
-        ServiceTime { service: time.service + now.since(last).min(INTERRUPTED_MS), ..time }
+        let gap = now.since(last);
+        if gap > INTERRUPTED_MS { time } else { ServiceTime { service: time.service + gap, ..time } }
     }
 
     /// Records that a session was created or attached, on this server if `is_local`.
-    pub(crate) fn attached(&mut self, session: SessionId, is_local: bool, now: MonoTime) {
+    pub(crate) fn attached(
+        &mut self,
+        session: SessionId,
+        generation: Generation,
+        is_local: bool,
+        now: MonoTime,
+    ) {
+        self.detached.attached(session, generation);
         if is_local {
             self.heard.insert(session, self.at(now));
         } else {
-            self.remove(session);
+            self.heard.remove(&session);
         }
     }
 
     pub(crate) fn remove(&mut self, session: SessionId) {
         self.heard.remove(&session);
+        self.detached.remove(session);
+    }
+
+    /// Records that a session of this server has no connection. All its activity must have been recorded.
+    pub(crate) fn detach(&mut self, session: SessionId, generation: Generation) {
+        let heard = self.heard.get(&session).unwrap_or(&self.since).service;
+        self.detached.record(DetachedSession { session, generation, silent: Millis::ZERO }, heard);
+        self.detached.announce(session);
+    }
+
+    /// Records another server's announcement.
+    pub(crate) fn record_detached(&mut self, detached: DetachedSession, now: MonoTime) {
+        self.detached.record(detached, self.at(now).service);
+    }
+
+    /// Takes the next announcements of up to `limit` detached sessions, with their silence as of the last acknowledgement.
+    pub(crate) fn take_unannounced(&mut self, limit: usize) -> Vec<(Recipients, Vec<DetachedSession>)> {
+        self.detached.take_unannounced(self.acknowledged.1.service, limit)
     }
 
     pub(crate) fn touch(&mut self, session: SessionId, now: MonoTime) {
@@ -103,19 +135,22 @@ impl SilenceTracker {
 
     /// Records a change of the membership. Earlier majorities need not overlap with later ones.
     pub(crate) fn membership_changed(&mut self) {
-        self.since = self.at(MonoTime::MAX);
+        self.since = self.at(self.acknowledged.0 + INTERRUPTED_MS);
         self.any_lease = self.since.service;
     }
 
-    /// Forgets all sessions, because a snapshot replaces the entries that attach and end them.
-    pub(crate) fn forget_sessions(&mut self) {
+    /// Continues from a snapshot, which replaces the entries that attach and end sessions.
+    pub(crate) fn install(&mut self, state: &State) {
         self.heard.clear();
+        self.detached.retain(|session, generation| {
+            state.session(session).is_some_and(|row| row.generation <= generation)
+        });
         self.membership_changed();
     }
 
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn sessions(&self) -> impl Iterator<Item = &SessionId> {
-        self.heard.keys()
+        self.heard.keys().chain(self.detached.sessions())
     }
 
     /// Returns the measurements of `server` as of the last acknowledgement, with at most `limit` sessions. Its frontends
@@ -154,8 +189,6 @@ impl SilenceTracker {
 
 impl Silences {
     pub(crate) fn put(&self, out: &mut BytesMut) {
-        let put_ms =
-            |out: &mut BytesMut, time: Millis| out.put_u32(time.get().try_into().unwrap_or(u32::MAX));
         out.put_u64(self.term.0);
         put_ms(out, self.any_lease);
         out.put_u16(self.leases.len() as u16);
@@ -187,4 +220,8 @@ impl Silences {
         }
         Ok(all)
     }
+}
+
+fn put_ms(out: &mut BytesMut, time: Millis) {
+    out.put_u32(time.get().try_into().unwrap_or(u32::MAX));
 }

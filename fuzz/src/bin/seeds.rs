@@ -313,6 +313,7 @@ fn peers(seeds: &mut Seeds) -> io::Result<()> {
         PeerFrame::Waits(Vec::new()),
         PeerFrame::Watched(Vec::new()),
         PeerFrame::Silences(Default::default()),
+        PeerFrame::Detached { applied: Default::default(), sessions: Vec::new() },
         PeerFrame::NotLeading { term: Term(3) },
         PeerFrame::Report(Report {
             number: 1,

@@ -95,6 +95,7 @@ impl Core {
         let pending = state.membership().pending.as_ref().map(|pending| pending.begun);
         drop(state);
         self.leader = Some(leader);
+        self.replica.silence.detached.repeat_to(self.replicator.node_id());
         self.has_leader_work = true;
         self.reconfiguring = ReconfigProgress { since: now, ..ReconfigProgress::default() };
         if self.replicator.is_alone() {

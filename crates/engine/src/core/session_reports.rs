@@ -23,7 +23,6 @@ use ostler_types::{LogIndex, NodeId, SessionId};
 use super::Core;
 use crate::FrontendId;
 use crate::peer::{NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report, SILENCES_VERSION};
-use crate::silence::Silences;
 
 /// Interval between reports, and between the leader's confirmation rounds when none is requested.
 const REPORT_MS: Millis = Millis(100);
@@ -38,8 +37,6 @@ const MAX_UNACKNOWLEDGED: usize = 64;
 /// With this many unacknowledged reports, barriers wait for the next regular report. A report per barrier would evict
 /// reports that are about to be acknowledged.
 const MANY_UNACKNOWLEDGED: usize = 8;
-/// [`Silences`] lists at most one session per this many bytes of a link's queue, and so takes about 1 % of it.
-const QUEUE_BYTES_PER_SILENT_SESSION: usize = 2 << 10;
 
 /// The newest barrier of each frontend.
 type Barriers = BTreeMap<u16, u64>;
@@ -100,8 +97,8 @@ pub(super) struct SessionReports {
     /// Confirmation rounds in flight, oldest first.
     rounds: VecDeque<ConfirmationRound>,
     last_round: u64,
-    /// Whether the leader has this server's [`Silences`].
-    has_sent_silences: bool,
+    /// Whether the leader has this server's [`Silences`](crate::Silences).
+    pub(super) has_sent_silences: bool,
 }
 
 impl SessionReports {
@@ -152,7 +149,7 @@ impl SessionReports {
     }
 
     /// Returns the time up to which every frontend has reported all client activity.
-    fn heard_through(&self, now: MonoTime) -> MonoTime {
+    pub(super) fn heard_through(&self, now: MonoTime) -> MonoTime {
         self.heard_through.iter().copied().min().unwrap_or(now).min(now)
     }
 
@@ -364,29 +361,6 @@ impl Core {
             && self.peer_version(node) >= SILENCES_VERSION
     }
 
-    /// Records that this server is in service. After an election or an outage, returns its measurements for the leader.
-    fn record_service(&mut self, now: MonoTime) -> Option<Silences> {
-        let ends_outage = self.replica.silence.acknowledged(now);
-        let has_sent = std::mem::replace(&mut self.contact.has_sent_silences, true);
-        (ends_outage || !has_sent).then(|| {
-            self.replica.silence.measure(
-                &self.replica.state().read(),
-                self.replica.slot(),
-                self.replicator.term(),
-                self.contact.heard_through(now),
-                self.settings.queue_bytes / QUEUE_BYTES_PER_SILENT_SESSION,
-            )
-        })
-    }
-
-    pub(super) fn handle_silences(&mut self, node: NodeId, silences: &Silences, now: MonoTime) {
-        if silences.term == self.replicator.term()
-            && let (Some(server), Some(leader)) = (self.slot_of(node), &mut self.leader)
-        {
-            leader.expiry.record_silences(node, server, silences, now);
-        }
-    }
-
     /// Handles a follower's report.
     pub(super) fn handle_report(&mut self, node: NodeId, report: Report, now: MonoTime) {
         // After a stall, reports are handled before the leader's own tasks. Record the stall first, so that it does not
@@ -420,6 +394,7 @@ impl Core {
         };
         leader.expiry.touch_all(report.touches, sent);
         let heard_through = sent.saturating_sub(report.heard_through_age_ms.into());
+        leader.expiry.numbered(server, report.number, now);
         leader.expiry.reported(server, heard_through, now);
         if self.confirms_directly(node) && self.replicator.has_committed_in_term() {
             self.replica.silence.renewing(&[server.0], now);

@@ -65,6 +65,8 @@ struct World {
     discarded: Vec<u64>,
     /// Offset of each node's wall clock, in milliseconds.
     ahead: BTreeMap<u64, i64>,
+    /// The durable log of each node.
+    disks: BTreeMap<u64, Recovered>,
 }
 
 /// A node of a newly bootstrapped ensemble.
@@ -139,6 +141,10 @@ impl World {
             snapshots: 0,
             discarded: Vec::new(),
             ahead: BTreeMap::new(),
+            disks: ids
+                .iter()
+                .map(|&id| (id, Recovered { snapshot: (1, 1), ..Recovered::default() }))
+                .collect(),
         };
         for a in &ids {
             for b in ids.iter().filter(|b| *b != a) {
@@ -169,6 +175,13 @@ impl World {
                         CoreEffect::Send { node: to, frame, .. } => self.deliver(node, to.0, frame),
                         CoreEffect::Persist(_) if self.stuck.contains(&node) => {}
                         CoreEffect::Persist(round) => {
+                            let disk = self.disks.entry(node).or_default();
+                            disk.hard_state = round.hard_state.unwrap_or(disk.hard_state);
+                            for entry in round.entries {
+                                disk.entries
+                                    .truncate(disk.entries.partition_point(|old| old.index < entry.index));
+                                disk.entries.push(entry);
+                            }
                             self.core(node).persisted(round.number);
                             for (to, frame) in round.then_send {
                                 self.deliver(node, to.0, frame);
@@ -219,6 +232,18 @@ impl World {
         }
     }
 
+    /// Kills a node that has no snapshot, and restarts it at once from its log.
+    fn restart(&mut self, node: u64) {
+        let (ids, now) = (self.disks.keys().copied().collect::<BTreeSet<_>>(), self.now);
+        let at = node as usize - 1;
+        (self.cores[at], self.inboxes[at]) = recovered(&ids, node, self.disks[&node].clone());
+        for other in ids.into_iter().filter(|&other| other != node) {
+            self.core(other).link_down(NodeId(node), true, now);
+            self.link(node, other, PEER_VERSION);
+        }
+        self.settle();
+    }
+
     /// Elects node 1 and waits until all nodes serve.
     fn led_by_first(nodes: u64) -> World {
         World::led_by_first_with(nodes, &ExpirySettings::default())
@@ -259,6 +284,7 @@ impl World {
             commands: Default::default(),
             handshakes: vec![create],
             touches: vec![],
+            detached: vec![],
             heard_through: now,
             barrier: None,
             installs: 0,
@@ -679,8 +705,16 @@ fn requests_from_before_a_snapshot_are_dropped_with_their_connections() {
         commands.push_command(&Command::Refused { id: WriteId { session, generation, sequence }, error });
         let (frontend, heard_through, now) = (FrontendId(0), world.now, world.now);
         let (handshakes, touches, barrier) = (vec![], vec![], None);
-        let requests =
-            FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs };
+        let requests = FrontendRequests {
+            frontend,
+            commands,
+            handshakes,
+            touches,
+            detached: vec![],
+            heard_through,
+            barrier,
+            installs,
+        };
         world.core(2).receive(requests, now);
         assert_eq!(world.core(2).replica.pending().1, groups);
     }

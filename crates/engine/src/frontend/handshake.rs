@@ -274,6 +274,7 @@ impl Frontend {
         let id = token.id;
         // The client may have disconnected in the meantime. Its session then waits for a reconnect.
         if !self.connections.is_open(token) {
+            self.heartbeats.detach(session, generation);
             return self.assess_interrupted(token, (session, generation), timeout_ms, now);
         }
         let connection = &mut self.connections[id];

@@ -2,8 +2,8 @@
 //! heartbeat.
 
 use ostler_recorder::{ClientKind, Recorder};
-use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{Generation, SessionId};
 
 use super::connection::Connection;
 use super::connections::Connections;
@@ -78,6 +78,8 @@ pub(super) struct Heartbeats {
     active: Vec<ConnId>,
     /// Unreported heartbeats of removed connections.
     departed: Vec<(SessionId, MonoTime)>,
+    /// Sessions whose connection has ended since the last report.
+    detached: Vec<(SessionId, Generation)>,
     next_report: MonoTime,
     /// The `heard_through` of the last report.
     reported_through: MonoTime,
@@ -85,7 +87,13 @@ pub(super) struct Heartbeats {
 
 impl Heartbeats {
     pub(super) fn new(now: MonoTime) -> Self {
-        Heartbeats { active: Vec::new(), departed: Vec::new(), next_report: now, reported_through: now }
+        Heartbeats {
+            active: Vec::new(),
+            departed: Vec::new(),
+            detached: Vec::new(),
+            next_report: now,
+            reported_through: now,
+        }
     }
 
     pub(super) fn next_report(&self) -> MonoTime {
@@ -125,6 +133,22 @@ impl Heartbeats {
             self.active.push(connection.token.id);
         }
         is_recorded
+    }
+
+    /// Records that no more requests are taken from a connection.
+    pub(super) fn connection_ended(&mut self, connection: &Connection) {
+        if connection.has_replicated_session() {
+            self.detach(connection.session, connection.generation);
+        }
+    }
+
+    pub(super) fn detach(&mut self, session: SessionId, generation: Generation) {
+        self.detached.push((session, generation));
+    }
+
+    /// Returns the sessions whose connection has ended. They belong in the same message as a report.
+    pub(super) fn take_detached(&mut self) -> Vec<(SessionId, Generation)> {
+        std::mem::take(&mut self.detached)
     }
 
     /// Keeps the unreported heartbeat of a removed connection for the next report.
@@ -188,10 +212,10 @@ impl Heartbeats {
 
     #[cfg(any(test, feature = "simulation"))]
     pub(super) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 2] {
-        let Heartbeats { active, departed, next_report: _, reported_through: _ } = self;
+        let Heartbeats { active, departed, detached, next_report: _, reported_through: _ } = self;
         [
             ("heartbeats of removed connections", active.len().saturating_sub(connections.len())),
-            ("unreported heartbeats of disconnected sessions", departed.len()),
+            ("unreported heartbeats of disconnected sessions", departed.len() + detached.len()),
         ]
     }
 }

@@ -17,6 +17,7 @@ impl Replica {
             pending,
             attached,
             silence,
+            next_inherited: _,
             pin_before,
             free_versions_at: _,
             has_versions_backlog: _,

@@ -50,6 +50,23 @@ fn the_core_gets_ten_reports_a_second_however_often_a_client_is_heard() {
 }
 
 #[test]
+fn the_end_of_a_connection_is_reported_once_and_not_before_its_last_heartbeat() {
+    for is_closed_here in [false, true] {
+        let (mut frontend, _, id) = with_session();
+        let (heard, due) = (START + Millis(10), START + Millis(100));
+        send(&mut frontend, id, &Request::Ping, heard);
+        if is_closed_here {
+            frontend.close(id, ConnectionEnd::LeaseOver);
+        }
+        frontend.remove(id, ConnectionEnd::PeerClosed, heard);
+        assert!(frontend.take_requests(heard, heard).is_none());
+        let report = frontend.take_requests(due, due).unwrap();
+        assert_eq!(report.touches, [(S, heard)]);
+        assert!(matches!(report.detached[..], [(S, _)]));
+    }
+}
+
+#[test]
 fn refused_requests_are_in_the_record_of_the_session_and_all_of_them_in_the_end() {
     let (mut frontend, _, id) = with_session();
     frontend.settings.max_frame = 10;

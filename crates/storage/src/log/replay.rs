@@ -396,7 +396,10 @@ impl<'a> Scanner<'a> {
         }
         segment.end = at as u64;
         let from = synced_to.min(at);
-        self.in_doubt = (from as u64, content[from..at].to_vec());
+        // A write that made the file longer may have been cut short within the padding of a complete record.
+        let mut in_doubt = content[from.min(content.len())..at.min(content.len())].to_vec();
+        in_doubt.resize(at - from, 0);
+        self.in_doubt = (from as u64, in_doubt);
         self.segments.push(segment);
         Ok(())
     }

@@ -100,6 +100,26 @@ fn every_flipped_bit_is_found_or_harmless() {
 }
 
 #[test]
+fn an_oversized_write_may_end_at_any_byte() {
+    let mut original = Driver::new(1, TINY);
+    assert_eq!(original.open(), Step::Done);
+    assert_eq!(original.append(&[Batch { hard_state: None, ..batch(1..=1, &[1; 5_001]) }]), Step::Done);
+    original.log = None;
+    let last_index = |missing: usize| {
+        let driver = copy(&original);
+        driver.disk.damage(&segment(1), |bytes| bytes.truncate(bytes.len() - missing));
+        let (mut log, recovered) = driver.try_open().unwrap();
+        let next = recovered.last_index + 1;
+        log.append(&[batch(next..=next, b"next")]).unwrap();
+        drop(log);
+        assert_eq!(driver.try_open().unwrap().1.last_index, next);
+        recovered.last_index
+    };
+    let recovered: Vec<u64> = (0..64).map(last_index).collect();
+    assert!(recovered.starts_with(&[1, 1]) && recovered.ends_with(&[0]), "{recovered:?}");
+}
+
+#[test]
 fn every_file_cut_short_is_refused() {
     let original = three_segments();
     for number in 1..=3 {

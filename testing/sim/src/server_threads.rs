@@ -11,6 +11,8 @@ use ostler_replication::LogReadOutcome;
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
 use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_wire::frame::{self, Scan};
+use ostler_wire::proxy::NOTICE_XID;
 
 use crate::faults::{Kind, Trigger};
 use crate::promises::CheckResult;
@@ -665,7 +667,7 @@ impl World {
             // Results applied before a pause are still sent after it, along with the close of the connection. The
             // freshness checker covers reads.
             let has_paused = self.servers[server].paused_until + SLACK_US > self.now;
-            if !has_paused || closed.is_none() {
+            if (!has_paused || closed.is_none()) && !are_notices(&bytes) {
                 let result = self.check_session_service(socket);
                 self.check(result);
             }
@@ -702,4 +704,14 @@ impl World {
             }
         }
     }
+}
+
+/// Whether these bytes hold only notices to a proxy, such as the reason for a close. They serve no client.
+fn are_notices(mut bytes: &[u8]) -> bool {
+    while let Scan::Frame(payload) = frame::scan(bytes, usize::MAX)
+        && bytes[payload.clone()].starts_with(&NOTICE_XID.0.to_be_bytes())
+    {
+        bytes = &bytes[payload.end..];
+    }
+    bytes.is_empty()
 }

@@ -225,7 +225,14 @@ impl<T: Caller> Machine<T> {
                 DeliveryState::ToSend | DeliveryState::BeforeDoubt => others.push_back(request),
                 DeliveryState::Answered(answer) => {
                     // A server's results are delivered in order, so no earlier read can wait for a successor.
-                    self.answer_ended(std::mem::take(&mut others), end);
+                    // Like other overtaken reads, it has an unknown outcome.
+                    let (reads, writes): (VecDeque<_>, _) = std::mem::take(&mut others)
+                        .into_iter()
+                        .partition(|it: &Request<T>| requests::is_read(it.op));
+                    reads.into_iter().for_each(|read| {
+                        self.answer(read, Err(Error::outcome_unknown(LossCause::SessionEnded)))
+                    });
+                    self.answer_ended(writes, end);
                     marked = 0;
                     self.replied_to_user(request, *answer);
                 }

@@ -136,6 +136,8 @@ fn a_read_is_not_kept_for_the_successor_if_a_later_write_has_its_result() {
     script.lose();
     script.0.advance(TIMEOUT * 2);
     let answers = script.answers();
-    let [(0, Err(Error::SessionEnded(_))), (1, Err(refusal))] = &answers[..] else { panic!("{answers:?}") };
+    let [(0, Err(Error::OutcomeUnknown { .. })), (1, Err(refusal))] = &answers[..] else {
+        panic!("{answers:?}")
+    };
     assert_eq!(refusal.code(), Some(ErrorCode::BadVersion));
 }

@@ -15,6 +15,8 @@ const TRACKED_ELECTIONS: usize = 8;
 /// Maximum length of an election tick, in ticks. With the default timing, a leader failure is then detected within 13
 /// s.
 const MAX_ELECTION_TICK: u64 = 16;
+/// A single slow round delays elections for as long again as it took, but for at most this many election timeouts.
+const RECENT_TIMEOUTS: u64 = 4;
 
 #[derive(Debug, Default)]
 struct LatencySamples(VecDeque<u64>);
@@ -57,7 +59,18 @@ impl ElectionTiming {
 
     /// Returns the length of an election tick, in ticks.
     pub(crate) fn election_tick(&self, election_ticks: usize) -> u64 {
-        let disk = self.disk.usual();
+        self.election_tick_with(self.disk.usual(), election_ticks)
+    }
+
+    /// Returns the latency of the disk now. A vote would take at least this long, even if the disk is usually fast.
+    fn current_disk_latency(&self, election_ticks: usize) -> u64 {
+        let pending = self.pending_rounds.front().map_or(0, |&(_, since)| self.now - since);
+        let is_recent =
+            |&last: &u64| self.now - self.last_persisted < last.min(RECENT_TIMEOUTS * election_ticks as u64);
+        self.disk.0.front().copied().filter(is_recent).unwrap_or(0).max(pending).max(self.disk.usual())
+    }
+
+    fn election_tick_with(&self, disk: u64, election_ticks: usize) -> u64 {
         let round_trip = self.answers.usual().max(self.votes.usual().saturating_sub(2 * disk));
         // Allow two round trips, so that a second candidate rarely starts before the first one's request arrives.
         let timeout = 2 * round_trip + 2 * disk;
@@ -68,7 +81,8 @@ impl ElectionTiming {
     pub(crate) fn tick(&mut self, election_ticks: usize) -> bool {
         self.now += 1;
         self.since_counted += 1;
-        let counts = self.since_counted >= self.election_tick(election_ticks);
+        let counts = self.since_counted
+            >= self.election_tick_with(self.current_disk_latency(election_ticks), election_ticks);
         if counts {
             self.since_counted = 0;
         }
@@ -199,6 +213,18 @@ mod tests {
             timing.election_tick(ELECTION)
         });
         assert_eq!(slowness, [1, 1, 5]);
+    }
+
+    #[test]
+    fn the_first_slow_round_delays_elections_while_it_lasts_and_briefly_afterwards() {
+        let mut timing = ElectionTiming::default();
+        write(&mut timing, 0);
+        timing.submitted(2);
+        pass(&mut timing, 20);
+        assert!(pass(&mut timing, 20) <= 3);
+        timing.persisted(2);
+        assert!(pass(&mut timing, 31) <= 4);
+        assert_eq!(pass(&mut timing, 10), 10);
     }
 
     #[test]

@@ -177,8 +177,6 @@ pub(crate) struct Expiry {
     stalled: Millis,
     /// Start and end times of recent stalls.
     last_stalls: VecDeque<(MonoTime, MonoTime)>,
-    /// End of the last long stall.
-    resumed: MonoTime,
     long_stall: Option<Millis>,
     /// Start of the last confirmed round.
     confirmed: MonoTime,
@@ -208,7 +206,6 @@ impl Expiry {
             last_observed: now,
             stalled: Millis::ZERO,
             last_stalls: VecDeque::new(),
-            resumed: MonoTime::ZERO,
             long_stall: None,
             confirmed: MonoTime::ZERO,
             unconfirmed: None,
@@ -394,7 +391,6 @@ impl Expiry {
             }
         }
         if gap > LONG_STALL_MS {
-            self.resumed = now;
             self.long_stall = Some(gap);
         }
     }
@@ -619,10 +615,17 @@ impl Expiry {
             || heard == (Heard::Measured { had_outage: true })
         {
             third
-        } else if stalled >= third {
-            (self.resumed + timeout).since(silent_until).min(third)
         } else {
-            Millis::ZERO
+            let ended_connections = |&&(began, over): &&(MonoTime, MonoTime)| {
+                over.since(began.max(last_heard)) >= third && over.since(began) > LONG_STALL_MS
+            };
+            let resumed = self
+                .last_stalls
+                .iter()
+                .rev()
+                .take_while(|stall| stall.1 > last_heard)
+                .find(ended_connections);
+            resumed.map_or(Millis::ZERO, |&(_, over)| (over + timeout).since(silent_until).min(third))
         };
         // Before the first report, an earlier process of that server may have served the client.
         let unreported = match heard {

@@ -132,6 +132,12 @@ fn repeated_stalls_do_not_keep_a_dead_session() {
 }
 
 #[test]
+fn stalls_that_end_no_connection_earn_no_time_to_reconnect() {
+    let lifetime = lifetime(&mut with_session_on(1), |world| world.skip(Millis(1_200)));
+    assert!((4_000..=4_300).contains(&lifetime), "{lifetime}");
+}
+
+#[test]
 fn a_client_that_uses_nearly_all_of_its_timeout_survives_elections() {
     for owner in 1..=3 {
         let mut world = with_session_on(owner);

@@ -34,6 +34,8 @@ struct Connection {
     congested_until: Option<Micros>,
     client: usize,
     client_closed: Option<Micros>,
+    /// Whether the server has stopped reading since the last arrival, and so cannot measure the silence.
+    was_paused: bool,
     server_closed: Option<(Micros, ConnectionEnd)>,
     /// Whether the server had a disk fault when it closed the connection.
     had_disk_fault: bool,
@@ -119,6 +121,7 @@ impl Diagnosis {
             congested_until: None,
             client,
             client_closed: None,
+            was_paused: false,
             server_closed: None,
             had_disk_fault: false,
         };
@@ -132,6 +135,7 @@ impl Diagnosis {
     pub fn arrived(&mut self, socket: usize, now: Micros) {
         if let Some(connection) = self.connections.get_mut(&socket) {
             let before = std::mem::replace(&mut connection.last_arrival, now);
+            connection.was_paused = false;
             if now - before >= connection.timeout * 19 / 20 {
                 connection.gap = Some((before, now));
             }
@@ -139,6 +143,11 @@ impl Diagnosis {
                 connection.resumed = Some(now);
             }
         }
+    }
+
+    /// Records that a server does not read from a connection.
+    pub fn not_reading(&mut self, socket: usize) {
+        self.connections.entry(socket).and_modify(|connection| connection.was_paused = true);
     }
 
     /// Records that a server cannot send on a connection until this time.
@@ -232,7 +241,7 @@ impl Diagnosis {
                 last.congested_until.is_some_and(|until| until >= heard.saturating_sub(timeout));
             // By this time the server must have noticed the silence.
             let overdue = heard + paused + timeout * 3 / 4 + SHARING_US;
-            let was_overdue = overdue < open_until && !was_congested;
+            let was_overdue = overdue < open_until && !was_congested && !last.was_paused;
             let has_given_up = paused >= (timeout / 2).max(1_000_000);
             let is_error = |end| {
                 use ConnectionEnd::{AuthFailed, BadFrame, NotReading, ReadTooLarge};

@@ -148,12 +148,15 @@ impl World {
     /// Checks for sessions that should have expired, and repeats the check every second.
     pub(crate) fn poll_sessions(&mut self) {
         // A server does not count a client as silent while it has not read the client's data.
-        for socket in &self.sockets {
+        for (number, socket) in self.sockets.iter().enumerate() {
             let (Some(id), Some(process)) = (socket.at_server, &self.servers[socket.server].process) else {
                 continue;
             };
             let waits_for_room =
                 !socket.is_choked && !process.workers[socket.frontend].frontend.wants_read(ConnId(id));
+            if waits_for_room {
+                self.promises.diagnosis.not_reading(number);
+            }
             if socket.is_ready || waits_for_room {
                 self.promises.expiry.may_live(socket.session, self.now);
             }

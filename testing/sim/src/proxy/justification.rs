@@ -18,6 +18,8 @@ pub(super) struct Move {
     possible_since: Option<Micros>,
     /// The last server that was tried.
     last: usize,
+    /// Whether a server that was tried earlier lacked the history.
+    lacked_history: bool,
 }
 
 impl Move {
@@ -31,9 +33,16 @@ impl World {
     /// Records that a proxy has left a server.
     pub(super) fn begin_move(&mut self, local: usize, server: usize) {
         let began = self.now;
+        let shown = self.clients[self.proxies[&local].client].shown();
+        let lacks_history =
+            self.servers[server].process.as_ref().is_some_and(|it| it.state.read().history_floor().0 > shown);
         let proxy = self.proxy(local);
+        if let Some(moving) = &mut proxy.moving {
+            moving.lacked_history |= lacks_history;
+        }
         if proxy.relay.session().is_some() {
-            let first = Move { from: server, began, possible_since: None, last: server };
+            let first =
+                Move { from: server, began, possible_since: None, last: server, lacked_history: false };
             proxy.moving.get_or_insert(first).last = server;
         }
     }
@@ -140,7 +149,8 @@ impl World {
             possible_for: possible.map_or(0, |(_, since)| (self.now - since).saturating_sub(slack)),
             was_always_possible: possible.is_some_and(|(moving, since)| since == moving.began),
             detection_us: proxy.detection_us,
-            lacks_history: process.is_none_or(|it| it.state.read().history_floor().0 > client.shown()),
+            lacks_history: process.is_none_or(|it| it.state.read().history_floor().0 > client.shown())
+                || proxy.moving.is_some_and(|moving| moving.lacked_history),
             may_refuse_writes: [Kind::FullDisk, Kind::ShortMemory]
                 .iter()
                 .any(|kind| self.faults.counts.contains_key(kind)),

@@ -131,6 +131,11 @@ impl World {
                 }
                 self.write_answered(client, sent, *mark, zxid, answer)?;
             }
+            // A server may drop the state at which it repeats a long read for a proxy (semantics, "Long reads").
+            Purpose::Read { watch: None }
+                if error == ErrorCode::ThrottledOp.code()
+                    && self.options.is_tight
+                    && self.has_proxy_lost_server(client) => {}
             Purpose::Read { watch } => self.read_answered(client, sent, *watch, zxid, &answer)?,
             Purpose::Watches => {
                 self.check_staleness(client, sent, zxid)?;

@@ -47,6 +47,12 @@ impl World {
         }
     }
 
+    /// Whether the client is connected through a proxy that has lost a server connection.
+    pub(crate) fn has_proxy_lost_server(&self, client: usize) -> bool {
+        let proxy = self.clients[client].socket().and_then(|local| self.proxies.get(&local));
+        proxy.is_some_and(|proxy| proxy.losses > 0)
+    }
+
     pub(super) fn track_move(&mut self, local: usize) {
         let (now, proxy) = (self.now, &self.proxies[&local]);
         let Some(Move { from, .. }) = proxy.moving else { return };

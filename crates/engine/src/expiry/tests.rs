@@ -15,6 +15,7 @@ fn expiry(server: Slot) -> Expiry {
 fn experienced(settings: &ExpirySettings, server: Slot) -> Expiry {
     let mut expiry = Expiry::new(ME, settings, MonoTime::ZERO);
     expiry.observe(MonoTime(9_950));
+    expiry.last_stalls.clear();
     expiry.stalled = Millis::ZERO;
     expiry.reported(server, MonoTime(9_500), MonoTime(9_500));
     expiry.reported(server, MonoTime(9_950), MonoTime(9_950));

@@ -632,7 +632,9 @@ impl World {
         match checkers.model.sessions.get(&session) {
             Some(row) if !self.sockets[socket].was_choked => {
                 let lease = lease_us(row.timeout_ms, self.slowness);
-                checkers.expiry.served(session, self.now, lease + SLACK_US)
+                // A connection waits as long again for a renewal, and meanwhile gets the replies that precede its own close.
+                let waits = if row.end.is_some_and(|end| end.by_client) { lease } else { 0 };
+                checkers.expiry.served(session, self.now, lease + waits + SLACK_US)
             }
             _ => Ok(()),
         }

@@ -129,7 +129,11 @@ impl World {
     fn is_ready_for_flood(&self) -> bool {
         let is_ready = |client: &Client| match client.role {
             Some(Role::Greedy) => client.is_idle() && self.is_served(client),
-            Some(Role::Quiet) => client.is_up() && self.is_served(client),
+            Some(Role::Quiet) => {
+                client.is_up()
+                    && self.is_served(client)
+                    && !client.pending.iter().any(|sent| matches!(sent.what, Purpose::Close))
+            }
             Some(Role::Probe { .. }) | None => true,
         };
         self.trouble_until + self.options.scenario.slack_us() + 5 * SECOND < self.now

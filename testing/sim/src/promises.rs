@@ -480,9 +480,11 @@ mod tests {
                 Promise::Unnoticed => options.has_probes(),
                 Promise::Available | Promise::Diagnosis => false,
                 Promise::Dates => !options.mix().has(Kind::WallJump),
-                Promise::Expiry | Promise::Ephemerals | Promise::ClientExpiry | Promise::Continuity => {
-                    scenario != Scenario::SlowDisks
-                }
+                Promise::Expiry
+                | Promise::Ephemerals
+                | Promise::ClientExpiry
+                | Promise::Continuity
+                | Promise::Cleaner => scenario != Scenario::SlowDisks,
                 _ => true,
             };
             let all: Vec<Promise> = all.iter().copied().filter(|&promise| must_work(promise)).collect();

@@ -50,10 +50,11 @@ impl World {
             self.lose_one();
         }
         self.is_quiet = true;
+        let flood_drain_us = if self.options.greedy > 0 { self.flood_drain_us() } else { 0 };
         // A program needs up to a dozen sequential writes to finish its work.
         let deadline = self.now
             + (AFTERWARDS - afterwards)
-            + SETTLE_TIMEOUT.max(self.pipeline_drain_us())
+            + SETTLE_TIMEOUT.max(self.pipeline_drain_us()).max(flood_drain_us)
             + 6 * self.options.scenario.slack_us();
         // The last zxid at a time when no request was pending. Frames in flight arrive afterwards.
         let mut due = None;

@@ -624,6 +624,15 @@ impl World {
         }
     }
 
+    /// Whether a server is so far behind the leader that it can have no lease. After a long fault that may last for seconds.
+    fn is_catching_up(&self, server: usize) -> bool {
+        const ENTRIES: u64 = 100;
+        let applied = |server: usize| Some(self.servers[server].process.as_ref()?.core.applied().0);
+        applied(server)
+            .zip(self.leader().and_then(applied))
+            .is_some_and(|(own, leaders)| own + ENTRIES < leaders)
+    }
+
     /// Checks that an ended session is served only for as long as its server may be unaware of the end.
     fn check_session_service(&mut self, socket: usize) -> CheckResult {
         let session = self.sockets[socket].session;
@@ -687,7 +696,8 @@ impl World {
             // A server with a full disk refuses new sessions.
             let is_full = closed.end == ConnectionEnd::Throttled && self.servers[server].may_fail;
             let is_overtaken = closed.end == ConnectionEnd::Throttled && self.is_replay_overtaken(socket);
-            if !is_rude && !is_full && !is_overtaken {
+            let is_behind = closed.end == ConnectionEnd::LeaseOver && self.is_catching_up(server);
+            if !is_rude && !is_full && !is_overtaken && !is_behind {
                 let result = self.promises.connections.closed(closed.end, decided, steady_since);
                 self.check(result);
             }

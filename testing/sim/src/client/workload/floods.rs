@@ -88,12 +88,16 @@ impl World {
         }
     }
 
+    /// With a small queue, a follower forwards the backlog of earlier floods at about one write per commit.
+    pub(crate) fn flood_drain_us(&self) -> Micros {
+        200 * self.options.scenario.commit_us()
+    }
+
     /// Waits until the ensemble has recovered, and runs a flood under the fairness checker.
     pub(crate) fn judge_flood(&mut self) {
         // The small queues of some runs are a fault: they hold less than the leader's window, and would drop its appends.
         let has_usual_queues = std::mem::replace(&mut self.links.queue_bytes, QUEUE_BYTES) == QUEUE_BYTES;
-        // With such a queue, a follower forwards the backlog of earlier floods at about one write per commit.
-        let deadline = self.now + 60 * SECOND + 200 * self.options.scenario.commit_us();
+        let deadline = self.now + 60 * SECOND + self.flood_drain_us();
         while !self.is_ready_for_flood() {
             if self.failure.is_some() || self.now > deadline {
                 return;

@@ -2,11 +2,12 @@
 
 import re
 import socket
-import subprocess
 import time
+from contextlib import ExitStack
 
 import servers
 import toolchain
+from java_application import JavaApplication, ended
 
 SUMMARY = "Kafka 3.9.1 in ZooKeeper mode: a topic on three brokers, acks=all"
 # Whether its client re-attaches its session on another server.
@@ -14,8 +15,8 @@ RETURNS_TO_SESSIONS = True
 
 BROKERS = 3
 START_LIMIT_S = 120
-END_LIMIT_S = 600
-SOURCE = toolchain.COMPAT / "app" / "kafka"
+KAFKA = JavaApplication("kafka")
+prepare = KAFKA.prepare
 
 SETTINGS = {
     "offsets.topic.replication.factor": 3,
@@ -30,26 +31,14 @@ SETTINGS = {
 }
 
 
-def prepare():
-    """Fetches Kafka and compiles the load."""
-    home = toolchain.maven_libraries("kafka", SOURCE / "pom.xml")
-    source = SOURCE / "src" / "compat" / "Records.java"
-    toolchain.run([toolchain.tool("javac"), "-nowarn", "-d", home / "classes", "-cp", f"{home}/lib/*", source])
-
-
-def class_path():
-    """Kafka, the load, and the logging set-up."""
-    home = toolchain.WORK / "kafka"
-    return f"{SOURCE}:{home}/classes:{home}/lib/*"
-
-
 class Cluster:
     """The application."""
 
     def __init__(self, work, coordination):
         self.work = work
         self.ports = servers.free_ports(BROKERS)
-        self.processes = []
+        self.stack = ExitStack()
+        self.processes = {}
         self.load = None
         for i, port in enumerate(self.ports):
             directory = self.directory(i)
@@ -75,25 +64,13 @@ class Cluster:
 
     def start(self):
         """Starts the brokers and the load."""
-        java = toolchain.tool("java")
-        for i, port in enumerate(self.ports):
-            command = [java, *toolchain.SMALL_JVM, "-cp", class_path(), "kafka.Kafka", "server.properties"]
-            with open(self.directory(i) / "server.log", "wb") as log:
-                self.processes.append(
-                    subprocess.Popen(
-                        command, cwd=self.directory(i), stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-                    )
-                )
+        for i in range(BROKERS):
+            directory = self.directory(i)
+            self.processes[directory.name] = KAFKA.start(self.stack, directory / "server.log", "kafka.Kafka", "server.properties")
         for i, port in enumerate(self.ports):
             self._wait_for(i, port)
         brokers = ",".join(f"127.0.0.1:{port}" for port in self.ports)
-        command = [java, *toolchain.SMALL_JVM, "-cp", class_path(), "compat.Records", brokers]
-        with open(self.work / "load.log", "wb") as log:
-            self.load = subprocess.Popen(
-                command, cwd=self.work, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, start_new_session=True
-            )
-        if self.load.stdout.readline() != "started\n":
-            raise toolchain.SetupError(f"the load on Kafka did not start: see {self.work}/load.log")
+        self.load = KAFKA.start_load(self.stack, self.work / "load.log", "compat.Records", brokers)
 
     def _wait_for(self, i, port):
         deadline = time.monotonic() + START_LIMIT_S
@@ -102,27 +79,14 @@ class Cluster:
                 socket.create_connection(("127.0.0.1", port), timeout=1).close()
                 return
             except OSError:
-                if time.monotonic() > deadline or self.processes[i].poll() is not None:
+                if time.monotonic() > deadline or self.processes[self.directory(i).name].poll() is not None:
                     raise toolchain.SetupError(f"broker {i + 1} does not serve: see {self.directory(i)}/server.log") from None
                 time.sleep(0.2)
 
     def finish(self):
         """Ends the load; problems, and figures for the report."""
-        problems, figures = [], {}
-        try:
-            output, _ = self.load.communicate("", timeout=END_LIMIT_S)
-        except subprocess.TimeoutExpired:
-            problems.append(f"the load did not end within {END_LIMIT_S} s")
-            output = ""
-        if self.load.returncode != 0:
-            problems.append(f"the load ended with status {self.load.returncode}: see {self.work}/load.log")
-        for line in output.splitlines():
-            what, _, value = line.partition(": ")
-            if what == "FAILED":
-                problems.append(value)
-            else:
-                figures[what] = value
-        problems += [f"broker {i + 1} has ended" for i, process in enumerate(self.processes) if process.poll() is not None]
+        problems, figures = self.load.finish()
+        problems += ended(self.processes)
         # What the brokers' ZooKeeper clients say about connections, after the first of each, and sessions.
         figures["reconnections in the logs"] = self._in_logs("Session establishment complete") - BROKERS
         figures["expired sessions in the logs"] = self._in_logs(r"Unable to reconnect to ZooKeeper service, session \S+ has expired")
@@ -134,7 +98,4 @@ class Cluster:
 
     def stop(self):
         """Ends the load and the brokers, whose data nobody needs any more."""
-        for process in [self.load, *self.processes]:
-            if process is not None and process.poll() is None:
-                process.kill()
-                process.wait()
+        self.stack.close()

@@ -5,31 +5,25 @@ from __future__ import annotations
 import http.client
 import json
 import shutil
-import subprocess
 import threading
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
 
-import groups
 import servers
-import toolchain
+from java_application import JavaApplication
 from waiting import wait_for
 
 SUMMARY = "SolrCloud 8.11.4: a collection with a replica on each of two nodes"
 RETURNS_TO_SESSIONS = True
 
 NODES = 2
-SOURCE = toolchain.COMPAT / "app" / "solr"
-HOME = toolchain.WORK / "solr"
 REQUEST_LIMIT_S = 60
 DOCUMENT_INTERVAL_S = 0.1
 DOCUMENTS_PER_COLLECTION = 50
 
-
-def prepare() -> None:
-    toolchain.maven_libraries(HOME.name, SOURCE / "pom.xml")
-    toolchain.run([toolchain.tool("javac"), "-proc:none", "-d", HOME / "classes", "-cp", f"{HOME}/lib/*", SOURCE / "Node.java"])
+SOLR = JavaApplication("solr")
+prepare = SOLR.prepare
 
 
 def request(port: int, path: str, body: object = None) -> Any:
@@ -81,12 +75,9 @@ class Cluster:
     def _start_node(self, port: int) -> None:
         home = self.work / f"node-{port}"
         home.mkdir()
-        shutil.copy(SOURCE / "solr.xml", home)
-        java = [toolchain.tool("java"), *toolchain.SMALL_JVM, f"-DzkHost={self.coordination}", "-cp", f"{HOME}/classes:{HOME}/lib/*"]
+        shutil.copy(SOLR.source / "solr.xml", home)
         log = home / "server.log"
-        with log.open("w") as output:
-            command = [*java, "Node", home, port, SOURCE / "conf"]
-            self.stack.enter_context(groups.started(command, cwd=home, stdin=subprocess.DEVNULL, stdout=output, stderr=output))
+        SOLR.start(self.stack, log, f"-DzkHost={self.coordination}", "Node", home, port, SOLR.source / "conf")
         wait_for(f"Solr to start; see {log}", lambda: "node started" in log.read_text())
 
     def _create_collection(self, name: str, options: str) -> None:

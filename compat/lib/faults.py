@@ -31,21 +31,21 @@ class Place:
 
 
 def owners(ensemble):
-    """Path of each ephemeral znode to its session, as the first server that answers has it."""
-    for server in ensemble.servers:
-        answer = server.word("dump")
-        if "Ephemerals" not in answer and "ephemeral" not in answer:
-            continue
-        found, session = {}, None
-        for line in answer.partition("Sessions with Ephemerals")[2].splitlines()[1:]:
-            if owner := _OWNER.match(line):
-                session = owner[1]
-            elif line.startswith("\t/") and session:
-                found[line.strip()] = session
-            else:
-                break
-        return found
-    return {}
+    """Path of each ephemeral znode to its session, as the first server that reports any has it."""
+    return next(filter(None, map(owners_on, ensemble.servers)), {})
+
+
+def owners_on(server):
+    """Path of each ephemeral znode to its session; empty if the server does not answer."""
+    found, session = {}, None
+    for line in server.word("dump").partition("Sessions with Ephemerals")[2].splitlines()[1:]:
+        if owner := _OWNER.match(line):
+            session = owner[1]
+        elif line.startswith("\t/") and session:
+            found[line.strip()] = session
+        else:
+            break
+    return found
 
 
 def connections(ensemble):

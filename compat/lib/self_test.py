@@ -9,6 +9,7 @@ from pathlib import Path
 # jute and expressions are there.
 sys.path += [str(Path(__file__).resolve().parent.parent / name) for name in ("golden", "monitoring")]
 
+import apps
 import expressions
 import known
 import outcomes
@@ -119,6 +120,27 @@ class Expressions(unittest.TestCase):
     def test_parts_have_values_when_all_is_well(self):
         self.assertEqual(expressions.parts_of('absent(up{job=~"a|b"} == 1)'), ['up{job=~"a|b"} == bool 1'])
         self.assertEqual(expressions.parts_of('a{b=" or "}[$__rate_interval] <= 2 unless c'), ['a{b=" or "}[10m] <= bool 2', "c"])
+
+
+class Elections(unittest.TestCase):
+    """compat/app/hadoop judges the events of its candidates."""
+
+    def problems(self, *events):
+        with tempfile.NamedTemporaryFile("w") as file:
+            print(*events, sep="\n", file=file, flush=True)
+            return apps.load("hadoop").Election(Path(file.name)).problems
+
+    def test_a_failover_with_fencing_and_a_return_without_are_correct(self):
+        self.assertEqual(self.problems("a active", "a inactive", "b fences a", "b active", "b inactive", "b active"), [])
+
+    def test_two_active_candidates_are_a_problem(self):
+        self.assertEqual(len(self.problems("a active", "b fences a", "b active")), 1)
+
+    def test_fencing_the_wrong_candidate_is_a_problem(self):
+        self.assertEqual(len(self.problems("a active", "a inactive", "b fences c", "b active")), 1)
+
+    def test_a_fatal_error_code_is_a_problem(self):
+        self.assertEqual(len(self.problems("a fatal code:THROTTLEDOP")), 1)
 
 
 if __name__ == "__main__":

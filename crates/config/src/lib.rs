@@ -24,12 +24,10 @@ mod java;
 mod membership_files;
 mod model;
 mod problem;
-mod properties;
 mod reader;
 mod resolve;
 mod summary;
 mod table;
-mod text;
 mod word;
 
 pub use membership_files::MembershipFiles;
@@ -55,6 +53,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use ostler_tls::{Password, exposed};
+use ostler_values::properties;
 
 use reader::{Origin, RawSetting, Reader, dynamic_file};
 use resolve::ResolveContext;

@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 
 use ostler_types::member::ServerSpec;
 use ostler_types::{ServerId, Zxid};
+use ostler_values::properties;
 
-use crate::{ServerConfig, properties, table};
+use crate::{ServerConfig, table};
 
 /// The configuration files of one server.
 #[derive(Clone, Debug)]

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use ostler_types::Zxid;
+use ostler_values::properties;
 
 use super::{Origin, RawSetting, ReadFile, Reader};
-use crate::properties;
 
 /// Adds the lines of the dynamic file to the reader, if `dynamicConfigFile` is set.
 pub fn read(reader: &mut Reader, read: ReadFile<'_>) {

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use ostler_types::member::{PeerAddress, Role, ServerSpec};
 use ostler_types::{ServerId, Zxid};
+use ostler_values::text;
 
 use super::Reported;
 use crate::model::EnsembleConfig;
 use crate::reader::{ReadFile, Reader, dynamic_file, printable};
-use crate::text;
 
 /// Inputs besides the settings: the command line and access to other files.
 pub(crate) struct ResolveContext<'a> {

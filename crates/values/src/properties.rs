@@ -17,7 +17,7 @@ pub struct Entry {
 
 /// A malformed escape, the only possible syntax error in a properties file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MalformedEscape {
+pub struct MalformedEscape {
     /// Line on which the entry begins, from 1.
     pub line: u32,
 }

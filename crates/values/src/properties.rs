@@ -11,7 +11,7 @@ pub struct Entry {
     pub line: u32,
     /// The key, unescaped. Empty only for a line such as `=value`.
     pub key: String,
-    /// The value, unescaped, surrounding white space removed as `QuorumPeerConfig.parseProperties` does.
+    /// The value, unescaped, surrounding white space removed as ZooKeeper's server and client do.
     pub value: String,
 }
 
@@ -20,6 +20,12 @@ pub struct Entry {
 pub struct MalformedEscape {
     /// Line on which the entry begins, from 1.
     pub line: u32,
+}
+
+impl MalformedEscape {
+    /// The cause and the remedy.
+    pub const MESSAGE: &str =
+        "a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a u";
 }
 
 /// Reads every entry.

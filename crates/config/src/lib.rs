@@ -53,7 +53,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use ostler_tls::{Password, exposed};
-use ostler_values::properties;
+use ostler_values::properties::{self, MalformedEscape};
 
 use reader::{Origin, RawSetting, Reader, dynamic_file};
 use resolve::ResolveContext;
@@ -163,7 +163,7 @@ pub fn parse_with(
         match entry {
             Ok(entry) => given.push(RawSetting::new(Origin::Line(entry.line), entry.key, entry.value)),
             Err(bad) => {
-                problems.push(Problem::new(source, Some(bad.line), reader::BAD_ESCAPE.to_owned()));
+                problems.push(Problem::new(source, Some(bad.line), MalformedEscape::MESSAGE.to_owned()));
             }
         }
     }

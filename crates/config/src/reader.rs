@@ -12,6 +12,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use ostler_types::member::ServerSpec;
+use ostler_values::properties::MalformedEscape;
+use ostler_values::{boolean, duration};
 
 use self::message_groups::MessageGroups;
 use crate::java;
@@ -22,9 +24,8 @@ use crate::table::{self, Class};
 /// Callback that reads the files a configuration refers to (`myid`, `dynamicConfigFile`).
 pub type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
 
-/// Message for a malformed escape found by [`properties`](super::properties).
-pub(crate) const BAD_ESCAPE: &str =
-    "a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a u";
+/// Longest duration of a setting that has no range of its own. It can be added to any clock reading.
+const MAX_DURATION: Duration = Duration::from_hours(24 * i32::MAX as u64);
 
 /// The source of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -135,7 +136,7 @@ impl<'a> Reader<'a> {
 
     /// Reports a malformed escape.
     pub(crate) fn bad_escape(&mut self, origin: Origin) {
-        self.problem_at(origin, BAD_ESCAPE.to_owned());
+        self.problem_at(origin, MalformedEscape::MESSAGE.to_owned());
     }
 
     /// Looks `given` up in the table and stores it.
@@ -181,7 +182,7 @@ impl<'a> Reader<'a> {
     /// Reports refused settings, and notes ignored settings whose value differs from Ostler's behaviour.
     fn check_classes(&mut self, is_standalone: bool) {
         let (mut refused, mut idle) = (MessageGroups::default(), MessageGroups::default());
-        let is_on = |given: &RawSetting| given.value.eq_ignore_ascii_case("true");
+        let is_on = |given: &RawSetting| boolean::parse(&given.value) == Ok(true);
         let has_admin = self.given.get("admin.enableServer").is_none_or(is_on);
         for (name, given) in &self.given {
             let Some(setting) = table::find(name).filter(|setting| !setting.is_no_op(&given.value)) else {
@@ -325,24 +326,19 @@ impl<'a> Reader<'a> {
     /// Reads a boolean that must be `true` or `false`, ignoring case.
     pub(crate) fn switch(&mut self, name: &'static str) -> bool {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
-        match value.to_ascii_lowercase().as_str() {
-            "true" => true,
-            "false" => false,
-            _ => {
-                self.invalid(name, &value, "true or false");
-                false
-            }
-        }
+        boolean::parse(&value).unwrap_or_else(|expected| {
+            self.problem(name, format!("{}: {expected}", assignment(name, &value)));
+            false
+        })
     }
 
     /// Reads a boolean as ZooKeeper reads a system property: any value but `true`, ignoring case, is false.
     pub(crate) fn system_switch(&mut self, name: &'static str) -> bool {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
-        let is_on = value.eq_ignore_ascii_case("true");
-        if !is_on && !value.eq_ignore_ascii_case("false") {
+        boolean::parse(&value).unwrap_or_else(|_| {
             self.note_treated_as(name, &value, "false", "only true enables it");
-        }
-        is_on
+            false
+        })
     }
 
     /// Reads a boolean that only `yes` enables.
@@ -362,26 +358,32 @@ impl<'a> Reader<'a> {
         );
     }
 
-    /// Reads a duration in hours, or with a unit.
+    /// Reads a duration in hours, or with a unit. A negative one is 0, as in ZooKeeper.
     pub(crate) fn hours(&mut self, name: &'static str) -> Duration {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
-        java::hours(&value).unwrap_or_else(|| {
-            self.invalid(name, &value, "a whole number of hours, or one with a unit, as in 30m or 1d");
-            Duration::ZERO
-        })
+        let magnitude = value.strip_prefix('-');
+        match duration::parse(magnitude.unwrap_or(&value), Duration::from_hours(1)) {
+            Ok(_) if magnitude.is_some() => Duration::ZERO,
+            Ok(time) if time <= MAX_DURATION && time.subsec_nanos() % 1_000_000 == 0 => time,
+            _ => {
+                self.invalid(name, &value, "a number of hours, or one with a unit, as in 30m or 1d");
+                Duration::ZERO
+            }
+        }
     }
 
-    /// Reads a decimal integer, as `Integer.parseInt` does.
+    /// Reads a decimal integer, as `Integer.parseInt` does. A size or a duration may have a unit.
     pub fn number(&mut self, name: &'static str, range: RangeInclusive<i64>) -> i64 {
         let default = default(name).parse();
         let number = match self.text(name) {
             None => default.clone().ok(),
-            Some(value) => self.in_range(name, &value, value.parse().ok(), range),
+            Some(value) => self.in_range(name, &value, count(name, &value), range),
         };
         number.or(default.ok()).expect("the default of a number is one")
     }
 
-    /// Reads an integer as ZooKeeper reads a system property: a non-numeric value yields the default.
+    /// Reads an integer as ZooKeeper reads a system property: a non-numeric value yields the default. So does
+    /// one with a unit, which must not take effect only after a migration.
     pub(crate) fn system_number(&mut self, name: &'static str, range: RangeInclusive<i64>) -> i64 {
         let default = java::decode(default(name)).expect("the default of a number is one");
         self.optional_system_number(name, range).unwrap_or(default)
@@ -396,7 +398,11 @@ impl<'a> Reader<'a> {
         let value = self.text(name)?;
         let number = java::decode(&value);
         if number.is_none() {
-            self.note_treated_as(name, &value, default(name), "not a number");
+            let why = match count(name, &value) {
+                Some(count) => format!("this setting takes no unit; write {count}"),
+                None => "not a number".to_owned(),
+            };
+            self.note_treated_as(name, &value, default(name), &why);
             return None;
         }
         self.in_range(name, &value, number, range)
@@ -405,7 +411,7 @@ impl<'a> Reader<'a> {
     /// Like [`Reader::number`] for a setting whose default is not a number.
     pub(crate) fn optional_number(&mut self, name: &'static str, range: RangeInclusive<i64>) -> Option<i64> {
         let value = self.text(name)?;
-        self.in_range(name, &value, value.parse().ok(), range)
+        self.in_range(name, &value, count(name, &value), range)
     }
 
     /// Raises `value` to `least`, with a note.
@@ -482,6 +488,14 @@ impl<'a> Reader<'a> {
 
 pub fn default(name: &'static str) -> &'static str {
     table::find(name).map(|setting| setting.default).expect("only settings of the table are read")
+}
+
+/// Parses a value in the unit that the table gives for `name`.
+fn count(name: &str, value: &str) -> Option<i64> {
+    match table::find(name)?.measure() {
+        Some(unit) => unit.count(value).ok(),
+        None => value.parse().ok(),
+    }
 }
 
 fn is_secret(name: &str) -> bool {

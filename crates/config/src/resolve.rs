@@ -18,11 +18,12 @@ use ostler_tls::ClientAuth;
 use ostler_tree::acl;
 use ostler_types::Perms;
 use ostler_types::member::{ClientAddress, is_everywhere};
+use ostler_values::size;
 
 pub(crate) use self::ensemble::ResolveContext;
 use crate::model::*;
 use crate::reader::{Reader, common_mistakes, printable};
-use crate::{ListenAddress, Whitelist, Word, java};
+use crate::{ListenAddress, Whitelist, Word};
 
 pub(crate) const INT: RangeInclusive<i64> = i32::MIN as i64..=i32::MAX as i64;
 const POSITIVE: RangeInclusive<i64> = 1..=i32::MAX as i64;
@@ -469,7 +470,7 @@ fn memory_limit(reader: &mut Reader) -> MemoryLimit {
     const LEAST: u64 = 32 << 20;
     let name = "ostler.memoryLimit";
     let Some(text) = reader.text(name) else { return MemoryLimit::Found };
-    match java::size(&text) {
+    match size::parse(&text, 1).ok() {
         Some(0) => MemoryLimit::None,
         Some(bytes) if bytes >= LEAST => {
             NonZeroU64::new(bytes).map_or(MemoryLimit::None, MemoryLimit::AtMost)
@@ -490,7 +491,7 @@ fn change_history(reader: &mut Reader) -> ChangeHistoryConfig {
     const MOST: u64 = 1 << 30;
     let name = "ostler.changeHistorySize";
     let bytes = reader.text(name).and_then(|text| {
-        let bytes = java::size(&text).filter(|&bytes| bytes <= MOST);
+        let bytes = size::parse(&text, 1).ok().filter(|&bytes| bytes <= MOST);
         if bytes.is_none() {
             reader.invalid(
                 name,

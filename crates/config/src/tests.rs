@@ -169,11 +169,37 @@ fn settings_are_read_into_their_fields() {
 }
 
 #[test]
+fn sizes_and_durations_take_units() {
+    for (with_unit, plain) in [
+        ("tickTime=2s", "tickTime=2000"),
+        ("maxSessionTimeout=1.5m", "maxSessionTimeout=90000"),
+        ("ostler.changeHistoryHours=2d", "ostler.changeHistoryHours=48"),
+        ("ostler.snapshotBytesPerSecond=1Gi", "ostler.snapshotBytesPerSecond=1073741824"),
+        ("ostler.memoryLimit=0.5GiB", "ostler.memoryLimit=536870912"),
+        ("autopurge.purgeInterval=120M", "autopurge.purgeInterval=2"),
+        ("autopurge.purgeInterval=-1h", "autopurge.purgeInterval=0"),
+    ] {
+        let [with_unit, plain] = [with_unit, plain].map(|line| settings(with(line)));
+        assert_eq!(with_unit, plain);
+    }
+    for wrong in ["tickTime=1.5ms", "clientPort=2k", "autopurge.purgeInterval=1ns"] {
+        assert!(complaint_about(wrong).contains("expected"), "{wrong}");
+    }
+}
+
+#[test]
+fn a_unit_that_zookeeper_ignores_has_no_effect() {
+    let loaded = with("jute.maxbuffer=4M");
+    assert_eq!(loaded.config.requests.max_frame_bytes.get(), 1_048_575);
+    assert!(notes(&loaded)[0].ends_with("this setting takes no unit; write 4194304"), "{:?}", notes(&loaded));
+}
+
+#[test]
 fn all_mistakes_of_a_file_are_reported_together() {
     assert_eq!(
         complaint(
             "# a file with much wrong in it\n\
-             tickTime=2s\n\
+             tickTime=2G\n\
              clientPort = 70000\n\
              datadir=/d\n\
              electionAlg=0\n\
@@ -187,7 +213,7 @@ fn all_mistakes_of_a_file_are_reported_together() {
              dataLogDir=\"/l\"\n"
         ),
         "zoo.cfg: 10 problems\n  \
-         zoo.cfg:2: tickTime=2s: expected a whole number from 1 to 2147483647 (ms)\n  \
+         zoo.cfg:2: tickTime=2G: expected a whole number from 1 to 2147483647 (ms)\n  \
          zoo.cfg:3: clientPort=70000: expected a whole number from 0 to 65535 (port)\n  \
          zoo.cfg:4: datadir: unknown setting; did you mean dataDir?\n  \
          zoo.cfg:5: electionAlg=0 is refused: ZooKeeper itself no longer supports another election \

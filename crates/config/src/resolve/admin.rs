@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ostler_tls::{ClientAuth, TlsSettings};
+use ostler_values::boolean;
 
 use super::{INT, Reported};
 use crate::model::{AdminConfig, AdminTls, EnsembleConfig, ListenConfig, MetricsConfig, is_loopback};
@@ -22,7 +23,7 @@ pub(crate) fn resolve(
     needs_login: bool,
     stores: Option<&TlsSettings>,
 ) -> Option<AdminConfig> {
-    let is_off = reader.text("admin.enableServer").is_some_and(|text| text.eq_ignore_ascii_case("false"));
+    let is_off = reader.text("admin.enableServer").is_some_and(|text| boolean::parse(&text) == Ok(false));
     let host = reader.text("admin.serverAddress").map(|host| host.trim_matches(['[', ']']).to_owned());
     let port = number(reader, "admin.serverPort", 0..=65535) as u16;
     let idle_timeout = Duration::from_millis(number(reader, "admin.idleTimeout", 1..=*INT.end()) as u64);

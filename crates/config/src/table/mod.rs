@@ -6,6 +6,8 @@
 
 use std::sync::LazyLock;
 
+use ostler_values::Unit;
+
 mod connections;
 mod ensemble;
 mod extensions;
@@ -74,6 +76,18 @@ impl Setting {
         no_op_values.iter().any(is)
             || self.unit == "yes/no" && no_op_values.contains(&"yes") && value != "no"
             || self.unit == "true/false" && no_op_values.contains(&"false") && is_no
+    }
+
+    /// Returns the unit of a size or a duration.
+    pub(crate) fn measure(&self) -> Option<Unit> {
+        match self.unit {
+            "bytes" | "bytes/s" => Some(Unit::Bytes),
+            "KiB" => Some(Unit::Kibibytes),
+            "ms" => Some(Unit::Milliseconds),
+            "s" => Some(Unit::Seconds),
+            "hours" => Some(Unit::Hours),
+            _ => None,
+        }
     }
 
     /// Returns the part before the `*` of a wildcard row.

@@ -23,6 +23,7 @@
 mod java;
 mod membership_files;
 mod model;
+mod other_formats;
 mod problem;
 mod reader;
 mod resolve;
@@ -157,6 +158,9 @@ pub fn parse_with(
     overrides: &Overrides,
     read: ReadFile<'_>,
 ) -> Result<Loaded, ConfigError> {
+    if let Some(text) = other_formats::recognize(bytes) {
+        return Err(one_problem(source, text.to_owned()));
+    }
     let mut given = Vec::new();
     let mut problems = Vec::new();
     for entry in properties::parse(bytes) {

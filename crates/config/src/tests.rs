@@ -389,6 +389,20 @@ fn non_configuration_files_are_refused() {
     assert!(escapes.ends_with("\n  ... and 902 more"), "{escapes}");
 }
 
+#[test]
+fn files_of_other_programs_are_named() {
+    for (file, expected) in [
+        ("<clickhouse>\n  <keeper_server>\n    <tcp_port>9181</tcp_port>\n", "ClickHouse Keeper"),
+        ("\u{feff}<?xml version=\"1.0\"?>\r\n<!-- a -->\r\n<yandex></yandex>", "ClickHouse Keeper"),
+        ("logger:\n  level: trace\nkeeper_server:\n  tcp_port: 9181\n", "ClickHouse Keeper"),
+        ("<configuration>\n</configuration>\n", "an XML file"),
+    ] {
+        let text = complaint(file);
+        assert!(text.starts_with("zoo.cfg: 1 problem\n") && text.contains(expected), "{text}");
+    }
+    assert!(read("<stray>\n# <clickhouse>\ndataDir=/d\nclientPort=2181\n").is_ok());
+}
+
 /// Returns the effective settings.
 fn settings(loaded: Loaded) -> ServerConfig {
     ServerConfig { given: String::new(), ..loaded.config }

@@ -12,6 +12,9 @@ use ostler_types::{PathError, ZnodePath};
 /// ZooKeeper's default client port, used for addresses that do not specify one.
 pub const DEFAULT_PORT: u16 = 2181;
 
+/// The prefixes of connection strings in Mesos and in Dubbo.
+const SCHEMES: [&str; 2] = ["zk://", "zookeeper://"];
+
 /// A server address: a host name or IP address, and a port. A host name is resolved again on every connection attempt
 /// and may resolve to several addresses.
 ///
@@ -104,7 +107,8 @@ pub enum AddressError {
     },
 }
 
-/// A connection string, `host1:port,host2:port,[::1]:port/chroot`, as for all ZooKeeper clients.
+/// A connection string, `host1:port,host2:port,[::1]:port/chroot`, as for all ZooKeeper clients. Spaces around a
+/// server, and the prefix `zk://` or `zookeeper://`, are ignored.
 ///
 /// ```
 /// use ostler_client::ConnectString;
@@ -126,12 +130,19 @@ impl FromStr for ConnectString {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        let (servers, chroot) = match text.find('/') {
-            Some(at) => (&text[..at], Chroot::new(text[at..].trim())?),
-            None => (text, Chroot::default()),
+        let (mut servers, mut rest) = (Vec::new(), text);
+        let chroot = loop {
+            rest = rest.trim_start();
+            rest = SCHEMES.iter().find_map(|scheme| rest.strip_prefix(scheme)).unwrap_or(rest);
+            let (server, after) = rest.split_at(rest.find([',', '/']).unwrap_or(rest.len()));
+            servers.extend(Some(server.trim_end()).filter(|server| !server.is_empty()));
+            match after.strip_prefix(',') {
+                Some(others) => rest = others,
+                None if after.is_empty() => break Chroot::default(),
+                None => break Chroot::new(after.trim_end())?,
+            }
         };
-        let servers = servers.split(',').map(str::trim).filter(|server| !server.is_empty());
-        let servers = servers.map(str::parse).collect::<Result<Vec<_>, _>>()?;
+        let servers = servers.into_iter().map(str::parse).collect::<Result<Vec<_>, _>>()?;
         if servers.is_empty() {
             return Err(AddressError::NoServers);
         }
@@ -259,6 +270,8 @@ mod tests {
         assert_eq!(shown(" a:1 , b "), "a:1 b:2181 /");
         assert_eq!(shown("a,b:3/"), "a:2181 b:3 /");
         assert_eq!(shown("[::1],[fe80::1%eth0]:5/x/y"), "[::1]:2181 [fe80::1%eth0]:5 /x/y");
+        assert_eq!(shown("zk://a:1, b:2,/x,y "), "a:1 b:2 /x,y");
+        assert_eq!(shown(" zookeeper://a,zk://[::1]:2/x"), "a:2181 [::1]:2 /x");
         for server in ["::1", "a:b", "a:0", "a:65536", ":1", "[::1", "[::1]2", "[x]:1", "a b"] {
             assert_eq!(parse(server), Err(AddressError::Server(server.to_owned())));
         }

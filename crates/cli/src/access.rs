@@ -6,7 +6,6 @@ mod client_configuration;
 pub(crate) mod endpoint;
 mod listeners;
 pub(crate) mod local;
-mod properties;
 
 pub(crate) use any::ServerErrors;
 pub(crate) use client_addresses::MemberAddress;

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use ostler_client::sasl::{JaasFileError, Login};
 use ostler_client::tls::{Password, Secret, StoreFile, TlsSettings};
+use ostler_values::boolean;
+use ostler_values::properties::{self, Entry, MalformedEscape};
 
 use super::AccessError;
-use super::properties::properties;
 
 /// Keys that are accepted and ignored. A store's type is detected from its contents.
 const NO_EFFECT: [&str; 5] = [
@@ -58,8 +59,7 @@ impl ClientConfiguration {
 
 pub(super) fn read(path: &Path) -> Result<ClientConfiguration, AccessError> {
     let failed = |source| AccessError::File { path: path.to_owned(), source };
-    let text = std::fs::read_to_string(path).map_err(failed)?;
-    let wanted = settings(&text);
+    let wanted = settings(std::fs::read(path).map_err(failed)?);
     let mut wanted =
         wanted.map_err(|(line, text)| AccessError::Content { path: path.to_owned(), line, text })?;
     let directory = path.parent().unwrap_or(Path::new(""));
@@ -77,24 +77,27 @@ fn locate(file: &mut PathBuf, directory: &Path) {
 }
 
 /// Parses the file. On failure, returns the line number and an error message.
-fn settings(text: &str) -> Result<ClientConfiguration, (usize, String)> {
+fn settings(file: impl AsRef<[u8]>) -> Result<ClientConfiguration, (usize, String)> {
     let (mut found, mut tls) = (ClientConfiguration::default(), TlsSettings::default());
     let (mut key_store, mut trust_store) = (Store::default(), Store::default());
     let mut is_secure = false;
     // Line number and value of `zookeeper.sasl.client`.
     let mut sasl = None;
-    for (line, key, value) in properties(text) {
+    for entry in properties::parse(file.as_ref()) {
+        let Entry { line, key, value } =
+            entry.map_err(|bad| (bad.line as usize, MalformedEscape::MESSAGE.to_owned()))?;
+        let line = line as usize;
+        // A misspelt value must not switch encryption off.
+        let switch = || boolean::parse(&value).map_err(|why| (line, format!("{key}={value:?}: {why}")));
         let list = || value.split(',').map(|name| name.trim().to_owned()).collect();
         match key.as_str() {
-            "zookeeper.client.secure" => is_secure = value.eq_ignore_ascii_case("true"),
-            "zookeeper.ssl.hostnameVerification" => {
-                tls.verify_server_name = !value.eq_ignore_ascii_case("false");
-            }
+            "zookeeper.client.secure" => is_secure = switch()?,
+            "zookeeper.ssl.hostnameVerification" => tls.verify_server_name = switch()?,
             "zookeeper.ssl.protocol" if tls.protocols.is_empty() => tls.protocols = list(),
             "zookeeper.ssl.protocol" => {}
             "zookeeper.ssl.enabledProtocols" => tls.protocols = list(),
             "zookeeper.ssl.ciphersuites" => tls.cipher_suites = list(),
-            "zookeeper.sasl.client" => sasl = Some((line, !value.eq_ignore_ascii_case("false"))),
+            "zookeeper.sasl.client" => sasl = Some((line, switch()?)),
             "zookeeper.sasl.clientconfig" => found.section = Some(value),
             "zookeeper.server.principal" => found.principal = Some(value),
             JAAS_FILE => found.jaas_file = Some(value.into()),
@@ -204,6 +207,24 @@ mod tests {
         let (line, text) = settings("\nzookeeper.server.realm=A").unwrap_err();
         assert_eq!(line, 2);
         assert!(text.contains("zookeeper.server.realm"), "{text}");
+    }
+
+    #[test]
+    fn encryption_is_never_switched_off_by_a_slip() {
+        let utf16: Vec<u8> =
+            "\u{feff}zookeeper.client.secure=true".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in
+            [&b"zookeeper.client.secure=true "[..], b"# \xfc\rzookeeper.client.secure = TRUE\t\r", &utf16]
+        {
+            assert!(settings(file).unwrap().tls.is_some(), "{file:?}");
+        }
+        for key in ["zookeeper.client.secure", "zookeeper.ssl.hostnameVerification", "zookeeper.sasl.client"]
+        {
+            for value in ["yes", "ture", "true # TLS", ""] {
+                let expected = format!("{key}={value:?}: expected true or false");
+                assert_eq!(settings(format!("\n{key}={value}")).unwrap_err(), (2, expected));
+            }
+        }
     }
 
     #[test]

@@ -6,10 +6,11 @@ use std::str::FromStr;
 use clap::Args;
 use ostler_types::member::ServerSpec;
 use ostler_types::{ServerId, Zxid};
+use ostler_values::properties::{self, Entry, MalformedEscape};
 
 use super::{MembershipError, Result};
 use crate::access::AccessArgs;
-use crate::{auth_file, text_file};
+use crate::auth_file;
 
 /// Arguments of both commands.
 #[derive(Args, Clone, Debug)]
@@ -142,23 +143,22 @@ pub(super) fn list<'s>(members: impl Iterator<Item = (i64, &'s ServerSpec)>) -> 
 }
 
 /// Parses `server.N` lines as in a dynamic configuration file. Any other line, including `version`, is rejected.
-fn from_file(path: &Path, text: &str) -> Result<Vec<Member>> {
+fn from_file(path: &Path, bytes: &[u8]) -> Result<Vec<Member>> {
     let wrong = |text: String| MembershipError::FileContent { path: path.to_owned(), text };
     let mut members = Vec::new();
-    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-        if line.is_empty() || line.starts_with(['#', '!']) {
-            continue;
+    for entry in properties::parse(bytes) {
+        let Entry { line, key, value } =
+            entry.map_err(|bad| wrong(format!("line {}: {}", bad.line, MalformedEscape::MESSAGE)))?;
+        if !key.starts_with("server.") {
+            return Err(wrong(format!("line {line}: only server.N lines are allowed")));
         }
-        if !line.starts_with("server.") {
-            return Err(wrong(format!("line {number}: only server.N lines are allowed")));
-        }
-        members.push(line.parse().map_err(|text| wrong(format!("line {number}: {text}")))?);
+        members.push(format!("{key}={value}").parse().map_err(|text| wrong(format!("line {line}: {text}")))?);
     }
     if members.is_empty() { Err(wrong("no server.N line".to_owned())) } else { Ok(members) }
 }
 
-fn read(path: &Path) -> Result<String> {
-    text_file::read(path).map_err(|source| MembershipError::File { path: path.to_owned(), source })
+fn read(path: &Path) -> Result<Vec<u8>> {
+    std::fs::read(path).map_err(|source| MembershipError::File { path: path.to_owned(), source })
 }
 
 fn version(text: &str) -> Result<Zxid, &'static str> {
@@ -228,8 +228,8 @@ mod tests {
 
     #[test]
     fn a_file_has_server_lines_and_nothing_else() {
-        let read = |text: &str| from_file(Path::new("f"), text).map_err(|error| error.to_string());
-        let members = read("# all\n\nserver.1=a:1:2;3\n server.2=b:1:2;3\n").unwrap();
+        let read = |text: &str| from_file(Path::new("f"), text.as_bytes()).map_err(|error| error.to_string());
+        let members = read("# all\n\nserver.1=a:1:2;3\n server.2 = b\\:1\\:2;3\n").unwrap();
         assert_eq!(
             lines(&members, false).unwrap(),
             "server.1=a:1:2:participant;0.0.0.0:3,server.2=b:1:2:participant;0.0.0.0:3"

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use ostler_values::moment::DAY_MS;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -17,7 +18,7 @@ use crate::access::local::{Found, LocalArgs};
 use crate::access::{AccessArgs, ServerErrors};
 use crate::http::{self, ApiError, NoAnswer};
 use crate::terminal;
-use crate::times::{DAY_MS, Period, Timestamp};
+use crate::times::{Period, Timestamp};
 
 const SUBJECT: &str = "events";
 /// Maximum number of events in a response.

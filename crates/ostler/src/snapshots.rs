@@ -56,8 +56,8 @@ pub(crate) struct List {
 /// Selects a point in time in a backup store.
 #[derive(Args, Debug)]
 pub(crate) struct PointInTimeArgs {
-    /// Use the last state at or before this time, such as 2026-12-20T02:10Z or "2026-12-20 03:10:05+01:00" (UTC if no
-    /// zone is given). Without --at or --zxid, the newest state is used
+    /// Use the last state at or before this time, such as 2026-12-20T02:10Z, "2026-12-20 03:10:05+01:00" or "2h ago"
+    /// (UTC if no zone is given). Without --at or --zxid, the newest state is used
     #[arg(long, value_name = "TIME")]
     at: Option<GivenTime>,
     /// Use the state after this transaction (hexadecimal zxid)

@@ -3,11 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use time::format_description::well_known::Iso8601;
-use time::{Date, OffsetDateTime, PrimitiveDateTime, Time};
-
-/// Length of a date without a time.
-const DAY: usize = "2026-12-20".len();
+use ostler_platform::clock;
+use ostler_values::moment::{self, Moment};
+use time::OffsetDateTime;
 
 /// A time given by the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,29 +19,8 @@ pub struct GivenTime {
 impl FromStr for GivenTime {
     type Err = &'static str;
 
-    /// ISO 8601, which RFC 3339 is a part of: `2026-12-20T02:10Z`, `2026-12-20 03:10:05.5+01:00`, `2026-12-20 02:10`, `2026-12-20`.
     fn from_str(text: &str) -> Result<GivenTime, &'static str> {
-        // A space may stand before the time and before the zone, which may be called UTC, as in this program's own output.
-        let text = text.trim().to_uppercase().replace("UTC", "Z");
-        let text = match text.split_once(' ') {
-            Some((day, rest)) if day.len() == DAY => format!("{day}T{rest}"),
-            _ => text,
-        };
-        let text = text.replace(' ', "");
-        let is_day = text.len() == DAY;
-        let without_zone = || match is_day {
-            true => Date::parse(&text, &Iso8601::PARSING).ok().map(|day| day.with_time(Time::MIDNIGHT)),
-            false => PrimitiveDateTime::parse(&text, &Iso8601::PARSING).ok(),
-        };
-        let (time, has_zone) = match OffsetDateTime::parse(&text, &Iso8601::PARSING) {
-            Ok(time) => (time, true),
-            Err(_) => match without_zone() {
-                Some(time) => (time.assume_utc(), false),
-                None => return Err("expected a time such as 2026-12-20T02:10Z or 2026-12-20 03:10:05+01:00"),
-            },
-        };
-        let ms = time.unix_timestamp_nanos().div_euclid(1_000_000);
-        Ok(GivenTime { ms: ms as i64, has_zone })
+        moment::parse(text, clock::wall_ms()).map(|Moment { ms, has_zone, .. }| GivenTime { ms, has_zone })
     }
 }
 
@@ -77,15 +54,14 @@ mod tests {
             ("2026-12-19 21:10 -05", TEN_PAST_TWO, true),
             ("2026-12-20T02:10 UTC", TEN_PAST_TWO, true),
             (" 2026-12-20 02:10:07 UTC ", TEN_PAST_TWO + 7_000, true),
+            ("Sun Dec 20 03:10:00 CET 2026", TEN_PAST_TWO, true),
             ("2026-12-20 02:10", TEN_PAST_TWO, false),
             ("2026-12-20T02:10:01", TEN_PAST_TWO + 1_000, false),
             ("2026-12-20", TEN_PAST_TWO - 7_800_000, false),
         ] {
             assert_eq!(text.parse(), Ok(GivenTime { ms, has_zone }), "{text}");
         }
-        for wrong in
-            ["", "02:10", "yesterday", "2026-13-20T02:10Z", "2026-12-20T25:10Z", "20.12.2026", "1797732600"]
-        {
+        for wrong in ["", "2026-13-20T02:10Z", "2026-12-20T25:10Z", "20.12.2026"] {
             assert!(wrong.parse::<GivenTime>().is_err(), "{wrong}");
         }
         assert_eq!(Utc(TEN_PAST_TWO + 5).to_string(), "2026-12-20T02:10:00.005Z");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use ostler_cli::access::AccessArgs;
+use ostler_values::duration;
 
 use super::compare::CompareArgs;
 use super::failover::FailoverArgs;
@@ -78,8 +79,7 @@ impl TargetArgs {
 }
 
 pub(super) fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse().map_err(|_| "expected a number of seconds")?;
-    Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
+    duration::seconds(Duration::ZERO)(text)
 }
 
 /// Validates `--root`. Deleting the root must never delete system znodes.

@@ -6,6 +6,7 @@ use std::time::Instant;
 use clap::Args;
 use hdrhistogram::Histogram;
 use ostler_types::{CreateMode, Xid, open_acl};
+use ostler_values::Unit;
 use ostler_wire::{AclEntry, Create, CreateForm, ReplyHeader, Request};
 use serde::Serialize;
 
@@ -28,10 +29,10 @@ pub struct WatchArgs {
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
     /// Size of the znode's data, which every session reads after each event
-    #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..1_000_000))]
+    #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = Unit::Bytes.within(0..=999_999_u32))]
     pub value_bytes: u32,
     /// Session timeout to request, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = Unit::Milliseconds.within(1..=i32::MAX))]
     pub session_timeout_ms: i32,
     #[command(flatten)]
     pub target: TargetArgs,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use ostler_types::Xid;
+use ostler_values::Unit;
 use ostler_wire::{ReplyHeader, Request};
 use serde::Serialize;
 
@@ -37,7 +38,7 @@ pub struct MemoryArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub siblings: u32,
     /// Data size per znode
-    #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..1_000_000))]
+    #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = Unit::Bytes.within(0..=999_999_u32))]
     pub value_bytes: u32,
     /// Sessions; each needs a file descriptor
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
@@ -57,7 +58,7 @@ pub struct MemoryArgs {
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
     pub settle: Duration,
     /// Session timeout to request, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = Unit::Milliseconds.within(1..=i32::MAX))]
     pub session_timeout_ms: i32,
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use ostler_client::connection::ConnectOptions;
 use ostler_types::ErrorCode;
+use ostler_values::Unit;
 use serde::Serialize;
 
 use super::args::{TargetArgs, seconds};
@@ -46,7 +47,7 @@ pub struct RestartArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub siblings: u32,
     /// Data size per znode
-    #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..1_000_000))]
+    #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = Unit::Bytes.within(0..=999_999_u32))]
     pub value_bytes: u32,
     /// Number of restarts
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]

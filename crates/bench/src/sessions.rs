@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use ostler_types::Xid;
+use ostler_values::Unit;
 use serde::Serialize;
 
 use super::args::{TargetArgs, seconds};
@@ -30,7 +31,7 @@ pub struct SessionsArgs {
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     pub seconds: Duration,
     /// Session timeout to request, in milliseconds; the heartbeat interval is a third of it
-    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = Unit::Milliseconds.within(1..=i32::MAX))]
     pub session_timeout_ms: i32,
 }
 

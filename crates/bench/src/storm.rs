@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use hdrhistogram::Histogram;
 use ostler_types::{CreateMode, Xid, open_acl};
+use ostler_values::Unit;
 use ostler_wire::{AclEntry, Create, CreateForm, ReplyHeader, Request, WatchEvent};
 use serde::Serialize;
 
@@ -54,7 +55,7 @@ pub struct StormArgs {
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
     pub calm: Duration,
     /// Session timeout to request, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 10_000, value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, value_name = "MS", default_value_t = 10_000, value_parser = Unit::Milliseconds.within(1..=i32::MAX))]
     pub session_timeout_ms: i32,
     #[command(flatten)]
     pub target: TargetArgs,

@@ -173,7 +173,7 @@ async fn reconcile(FollowArgs { pod: args, auth_file }: &FollowArgs) -> Result<O
 
 async fn leave(LeaveArgs { pod: args, timeout }: &LeaveArgs) -> ExitCode {
     let Some(pods) = pods_without(args).await else { return ExitCode::SUCCESS };
-    let (server, until) = (args.pod.server(), Instant::now() + Duration::from_secs(*timeout));
+    let (server, until) = (args.pod.server(), Instant::now() + *timeout);
     log(&format!("scale-down: waiting for server {server} to leave the ensemble before stopping"));
     let here = Servers::new(args);
     while Instant::now() < until {
@@ -186,7 +186,7 @@ async fn leave(LeaveArgs { pod: args, timeout }: &LeaveArgs) -> ExitCode {
         sleep(RETRY_INTERVAL).await;
     }
     log(&format!(
-        "server {server} is still a member after {timeout} s: the remaining servers have no quorum without it. \
+        "server {server} is still a member after {timeout:?}: the remaining servers have no quorum without it. \
          Scale up again to restart it with its data"
     ));
     ExitCode::FAILURE

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub use self::args::TenantArgs;
-use self::args::{Action, BYTE_UNITS, Options};
+use self::args::{Action, Options};
 use crate::access::endpoint::{Endpoint, EndpointError};
 use crate::access::local::{Found, LocalError};
 use crate::page::Page;
@@ -25,6 +25,8 @@ const NO_SERVER: &str = "no server found: give the HTTP port of a running server
 const PAGE: usize = 500;
 /// The keys of `limits` and `used`.
 const RESOURCES: [&str; 5] = ["znodes", "bytes", "sessions", "watches", "writes_per_s"];
+/// Each is 1,024 times the one before.
+const BYTE_UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 #[derive(Debug, thiserror::Error)]
 enum TenantError {

@@ -8,6 +8,7 @@ use ostler_proxy::machine::{Name, RelayOptions};
 use ostler_proxy::{Proxy, Settings, StartError};
 use ostler_server::config::ListenAddress;
 use ostler_server::logging;
+use ostler_values::size;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
@@ -61,9 +62,9 @@ pub(crate) struct ProxyArgs {
     /// session after a restart, hands it to another process, or relays the connections of others.
     #[arg(long, value_name = "PROGRAM,...", value_delimiter = ',', value_parser = program)]
     close_on_exit: Vec<String>,
-    /// Limit for the buffers and watches of all clients, in MiB. Above it, the connection that holds the most is closed.
-    #[arg(long, value_name = "MIB", default_value = "256", value_parser = clap::value_parser!(u32).range(1..))]
-    max_memory: u32,
+    /// Limit for the buffers and watches of all clients, in MiB or with a unit. Above it, the connection that holds the most is closed.
+    #[arg(long, value_name = "MIB", default_value = "256", value_parser = memory)]
+    max_memory: usize,
     /// Shut down when standard input is closed.
     #[arg(long)]
     stop_on_eof: bool,
@@ -86,6 +87,14 @@ fn servers(text: &str) -> Result<Servers, String> {
     Ok(Servers(
         parsed.servers.into_iter().map(|server| Name { host: server.host, port: server.port }).collect(),
     ))
+}
+
+fn memory(text: &str) -> Result<usize, &'static str> {
+    const MIB: u64 = 1 << 20;
+    match size::parse(text, MIB)? {
+        ..MIB => Err("expected at least 1 MiB"),
+        bytes => Ok(bytes.try_into().unwrap_or(usize::MAX)),
+    }
 }
 
 fn program(name: &str) -> Result<String, &'static str> {
@@ -132,7 +141,7 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
         rebalances: !args.no_rebalance,
         tls: access.tls_settings().cloned(),
         http: args.http.clone(),
-        max_memory: (args.max_memory as usize).saturating_mul(1 << 20),
+        max_memory: args.max_memory,
         close_on_exit: args.close_on_exit.clone(),
         relay: RelayOptions { hides_servers: !args.expose_servers },
     })?;

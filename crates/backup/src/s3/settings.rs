@@ -51,7 +51,7 @@ impl StoreSettings {
     }
 
     pub(crate) fn is_true(&self, name: &str) -> bool {
-        self.0.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.0.get(name).is_some_and(|value| ostler_values::boolean::parse(value) == Ok(true))
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use ostler_cli::access::AccessArgs;
+use ostler_values::Unit;
 use serde::Serialize;
 
 use crate::args::{root, seconds};
@@ -44,7 +45,7 @@ pub struct FailoverArgs {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=6500))]
     pub clients: u32,
     /// Time between two writes of a client, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "MS", default_value_t = 5, value_parser = Unit::Milliseconds.within(1..=u64::MAX))]
     pub interval_ms: u64,
     /// Maximum number of writes in flight per client
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..))]
@@ -54,7 +55,7 @@ pub struct FailoverArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub check_order: Option<u32>,
     /// Session timeout to request, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 10_000, value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, value_name = "MS", default_value_t = 10_000, value_parser = Unit::Milliseconds.within(1..=i32::MAX))]
     pub session_timeout_ms: i32,
     /// Root znode for the benchmark, created and deleted by it. An existing znode that no benchmark created is never
     /// modified

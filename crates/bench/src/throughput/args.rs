@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use ostler_values::Unit;
 
 use super::mix::Mix;
 use super::profile::Profile;
@@ -52,7 +53,7 @@ pub struct LoadArgs {
     pub warmup: Duration,
     /// Data size per znode; with several sizes, each write picks one at random
     #[arg(long, value_name = "BYTES,...", value_delimiter = ',', default_value = "100",
-          value_parser = clap::value_parser!(u32).range(..=MAX_VALUE_BYTES))]
+          value_parser = Unit::Bytes.within(0..=MAX_VALUE_BYTES as u32))]
     pub value_bytes: Vec<u32>,
     /// Znodes that get, set, exists and multi choose from
     #[arg(long, value_name = "N", default_value_t = 1000,
@@ -76,7 +77,7 @@ pub struct LoadArgs {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..64))]
     pub threads: u32,
     /// Session timeout to request, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = Unit::Milliseconds.within(1..=i32::MAX))]
     pub session_timeout_ms: i32,
     /// Keep the znodes, for reuse by a later run with the same parameters
     #[arg(long)]

@@ -1,8 +1,10 @@
 //! Arguments of `ostler kubernetes`. The Helm chart sets them through the environment.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use ostler_values::duration;
 
 use super::Pod;
 
@@ -82,6 +84,6 @@ pub struct LeaveArgs {
     #[command(flatten)]
     pub(super) pod: PodArgs,
     /// Maximum time to wait, in seconds
-    #[arg(long, value_name = "SECONDS", default_value = "90")]
-    pub(super) timeout: u64,
+    #[arg(long, value_name = "SECONDS", default_value = "90", value_parser = duration::seconds(Duration::ZERO))]
+    pub(super) timeout: Duration,
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use ostler_values::{Unit, duration};
 
 use super::commands;
 use super::failure::Result;
@@ -54,11 +55,11 @@ pub struct ShellArgs {
     #[arg(long)]
     pub json: bool,
     /// Session timeout to request
-    #[arg(long, value_name = "MS", default_value = "30000", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "MS", default_value = "30000", value_parser = Unit::Milliseconds.within(1..=u32::MAX))]
     pub timeout: u32,
     /// Timeout for connecting to a server
-    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = clap::value_parser!(u32).range(1..))]
-    pub wait: u32,
+    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = duration::seconds(Duration::from_millis(1)))]
+    pub wait: Duration,
     /// Allow a read-only connection to a server without quorum if no other server is available
     #[arg(long)]
     pub read_only: bool,
@@ -97,10 +98,6 @@ impl ShellArgs {
 
     pub(super) fn session_timeout(&self) -> Duration {
         Duration::from_millis(self.timeout.into())
-    }
-
-    pub(super) fn time_limit(&self) -> Duration {
-        Duration::from_secs(self.wait.into())
     }
 
     /// Returns the credentials from `--auth-file`.

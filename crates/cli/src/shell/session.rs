@@ -60,7 +60,7 @@ impl Session {
             digests: identity.iter().cloned().collect(),
             identity,
             session_timeout: args.session_timeout(),
-            time_limit: args.time_limit(),
+            time_limit: args.wait,
             read_only: args.read_only,
             access: args.access.get(),
         })

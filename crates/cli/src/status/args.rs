@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use ostler_client::{ConnectString, PathError};
 use ostler_types::ZnodePath;
+use ostler_values::{Unit, duration};
 
 use crate::access::AccessArgs;
 use crate::access::local::LocalArgs;
@@ -23,7 +24,7 @@ pub struct StatusArgs {
     #[arg(long)]
     pub json: bool,
     /// Timeout for each server's response
-    #[arg(long, value_name = "MS", default_value = "3000", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "MS", default_value = "3000", value_parser = Unit::Milliseconds.within(1..=u32::MAX))]
     pub timeout: u32,
     #[command(flatten)]
     pub access: AccessArgs,
@@ -53,13 +54,13 @@ pub struct UpgradeCheckArgs {
     #[arg(value_name = "SERVER", default_value = "127.0.0.1:2181")]
     pub server: ConnectString,
     /// Wait up to this long for stopping to become safe
-    #[arg(long, value_name = "SECONDS", default_value = "0", hide_default_value = true)]
-    pub wait: u32,
+    #[arg(long, value_name = "SECONDS", default_value = "0", hide_default_value = true, value_parser = duration::seconds(Duration::ZERO))]
+    pub wait: Duration,
     /// Print the result as a line of JSON
     #[arg(long)]
     pub json: bool,
     /// Timeout for each server's response
-    #[arg(long, value_name = "MS", default_value = "3000", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "MS", default_value = "3000", value_parser = Unit::Milliseconds.within(1..=u32::MAX))]
     pub timeout: u32,
     #[command(flatten)]
     pub access: AccessArgs,
@@ -80,8 +81,8 @@ pub struct TopArgs {
     #[command(flatten)]
     pub status: StatusArgs,
     /// Refresh interval
-    #[arg(long, short, value_name = "SECONDS", default_value = "2", value_parser = clap::value_parser!(u32).range(1..))]
-    pub interval: u32,
+    #[arg(long, short, value_name = "SECONDS", default_value = "2", value_parser = duration::seconds(Duration::from_millis(100)))]
+    pub interval: Duration,
     /// Exit after this many refreshes
     #[arg(long, short = 'n', value_name = "N")]
     pub count: Option<u64>,

@@ -157,7 +157,7 @@ async fn refresh(
     count: Option<u64>,
     mut render: impl AsyncFnMut() -> Result<String>,
 ) -> Result<()> {
-    let interval = Duration::from_secs(args.interval.into());
+    let interval = args.interval;
     let mut screen = is_full_screen(args).then(Screen::enter).transpose()?;
     let mut samples = 0;
     loop {

@@ -24,7 +24,7 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 /// Returns whether the server can be stopped.
 pub(super) async fn run(args: &UpgradeCheckArgs) -> Result<bool> {
     let (access, time_limit) = (args.access.get(), Duration::from_millis(args.timeout.into()));
-    let until = Instant::now() + Duration::from_secs(args.wait.into());
+    let until = Instant::now() + args.wait;
     let mut progress = Progress::new();
     let verdict = loop {
         let verdict = check(&access, &args.server, time_limit).await;

@@ -9,8 +9,6 @@ use crate::access::AccessArgs;
 use crate::access::local::LocalArgs;
 
 const NONE: &str = "none";
-/// Each is 1,024 times the one before.
-pub(super) const BYTE_UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 const EXAMPLES: &str = "\
 Examples:
@@ -140,14 +138,9 @@ fn count(text: &str) -> Result<Limit, &'static str> {
         .map_err(|_| "expected a whole number, or none")
 }
 
-fn size(text: &str) -> Result<Limit, &'static str> {
-    let in_unit = |(power, unit): (u32, &str)| {
-        text.strip_suffix(unit)?.trim_end().parse::<u64>().ok()?.checked_mul(1_024u64.pow(power))
-    };
-    match (0..).zip(BYTE_UNITS).find_map(in_unit) {
-        None => count(text).map_err(|_| "expected a whole number of bytes, KiB, MiB, GiB or TiB, or none"),
-        bytes => Ok(Limit(bytes)),
-    }
+fn size(text: &str) -> Result<Limit, String> {
+    let bytes = (text != NONE).then(|| ostler_values::size::parse(text, 1));
+    bytes.transpose().map(Limit).map_err(|expected| format!("{expected}, or none"))
 }
 
 #[cfg(test)]
@@ -156,9 +149,9 @@ mod tests {
 
     #[test]
     fn a_size_may_have_a_binary_unit() {
-        let valid = ["7", "7B", "2 KiB", "3GiB", "none"].map(|text| size(text).unwrap().0);
+        let valid = ["7", "7B", "2 KiB", "3G", "none"].map(|text| size(text).unwrap().0);
         assert_eq!(valid, [Some(7), Some(7), Some(2_048), Some(3 << 30), None]);
-        for text in ["", "MiB", "-1", "1.5GiB", "1MB", "99999999999TiB"] {
+        for text in ["", "MiB", "-1", "99999999999TiB"] {
             assert!(size(text).is_err(), "{text}");
         }
     }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use ostler_values::Unit;
 
 use super::names::{ServerNames, client_name};
 
@@ -43,7 +44,7 @@ pub struct CreateArgs {
     #[arg(long, value_name = "DIR", default_value = "ostler-tls")]
     pub dir: PathBuf,
     /// Validity of the certificates in days; the CA is valid for ten years
-    #[arg(long, value_name = "DAYS", default_value = "365", value_parser = clap::value_parser!(u32).range(1..=3650))]
+    #[arg(long, value_name = "DAYS", default_value = "365", value_parser = Unit::Days.within(1..=3650_u32))]
     pub days: u32,
     /// Print a line of JSON instead of text
     #[arg(long)]
@@ -60,7 +61,7 @@ pub struct CheckArgs {
     #[arg(value_name = "FILE", default_value = "ostler-tls")]
     pub files: Vec<PathBuf>,
     /// Minimum remaining validity in days
-    #[arg(long, value_name = "DAYS", default_value = "30")]
+    #[arg(long, value_name = "DAYS", default_value = "30", value_parser = Unit::Days.within(0..=u32::MAX))]
     pub days: u32,
     /// File with the password of the stores
     #[arg(long, value_name = "FILE")]
@@ -83,13 +84,13 @@ pub struct RenewArgs {
     #[arg(long, conflicts_with = "names")]
     pub all: bool,
     /// Renew certificates that expire within this many days
-    #[arg(long, value_name = "DAYS", default_value = "30")]
+    #[arg(long, value_name = "DAYS", default_value = "30", value_parser = Unit::Days.within(0..=u32::MAX))]
     pub within: u32,
     /// Directory for the CA and all certificates
     #[arg(long, value_name = "DIR", default_value = "ostler-tls")]
     pub dir: PathBuf,
     /// Validity of the new certificates in days
-    #[arg(long, value_name = "DAYS", default_value = "365", value_parser = clap::value_parser!(u32).range(1..=3650))]
+    #[arg(long, value_name = "DAYS", default_value = "365", value_parser = Unit::Days.within(1..=3650_u32))]
     pub days: u32,
     /// Print a line of JSON instead of text
     #[arg(long)]

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use ostler_types::ZnodePath;
+use ostler_values::boolean;
 
 use super::error::{ApiError, Result};
 
@@ -31,6 +32,11 @@ impl Query {
         let Some(text) = self.text(name) else { return Ok(None) };
         let wrong = |_| ApiError::bad_request(format!("{name}={text}: expected an integer within range"));
         text.parse().map(Some).map_err(wrong)
+    }
+
+    pub(super) fn boolean(&mut self, name: &'static str) -> Result<Option<bool>> {
+        let Some(text) = self.text(name) else { return Ok(None) };
+        boolean::parse(&text).map(Some).map_err(|why| ApiError::bad_request(format!("{name}={text}: {why}")))
     }
 
     /// Parses a parameter that must be one of `words`. The first is the default.

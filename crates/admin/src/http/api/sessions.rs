@@ -275,7 +275,7 @@ pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
     let filter = Filter::read(&mut query)?;
     let order = order(&mut query)?;
     // Commands take the whole list at once, because pages of a changing list overlap and have gaps.
-    let is_whole = query.word("paged", &[("true", false), ("false", true)])?;
+    let is_whole = query.boolean("paged")? == Some(false);
     let (limit, offset) = (query.limit()?, query.number("offset")?.unwrap_or(0));
     query.finish()?;
     if is_whole {

@@ -17,6 +17,7 @@ use ostler_config::{AdminConfig, Word};
 use ostler_engine::peer_id;
 use ostler_runtime::stats::Mode;
 use ostler_types::AuthId;
+use ostler_values::boolean;
 
 use self::clients::{Connections, Detail};
 use self::reply::{NoFields, Ordered, answer, refuse};
@@ -238,7 +239,7 @@ async fn run(
             identities
                 .insert(0, peer_id(context.authenticator.address(&request.parts.headers, &request.client)));
             let is_streamed =
-                request.parameter("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
+                request.parameter("streaming").is_none_or(|text| boolean::parse(&text) != Ok(false));
             snapshots.answer(primary, &context, identities, is_streamed).await
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ostler_client::{CreateMode, CreateOptions};
+use ostler_values::Unit;
 use serde::Serialize;
 
 use crate::shell::acl::AclList;
@@ -29,7 +30,7 @@ pub(crate) struct Create {
     #[arg(short, conflicts_with = "ttl")]
     container: bool,
     /// Delete the znode after TTL milliseconds without children or modifications
-    #[arg(short, value_name = "TTL", value_parser = clap::value_parser!(u64).range(1..=MAX_TTL_MS))]
+    #[arg(short, value_name = "TTL", value_parser = Unit::Milliseconds.within(1..=MAX_TTL_MS))]
     ttl: Option<u64>,
     path: String,
     /// Data; quote it if it contains spaces [default: empty]

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use glob::Pattern;
+use ostler_values::Unit;
 use serde::Serialize;
 
 use crate::shell::contents;
@@ -22,7 +23,7 @@ pub(crate) struct Find {
     #[arg(short, long, value_name = "TEXT")]
     data: Option<String>,
     /// Data is larger than this many bytes
-    #[arg(short, long, value_name = "BYTES")]
+    #[arg(short, long, value_name = "BYTES", value_parser = Unit::Bytes.within(i32::MIN..=i32::MAX))]
     larger: Option<i32>,
     /// Ephemeral znodes only
     #[arg(short, long)]

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use ostler_client::{Client, CreateMode, ErrorCode, Version};
+use ostler_values::Unit;
 
 use super::quota::{self, Quota};
 use crate::shell::failure::{At, Failure, Result};
@@ -17,13 +18,13 @@ pub(crate) struct SetQuota {
     #[arg(short = 'n', allow_negative_numbers = true, value_name = "ZNODES", value_parser = clap::value_parser!(i64).range(1..))]
     count: Option<i64>,
     /// Soft limit on data bytes; the servers log a warning when it is exceeded
-    #[arg(short = 'b', allow_negative_numbers = true, value_name = "BYTES", value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(short = 'b', allow_negative_numbers = true, value_name = "BYTES", value_parser = Unit::Bytes.within(0..=i64::MAX))]
     bytes: Option<i64>,
     /// Hard limit on znodes, including this one; enforced if the servers set enforceQuota
     #[arg(short = 'N', allow_negative_numbers = true, value_name = "ZNODES", value_parser = clap::value_parser!(i64).range(1..))]
     count_hard_limit: Option<i64>,
     /// Hard limit on data bytes; enforced if the servers set enforceQuota
-    #[arg(short = 'B', allow_negative_numbers = true, value_name = "BYTES", value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(short = 'B', allow_negative_numbers = true, value_name = "BYTES", value_parser = Unit::Bytes.within(0..=i64::MAX))]
     bytes_hard_limit: Option<i64>,
     path: String,
 }

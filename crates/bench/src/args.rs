@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use ostler_cli::access::AccessArgs;
+use ostler_cli::access::{AccessArgs, ConnectString, addresses};
+use ostler_client::AddressError;
 use ostler_values::duration;
 
 use super::compare::CompareArgs;
@@ -50,14 +51,14 @@ pub enum BenchCommand {
 #[derive(Args, Clone, Debug)]
 pub struct TargetArgs {
     /// ZooKeeper-compatible servers to measure, comma-separated; sessions are assigned round-robin
-    #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:2181")]
+    #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:2181", value_parser = servers)]
     pub server: String,
     /// Process ids of local servers, for CPU time and memory (summed) [default: detected by port if all servers are on
     /// loopback]
     #[arg(long, visible_alias = "server-pid", value_name = "PID,...", value_delimiter = ',')]
     pub pid: Vec<u32>,
-    /// Root znode for the benchmark, created and deleted by it. An existing znode that no benchmark created is never
-    /// modified
+    /// Root znode for the benchmark, created and deleted by it; a chroot does not apply. An existing znode that no
+    /// benchmark created is never modified
     #[arg(long, value_name = "PATH", default_value = "/ostler-bench", value_parser = root)]
     pub root: String,
     /// Print JSON instead of text
@@ -76,6 +77,11 @@ impl TargetArgs {
     pub(super) fn pids(&self) -> Vec<u32> {
         if self.pid.is_empty() { listening(&self.server) } else { self.pid.clone() }
     }
+}
+
+/// Returns the servers of a connection string as HOST:PORT, separated by commas.
+pub(super) fn servers(text: &str) -> Result<String, AddressError> {
+    text.parse::<ConnectString>().map(|list| addresses([&list]).join(","))
 }
 
 pub(super) fn seconds(text: &str) -> Result<Duration, String> {
@@ -123,6 +129,11 @@ mod tests {
         assert_eq!((args.sessions, args.outstanding, args.mix.to_string()), (3, 4, "get=7,multi=3".into()));
         assert_eq!((args.load.seconds, args.target.json), (Duration::from_millis(500), true));
         assert_eq!(args.target.pids(), [5, 6]);
+
+        let line = "bench throughput --server zk://a,b:1/app --value-bytes 1,2KiB --session-timeout-ms 4s --warmup 1m";
+        let Ok(BenchCommand::Throughput(args)) = parse(line) else { panic!("{:?}", parse(line)) };
+        assert_eq!((&*args.target.server, &*args.load.value_bytes), ("a:2181,b:1", &[1, 2_048][..]));
+        assert_eq!((args.load.session_timeout_ms, args.load.warmup.as_secs()), (4_000, 60));
 
         let line = "bench compare --a h:1 --b h:2 --cells 1x1,8x2 --mix get --mix get=1,set=1";
         let Ok(BenchCommand::Compare(compare)) = parse(line) else { panic!("{:?}", parse(line)) };

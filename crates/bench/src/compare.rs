@@ -7,7 +7,7 @@ use clap::Args;
 use ostler_cli::access::AccessArgs;
 use serde::Serialize;
 
-use super::args::{TargetArgs, root};
+use super::args::{TargetArgs, root, servers};
 use super::report::Report;
 use super::throughput::mix::Mix;
 use super::throughput::report::Measurement;
@@ -18,13 +18,13 @@ use super::{Outcome, Result, report};
 #[derive(Args, Clone, Debug)]
 pub struct CompareArgs {
     /// First server, or the servers of the first ensemble
-    #[arg(long, value_name = "HOST:PORT,...")]
+    #[arg(long, value_name = "HOST:PORT,...", value_parser = servers)]
     pub a: String,
     /// Process ids of the first server or ensemble [default: detected as for `throughput`]
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]
     pub a_pid: Vec<u32>,
     /// Second server or ensemble; ratios are a/b
-    #[arg(long, value_name = "HOST:PORT,...")]
+    #[arg(long, value_name = "HOST:PORT,...", value_parser = servers)]
     pub b: String,
     /// Process ids of the second server or ensemble
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]
@@ -40,8 +40,8 @@ pub struct CompareArgs {
     pub mix: Vec<Mix>,
     #[command(flatten)]
     pub load: LoadArgs,
-    /// Root znode for the benchmark, created and deleted by it. An existing znode that no benchmark created is never
-    /// modified
+    /// Root znode for the benchmark, created and deleted by it; a chroot does not apply. An existing znode that no
+    /// benchmark created is never modified
     #[arg(long, value_name = "PATH", default_value = "/ostler-bench", value_parser = root)]
     pub root: String,
     /// Print JSON instead of text

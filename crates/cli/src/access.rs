@@ -199,6 +199,11 @@ impl Access {
     }
 }
 
+/// Returns the servers of a repeatable option as HOST:PORT, without their chroots.
+pub fn addresses<'a>(lists: impl IntoIterator<Item = &'a ConnectString>) -> Vec<String> {
+    lists.into_iter().flat_map(|list| &list.servers).map(ToString::to_string).collect()
+}
+
 /// Returns a hint to append to the message for this error code, or an empty string.
 pub(crate) fn remedy(code: Option<ErrorCode>) -> &'static str {
     match code {

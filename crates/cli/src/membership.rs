@@ -20,7 +20,7 @@ pub(crate) use args::members_in;
 use args::Change;
 use ensemble::Ensemble;
 
-use crate::access::{Access, ServerErrors, remedy};
+use crate::access::{Access, ServerErrors, addresses, remedy};
 use crate::auth_file::{AuthFileError, SuperUserDenial};
 
 /// The znode that shows the membership.
@@ -161,7 +161,8 @@ fn refusal(error: Error, auth: Option<&String>) -> MembershipError {
 
 /// Opens a session on the first server that accepts one.
 async fn connect(access: &Access, args: &ServerArgs) -> Result<(Client, ServerAddress)> {
-    let reached = access.connect_any(&args.server).await;
+    let servers = addresses(&args.server);
+    let reached = access.connect_any(&servers).await;
     let (client, server) = reached.map_err(MembershipError::Unreachable)?;
     Ok((client, server.parse().expect("it has been reached there")))
 }

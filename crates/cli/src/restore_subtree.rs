@@ -15,7 +15,7 @@ use ostler_client::connection::{Client, ConnectError, Error};
 use ostler_types::{Acl, ErrorCode};
 use ostler_wire::put_back::{MOST_BYTES, MOST_STEPS, PATH};
 
-use crate::access::{AccessArgs, ServerErrors, remedy};
+use crate::access::{AccessArgs, ConnectString, ServerErrors, addresses, remedy};
 use crate::auth_file::{self, AuthFileError, SuperUserDenial};
 use crate::progress::Progress;
 
@@ -48,8 +48,8 @@ pub struct RestoreSubtreeArgs {
     #[arg(long)]
     in_parts: bool,
     /// Servers to connect to; the first reachable one is used
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = "127.0.0.1:2181")]
-    server: Vec<String>,
+    #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:2181", value_parser = without_chroot)]
+    server: Vec<ConnectString>,
     /// File with USER:PASSWORD of the super user in its first line
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
@@ -58,6 +58,17 @@ pub struct RestoreSubtreeArgs {
     json: bool,
     #[command(flatten)]
     access: AccessArgs,
+}
+
+/// Ignoring a chroot would overwrite another subtree than the user has in mind.
+fn without_chroot(text: &str) -> std::result::Result<ConnectString, String> {
+    match text.parse::<ConnectString>().map_err(|error| error.to_string())? {
+        list if list.chroot == Default::default() => Ok(list),
+        list => Err(format!(
+            "this command takes no chroot: remove {0}, and start the subtree's path with {0}",
+            list.chroot
+        )),
+    }
 }
 
 /// A subtree read from a backup.
@@ -153,7 +164,8 @@ async fn run(args: &RestoreSubtreeArgs, then: &BackupSubtree) -> Result<()> {
         return Err(RestoreError::NotInBackup(then.path.clone()));
     }
     let auth = auth_file::identity(args.auth_file.as_deref())?;
-    let reached = args.access.get().connect_any(&args.server).await;
+    let servers = addresses(&args.server);
+    let reached = args.access.get().connect_any(&servers).await;
     let (client, _) = reached.map_err(RestoreError::Unreachable)?;
     if let Some(auth) = &auth {
         client.add_auth("digest", auth.as_bytes()).await.map_err(RestoreError::Auth)?;

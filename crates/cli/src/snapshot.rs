@@ -17,7 +17,7 @@ use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::access::local::{AS_OWNER, LocalArgs, LocalError};
-use crate::access::{Access, AccessArgs, ServerErrors, remedy};
+use crate::access::{Access, AccessArgs, ConnectString, ServerErrors, addresses, remedy};
 use crate::auth_file::{self, AuthFileError, SuperUserDenial};
 use crate::progress::Progress;
 use crate::session::RECORDS;
@@ -48,8 +48,8 @@ pub struct SaveArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Servers to connect to; the first reachable one is used [default: 127.0.0.1:2181]
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
-    server: Vec<String>,
+    #[arg(long, value_name = "HOST:PORT,...")]
+    server: Vec<ConnectString>,
     /// File with USER:PASSWORD of the super user in its first line
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
@@ -160,7 +160,7 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
     }
     let auth = auth_file::identity(args.auth_file.as_deref())?;
     // While the default server is down, a scheduled backup must fail instead of saving the data of another.
-    let (servers, access) = (args.local.or_default(&args.server), args.access.get());
+    let (servers, access) = (args.local.or_default(&addresses(&args.server)), args.access.get());
     let (servers, access) = match args.local.for_clients(&servers, auth.is_some(), &access).await? {
         Some(server) => (vec![server.address()], server.access()),
         None => (servers, access),

@@ -78,12 +78,13 @@ pub(crate) struct ProxyArgs {
 struct Servers(Vec<Name>);
 
 fn servers(text: &str) -> Result<Servers, String> {
-    if let Some((_, chroot)) = text.split_once('/').filter(|(_, chroot)| !chroot.trim().is_empty()) {
+    let parsed = text.parse::<ConnectString>().map_err(|error| error.to_string())?;
+    if parsed.chroot != Default::default() {
         return Err(format!(
-            "the proxy takes no chroot; add it to the application's connection string: 127.0.0.1:2181/{chroot}"
+            "the proxy takes no chroot; add it to the application's connection string: 127.0.0.1:2181{}",
+            parsed.chroot
         ));
     }
-    let parsed = text.parse::<ConnectString>().map_err(|error| error.to_string())?;
     Ok(Servers(
         parsed.servers.into_iter().map(|server| Name { host: server.host, port: server.port }).collect(),
     ))

@@ -5,7 +5,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use ostler_cli::access::AccessArgs;
+use ostler_cli::access::{AccessArgs, ConnectString};
+use ostler_client::ServerAddress;
 use ostler_values::Unit;
 use serde::Serialize;
 
@@ -19,10 +20,9 @@ pub struct FailoverArgs {
         long = "server",
         alias = "servers",
         value_name = "HOST:PORT,...",
-        value_delimiter = ',',
         required_unless_present = "dev_json"
     )]
-    pub servers: Vec<String>,
+    pub servers: Vec<ConnectString>,
     /// Output file of `ostler dev --json`, which maps servers to processes. `ostler dev` restarts killed servers
     #[arg(long, value_name = "FILE", conflicts_with_all = ["pid", "pid_file"])]
     pub dev_json: Option<PathBuf>,
@@ -57,8 +57,8 @@ pub struct FailoverArgs {
     /// Session timeout to request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 10_000, value_parser = Unit::Milliseconds.within(1..=i32::MAX))]
     pub session_timeout_ms: i32,
-    /// Root znode for the benchmark, created and deleted by it. An existing znode that no benchmark created is never
-    /// modified
+    /// Root znode for the benchmark, created and deleted by it; a chroot does not apply. An existing znode that no
+    /// benchmark created is never modified
     #[arg(long, value_name = "PATH", default_value = "/ostler-failover", value_parser = root)]
     pub root: String,
     /// Keep the znodes after the run
@@ -103,9 +103,10 @@ impl FromStr for ServerPid {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let parsed = text.split_once('=').and_then(|(server, pid)| Some((server, pid.parse().ok()?)));
+        let parsed =
+            text.split_once('=').and_then(|(server, pid)| Some((address(server)?, pid.parse().ok()?)));
         match parsed {
-            Some((server, pid)) if pid > 0 => Ok(ServerPid { server: server.into(), pid }),
+            Some((server, pid)) if pid > 0 => Ok(ServerPid { server, pid }),
             _ => Err("expected HOST:PORT=PID".into()),
         }
     }
@@ -124,13 +125,16 @@ impl FromStr for PidFile {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text.split_once('=') {
-            Some((server, file)) if !server.is_empty() && !file.is_empty() => {
-                Ok(PidFile { server: server.into(), file: file.into() })
-            }
+        match text.split_once('=').and_then(|(server, file)| Some((address(server)?, file))) {
+            Some((server, file)) if !file.is_empty() => Ok(PidFile { server, file: file.into() }),
             _ => Err("expected HOST:PORT=FILE".into()),
         }
     }
+}
+
+/// Returns an address in the form that those of `--server` are compared in.
+fn address(text: &str) -> Option<String> {
+    text.parse::<ServerAddress>().ok().map(|address| address.to_string())
 }
 
 #[cfg(test)]
@@ -153,7 +157,7 @@ mod tests {
         Program::command().debug_assert();
         let args =
             parse("failover --server h:1,h:2 --pid h:1=7 --pid-file h:2=/run/two --action kill-all").unwrap();
-        assert_eq!((args.servers.len(), args.action), (2, Action::KillAll));
+        assert_eq!((args.servers[0].servers.len(), args.action), (2, Action::KillAll));
         assert_eq!(args.pid, [ServerPid { server: "h:1".into(), pid: 7 }]);
         assert_eq!(args.pid_file, [PidFile { server: "h:2".into(), file: "/run/two".into() }]);
         assert!(parse("failover --dev-json x --stop 2.5").unwrap().servers.is_empty());

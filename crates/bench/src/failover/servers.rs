@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use ostler_cli::access::Access;
+use ostler_cli::access::{Access, addresses};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
 
@@ -57,7 +57,7 @@ enum Mode {
 impl Servers {
     pub(super) fn find(args: &FailoverArgs) -> Result<Servers> {
         let mut processes: BTreeMap<String, Process> = BTreeMap::new();
-        let mut order = args.servers.clone();
+        let mut order = addresses(&args.servers);
         if let Some(file) = &args.dev_json {
             for address in dev_processes(file)?.into_keys() {
                 if args.servers.is_empty() {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ostler_client::ServerAddress;
+use ostler_client::{ConnectString, ServerAddress};
 use ostler_tls::rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -71,7 +71,13 @@ impl Endpoint {
         denied: Option<PathBuf>,
     ) -> Result<Endpoint> {
         let tls = access.https().map_err(|error| EndpointError::Invalid(error.to_string()))?;
-        let ports = ports.iter().map(|text| HttpPort::parse(text, tls.as_ref())).collect::<Result<_>>()?;
+        let ports = ports.iter().map(|text| text.trim()).filter(|text| !text.is_empty());
+        let ports: Vec<_> = ports.map(|text| HttpPort::parse(text, tls.as_ref())).collect::<Result<_>>()?;
+        if ports.is_empty() {
+            return Err(EndpointError::Invalid(
+                "the list of servers is empty: expected HOST:PORT,...".to_owned(),
+            ));
+        }
         Ok(Endpoint::Http { ports, identity: auth_file::identity(auth_file)?, denied })
     }
 
@@ -135,18 +141,26 @@ impl HttpPort {
     /// Without a scheme, the port is reached with TLS if the client configuration enables it.
     fn parse(text: &str, tls: Option<&Arc<ClientConfig>>) -> Result<HttpPort> {
         let invalid = |why: &str| EndpointError::Invalid(format!("{text}: {why}"));
-        let (tls, authority) = match text.trim_end_matches('/').split_once("://") {
-            Some(("http", authority)) => (None, authority),
-            Some(("https", authority)) if tls.is_some() => (tls, authority),
+        let (tls, server) = match text.trim_end_matches('/').split_once("://") {
+            Some(("http" | "https", rest)) if rest.contains('/') => {
+                return Err(invalid("expected a URL without a path"));
+            }
+            Some(("http", server)) => (None, server),
+            Some(("https", server)) if tls.is_some() => (tls, server),
             Some(("https", _)) => {
                 return Err(invalid("HTTPS needs a trust store from --client-configuration"));
             }
-            Some(_) => return Err(invalid("expected http:// or https://")),
-            None => (tls, text),
+            _ => (tls, text),
         };
-        let has_port = authority.rsplit(']').next().is_some_and(|rest| rest.contains(':'));
-        let address = if has_port { authority.parse() } else { format!("{authority}:{HTTP_PORT}").parse() };
-        Ok(HttpPort { address: address.map_err(|_| invalid("expected HOST:PORT"))?, tls: tls.cloned() })
+        let address = server.parse::<ConnectString>().ok().and_then(|mut list| list.servers.pop());
+        let mut address =
+            address.ok_or_else(|| invalid("expected HOST:PORT, optionally after http:// or https://"))?;
+        let after_host =
+            server.rsplit("://").next().and_then(|rest| rest.split('/').next()?.rsplit(']').next());
+        if !after_host.is_some_and(|rest| rest.contains(':')) {
+            address.port = HTTP_PORT;
+        }
+        Ok(HttpPort { address, tls: tls.cloned() })
     }
 }
 
@@ -160,6 +174,9 @@ mod tests {
             ("zk1", Some("zk1:8080")),
             ("[::1]", Some("[::1]:8080")),
             ("http://zk1:81/", Some("zk1:81")),
+            ("zk1:2181/app", Some("zk1:2181")),
+            ("zk://zk1/a:b", Some("zk1:8080")),
+            ("http://zk1/api", None),
             ("https://zk1", None),
             ("ftp://zk1", None),
             ("zk1:x", None),

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use clap::Args;
 use hyper::{Method, StatusCode};
-use ostler_client::{AttemptError, Connecting, ServerAddress, Stream, Transport};
+use ostler_client::{AttemptError, ConnectString, Connecting, ServerAddress, Stream, Transport};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::net::{TcpStream, UnixStream, lookup_host};
@@ -127,7 +127,8 @@ impl LocalArgs {
             return only_server(&sockets, &tcp).await;
         }
         let mut found = Found::Nothing;
-        for server in or_default(servers).iter().filter_map(|server| server.parse::<ServerAddress>().ok()) {
+        let lists = or_default(servers).into_iter().filter_map(|server| server.parse::<ConnectString>().ok());
+        for server in lists.flat_map(|list| list.servers) {
             for path in
                 sockets.iter().filter(|path| ports(path).is_some_and(|ports| ports.contains(&server.port)))
             {

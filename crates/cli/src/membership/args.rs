@@ -9,15 +9,15 @@ use ostler_types::{ServerId, Zxid};
 use ostler_values::properties::{self, Entry, MalformedEscape};
 
 use super::{MembershipError, Result};
-use crate::access::AccessArgs;
+use crate::access::{AccessArgs, ConnectString};
 use crate::auth_file;
 
 /// Arguments of both commands.
 #[derive(Args, Clone, Debug)]
 pub struct ServerArgs {
     /// Servers to connect to; the first reachable one is used
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = "127.0.0.1:2181")]
-    pub server: Vec<String>,
+    #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:2181")]
+    pub server: Vec<ConnectString>,
     /// Print a line of JSON instead of text
     #[arg(long)]
     pub json: bool,

@@ -3,14 +3,13 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
-use ostler_client::ServerAddress;
 use ostler_diagnosis::ClientAddress;
 use ostler_types::SessionId;
 
 use super::SessionError;
 use super::search::{Search, znode_path};
-use crate::access::AccessArgs;
 use crate::access::local::LocalArgs;
+use crate::access::{AccessArgs, ConnectString, addresses};
 use crate::times::{self, Timestamp};
 
 const EXPLAIN_USAGE: &str = "\
@@ -86,7 +85,7 @@ pub(super) enum Subject {
     Path(String),
     Time(Timestamp),
     /// The servers, which take this position if options describe the session.
-    Servers(String),
+    Servers(Vec<String>),
 }
 
 impl Explain {
@@ -103,7 +102,7 @@ impl Explain {
             Some(Subject::Path(path)) => search.path = Some(path),
             Some(Subject::Time(_)) if search.has_time() => return twice("--at, --since or --until"),
             Some(Subject::Time(time)) => search.at = Some(time),
-            Some(Subject::Servers(text)) => return Err(SessionError::NoSubject(text)),
+            Some(Subject::Servers(servers)) => return Err(SessionError::NoSubject(servers.join(","))),
             None => {}
         }
         Ok((None, search))
@@ -119,13 +118,13 @@ impl SessionArgs {
         {
             let servers = match subject {
                 Subject::Servers(servers) => servers.clone(),
-                Subject::Client(ClientAddress::Socket(address)) => address.to_string(),
+                Subject::Client(ClientAddress::Socket(address)) => vec![address.to_string()],
                 _ => return (self.question.clone(), Vec::new()),
             };
             let question = SessionCommand::Explain(Explain { session: None, search: search.clone() });
-            return (question, servers.split(',').map(str::to_owned).collect());
+            return (question, servers);
         }
-        (self.question.clone(), self.servers.server.clone())
+        (self.question.clone(), addresses(&self.servers.server))
     }
 }
 
@@ -140,8 +139,8 @@ pub(crate) struct OneSession {
 #[derive(Args, Clone, Debug)]
 pub(super) struct Servers {
     /// One or more ensemble members [default: 127.0.0.1:2181, or the only server on this machine]
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = server, global = true)]
-    server: Vec<String>,
+    #[arg(long, value_name = "HOST:PORT,...", value_parser = servers, global = true)]
+    server: Vec<ConnectString>,
     /// File whose first line holds digest credentials as USER:PASSWORD
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) auth_file: Option<PathBuf>,
@@ -154,12 +153,11 @@ pub(super) struct Servers {
     pub(super) access: AccessArgs,
 }
 
-fn server(text: &str) -> Result<String, &'static str> {
+fn servers(text: &str) -> Result<ConnectString, String> {
     if text.starts_with('/') {
-        Err("expected HOST:PORT; --path searches by a znode")
-    } else {
-        Ok(text.to_owned())
+        return Err("expected HOST:PORT; --path searches by a znode".to_owned());
     }
+    text.parse::<ConnectString>().map_err(|error| error.to_string())
 }
 
 fn subject(text: &str) -> Result<Subject, String> {
@@ -167,12 +165,8 @@ fn subject(text: &str) -> Result<Subject, String> {
     match known.or_else(|_| times::parse(text).map(Subject::Time)) {
         Ok(subject) => Ok(subject),
         Err(_) if text.starts_with('/') => znode_path(text).map(Subject::Path),
-        Err(_)
-            if text
-                .split(',')
-                .all(|server| server.contains(':') && server.parse::<ServerAddress>().is_ok()) =>
-        {
-            Ok(Subject::Servers(text.to_owned()))
+        Err(_) if let Some(list) = servers(text).ok().filter(|_| text.contains(':')) => {
+            Ok(Subject::Servers(addresses([&list])))
         }
         Err(_) => Err(
             "expected a session id such as 0x10000003a0b0001, a znode path, a client's IP address or a time"
@@ -214,6 +208,7 @@ mod tests {
         assert_eq!(subject("/brokers/ids/"), Ok(Subject::Path("/brokers/ids".to_owned())));
         assert_eq!(subject("/10.1.7.4:5"), Ok(Subject::Client("10.1.7.4:5".parse().unwrap())));
         assert!(matches!(subject("14:05:30"), Ok(Subject::Time(_))));
+        assert_eq!(subject("zk://a:1, b/app"), Ok(Subject::Servers(vec!["a:1".into(), "b:2181".into()])));
         for wrong in ["", "brokers/ids", "//a", "zk1"] {
             assert!(subject(wrong).is_err(), "{wrong}");
         }

@@ -47,7 +47,7 @@ impl Source<'_> {
                 Endpoint::http(&args.http, args.auth_file.as_deref(), &args.status.access.get(), None)?;
             return Ok(Source { args, endpoint: Some(endpoint) });
         }
-        let mut servers: Vec<String> = args.status.connect.servers.iter().map(ToString::to_string).collect();
+        let mut servers = crate::access::addresses([&args.status.connect]);
         if servers == local::or_default(&[]) {
             servers = args.local.or_default(&[]);
         }

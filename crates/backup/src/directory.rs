@@ -54,11 +54,7 @@ impl Directory {
         }
         written?;
         // The parent directories may be new, so sync them too.
-        folder.ancestors().take(3).try_for_each(|folder| match File::open(folder)?.sync_all() {
-            // Some network file systems cannot sync a directory.
-            Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
-            synced => synced,
-        })
+        folder.ancestors().take(3).try_for_each(ostler_storage::sync_directory)
     }
 
     fn entries(&self, folder: &str) -> Result<Vec<fs::DirEntry>> {

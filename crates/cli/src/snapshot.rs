@@ -191,7 +191,7 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
         return Err(SaveError::Corrupt(format!("its digest is {digest}, not {}", description.digest)));
     }
     file.persist(&args.file).map_err(|error| failed(error.error))?;
-    std::fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
+    ostler_storage::sync_directory(directory).map_err(failed)?;
     drop(progress);
     report(args, &server.address, &description)
 }

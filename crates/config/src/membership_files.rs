@@ -4,7 +4,7 @@
 //! first change the main file is saved as `<file>.bak`. A proposed but uncommitted change is in `<file>.dynamic.next`.
 //! Each file is replaced atomically, so a crash between any two steps leaves a valid configuration.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -148,9 +148,7 @@ fn perform(model: &Path, steps: &[Step]) -> io::Result<()> {
         }
         // The next step requires this one to be durable.
         let directory = model.parent().unwrap_or(Path::new("/"));
-        File::open(directory)
-            .and_then(|directory| directory.sync_all())
-            .map_err(|error| file_error("sync", directory, error))?;
+        ostler_storage::sync_directory(directory).map_err(|error| file_error("sync", directory, error))?;
     }
     Ok(())
 }

@@ -184,7 +184,7 @@ impl Secret {
         writeln!(file, "{}{}", self.text, self.checksum())?;
         file.sync_all()?;
         std::fs::rename(&temporary, directory.join(SECRET_FILE))?;
-        std::fs::File::open(directory)?.sync_all()
+        ostler_storage::sync_directory(directory)
     }
 }
 

@@ -5,7 +5,8 @@
 //! reorders and loses unsynced writes (`SimDisk`). Callers may rely only on these guarantees:
 //!
 //! * bytes are durable after [`DiskFile::sync_data`] returned `Ok`, not before;
-//! * a created, renamed or removed name is durable after [`Disk::sync_dir`] of its directory returned `Ok`;
+//! * a created, renamed or removed name is durable after [`Disk::sync_dir`] of its directory returned `Ok`, unless
+//!   [`sync_directory`] has warned that the file system cannot do that;
 //! * a power cut leaves each 512-byte sector either as it was before or after a write, never a mixture.
 //!
 //! After a failed sync it is unknown which bytes are durable, and a second sync may falsely succeed because the kernel
@@ -15,6 +16,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
+use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -193,7 +195,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        File::open(dir)?.sync_all()
+        sync_directory(dir)
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
@@ -259,6 +261,27 @@ impl Disk for RealDisk {
             Err(TryLockError::WouldBlock) => Ok(Some(holder(&mut file))),
             Err(TryLockError::Error(e)) => Err(e),
         }
+    }
+}
+
+/// Makes the entries of a directory durable. On a file system that cannot, this succeeds and warns once per process,
+/// because no other call would do better.
+pub fn sync_directory(dir: &Path) -> io::Result<()> {
+    static WARNING: Once = Once::new();
+    match File::open(dir)?.sync_all() {
+        // vboxsf and CIFS return EINVAL, and FUSE file systems ENOSYS or EOPNOTSUPP.
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    directory = %dir.display(),
+                    %error,
+                    "the file system cannot sync directories, so a crash of the machine may lose new files, and \
+                     acknowledged writes in them; for durability, use a local file system such as ext4 or XFS"
+                );
+            });
+            Ok(())
+        }
+        synced => synced,
     }
 }
 
@@ -339,6 +362,15 @@ mod tests {
         assert_eq!(RealDisk.lock_holder(&path).unwrap(), None);
         let _held = RealDisk.lock(&path, "third").unwrap();
         assert_eq!(RealDisk.lock_holder(&path).unwrap().as_deref(), Some("third"));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_file_system_without_directory_sync_is_usable() {
+        let proc = Path::new("/proc");
+        assert_eq!(File::open(proc).unwrap().sync_all().unwrap_err().kind(), io::ErrorKind::InvalidInput);
+        RealDisk.sync_dir(proc).unwrap();
+        assert_eq!(RealDisk.sync_dir(&proc.join("none")).unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 
     #[test]

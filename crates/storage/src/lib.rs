@@ -54,7 +54,10 @@ mod write_failure;
 pub use archived_log::{ArchivedLog, ArchivedLogError};
 pub use check::{LogReport, Report, SegmentReport, SnapshotReport, check};
 pub use data_dir::{DataDir, DataDirError, RecoverError, RecoveredData, SUBDIRECTORY, SalvagedData};
-pub use disk::{Disk, DiskFile, DiskLock, LockError, OpenMode, PREALLOCATION_CHUNK, RealDisk, private_file};
+pub use disk::{
+    Disk, DiskFile, DiskLock, LockError, OpenMode, PREALLOCATION_CHUNK, RealDisk, private_file,
+    sync_directory,
+};
 pub use error::{AppendError, Damage, DiskError, OpenError, REMEDY};
 pub use identity::{ExpectIdentity, Identity};
 pub use log::{

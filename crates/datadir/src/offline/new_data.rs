@@ -110,5 +110,5 @@ pub fn remove(dir: &Path) -> Result<(), DiskError> {
 
 /// Fsyncs a directory.
 pub fn sync(dir: &Path) -> Result<(), DiskError> {
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(io_error("sync", dir))
+    ostler_storage::sync_directory(dir).map_err(io_error("sync", dir))
 }

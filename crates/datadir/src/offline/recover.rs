@@ -369,7 +369,7 @@ fn write_durably(path: &Path, text: &str) -> Result<(), RecoverError> {
 }
 
 fn sync(dir: &Path) -> Result<(), RecoverError> {
-    let synced = File::open(dir).and_then(|dir| dir.sync_all());
+    let synced = ostler_storage::sync_directory(dir);
     synced.map_err(|source| RecoverError::Io { what: "sync", path: dir.to_owned(), source })
 }
 

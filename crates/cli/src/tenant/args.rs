@@ -91,11 +91,12 @@ pub(super) struct Options {
     /// Rate above which writes wait, or none
     #[arg(long, value_name = "N", value_parser = count)]
     max_writes_per_second: Option<Limit>,
-    /// Clients with this identity belong to the tenant: sasl:USER, x509:NAME, digest:USER:HASH, or none. Repeatable;
-    /// replaces the list
+    /// Clients with this identity belong to the tenant: sasl:USER, x509:NAME, digest:USER:HASH, or none. Repeatable,
+    /// or separated by commas; replaces the list
     #[arg(long, value_name = "SCHEME:ID")]
     identity: Vec<String>,
-    /// Clients in this network belong to the tenant: ADDRESS/BITS, an address, or none. Repeatable; replaces the list
+    /// Clients in this network belong to the tenant: ADDRESS/BITS, an address, or none. Repeatable, or separated by
+    /// commas; replaces the list
     #[arg(long, value_name = "NETWORK")]
     network: Vec<String>,
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
+use ostler_tree::acl::Network;
 use ostler_tree::{State, TENANTS_ROOT, Tenant, TenantError, TenantWrite};
-use ostler_types::{CreateMode, ErrorCode, Perms};
+use ostler_types::{AuthId, CreateMode, ErrorCode, Perms, split_acl_entries};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, Create, CreateForm};
 use serde::Deserialize;
@@ -85,12 +86,10 @@ impl ChangeBody {
     fn plan(&self, mut tenant: Tenant, state: &State) -> Result<Plan, TenantError> {
         tenant.weight = self.weight.unwrap_or(tenant.weight);
         if let Some(texts) = &self.identities {
-            tenant.identities =
-                texts.iter().map(|text| Tenant::parse_identity(text)).collect::<Result<_, _>>()?;
+            tenant.identities = identities(texts)?;
         }
         if let Some(texts) = &self.networks {
-            tenant.networks =
-                texts.iter().map(|text| Tenant::parse_network(text)).collect::<Result<_, _>>()?;
+            tenant.networks = networks(texts)?;
         }
         let mut size = state.size_limits(&tenant.subtree);
         for (resource, &limit) in &self.limits {
@@ -104,6 +103,23 @@ impl ChangeBody {
         }
         state.plan_tenant(&tenant, size).map(|writes| (tenant, writes))
     }
+}
+
+/// Each text may be a comma-separated list. A list stored as one identity would be valid, and match no client.
+fn identities(texts: &[String]) -> Result<Vec<AuthId>, TenantError> {
+    let parse = |text: &str| {
+        let starts_another = |word: &str| Tenant::parse_identity(word).is_ok();
+        if text.split([' ', ';']).skip(1).any(starts_another) {
+            let expected = "commas between identities";
+            return Err(TenantError::Invalid { what: "identity", value: text.to_owned(), expected });
+        }
+        Tenant::parse_identity(text)
+    };
+    texts.iter().flat_map(|text| split_acl_entries(text)).map(str::trim).map(parse).collect()
+}
+
+fn networks(texts: &[String]) -> Result<Vec<Network>, TenantError> {
+    texts.iter().flat_map(|text| text.split(',')).map(str::trim).map(Tenant::parse_network).collect()
 }
 
 impl From<TenantError> for ApiError {
@@ -162,5 +178,24 @@ fn operation(write: &TenantWrite) -> WriteOp<'_> {
             WriteOp::SetData { path: path.into(), data: Some(data.as_bytes()), version: *version }
         }
         TenantWrite::Delete { path, version } => WriteOp::Delete { path: path.into(), version: *version },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_clients_is_never_stored_as_one() {
+        let ids = |text: &str| {
+            identities(&[text.to_owned()])
+                .map(|all| all.into_iter().map(|id| id.id.to_string()).collect::<Vec<_>>())
+        };
+        assert_eq!(ids("sasl:bob,sasl:ann").unwrap(), ["bob", "ann"]);
+        assert_eq!(ids("x509:CN=a b,O=c, sasl:ann").unwrap(), ["CN=a b,O=c", "ann"]);
+        for wrong in ["sasl:bob,ann", "sasl:bob sasl:ann", "sasl:bob;sasl:ann"] {
+            assert!(ids(wrong).is_err(), "{wrong}");
+        }
+        assert_eq!(networks(&["10.0.0.0/8, ::1".to_owned()]).unwrap().len(), 2);
     }
 }

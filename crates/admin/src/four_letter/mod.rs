@@ -24,6 +24,7 @@ mod watches;
 pub use connections::{ConnectionReport, LastOperation, SessionReport, cons};
 pub use environment::{Environment, Memory, envi};
 pub use monitor::mntr;
+pub(crate) use monitor::mntr_verbatim;
 pub use number::Summary;
 pub use ostler_config::{Effect, TELNET_CLOSE, Whitelist, Word};
 pub use ostler_runtime::stats::Mode;

@@ -10,14 +10,30 @@ use super::number::java_double;
 /// Formats the response to `mntr`. Each metric yields one or more lines with a key prefixed by `zk_`, a tab and a
 /// value.
 pub fn mntr(rows: &[Metric]) -> String {
+    lines(rows, plain_key)
+}
+
+/// Like [`mntr`], with the names of quotas unchanged, for conversion to JSON.
+pub(crate) fn mntr_verbatim(rows: &[Metric]) -> String {
+    lines(rows, str::to_owned)
+}
+
+/// Replaces the characters for which Telegraf discards the whole response. It accepts `.` and `-`, which ZooKeeper's
+/// keys have too, except at the start.
+fn plain_key(key: &str) -> String {
+    let is_plain = |at, c: char| c.is_ascii_alphanumeric() || at > 0 && matches!(c, '.' | '-');
+    key.char_indices().map(|(at, c)| if is_plain(at, c) { c } else { '_' }).collect()
+}
+
+fn lines(rows: &[Metric], key_of: fn(&str) -> String) -> String {
     let mut out = String::new();
     for Metric { name, help: _, value } in rows {
         match value {
             Value::Text(text) => line(&mut out, name, text),
             Value::Gauge(number) | Value::Counter(number) => line(&mut out, name, &Plain(*number)),
             Value::Gauges(several) | Value::Counters(several) => {
-                for (key, number) in several {
-                    line(&mut out, &format!("{key}_{name}"), &Plain(*number));
+                for (key, number) in merged(several, key_of) {
+                    line(&mut out, &format!("{key}_{name}"), &Plain(number));
                 }
             }
             Value::Basic(all) => summary(&mut out, name, all),
@@ -29,6 +45,25 @@ pub fn mntr(rows: &[Metric]) -> String {
         }
     }
     out
+}
+
+/// Renames the keys, and adds up the numbers whose keys become equal.
+fn merged(several: &[(String, Number)], key_of: fn(&str) -> String) -> BTreeMap<String, Number> {
+    let real = |number| match number {
+        Number::Whole(number) => number as f64,
+        Number::Real(number) => number,
+    };
+    let mut merged = BTreeMap::new();
+    for (key, number) in several {
+        let add = |sum: &mut Number| {
+            *sum = match (*sum, *number) {
+                (Number::Whole(one), Number::Whole(other)) => Number::Whole(one.saturating_add(other)),
+                (one, other) => Number::Real(real(one) + real(other)),
+            }
+        };
+        merged.entry(key_of(key)).and_modify(add).or_insert(*number);
+    }
+    merged
 }
 
 fn advanced(out: &mut String, name: &str, all: &Distribution) {
@@ -95,13 +130,22 @@ mod tests {
             mntr(&one_of_each()),
             "zk_server_state\tstandalone\nzk_znode_count\t9\nzk_avg_latency\t0.6186\n\
              zk_last_client_response_size\t-1\nzk_connection_rejected\t1\n\
-             zk_a_quota_count_limit_per_namespace\t7\nzk_b\"\\_quota_count_limit_per_namespace\t-1\n\
+             zk_a_quota_count_limit_per_namespace\t7\nzk_b___quota_count_limit_per_namespace\t-1\n\
              zk_avg_fsynctime\t1.3125\nzk_min_fsynctime\t0\nzk_max_fsynctime\t3\nzk_cnt_fsynctime\t4\n\
              zk_sum_fsynctime\t5\nzk_avg_readlatency\t1.3125\nzk_min_readlatency\t0\nzk_max_readlatency\t3\n\
              zk_cnt_readlatency\t4\nzk_sum_readlatency\t5\nzk_p50_readlatency\t1\nzk_p95_readlatency\t3\n\
              zk_p99_readlatency\t4\nzk_p999_readlatency\t5\n"
         );
         assert_eq!(whole(f64::NAN), 0);
+    }
+
+    #[test]
+    fn names_of_quotas_become_plain_keys_except_in_json() {
+        let names = ["caf\u{e9}", "caf\u{e8}", "host:8080", "my-app.v2", ".a b"];
+        let value = Value::Gauges(names.map(|name| (name.to_owned(), Number::Whole(2))).into());
+        let rows = [Metric { name: "q", help: "", value }];
+        assert_eq!(mntr(&rows), "zk__a_b_q\t2\nzk_caf__q\t4\nzk_host_8080_q\t2\nzk_my-app.v2_q\t2\n");
+        assert!(names.iter().all(|name| mntr_verbatim(&rows).contains(&format!("zk_{name}_q\t2\n"))));
     }
 
     #[test]

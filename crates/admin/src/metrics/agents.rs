@@ -27,9 +27,9 @@ fn mntr(metrics: &Metrics) -> String {
     four_letter::mntr(&metrics.table())
 }
 
-/// Returns the leading run of letters, digits and `_`.
+/// Returns the leading run of ASCII letters, digits and `_`.
 fn name(text: &str) -> &str {
-    text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
+    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().unwrap_or_default()
 }
 
 /// Datadog's `zk` check reads the lines of `stat` by position. The statistics start after an empty line.

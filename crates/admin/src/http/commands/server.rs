@@ -115,7 +115,7 @@ pub(super) fn last_snapshot(server: &ServerHandle) -> LastSnapshot {
 
 /// Returns the output of `mntr` as key-value pairs.
 pub(super) fn monitor(server: &ServerHandle) -> Ordered<Value> {
-    let text = four_letter::mntr(&server.metrics.table());
+    let text = four_letter::mntr_verbatim(&server.metrics.table());
     let pairs = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
     let value = |text: &str| {
         let whole = text.parse::<i64>().map(Value::from);

@@ -18,6 +18,7 @@ mod install;
 mod leadership;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
+mod log_syncs;
 mod memory;
 mod removal;
 mod scheduling;
@@ -257,6 +258,10 @@ pub struct CoreStatus {
     pub proposals: Proposals,
     /// Commands that were committed while this server led.
     pub commits: u64,
+    /// Times that a server caught up from this leader's log, after a new link or an election.
+    pub log_syncs: u64,
+    /// Sessions that were resumed on other servers while this server led.
+    pub remote_resumes: u64,
 }
 
 /// The link to another node.
@@ -274,6 +279,7 @@ struct Link {
     was_up: MonoTime,
     /// The node's match index at its last failed snapshot fetch, and the number of failures at that index.
     failed_fetches: (LogIndex, u64),
+    sync: log_syncs::LogSync,
 }
 
 /// The consensus state machine of one server. See the module documentation.
@@ -424,6 +430,7 @@ impl Core {
         self.leave_stalled_disk(now);
         self.lease.set_quorum_stopped(self.is_quorum_stopped());
         self.retry_silent_fetchers(now);
+        self.count_log_syncs();
         self.announce_detached(now);
         self.share_load(now);
     }
@@ -440,7 +447,16 @@ impl Core {
         let failed_fetches = (LogIndex(0), 0);
         self.links.insert(
             node,
-            Link { server, version, up: true, has_stopped: false, heard: now, was_up: now, failed_fetches },
+            Link {
+                server,
+                version,
+                up: true,
+                has_stopped: false,
+                heard: now,
+                was_up: now,
+                failed_fetches,
+                sync: Default::default(),
+            },
         );
         self.compare_software();
         // Reports may have been lost with the previous link, or with an earlier process of that server.
@@ -732,13 +748,16 @@ impl Core {
             expiry: self.leader.as_ref().map_or_else(ExpiryStatus::default, |l| l.expiry.status()),
             leading_since: self.leader.as_ref().map(|_| self.reconfiguring.since),
             proposals: self.batch.proposals(),
+            remote_resumes: self.replica.remote_resumes,
             ..self.status.clone()
         }
     }
 
-    /// Sets the statistics of proposals and commits to zero.
+    /// Sets the statistics of proposals, commits, syncs and resumed sessions to zero.
     pub fn reset_proposals(&mut self) {
         self.status.commits = 0;
+        self.status.log_syncs = 0;
+        self.replica.remote_resumes = 0;
         self.batch.reset_proposals();
     }
 
@@ -862,6 +881,7 @@ impl Core {
         let needs_disk = output.needs_disk();
         let Output { number, messages, install, append, hard_state, must_sync, .. } = output;
         for message in messages {
+            self.note_snapshot_offer(&message);
             if !message.is_receipt() || self.peer_version(message.to()) >= RECEIPTS_VERSION {
                 self.send(message.to(), &PeerFrame::Consensus(message), false);
             }

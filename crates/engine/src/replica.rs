@@ -224,6 +224,8 @@ pub struct Replica {
     /// Sessions whose connection is on this server: their generations, and the frontends that have them.
     attached: HashMap<SessionId, (Generation, FrontendId), FixedState>,
     pub(crate) silence: SilenceTracker,
+    /// Sessions that were resumed on other servers while this server led.
+    pub(crate) remote_resumes: u64,
     /// The first session that [`detach_inherited`](Self::detach_inherited) has not examined.
     next_inherited: Option<SessionId>,
     /// Pending writes that were submitted ahead of earlier reads of their sessions.
@@ -285,6 +287,7 @@ impl Replica {
             pending: Pending::default(),
             attached: HashMap::default(),
             silence: SilenceTracker::default(),
+            remote_resumes: 0,
             next_inherited: None,
             pin_before: HashSet::default(),
             free_versions_at: MonoTime::ZERO,
@@ -797,6 +800,9 @@ impl Replica {
         leader: Option<&mut Leader>,
         now: MonoTime,
     ) {
+        if leader.is_some() && matches!(outcome, Outcome::Attached { server, .. } if server != self.slot) {
+            self.remote_resumes += 1;
+        }
         match (outcome, key) {
             (Outcome::Write(verdict), Some(Key::Write(id))) if is_ours => self.reply(id, verdict),
             (Outcome::EndVoid { reason, .. }, Some(Key::Write(id))) if is_ours => {

@@ -152,3 +152,21 @@ fn collectd_and_opentelemetry_find_their_metrics() {
         }
     }
 }
+
+/// Zabbix's template "Zookeeper by HTTP" marks an item as unsupported if its key is missing.
+#[test]
+fn zabbix_finds_its_metrics() {
+    let everywhere = "server_state uptime version avg_latency bytes_received_count commit_count diff_count snap_count \
+        looking_count global_sessions local_sessions connection_drop_count connection_rejected \
+        connection_revalidate_count revalidate_count max_file_descriptor_count avg_election_time cnt_election_time \
+        avg_fsynctime cnt_fsynctime avg_snapshottime cnt_snapshottime";
+    let on_leaders =
+        "pending_syncs quorum_size learners synced_followers synced_non_voting_followers synced_observers";
+    for (metrics, more) in [(idle_metrics(), ""), (leader_metrics(), on_leaders)] {
+        let text = mntr(&metrics);
+        let fields = telegraf(&text).unwrap();
+        for key in everywhere.split(' ').chain(more.split_whitespace()) {
+            assert!(fields.contains_key(key), "{key}");
+        }
+    }
+}

@@ -332,6 +332,16 @@ impl Metrics {
                 status.commits,
             ),
             Metric::counter(
+                "revalidate_count",
+                "Sessions resumed on other servers while this server was leader",
+                status.remote_resumes,
+            ),
+            Metric::counter(
+                "diff_count",
+                "Times that a server caught up from this leader's log, without a snapshot",
+                status.log_syncs,
+            ),
+            Metric::counter(
                 "snap_count",
                 "Snapshots sent to other servers",
                 self.sources.snapshots_sent.load(Ordering::Relaxed),

@@ -40,6 +40,7 @@ impl Replica {
             held_back,
             held_bytes: _,
             snapshot_threshold: _,
+            remote_resumes: _,
         } = self;
         let state = state.read();
         let is_over = |session: &&ostler_types::SessionId| state.session(**session).is_none();

@@ -6,7 +6,7 @@ use ostler_wire::Request;
 
 use crate::content::{dump, files};
 use crate::ensemble::{Ensemble, Member};
-use crate::server::block_on;
+use crate::server::{block_on, wait_for};
 
 /// Creates `/NAME-0` and so on.
 pub async fn write(client: &Client, name: &str, count: usize) {
@@ -81,10 +81,17 @@ fn a_lagging_server_catches_up_from_a_snapshot() {
                 ensemble.wait_until_all_serve();
             }
         }
+        let leader = ensemble.wait_until_all_serve();
+        let has =
+            |ensemble: &Ensemble, line| ensemble.servers[leader].ask("mntr").lines().any(|it| it == line);
+        wait_for("the sync of the other follower", || !has(&ensemble, "zk_diff_count\t0"));
+        ensemble.servers[leader].ask("srst");
+        wait_for("the reset", || has(&ensemble, "zk_diff_count\t0"));
         ensemble.servers[late].start();
         ensemble.wait_until_all_serve();
         ensemble.servers[late].wait_for_log("this server is behind; fetching a snapshot");
         compare(&ensemble.servers).await;
+        assert!(has(&ensemble, "zk_diff_count\t0"), "a snapshot is no sync from the log");
     });
 }
 

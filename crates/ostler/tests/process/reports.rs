@@ -3,6 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use ostler_client::connection::ConnectOptions;
 use ostler_types::{CreateMode, open_acl};
 
 use crate::member_servers::Ensemble;
@@ -52,6 +53,27 @@ fn a_leader_and_a_follower_show_zookeepers_metrics() {
     assert!(!ensemble.word(follower, "srvr").contains("Proposal"));
     assert_eq!(figure(&ensemble, leader, "zk_peer_state").as_deref(), Some("leading - broadcast"));
     assert_eq!(figure(&ensemble, follower, "zk_peer_state").as_deref(), Some("following - broadcast"));
+}
+
+#[test]
+fn a_leader_counts_syncs_and_sessions_that_resume_elsewhere() {
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(&[1, 2, 3], "");
+    let leader = ensemble.leader(&[1, 2, 3]);
+    let follower = 1 + leader % 3;
+    ensemble.stop(follower);
+    let before = number(&ensemble, leader, "zk_diff_count");
+    ensemble.start(follower);
+    ensemble.wait_for_mode(follower, &["follower"]);
+    wait_for("a sync from the log", || number(&ensemble, leader, "zk_diff_count") > before);
+    block_on(async {
+        let first = ensemble.client(follower).await;
+        let options = ConnectOptions { resume: Some(first.session().clone()), ..ConnectOptions::default() };
+        let _at_leader = ensemble.connect(leader, options.clone()).await;
+        let _at_follower = ensemble.connect(follower, options).await;
+        wait_for("a revalidation", || number(&ensemble, leader, "zk_revalidate_count") > 0);
+    });
+    assert_eq!([leader, follower].map(|id| number(&ensemble, id, "zk_revalidate_count")), [1, 0]);
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod proxy;
 mod sasl;
 mod snapshot_reader;
 mod tree_model;
+mod values;
 mod zookeeper_files;
 
 pub use client_codec::client_codec;
@@ -29,4 +30,5 @@ pub use proxy::proxy;
 pub use sasl::sasl;
 pub use snapshot_reader::snapshot_reader;
 pub use tree_model::tree_model;
+pub use values::values;
 pub use zookeeper_files::zookeeper_files;

@@ -3,6 +3,8 @@
 
 #[path = "house/modules.rs"]
 mod modules;
+#[path = "house/parsers.rs"]
+mod parsers;
 #[path = "house/prose.rs"]
 mod prose;
 

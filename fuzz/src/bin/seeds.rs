@@ -18,6 +18,7 @@ fn main() -> io::Result<()> {
     zookeeper_files(&mut seeds, &crates.join("zkfiles/tests/golden"))?;
     key_stores(&mut seeds, &crates.join("tls/tests/stores"))?;
     configurations(&mut seeds)?;
+    values(&mut seeds)?;
     peers(&mut seeds)?;
     for seed in 0..8u64 {
         let mut state = seed + 1;
@@ -282,6 +283,21 @@ fn configurations(seeds: &mut Seeds) -> io::Result<()> {
         }
     }
     seeds.add("config", "every", &every)
+}
+
+fn values(seeds: &mut Seeds) -> io::Result<()> {
+    let texts = [
+        "true",
+        "1.5GiB",
+        "1h 30min ago",
+        "@1797732600.25",
+        "yesterday 2:05pm",
+        "2026-W49-2T14:05:30,25+01:00",
+        "2026.12.20 14:05:30.123456",
+        "Sun Dec 20 02:05:30 PM CET 2026",
+        "zk://a:1, [fe80::1%eth0]:2/app",
+    ];
+    texts.iter().enumerate().try_for_each(|(at, text)| seeds.add("values", &at.to_string(), text.as_bytes()))
 }
 
 fn peers(seeds: &mut Seeds) -> io::Result<()> {

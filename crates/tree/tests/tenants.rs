@@ -106,6 +106,20 @@ fn parse(name: &str, words: &str) -> Result<Tenant, TenantError> {
 }
 
 #[test]
+fn a_definition_without_a_version_is_version_1() {
+    let tenant = parse("a", "subtree=/a weight=2").unwrap();
+    assert_eq!(
+        (Tenant::VERSION, &*tenant.text()),
+        (1, "subtree=/a\nweight=2\n"),
+        "0.3.0 must accept this text"
+    );
+    for version in [1, 2] {
+        let error = parse("a", &format!("version={version} subtree=/a")).unwrap_err().to_string();
+        assert!(error.contains("expected version 1"), "{error}");
+    }
+}
+
+#[test]
 fn a_tenant_above_its_limits_can_shrink_and_keeps_them_without_its_subtree() {
     let (mut world, a) = (World::new(), Tenant::new("a", "/a"));
     world.write("ip", &[create("/a", "12345"), create("/a/b", "123"), create("/a/c", "")]).unwrap();

@@ -34,6 +34,10 @@ pub struct Tenant {
 }
 
 impl Tenant {
+    /// The version of the text. Version 1 has no `version` line, because 0.3.0 rejects one and all members must agree.
+    /// A later version starts with `version=N`, from the feature level that introduces it.
+    pub const VERSION: u32 = 1;
+
     /// A tenant of weight 1 without limits.
     pub fn new(name: &str, subtree: &str) -> Tenant {
         Tenant {
@@ -60,6 +64,7 @@ impl Tenant {
                 "identity" => tenant.identities.push(Tenant::parse_identity(value)?),
                 "network" => tenant.networks.push(Tenant::parse_network(value)?),
                 _ if !seen.insert(key) => return Err(invalid("line", line, "this key only once")),
+                "version" => return Err(invalid("line", line, "version 1, which has no such line")),
                 "subtree" => tenant.subtree = value.into(),
                 "weight" => tenant.weight = value.parse().map_err(no_number)?,
                 "maxSessions" => tenant.max_sessions = Some(value.parse().map_err(no_number)?),

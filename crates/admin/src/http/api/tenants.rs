@@ -29,6 +29,7 @@ enum Resource {
 #[derive(Serialize)]
 struct TenantJson<'t> {
     name: &'t str,
+    version: u32,
     subtree: &'t str,
     weight: u32,
     identities: Vec<String>,
@@ -77,6 +78,7 @@ fn describe<'t>(tenant: &'t Tenant, caller: &Caller, context: &Context) -> Tenan
     };
     TenantJson {
         name,
+        version: Tenant::VERSION,
         subtree,
         weight: *weight,
         identities: tenant.identities.iter().map(shown).collect(),

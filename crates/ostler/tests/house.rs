@@ -387,6 +387,13 @@ fn crates_for_users_can_be_published_and_others_cannot() {
 }
 
 #[test]
+fn the_features_of_release_0_2_0_exist() {
+    for name in ["types", "client", "tree", "engine"] {
+        assert!(read_manifest(&crate_directory(name))["features"].get("planted").is_some(), "{name}");
+    }
+}
+
+#[test]
 fn only_replication_names_the_raft_library() {
     for manifest in manifests() {
         let names = |table: &Table| ["raft", "raft-proto"].iter().any(|raft| table.contains_key(*raft));

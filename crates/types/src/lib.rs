@@ -35,3 +35,9 @@ pub use password::session_password;
 pub use path::{PathError, ZnodePath};
 pub use stat::{Stat, StoredStat};
 pub use watch::{AddWatchMode, EventType, WatcherKind};
+
+/// Lets programs written for 0.2.0 fill the field `plants` of the client's `machine::Config`.
+#[doc(hidden)]
+pub mod planted {
+    pub type Plants = ();
+}

@@ -14,7 +14,8 @@ use ostler_types::{
 
 use crate::acl::{self, AclId, AclList};
 use crate::command::MAX_BOOT;
-use crate::quota::QuotaNode;
+use crate::digest;
+use crate::quota::{QUOTA_ROOT, QuotaNode, STATS};
 use crate::session::{Lane, NextSecret, Session};
 use crate::state::{MAX_BOOTSTRAP_ZXID, Position, State};
 use crate::tree::Tree;
@@ -293,6 +294,53 @@ impl Importer {
         local.fold(tree.sums().agreement, u64::wrapping_sub).wrapping_add(self.state.sessions.digest())
     }
 
+    /// A digest of what [`replica_digest`](Self::replica_digest) omits, except for the data that
+    /// [`recount_all_quotas`](Self::recount_all_quotas) and [`finish`](Self::finish) replace.
+    pub fn built_in_digest(&self) -> u64 {
+        let tree = &self.state.tree;
+        let of_znode = |id| {
+            let (znode, path) = (tree.znodes.get(id), tree.znodes.path(id));
+            let data = znode.data.as_deref().filter(|_| counted_subtree(&path).is_none());
+            let sums =
+                digest::of_znode(&znode.meta, digest::of_content(&path, data), digest::of_acl(tree.acl(id)));
+            // ZooKeeper 3.4 lacks this znode.
+            if path == "/zookeeper/config" { 0 } else { sums.agreement }
+        };
+        self.subtree(self.find("/zookeeper")).skip(1).map(of_znode).fold(0, u64::wrapping_add)
+    }
+
+    /// Recounts the usage of quotas, also where the limits were deleted. ZooKeeper does not log usage, so there each
+    /// server's snapshot has the count of a different time.
+    pub fn recount_all_quotas(&mut self) {
+        let paths: Vec<String> =
+            self.subtree(self.find(QUOTA_ROOT)).map(|id| self.state.tree.znodes.path(id)).collect();
+        for subtree in paths.iter().filter_map(|path| counted_subtree(path)) {
+            self.state.transaction(None).recount(subtree);
+        }
+    }
+
+    /// Returns the error that [`finish`](Self::finish) would.
+    ///
+    /// # Errors
+    /// The tree is not a valid server state.
+    pub fn check(&self, last: Zxid) -> Result<(), ImportError> {
+        if last < Zxid::ZERO || last > MAX_BOOTSTRAP_ZXID {
+            return Err(ImportError::Zxid(last));
+        }
+        let tree = &self.state.tree;
+        if tree.znodes.len() == 0 {
+            return Err(ImportError::NoRoot);
+        }
+        let owners = tree.ephemeral_owners().filter(|&owner| self.state.sessions.get(owner).is_some());
+        match owners
+            .flat_map(|owner| tree.ephemerals(owner))
+            .find(|&id| tree.znodes.get(id).child_count() > 0)
+        {
+            Some(id) => Err(ImportError::EphemeralParent(tree.znodes.path(id))),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the state of a standalone server that continues after the transaction `last`. Like ZooKeeper at startup,
     /// removes ephemerals without a session and recounts quotas.
     ///
@@ -300,12 +348,7 @@ impl Importer {
     /// The tree is not a valid server state.
     /// It is not the tree of a server that could go on.
     pub fn finish(mut self, last: Stamp) -> Result<Imported, ImportError> {
-        if last.zxid < Zxid::ZERO || last.zxid > MAX_BOOTSTRAP_ZXID {
-            return Err(ImportError::Zxid(last.zxid));
-        }
-        if self.state.tree.znodes.len() == 0 {
-            return Err(ImportError::NoRoot);
-        }
+        self.check(last.zxid)?;
         let before = self.state.tree.ephemeral_count();
         let dead: Vec<SessionId> =
             self.state.ephemeral_owners().filter(|&owner| self.state.sessions.get(owner).is_none()).collect();
@@ -320,7 +363,7 @@ impl Importer {
         for acl in std::mem::take(&mut self.acls).into_values() {
             self.state.tree.acls.release(acl);
         }
-        let count_znodes = self.count_znodes()?;
+        let count_znodes = self.count_znodes();
 
         let mut state = self.state;
         state.tree.add_missing_built_in();
@@ -339,18 +382,14 @@ impl Importer {
         Ok(Imported { state, orphans, hidden, locked, containers, ttls, unknown_schemes })
     }
 
-    /// Counts and validates the special znodes. Uses the indexes, because a live migration runs this while clients wait.
-    fn count_znodes(&self) -> Result<ZnodeCounts, ImportError> {
+    /// Counts the special znodes. Uses the indexes, because a live migration runs this while clients wait.
+    fn count_znodes(&self) -> ZnodeCounts {
         let tree = &self.state.tree;
-        let mut ephemerals = tree.ephemeral_owners().flat_map(|owner| tree.ephemerals(owner));
-        if let Some(id) = ephemerals.find(|&id| tree.znodes.get(id).child_count() > 0) {
-            return Err(ImportError::EphemeralParent(tree.znodes.path(id)));
-        }
         let (containers, ttls) = self.state.container_and_ttl_counts();
         let has_locked = self.state.acl_lists().any(|(_, list)| is_deny_all_acl(list));
         let candidates = self.subtree(has_locked.then_some(ZnodeId::ROOT));
         let locked = candidates.filter(|&id| is_deny_all_acl(tree.acl(id))).count();
-        Ok(ZnodeCounts { locked, containers, ttls })
+        ZnodeCounts { locked, containers, ttls }
     }
 
     /// Returns `top` and its descendants.
@@ -394,6 +433,11 @@ impl Importer {
 /// Splits a path into parent path and name. The root's path is empty, never "/".
 fn split(path: &str) -> Option<(&str, &str)> {
     path.rsplit_once('/').filter(|&(parent, name)| parent != "/" && !name.is_empty())
+}
+
+/// The subtree whose usage the znode at `path` holds, if any.
+fn counted_subtree(path: &str) -> Option<&str> {
+    path.strip_prefix(QUOTA_ROOT)?.strip_suffix(STATS)?.strip_suffix('/')
 }
 
 /// Counts of znodes that the state does not track.

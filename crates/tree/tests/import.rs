@@ -368,6 +368,30 @@ fn the_replica_digest_covers_acls_and_sessions_but_not_local_znodes() {
 }
 
 #[test]
+fn usage_without_limits_is_recounted_so_that_all_servers_agree() {
+    let stats = "/zookeeper/quota/a/zookeeper_stats";
+    let [mut one, mut other] = ["count=1,bytes=0", "count=7,bytes=9"].map(|counted| {
+        let mut importer = Importer::of_new_server(1);
+        for (path, number) in ["/a", "/zookeeper/quota/a", stats].into_iter().zip(1..) {
+            apply(&mut importer, &create(path, 0, 1), number);
+        }
+        importer.set_data(stats, Some(counted.as_bytes()), 0, Stamp { zxid: Zxid(3), time_ms: 0 });
+        importer
+    });
+    assert_eq!(one.built_in_digest(), other.built_in_digest());
+    let before = one.built_in_digest();
+    apply(&mut one, &Change::SetData { path: "/zookeeper/quota/a".into(), version: 1 }, 4);
+    assert_ne!(one.built_in_digest(), before);
+    apply(&mut other, &Change::SetData { path: "/zookeeper/quota/a".into(), version: 1 }, 4);
+    let [one, other] = [one, other].map(|mut importer| {
+        importer.recount_all_quotas();
+        finished(importer, 4)
+    });
+    assert_eq!(one.agreement_digest(), other.agreement_digest());
+    assert_eq!(one.lookup(stats).unwrap().data(), Some(&b"count=1,bytes=1"[..]));
+}
+
+#[test]
 fn the_end_of_a_session_deletes_what_it_owns_and_what_it_names() {
     let state = server_after(&[
         Change::Open(1),

@@ -30,6 +30,7 @@ mod resolve;
 mod summary;
 mod table;
 mod word;
+mod zookeeper_settings;
 
 pub use membership_files::MembershipFiles;
 pub use model::{
@@ -48,6 +49,7 @@ pub use reader::ReadFile;
 pub use summary::settings as shown;
 pub use table::{Class, Setting, find, sections};
 pub use word::{Effect, TELNET_CLOSE, Whitelist, Word};
+pub use zookeeper_settings::{Difference, Release, ZooKeeperSettings};
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -113,7 +115,9 @@ pub fn standalone_default(overrides: &Overrides) -> Result<Loaded, ConfigError> 
 pub fn read_file(path: &Path, overrides: &Overrides) -> Result<Loaded, ConfigError> {
     let source = path.display().to_string();
     let bytes = read_bytes(path).map_err(|error| ConfigError::Unreadable { from: source.clone(), error })?;
-    let mut loaded = parse_with(&source, Some(path), &bytes, overrides, &read_bytes)?;
+    let load = |bytes: &[u8]| parse_with(&source, Some(path), bytes, overrides, &read_bytes);
+    let mut loaded = load(&bytes)?;
+    loaded.notes.extend(zookeeper_settings::notes(&source, &bytes, &loaded.config, &load));
     let warning = if has_passwords(&loaded.config) { exposed(path, "credentials") } else { None };
     loaded.notes.extend(warning.map(|warning| Note::new(&source, None, warning)));
     Ok(loaded)

@@ -37,7 +37,10 @@ pub struct Problem {
 
 /// A warning about a configuration that is accepted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Note(Problem);
+pub struct Note {
+    problem: Problem,
+    is_harmful: bool,
+}
 
 /// A line number. `Whole` sorts after all numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,7 +59,16 @@ impl Problem {
 
 impl Note {
     pub fn new(source: &str, line: Option<u32>, text: String) -> Note {
-        Note(Problem::new(source, line, text))
+        Note { problem: Problem::new(source, line, text), is_harmful: false }
+    }
+
+    /// Whether this is about a line that ZooKeeper ignores, and that [harms](crate::Difference::is_harmful) its clients.
+    pub fn is_harmful(&self) -> bool {
+        self.is_harmful
+    }
+
+    pub(crate) fn harmful(self, is_harmful: bool) -> Note {
+        Note { is_harmful, ..self }
     }
 }
 
@@ -71,7 +83,7 @@ impl fmt::Display for Problem {
 
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.problem.fmt(f)
     }
 }
 

@@ -513,7 +513,7 @@ fn without_hashes(value: &str) -> String {
 }
 
 /// Formats `key=value` for a message, omitting values that may be secret.
-fn assignment(name: &str, value: &str) -> String {
+pub(crate) fn assignment(name: &str, value: &str) -> String {
     if is_secret(name) {
         return printable(name);
     }

@@ -173,6 +173,11 @@ pub(crate) fn is_for_ensembles(setting: &Setting) -> bool {
     ensemble::SETTINGS.iter().any(|row| row.name == setting.name)
 }
 
+/// Whether a setting is listed as specific to Ostler.
+pub(crate) fn is_extension(setting: &Setting) -> bool {
+    extensions::SETTINGS.iter().any(|row| row.name == setting.name)
+}
+
 /// Every name and alias, paired with its lower-case form.
 static NAMES: LazyLock<Vec<(String, &'static str)>> = LazyLock::new(|| {
     let names = settings().flat_map(|s| std::iter::once(s.name).chain(s.aliases.iter().copied()));

@@ -465,6 +465,23 @@ class WhatIsServed(Starts):
         self.assertIn("options: --take-over-zookeeper", self.served(*start)[0])
         self.assertIn("options: ", self.served(*start, ZOO_CFG_takeOverZooKeeper="false")[0])
 
+    def test_settings_that_zookeeper_ignored_stop_a_takeover_and_are_logged_otherwise(self):
+        def served(**variables):
+            file = self.directory / "served.cfg"
+            file.write_text("\n".join(self.served(**variables)[0][:-1]))
+            return [program(), "serve", file, "--take-over-zookeeper"]
+
+        def notes(**variables):
+            return subprocess.run([*served(**variables), "--print-config"], capture_output=True, text=True, check=True).stdout
+
+        self.assertNotIn("ZooKeeper ignores", notes(JVMFLAGS="-Dzookeeper.skipACL=yes -Djute.maxbuffer=65536"))
+        self.assertIn("ZooKeeper ignores -DskipACL=yes", notes(JVMFLAGS="-DskipACL=yes"))
+        self.files("data/version-2/snapshot.0", "data/version-2/log.1")
+        for variables in ({"JVMFLAGS": "-DskipACL=yes"}, {"ZOO_CFG_EXTRA": "zookeeper.skipACL=yes"}, {"ZOO_CFG_jute_maxbuffer": "65536"}):
+            done = subprocess.run(served(**variables), capture_output=True, text=True, check=False, timeout=60)
+            self.assertEqual(done.returncode, 2, done.stderr)
+            self.assertIn("was not taken over", done.stderr)
+
     def test_variables_count_at_each_start_without_the_entrypoint_too(self):
         later = "ZOO_TICK_TIME=3000 made_by_entrypoint= exec zkServer.sh start-foreground"
         self.assertIn("tickTime=3000", self.served("sh", "-c", later, ZOO_TICK_TIME="1000")[0])

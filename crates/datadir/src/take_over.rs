@@ -67,6 +67,14 @@ pub fn open_standalone(config: &DataConfig, waits_for: &StartupStatus) -> Result
     Ok(data_dir)
 }
 
+/// Whether the next start would be this server's first on ZooKeeper's data.
+pub fn is_pending(config: &DataConfig) -> bool {
+    config.take_over_zookeeper
+        && files(config).is_ok_and(|files| !files.is_empty())
+        && !config.data_dir.join(MARKER_FILE).exists()
+        && !recovery::directories(config).0.join("identity").exists()
+}
+
 /// Reads the files of ZooKeeper, if there are any and they are to be taken over.
 pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeeperData, RecoveryError> {
     if !config.take_over_zookeeper || files(config)?.is_empty() {

@@ -111,6 +111,10 @@ fn serve_beside_zookeeper(loaded: Loaded, settings: &[String], options: &ServeOp
 }
 
 fn run_server(loaded: Loaded) -> Exit {
+    if let Err(error) = ostler_move::check_take_over(&loaded) {
+        eprintln!("ostler: {error}");
+        return Exit::Usage;
+    }
     if let Err(error) = ostler_move::check_no_move_is_open(&loaded.config) {
         eprintln!("ostler: {error}");
         return Exit::DataUnusable;

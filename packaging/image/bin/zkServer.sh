@@ -49,6 +49,8 @@ with_jvm_flags() {
     umask 077
     {
         printf '# Made by zkServer.sh at each start, of JVMFLAGS and %s.\n%s\n' "$config" "$settings"
+        # By this line, the server tells which of the settings ZooKeeper would have ignored.
+        echo "# End of the JVM's properties."
         cat "$config"
     } >"$made.new"
     mv "$made.new" "$made"

@@ -62,7 +62,8 @@ pub fn ask(layout: &Layout, request: &Request) -> Result<Response> {
     response.map_err(|error| {
         Error(format!(
             "cannot reach Ostler through {}: {error}. Check that `ostler serve FILE --beside-zookeeper` is running \
-             on this host, and run this command as the same user",
+             on this host and sees the same directory (systemd's PrivateTmp hides /tmp), and run this command as the \
+             same user",
             layout.directory().join(SOCKET).display()
         ))
     })

@@ -2,19 +2,35 @@
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use ostler_config::DataConfig;
 use ostler_datadir::offline::new_data::{io_error, sync};
 use ostler_datadir::offline::zookeeper::{FENCE, VERSION_2, write_fence};
 use ostler_storage::private_file;
+use serde::{Deserialize, Serialize};
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, bail};
 use crate::machine::Record;
 
 const DIRECTORY: &str = "ostler.move";
 const RECORD: &str = "state.json";
+/// The version of [`RECORD`]. A new field needs no new version if older releases may ignore it.
+const RECORD_VERSION: u32 = 1;
+
+#[derive(Serialize)]
+struct Stored<'r> {
+    version: u32,
+    #[serde(flatten)]
+    record: &'r Record,
+}
+
+#[derive(Deserialize)]
+struct Header {
+    /// 0.3.0 writes version 1 without this field.
+    version: Option<u32>,
+}
 
 #[derive(Clone)]
 pub struct Layout {
@@ -112,17 +128,43 @@ impl Layout {
             Lock::ZooKeeper => "zookeeper.lock",
             Lock::Stop => "stop.lock",
         });
-        let file = private_file().read(true).write(true).create(true).open(&path).map_err(|error| {
-            Error(format!(
-                "cannot open {}: {error}; Ostler and ZooKeeper must run as the same user",
-                path.display()
-            ))
-        })?;
+        let file = private_file().read(true).write(true).create(true).open(&path);
+        let file = file.map_err(|error| self.explain(&path, &error, rustix::process::geteuid().as_raw()))?;
         match take(&file) {
             Ok(()) => Ok(Some(file)),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(io_error("lock", &path)(error).into()),
         }
+    }
+
+    /// Describes a failure of `user` to open a file of the directory.
+    fn explain(&self, path: &Path, error: &io::Error, user: u32) -> Error {
+        let owner = path.ancestors().take(2).find_map(|path| Some((path, path.metadata().ok()?.uid())));
+        let cause = match owner {
+            Some((owned, owner)) if owner != user && error.kind() == io::ErrorKind::PermissionDenied => {
+                format!(
+                    "{} belongs to uid {owner}, but this process runs as uid {user}. {}",
+                    owned.display(),
+                    self.remedy_for_owner(user)
+                )
+            }
+            _ => "check that its file system is writable for this process".to_owned(),
+        };
+        Error(format!("cannot open {}: {error}; {cause}", path.display()))
+    }
+
+    pub fn remedy_for_owner(&self, user: u32) -> String {
+        let mut dirs = vec![self.data_dir.display().to_string(), self.log_dir.display().to_string()];
+        dirs.dedup();
+        format!(
+            "Run ZooKeeper, its guard and Ostler as the same user. If one of them was started as another user by \
+             mistake, run `chown -R {user} {}`",
+            dirs.join(" ")
+        )
+    }
+
+    pub fn remove(&self, name: &str) -> Result<()> {
+        remove_file(&self.directory().join(name))
     }
 
     pub fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
@@ -145,16 +187,26 @@ impl Layout {
 
     pub fn load_record(&self) -> Result<Record> {
         let Some(bytes) = self.read(RECORD)? else { return Ok(Record::default()) };
-        serde_json::from_slice(&bytes).map_err(|error| {
+        let path = self.directory().join(RECORD);
+        let corrupt = |error| {
             Error(format!(
                 "{} is corrupt: {error}; see \"Manual recovery\" in docs/manual/live-migration.md",
-                self.directory().join(RECORD).display()
+                path.display()
             ))
-        })
+        };
+        let Header { version } = serde_json::from_slice(&bytes).map_err(corrupt)?;
+        if let Some(version) = version.filter(|&version| version > RECORD_VERSION) {
+            bail!(
+                "{} has version {version}, but this release reads only up to version {RECORD_VERSION}; run the newer \
+                 release of Ostler that wrote it",
+                path.display()
+            );
+        }
+        serde_json::from_slice(&bytes).map_err(corrupt)
     }
 
     pub fn save_record(&self, record: &Record) -> Result<()> {
-        self.write(RECORD, &serde_json::to_vec(record)?)
+        self.write(RECORD, &serde_json::to_vec(&Stored { version: RECORD_VERSION, record })?)
     }
 }
 
@@ -171,5 +223,57 @@ pub fn remove_file(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => Ok(removed.map_err(io_error("remove", path))?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+    use crate::machine::State;
+
+    /// As 0.3.0 writes it.
+    const RELEASED: &str = r#"{"round":1,"goal":"cut","phase":"committed","is_pending":false,"seal":{"end":[1,4294967301],
+        "accepted_epoch":1,"node_id":7,"random":8,"time_ms":9,"lines":{"1":"a:1:2:participant"}},"digest":5,"reason":null}"#;
+
+    fn layout() -> (tempfile::TempDir, Layout) {
+        let root = tempfile::tempdir().unwrap();
+        let layout = Layout { data_dir: root.path().to_owned(), log_dir: root.path().to_owned() };
+        layout.create().unwrap();
+        (root, layout)
+    }
+
+    #[test]
+    fn a_record_without_a_version_opens_and_keeps_its_fields() {
+        let (_root, layout) = layout();
+        layout.write(RECORD, RELEASED.as_bytes()).unwrap();
+        let record = layout.load_record().unwrap();
+        assert_eq!(record.state(), State::Trial);
+        layout.save_record(&record).unwrap();
+        assert_eq!(layout.load_record().unwrap(), record);
+        let written: Value = serde_json::from_slice(&layout.read(RECORD).unwrap().unwrap()).unwrap();
+        assert_eq!(written["version"], 1);
+        let released: Value = serde_json::from_str(RELEASED).unwrap();
+        released.as_object().unwrap().iter().for_each(|(name, value)| assert_eq!(&written[name], value));
+    }
+
+    #[test]
+    fn a_newer_version_is_not_called_corrupt() {
+        let (_root, layout) = layout();
+        layout.write(RECORD, br#"{"version":2,"goal":"other"}"#).unwrap();
+        let error = layout.load_record().unwrap_err().0;
+        assert!(error.contains("has version 2") && error.contains("newer release"), "{error}");
+    }
+
+    #[test]
+    fn a_directory_of_another_user_is_named_with_the_remedy() {
+        let (root, layout) = layout();
+        let other = root.path().metadata().unwrap().uid() + 1;
+        let error = layout
+            .explain(&layout.directory().join("lock"), &io::ErrorKind::PermissionDenied.into(), other)
+            .0;
+        assert!(error.contains("ostler.move belongs to uid"), "{error}");
+        assert!(error.contains(&format!("`chown -R {other} {}`", root.path().display())), "{error}");
     }
 }

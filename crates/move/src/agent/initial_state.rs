@@ -1,7 +1,7 @@
 //! The first state of the new cluster. Every host derives the same one from its copy and the seals, and stores enough to
 //! derive it again from ZooKeeper's fenced files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_storage::Identity;
 use ostler_tree::{Member, Stamp, State};
@@ -67,17 +67,24 @@ impl InitialState {
 
     fn build(&self, mut copy: Copy) -> Result<State> {
         copy.extend(&self.tail)?;
-        let (source, zxid) = (self.seal(self.source)?, copy.zxid());
-        let end = Zxid(source.end.map_or(0, |(_, zxid)| zxid));
+        let source = self.seal(self.source)?;
+        let (epoch, end) = source.end.map_or((0, Zxid::ZERO), |(epoch, zxid)| (epoch, Zxid(zxid)));
+        // In a resumed trial, this host's ZooKeeper may not have joined the last epoch.
+        copy.epoch = copy.epoch.max(epoch);
+        let zxid = copy.zxid();
         if zxid != end {
             bail!("the copy ends at zxid {zxid}, but the log of server {} at {end}", self.source);
         }
-        let mut state = copy.import.into_importer().finish(Stamp { zxid, time_ms: source.time_ms })?.state;
-        if self.seals.len() > 1 {
-            let members: Result<BTreeMap<_, _>> = self.seals.keys().map(|&host| self.member(host)).collect();
+        let mut importer = copy.import.into_importer();
+        importer.recount_all_quotas();
+        let mut state = importer.finish(Stamp { zxid, time_ms: source.time_ms })?.state;
+        // A host that was given up has no seal, and stays a member.
+        let hosts: BTreeSet<HostId> = self.seals.keys().chain(source.lines.keys()).copied().collect();
+        if hosts.len() > 1 {
+            let members: Result<BTreeMap<_, _>> = hosts.iter().map(|&host| self.member(host)).collect();
             state.reset_membership(members?);
         }
-        for server in self.seals.keys().copied().filter_map(ServerId::new) {
+        for server in hosts.into_iter().filter_map(ServerId::new) {
             let slot = state.membership().slot_of(server).unwrap_or(Slot(1));
             // Session ids are public, so they must not reveal the cluster id.
             state.skip_boots(slot, source.node_id as u32);
@@ -87,12 +94,12 @@ impl InitialState {
 
     /// Uses the line from another host, because a server's own line may have only its listen address.
     fn member(&self, host: HostId) -> Result<(ServerId, Member)> {
-        let mut others = self.seals.iter().filter(|&(&other, _)| other != host);
+        let mut others = self.seals.iter().filter(|&(&other, _)| other != host || self.seals.len() == 1);
         let spec = others.find_map(|(_, seal)| ServerSpec::parse(seal.lines.get(&host)?));
         let Some((id, spec)) = ServerId::new(host).zip(spec) else {
             bail!("the other servers have no line server.{host}; use the same server lines on all hosts");
         };
-        Ok((id, Member { node: Some(NodeId(self.seal(host)?.node_id)), spec }))
+        Ok((id, Member { node: self.seals.get(&host).map(|seal| NodeId(seal.node_id)), spec }))
     }
 
     fn seal(&self, host: HostId) -> Result<&Seal> {

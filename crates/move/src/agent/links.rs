@@ -18,10 +18,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::Event;
-use crate::check::{self, HostReport};
+use crate::check::{self, HostReport, Severity};
 use crate::context::Context;
-use crate::error::{Error, Result};
-use crate::machine::{Goal, HostId, Record};
+use crate::error::{Error, Result, bail};
+use crate::machine::{Goal, HostId, Record, State};
+use crate::zookeeper::copy::Copy;
 use crate::zookeeper::export;
 
 /// Distinguishes agents from servers in the handshake.
@@ -30,12 +31,20 @@ const CLUSTER_ID: u64 = u64::from_be_bytes(*b"ost-move");
 const VERSION: Versions = Versions { oldest: 1, newest: 1 };
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Limit on the records that a host lacks before a cut. The other half of a response is for writes until the kill.
+const MAX_LAG_BYTES: usize = ostler_peers::MAX_ANSWER_BYTES / 2;
+/// Limit on their transfer. Clients wait for it in a cut, whose phases time out after 5 s.
+const LAG_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize)]
 pub enum Question {
     Report(Option<Goal>),
     /// Asks for the records of ZooKeeper's log after a zxid.
     Tail {
+        after: i64,
+    },
+    /// Asks for the size of that tail, if it is complete. 0.3.0 gives an empty response.
+    Lag {
         after: i64,
     },
     Export {
@@ -62,6 +71,12 @@ impl Links {
         let ensemble = context.config.ensemble.as_ref().filter(|ensemble| ensemble.servers.len() > 1);
         let peers = ensemble.map(|ensemble| start_peers(context, ensemble, events)).transpose()?;
         let links = Arc::new(Links { context: context.clone(), peers, announced: Mutex::new(None) });
+        if let Some(peers) = &links.peers {
+            let weak = Arc::downgrade(&links);
+            // An error becomes an empty response, which fails or delays the step of the requesting host.
+            let answer = move |question: &[u8]| weak.upgrade()?.answer(question).ok();
+            peers.answer_with(Arc::new(move |question| answer(&question).unwrap_or_default()));
+        }
         let shared = links.clone();
         // A thread of its own, because an export blocks the event loop.
         std::thread::Builder::new().name("ostler-announce".to_owned()).spawn(move || {
@@ -83,24 +98,71 @@ impl Links {
     }
 
     pub fn ask(&self, host: HostId, question: &Question) -> Result<Vec<u8>> {
-        Ok(self.send(host, question).wait()?)
+        Ok(self.send(host, question, REQUEST_TIMEOUT).wait()?)
     }
 
     /// Collects the reports of all hosts, the local one first.
     pub fn reports(&self, goal: Option<Goal>) -> Vec<HostReport> {
-        let send = |host| (host, self.send(host, &Question::Report(goal)));
+        let send = |host| (host, self.send(host, &Question::Report(goal), REQUEST_TIMEOUT));
         let asked: Vec<_> = self.context.others().into_iter().map(send).collect();
         let receive = |asked: Asked| Ok::<_, Error>(serde_json::from_slice(&asked.wait()?)?);
         let others = asked.into_iter().map(|(host, asked)| {
             receive(asked).unwrap_or_else(|error| HostReport::unreachable(host, &error))
         });
-        [check::report(&self.context, goal)].into_iter().chain(others).collect()
+        [self.report(goal)].into_iter().chain(others).collect()
     }
 
-    fn send(&self, host: HostId, question: &Question) -> Asked {
+    /// Does what a cut does to complete the copy: syncs the local log, and fetches the records that it lacks.
+    pub fn catch_up(&self) -> Result<()> {
+        let follower = self.context.follower()?;
+        follower.inspect(Copy::sync_log)??;
+        for host in self.peers.iter().flat_map(Peers::connected).map(ServerId::get) {
+            let after = follower.inspect(Copy::zxid)?.0;
+            let ask = |question| self.send(host, &question, LAG_TIMEOUT).wait();
+            let lag = ask(Question::Lag { after }).unwrap_or_default();
+            let cause = match serde_json::from_slice::<Option<usize>>(&lag) {
+                // A host without a copy or without contact fails the cut by itself.
+                Err(_) | Ok(Some(0)) => continue,
+                Ok(Some(..=MAX_LAG_BYTES)) if ask(Question::Tail { after }).is_ok() => continue,
+                Ok(Some(..=MAX_LAG_BYTES)) => "takes too long to fetch".to_owned(),
+                Ok(_) => format!("exceeds {} MiB", MAX_LAG_BYTES >> 20),
+            };
+            bail!(
+                "ZooKeeper's log is behind that of server {host}, and the difference {cause}; wait until it has caught \
+                 up, or until clients write less"
+            );
+        }
+        Ok(())
+    }
+
+    fn report(&self, goal: Option<Goal>) -> HostReport {
+        let mut report = check::report(&self.context, goal);
+        if goal == Some(Goal::Cut) && report.state() == Some(State::Following) && report.tree.is_some() {
+            report.require(Severity::Transient, self.catch_up());
+        }
+        report
+    }
+
+    fn answer(&self, question: &[u8]) -> Result<Vec<u8>> {
+        let context = &self.context;
+        match serde_json::from_slice(question)? {
+            Question::Report(goal) => Ok(encode(&self.report(goal))),
+            Question::Tail { after } => {
+                let following =
+                    context.follower().and_then(|own| own.inspect(|copy| copy.recent.after(Zxid(after))));
+                Ok(following.unwrap_or_else(|_| context.status.lock().tail.after(Zxid(after))))
+            }
+            Question::Lag { after } => {
+                context.follower()?.inspect(|copy| encode(&copy.recent.bytes_after(Zxid(after))))
+            }
+            Question::Export { offset } => export::chunk(&context.layout, offset),
+        }
+    }
+
+    fn send(&self, host: HostId, question: &Question, within: Duration) -> Asked {
         let (peers, host) =
             self.peers.as_ref().zip(ServerId::new(host)).expect("the host is a configured peer");
-        peers.ask(host, &encode(question), REQUEST_TIMEOUT)
+        peers.ask(host, &encode(question), within)
     }
 
     fn broadcast(&self, record: Option<&Record>) {
@@ -143,8 +205,6 @@ fn start_peers(context: &Arc<Context>, ensemble: &EnsembleConfig, events: Sender
         .map(|(server_id, addresses)| PeerTarget { server_id, addresses });
     let peers =
         Peers::start(settings, listeners, myself, Arc::new(directory), move |event| receive(event, &events))?;
-    let context = context.clone();
-    peers.answer_with(Arc::new(move |question| answer(&context, &question).unwrap_or_default()));
     peers.set_targets(targets.collect());
     Ok(peers)
 }
@@ -158,15 +218,6 @@ fn receive(event: PeerEvent, events: &Sender<Event>) {
         // The message is incomplete.
         None => {}
         _ => tracing::warn!(server = server_id.get(), "invalid message; run the same release on all hosts"),
-    }
-}
-
-/// An error becomes an empty response, which fails or delays the step of the requesting host.
-fn answer(context: &Context, question: &[u8]) -> Result<Vec<u8>> {
-    match serde_json::from_slice(question)? {
-        Question::Report(goal) => Ok(encode(&check::report(context, goal))),
-        Question::Tail { after } => Ok(context.status.lock().tail.after(Zxid(after))),
-        Question::Export { offset } => export::chunk(&context.layout, offset),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Performs the protocol's operations on this machine.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -17,12 +18,13 @@ use ostler_tree::State;
 
 use super::initial_state::InitialState;
 use super::links::{Links, Question};
+use super::restart::RestartWatch;
 use super::service::{Service, server_config};
 use crate::check;
 use crate::context::Context;
 use crate::error::{Result, bail};
 use crate::layout::Lock;
-use crate::machine::{Goal, Host, HostId, Progress, Record, Seal, Seals};
+use crate::machine::{Goal, Host, HostId, Progress, Record, Restart, Seal, Seals};
 use crate::zookeeper::copy::Copy;
 use crate::zookeeper::export;
 use crate::zookeeper::follower::Follower;
@@ -44,6 +46,7 @@ struct Held {
     imported: Option<State>,
     /// The data of Ostler's stopped server.
     stopped: Option<Survivor>,
+    restart: Option<RestartWatch>,
 }
 
 impl LocalHost {
@@ -57,6 +60,12 @@ impl LocalHost {
             self.service.filter(|service| !service.is_starting()).and_then(Service::into_server)
         {
             server.stop();
+        }
+    }
+
+    fn stop_server(&mut self) {
+        if let Some(server) = self.service.take().and_then(Service::into_server) {
+            server.stop_with_ensemble();
         }
     }
 
@@ -76,11 +85,9 @@ impl LocalHost {
 
     /// The longest log has every committed entry only if a majority of the voters' logs is readable.
     fn check_quorum_is_readable(&self, seals: &Seals) -> Result<()> {
-        let servers = self.context.servers();
-        let voters = seals.iter().filter(|(id, _)| servers.get(id).is_none_or(|spec| spec.votes()));
-        let (readable, lost): (Vec<_>, Vec<_>) = voters.partition(|(_, seal)| seal.end.is_some());
-        if readable.len() <= lost.len() {
-            bail!("Ostler's data is unreadable on {} of the voting servers; see their logs", lost.len());
+        let readable = seals.iter().filter(|(_, seal)| seal.end.is_some()).map(|(&id, _)| id).collect();
+        if !self.is_quorum(&readable) {
+            bail!("Ostler's data is not readable on a majority of the voting servers; see their logs");
         }
         Ok(())
     }
@@ -100,10 +107,19 @@ impl Host for LocalHost {
         Ok(())
     }
 
-    fn check_ready(&mut self, goal: Goal) -> Result<()> {
-        check::preconditions(&self.context, goal)?;
-        match goal {
-            Goal::Cut => self.context.follower()?.inspect(Copy::sync_log)?,
+    fn is_quorum(&self, hosts: &BTreeSet<HostId>) -> bool {
+        let mut voters = self.context.servers();
+        voters.retain(|_, spec| spec.votes());
+        let present = voters.keys().filter(|id| hosts.contains(id)).count();
+        // A standalone server may have no line.
+        if voters.is_empty() { !hosts.is_empty() } else { 2 * present > voters.len() }
+    }
+
+    fn check_ready(&mut self, record: &Record) -> Result<()> {
+        check::preconditions(&self.context, record.goal)?;
+        match record.goal {
+            Goal::Cut if record.resumes.is_some() => Ok(()),
+            Goal::Cut => check::guard_is_running(&self.context.layout).and_then(|()| self.links.catch_up()),
             _ if self.service.as_ref().is_some_and(Service::is_starting) => {
                 bail!("Ostler is still starting; repeat the command")
             }
@@ -140,9 +156,17 @@ impl Host for LocalHost {
         self.context.layout.is_fenced()
     }
 
-    fn seal_zookeeper(&mut self) -> Result<Seal> {
+    fn seal_zookeeper(&mut self, has_followed: bool) -> Result<Seal> {
         self.held.reserved = Some(Reserved::new(server_config(&self.context, true))?);
-        let copy = self.held.copy.insert(self.context.follower()?.take()?);
+        let copy = if has_followed {
+            self.context.follower()?.take()?
+        } else {
+            let mut copy = Copy::load(&self.context.layout, &mut |_| {})?;
+            // An export has no epoch files.
+            copy.epoch = copy.zxid().0 >> 32;
+            copy
+        };
+        let copy = self.held.copy.insert(copy);
         copy.read_to_end()?;
         copy.sync_log()?;
         self.context.status.lock().tail = std::mem::take(&mut copy.recent);
@@ -157,9 +181,7 @@ impl Host for LocalHost {
     }
 
     fn seal_ostler(&mut self) -> Result<Seal> {
-        if let Some(server) = self.service.take().and_then(Service::into_server) {
-            server.stop_with_ensemble();
-        }
+        self.stop_server();
         let data = &self.context.config.data;
         // Data that is marked as lost may have diverged.
         if lost_data::find(&data.data_dir)?.is_none() {
@@ -214,7 +236,20 @@ impl Host for LocalHost {
     }
 
     fn install_export(&mut self, record: &Record) -> Result<()> {
-        export::install(&self.context.layout, record.round)?;
+        export::install(&self.context.layout, record.round)
+    }
+
+    fn discard_zookeeper(&mut self, record: &Record) -> Result<()> {
+        export::set_files_aside(&self.context.layout, record.round)
+    }
+
+    fn discard_ostler(&mut self) -> Result<()> {
+        if self.service.as_ref().is_some_and(Service::is_starting) {
+            bail!(
+                "the other servers have gone on without this one, which is still starting; if this persists, restart it"
+            );
+        }
+        self.stop_server();
         let data = &self.context.config.data;
         for dir in [&data.data_dir, &data.data_log_dir] {
             let (own, kept) =
@@ -225,6 +260,10 @@ impl Host for LocalHost {
             sync(dir)?;
         }
         Ok(lost_data::clear(&data.data_dir)?)
+    }
+
+    fn watch_restart(&mut self) -> Restart {
+        self.held.restart.get_or_insert_with(|| RestartWatch::new(&self.context)).poll(&self.context)
     }
 
     fn release(&mut self) {

@@ -3,6 +3,7 @@
 mod initial_state;
 mod links;
 mod local_host;
+mod restart;
 mod service;
 
 use std::path::Path;
@@ -148,8 +149,15 @@ impl Agent {
         }
         let has_changed = *record != status.record;
         if has_changed {
-            let Record { round, phase, reason, .. } = record;
-            tracing::info!(state = record.state().name(), round, ?phase, reason, "migration state changed");
+            let Record { round, phase, reason, resumes, .. } = record;
+            tracing::info!(
+                state = record.state().name(),
+                round,
+                ?phase,
+                reason,
+                resumes,
+                "migration state changed"
+            );
         }
         (status.record, status.error) = (record.clone(), error);
         has_changed

@@ -29,7 +29,24 @@ pub fn compare(reports: &[HostReport], goal: Option<Goal>) -> Vec<Finding> {
         let reached = others.iter().filter(|other| other.record.is_some());
         findings.extend(reached.filter_map(|other| compare_pair(local, other)));
     }
+    findings.extend(unlisted_servers(reports));
     findings
+}
+
+/// ZooKeeper admits an observer that only its own file lists. A cut would neither stop nor replace it.
+fn unlisted_servers(reports: &[HostReport]) -> Option<Finding> {
+    let learners: Vec<String> =
+        reports.iter().flat_map(|report| &report.learners).map(ToString::to_string).collect();
+    let listed = reports.first()?.members.len().saturating_sub(1);
+    (learners.len() > listed).then(|| {
+        let text = format!(
+            "ZooKeeper has {} followers and observers ({}), but the server.N lines account for {listed}. An unlisted \
+             observer stops serving in the cut; add its line on all hosts, or stop it",
+            learners.len(),
+            learners.join(", ")
+        );
+        (Severity::Risk, text)
+    })
 }
 
 fn compare_pair(one: &HostReport, other: &HostReport) -> Option<Finding> {
@@ -49,6 +66,9 @@ fn compare_pair(one: &HostReport, other: &HostReport) -> Option<Finding> {
         .iter()
         .rev()
         .find_map(|(zxid, digest)| Some((Zxid(*zxid), theirs.get(zxid)? == digest)));
+    let is_built_in_equal =
+        one.built_in_digest.zip(other.built_in_digest).is_none_or(|(one, other)| one == other);
+    let common = common.map(|(zxid, is_equal)| (zxid, is_equal && is_built_in_equal));
     Some(match common.filter(|_| one.epoch == other.epoch) {
         Some((_, true)) => (Severity::Note, format!("{both} have equal znodes, ACLs and sessions")),
         Some((zxid, false)) => (
@@ -62,4 +82,41 @@ fn compare_pair(one: &HostReport, other: &HostReport) -> Option<Finding> {
             (Severity::Transient, format!("{both} are too far apart; wait until ZooKeeper has caught up"))
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ensemble() -> [HostReport; 2] {
+        [1, 2].map(|id| HostReport {
+            id,
+            record: Some(Default::default()),
+            members: [(1, true), (2, true)].into(),
+            checkpoints: vec![(5, 7)],
+            built_in_digest: Some(1),
+            learners: Vec::from_iter((id == 1).then_some([127, 0, 0, 2].into())),
+            ..HostReport::default()
+        })
+    }
+
+    fn worst(reports: &[HostReport]) -> Finding {
+        compare(reports, Some(Goal::Cut)).into_iter().min().unwrap()
+    }
+
+    #[test]
+    fn a_difference_below_zookeepers_own_znode_prevents_a_cut() {
+        let mut reports = ensemble();
+        assert_eq!(worst(&reports).0, Severity::Note);
+        reports[1].built_in_digest = Some(2);
+        assert_eq!(worst(&reports).0, Severity::Transient);
+    }
+
+    #[test]
+    fn an_unlisted_observer_is_named() {
+        let mut reports = ensemble();
+        reports[1].learners.push([127, 0, 0, 9].into());
+        let (severity, text) = worst(&reports);
+        assert!(severity == Severity::Risk && text.contains("127.0.0.9"), "{text}");
+    }
 }

@@ -36,6 +36,13 @@ fn inspect(context: &Context, server: Option<&ServerStats>, report: &mut HostRep
         let state = copy.import.importer().state();
         (report.epoch, report.checkpoints, report.tree) =
             (copy.epoch, copy.checkpoints(), Some(Tree::of(state)));
+        report.built_in_digest = Some(copy.import.importer().built_in_digest());
+        if let Err(error) = copy.import.importer().check(copy.zxid()) {
+            report.add(
+                Severity::Problem,
+                format!("Ostler cannot use ZooKeeper's data: {error}; correct it in ZooKeeper"),
+            );
+        }
         check_equality(copy, server, report);
         check_members(state, report);
         check_schemes(context, state, report);

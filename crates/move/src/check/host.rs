@@ -33,19 +33,13 @@ pub fn preconditions(context: &Context, goal: Goal) -> Result<()> {
     if layout.is_fenced() {
         bail!("ZooKeeper's files are already fenced; see \"The fence\" in docs/manual/migration.md");
     }
-    if !layout.is_held(Lock::Guard)? {
-        bail!(
-            "ZooKeeper is not running under the guard; restart it with `ostler move guard FILE -- COMMAND`"
-        );
-    }
     same_user(layout)
 }
 
-/// Checks that ZooKeeper will start when the fence is removed.
-pub fn guard_is_waiting(layout: &Layout) -> Result<()> {
-    if !layout.is_held(Lock::Standby)? {
+pub fn guard_is_running(layout: &Layout) -> Result<()> {
+    if !layout.is_held(Lock::Guard)? {
         bail!(
-            "the guard is not running, so ZooKeeper would not start; run `ostler move guard FILE -- COMMAND`"
+            "ZooKeeper is not running under the guard; restart it with `ostler move guard FILE -- COMMAND`"
         );
     }
     Ok(())
@@ -59,12 +53,14 @@ pub fn own_data(config: &DataConfig) -> Option<PathBuf> {
 
 /// Checks that ZooKeeper and its guard can read the files that this process writes.
 pub fn same_user(layout: &Layout) -> Result<()> {
-    let newest = files(&layout.logs()).max_by_key(|(_, file)| file.mtime());
+    let newest =
+        files(&layout.logs()).filter(|(_, file)| file.is_file()).max_by_key(|(_, file)| file.mtime());
     let user = rustix::process::geteuid().as_raw();
     match newest.map(|(_, file)| file.uid()) {
         Some(owner) if owner != user => {
             bail!(
-                "ZooKeeper's files belong to uid {owner}, but Ostler runs as uid {user}; run both as the same user"
+                "ZooKeeper's files belong to uid {owner}, but Ostler runs as uid {user}. {}",
+                layout.remedy_for_owner(user)
             )
         }
         _ => Ok(()),
@@ -73,11 +69,16 @@ pub fn same_user(layout: &Layout) -> Result<()> {
 
 /// Refuses a copy that could exhaust the memory that ZooKeeper runs in. A tree takes up to twice its snapshot's size.
 pub fn memory_for_copy(context: &Context) -> Result<()> {
-    let snapshots = files(&context.layout.snapshots()).filter(|(name, _)| name.starts_with("snapshot."));
+    check_memory(context, 2 * snapshot_bytes(&context.layout))
+}
+
+/// The size of ZooKeeper's current snapshot.
+pub fn snapshot_bytes(layout: &Layout) -> u64 {
+    let snapshots = files(&layout.snapshots()).filter(|(name, _)| name.starts_with("snapshot."));
     let mut snapshots: Vec<Metadata> = snapshots.map(|(_, file)| file).collect();
     snapshots.sort_by_key(Metadata::mtime);
     // The newest may be incomplete.
-    check_memory(context, 2 * snapshots.iter().rev().take(2).map(Metadata::len).max().unwrap_or(0))
+    snapshots.iter().rev().take(2).map(Metadata::len).max().unwrap_or(0)
 }
 
 pub fn check_resources(context: &Context, goal: Goal, report: &mut HostReport) {

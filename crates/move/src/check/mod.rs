@@ -3,24 +3,27 @@
 mod compare;
 mod copy;
 mod host;
+mod rehearsal;
+mod rollback;
 mod sessions;
 mod settings;
 mod srvr;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::net::IpAddr;
 
 use ostler_tree::State;
 use serde::{Deserialize, Serialize};
 
 pub use self::compare::compare;
-pub use self::host::{memory_for_copy, own_data, preconditions, same_user};
+pub use self::host::{guard_is_running, memory_for_copy, own_data, preconditions, same_user, snapshot_bytes};
 pub use self::sessions::Tree;
-pub use self::srvr::zookeeper_can_load;
+pub use self::srvr::{query as query_zookeeper, zookeeper_can_load};
 use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::layout::Lock;
-use crate::machine::{self, Goal, HostId, Record};
+use crate::machine::{self, Goal, HostId, Record, Restart};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Severity {
@@ -49,6 +52,12 @@ pub struct HostReport {
     /// The epoch of the copy, and its recent zxids with their replica digests.
     pub epoch: i64,
     pub checkpoints: Vec<(i64, u64)>,
+    /// The digest of the znodes below `/zookeeper`, which the checkpoints omit.
+    #[serde(default)]
+    pub built_in_digest: Option<u64>,
+    /// The addresses of the ZooKeeper servers that replicate from this one.
+    #[serde(default)]
+    pub learners: Vec<IpAddr>,
     pub tree: Option<Tree>,
     pub findings: Vec<Finding>,
 }
@@ -66,12 +75,17 @@ impl HostReport {
         self.record.as_ref().map(Record::state)
     }
 
+    /// Whether ZooKeeper is down here after a rollback.
+    pub fn may_resume(&self) -> bool {
+        !self.is_serving && self.record.as_ref().is_some_and(Record::may_resume)
+    }
+
     fn add(&mut self, severity: Severity, text: impl Display) {
         self.findings.push((severity, text.to_string()));
     }
 
     /// Records a failure as a finding.
-    fn require<T>(&mut self, severity: Severity, result: Result<T>) -> Option<T> {
+    pub fn require<T>(&mut self, severity: Severity, result: Result<T>) -> Option<T> {
         result.map_err(|error| self.add(severity, error)).ok()
     }
 }
@@ -98,6 +112,9 @@ pub fn report(context: &Context, goal: Option<Goal>) -> HostReport {
         );
     }
     drop(status);
+    if let (true, Restart::Failed(cause)) = (record.may_resume(), &record.restart) {
+        report.add(Severity::Risk, format!("ZooKeeper has not served since the rollback: {cause}"));
+    }
     report.is_guarded = context.layout.is_held(Lock::Guard) == Ok(true);
     if report.progress.is_none() && (record.allows(Goal::Cut) || record.state() == machine::State::Following)
     {
@@ -108,20 +125,39 @@ pub fn report(context: &Context, goal: Option<Goal>) -> HostReport {
     if let Some(goal) = goal {
         let severity = if goal == Goal::Cut { Severity::Problem } else { Severity::Transient };
         report.require(severity, preconditions(context, goal));
+        if goal == Goal::Cut && !report.may_resume() {
+            report.require(Severity::Problem, guard_is_running(&context.layout));
+        }
         host::check_resources(context, goal, &mut report);
         if goal == Goal::Back && record.allows(goal) {
-            report.require(Severity::Transient, host::guard_is_waiting(&context.layout));
+            report.require(Severity::Transient, rollback::guard_is_ready(&context.layout));
         }
     }
     report
 }
 
 fn describe_zookeeper(context: &Context, goal: Option<Goal>, report: &mut HostReport) {
-    let server = report.require(Severity::Transient, srvr::query(&context.config));
-    report.is_serving = server.is_some();
-    if goal == Some(Goal::Cut) {
-        settings::check(context, report);
-        copy::check(context, server.flatten(), report);
+    let server = srvr::query(&context.config);
+    report.is_serving = server.is_ok();
+    if goal != Some(Goal::Cut) {
+        report.require(Severity::Transient, server);
+    } else if report.may_resume() {
+        report.add(
+            Severity::Risk,
+            "ZooKeeper is not serving after the rollback; a cut resumes the trial from its files",
+        );
+        settings::check(context, srvr::stored_release(&context.layout), report);
+    } else {
+        let server = report.require(Severity::Transient, server).flatten();
+        let settings = settings::check(
+            context,
+            server.as_ref().and_then(|server| srvr::release(&server.version)),
+            report,
+        );
+        rehearsal::run(context, server.as_ref(), settings.as_ref(), report);
+        if report.require(Severity::Problem, settings::check_has_log(context, settings.as_ref())).is_some() {
+            copy::check(context, server, report);
+        }
     }
 }
 
@@ -129,5 +165,6 @@ fn describe_ostler(context: &Context, goal: Option<Goal>, state: &State, report:
     report.tree = Some(Tree::of(state));
     if goal == Some(Goal::Back) {
         report.require(Severity::Problem, zookeeper_can_load(&context.layout, state));
+        report.require(Severity::Transient, rollback::heap_is_enough(&context.layout, state));
     }
 }

@@ -4,7 +4,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-use ostler_config::{ListenAddress, ServerConfig, is_everywhere};
+use ostler_config::{ListenAddress, Release, ServerConfig, is_everywhere};
 use ostler_tree::State;
 use ostler_types::Zxid;
 
@@ -20,6 +20,7 @@ pub struct ServerStats {
     pub version: String,
     pub zxid: Zxid,
     pub node_count: usize,
+    pub is_leader: bool,
 }
 
 /// Checks that ZooKeeper serves at the address that Ostler will use. A server with only a TLS port gives no statistics.
@@ -45,7 +46,7 @@ pub fn query(config: &ServerConfig) -> Result<Option<ServerStats>> {
 
 /// Checks that the ZooKeeper version from before the cut supports all znodes of `state`.
 pub fn zookeeper_can_load(layout: &Layout, state: &State) -> Result<()> {
-    if layout.read(VERSION_FILE)?.is_some_and(|version| version.starts_with(b"3.4.")) {
+    if let Some([3, 4, _]) = stored_release(layout) {
         let (containers, ttls) = state.container_and_ttl_counts();
         if containers + ttls > 0 {
             bail!(
@@ -54,6 +55,17 @@ pub fn zookeeper_can_load(layout: &Layout, state: &State) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The release of ZooKeeper before the last cut.
+pub fn stored_release(layout: &Layout) -> Option<Release> {
+    release(&String::from_utf8_lossy(&layout.read(VERSION_FILE).ok()??))
+}
+
+/// Vendors append further numbers.
+pub fn release(version: &str) -> Option<Release> {
+    let mut numbers = version.split('.').map(|number| number.parse().ok());
+    Some([numbers.next()??, numbers.next()??, numbers.next().flatten().unwrap_or(0)])
 }
 
 impl ServerStats {
@@ -66,11 +78,12 @@ impl ServerStats {
 
     fn parse(text: &str) -> Option<ServerStats> {
         let field = |name| text.lines().find_map(|line| line.strip_prefix(name));
-        field("Mode: ").filter(|&mode| mode != "read-only")?;
+        let mode = field("Mode: ").filter(|&mode| mode != "read-only")?;
         Some(ServerStats {
             version: field("Zookeeper version: ")?.split(['-', ',']).next()?.to_owned(),
             zxid: Zxid(i64::from_str_radix(field("Zxid: 0x")?, 16).ok()?),
             node_count: field("Node count: ")?.parse().ok()?,
+            is_leader: mode == "leader",
         })
     }
 }

@@ -15,7 +15,7 @@ use self::operator::Operator;
 use self::summary::Summary;
 use crate::error::{Error, Result};
 use crate::layout::Layout;
-use crate::machine::Goal;
+use crate::machine::{Goal, HostId};
 use crate::zookeeper::guard;
 
 const USUAL_FILES: [&str; 5] =
@@ -56,9 +56,11 @@ pub enum MoveCommand {
         force: bool,
     },
     /// Return to ZooKeeper, with all writes and sessions.
-    Back(Change),
+    ///
+    /// If ZooKeeper does not start, the trial resumes and the exit status is 1.
+    Back(Ending),
     /// End the trial; `back` is no longer possible.
-    Finish(Change),
+    Finish(Ending),
     /// Show the state of the move on all hosts.
     Status(Target),
     /// Stop following, or abort a step that has not committed.
@@ -85,6 +87,15 @@ pub struct Change {
     yes: bool,
 }
 
+#[derive(Args, Debug)]
+pub struct Ending {
+    #[command(flatten)]
+    change: Change,
+    /// Give up these servers, which are down. A majority of the voters must remain.
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    without: Vec<HostId>,
+}
+
 pub fn run(command: &MoveCommand) -> ExitCode {
     match command {
         MoveCommand::Guard { file, command } => match layout(file) {
@@ -94,17 +105,20 @@ pub fn run(command: &MoveCommand) -> ExitCode {
             Err(error) => fail(&error, EXIT_USAGE),
         },
         MoveCommand::Check { target, force } => target.run(|operator| operator.check(*force)),
-        MoveCommand::Cut { change, force } => change.run(Goal::Cut, *force),
-        MoveCommand::Back(change) => change.run(Goal::Back, true),
-        MoveCommand::Finish(change) => change.run(Goal::Finish, false),
+        MoveCommand::Cut { change, force } => change.run(Goal::Cut, *force, &[]),
+        MoveCommand::Back(Ending { change, without }) => change.run(Goal::Back, true, without),
+        MoveCommand::Finish(Ending { change, without }) => change.run(Goal::Finish, false, without),
         MoveCommand::Status(target) => target.run(Operator::status),
         MoveCommand::Cancel(change) => change.target.run(|operator| operator.cancel(change.yes)),
     }
 }
 
 impl Change {
-    fn run(&self, goal: Goal, accepts_risks: bool) -> ExitCode {
-        self.target.run(|operator| operator.change(goal, accepts_risks, self.yes))
+    fn run(&self, goal: Goal, accepts_risks: bool, without: &[HostId]) -> ExitCode {
+        self.target.run(|operator| {
+            let operator = Operator { given_up: without.iter().copied().collect(), ..operator.clone() };
+            operator.change(goal, accepts_risks, self.yes)
+        })
     }
 }
 
@@ -134,7 +148,7 @@ impl Target {
             self.file.as_deref().or_else(|| USUAL_FILES.iter().map(Path::new).find(|file| file.is_file()));
         let file =
             file.ok_or_else(|| Error("no zoo.cfg was found; pass its path as an argument".to_owned()))?;
-        Ok(Operator { layout: layout(file)?, file: file.to_owned() })
+        Ok(Operator { layout: layout(file)?, file: file.to_owned(), given_up: Default::default() })
     }
 }
 

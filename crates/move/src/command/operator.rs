@@ -1,5 +1,6 @@
 //! The commands that start a step and watch it. The agents do the work, so a command can be interrupted and repeated.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -10,20 +11,24 @@ use crate::check::{HostReport, Severity, compare};
 use crate::control::{self, Request};
 use crate::error::{Error, Result, bail};
 use crate::layout::Layout;
-use crate::machine::{Command, Goal, Record, State};
+use crate::machine::{Command, Goal, HostId, Record, State};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time after which a transient finding is a problem.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Limit on the wait for a step and for the start of the servers. Exceeds the agents' own timeouts.
 const STEP_TIMEOUT: Duration = Duration::from_secs(900);
+/// Number of attempts to resume a trial that a command waits for. The agents keep trying.
+const RESUME_ATTEMPTS: u64 = 3;
 
 /// The reports of all hosts, the local one first.
 type Reports = Vec<HostReport>;
 
+#[derive(Clone)]
 pub struct Operator {
     pub layout: Layout,
     pub file: PathBuf,
+    pub given_up: BTreeSet<HostId>,
 }
 
 impl Operator {
@@ -44,7 +49,12 @@ impl Operator {
                 (reports, summary) = self.rehearse(goal, accepts_risks)?;
             }
             if summary.ok {
-                let command = if goal == Goal::Cut { Command::Cut } else { Command::Begin(goal) };
+                let command = match goal {
+                    Goal::Cut if may_resume(&reports) => Command::Resume,
+                    Goal::Cut => Command::Cut,
+                    _ if self.given_up.is_empty() => Command::Begin(goal),
+                    _ => Command::BeginWithout(goal, self.given_up.clone()),
+                };
                 self.command(command, &reports, |reports| has_begun(reports, goal))?;
             } else if !has_begun(&reports, goal) {
                 return Ok(summary);
@@ -84,7 +94,9 @@ impl Operator {
         if goal == Goal::Cut && local(&reports).allows(goal) {
             reports = self.begin_copy()?;
         }
-        if local(&reports).state() == needed {
+        if goal == Goal::Cut && may_resume(&reports) {
+            reports = self.reports(Some(goal))?;
+        } else if local(&reports).state() == needed {
             reports = self.watch(Some(goal), |reports, waited| {
                 let is_pending = local(reports).state() == needed && waited < PATIENCE;
                 transient(reports, Some(goal)).filter(|_| is_pending)
@@ -94,8 +106,16 @@ impl Operator {
         if state != needed && !local(&reports).allows(goal) {
             summary.problems.push(format!("this command is not possible in state {}", state.name()));
         }
+        let down = reports.iter().filter(|host| host.record.is_none()).map(|host| host.id);
+        let down: BTreeSet<HostId> = down.collect();
+        if goal != Goal::Cut && state == needed && !down.is_empty() {
+            let ids: Vec<String> = down.union(&self.given_up).map(ToString::to_string).collect();
+            summary
+                .problems
+                .push(format!("to give up servers that cannot return, add --without {}", ids.join(",")));
+        }
         let (ok, conclusion, next) = match (goal, summary.risks.is_empty()) {
-            (Goal::Cut, _) if !summary.problems.is_empty() || state != needed => {
+            (Goal::Cut, _) if !summary.problems.is_empty() || state != needed && !may_resume(&reports) => {
                 (false, "No: this ensemble cannot move now.", "check")
             }
             (Goal::Cut, true) => (true, "Yes: this ensemble can move.", "cut"),
@@ -128,10 +148,11 @@ impl Operator {
     ) -> Result<Reports> {
         let (round, began) = (local(seen).round, Instant::now());
         loop {
-            let refusal = match control::ask(&self.layout, &Request::Command { command, round })? {
-                Ok(reports) => return Ok(reports),
-                Err(refusal) => refusal,
-            };
+            let refusal =
+                match control::ask(&self.layout, &Request::Command { command: command.clone(), round })? {
+                    Ok(reports) => return Ok(reports),
+                    Err(refusal) => refusal,
+                };
             let reports = self.reports(None)?;
             if is_done(&reports) || local(&reports) != local(seen) && local(&reports).reason.is_some() {
                 return Ok(reports);
@@ -146,7 +167,11 @@ impl Operator {
     /// Waits until the round has ended and the servers have started. Gives up early if that needs the operator.
     fn wait_for_outcome(&self) -> Result<Reports> {
         terminal::print_error(format_args!("waiting for all servers to complete the step\n"));
+        let last_round = local(&self.reports(None)?).round + RESUME_ATTEMPTS;
         self.watch(None, |reports, waited| {
+            if local(reports).round >= last_round && local(reports).awaits_zookeeper() {
+                return None;
+            }
             let has_failed = |host: &HostReport| {
                 host.findings.iter().any(|&(severity, _)| severity == Severity::Risk)
                     || host.record.as_ref().is_none_or(|record| record.allows(Goal::Cut) && !host.is_guarded)
@@ -157,7 +182,8 @@ impl Operator {
             reports.iter().filter(|host| waited < limit(host)).find_map(|host| {
                 let record = host.record.as_ref()?;
                 let activity = if record.is_pending { record.state().name() } else { "starting" };
-                (record.is_pending || !host.is_serving)
+                // Until the agent has seen ZooKeeper serve, stopping the guard would resume the trial.
+                (record.is_pending || !host.is_serving || record.awaits_zookeeper())
                     .then(|| format!("server {} is {activity}{cause}", host.id))
             })
         })
@@ -207,7 +233,9 @@ impl Operator {
     }
 
     fn ask(&self, request: &Request) -> Result<Reports> {
-        control::ask(&self.layout, request)?.map_err(Error)
+        let mut reports = control::ask(&self.layout, request)?.map_err(Error)?;
+        reports.retain(|host| host.record.is_some() || !self.given_up.contains(&host.id));
+        Ok(reports)
     }
 
     fn summary(&self, reports: &Reports, goal: Option<Goal>) -> Summary {
@@ -217,6 +245,11 @@ impl Operator {
 
 fn local(reports: &Reports) -> Record {
     reports.first().and_then(|host| host.record.clone()).unwrap_or_default()
+}
+
+/// Whether ZooKeeper serves on no host after a rollback.
+fn may_resume(reports: &Reports) -> bool {
+    reports.iter().all(HostReport::may_resume)
 }
 
 fn transient(reports: &Reports, goal: Option<Goal>) -> Option<String> {

@@ -41,7 +41,7 @@ impl Summary {
         let mut summary = Summary {
             ok: true,
             state: Some(record.state().name()),
-            reason: record.reason,
+            reason: record.reason.or(record.resumes),
             servers: reports.iter().map(ServerRow::of).collect(),
             tree: reports.iter().find_map(|report| report.tree.clone()),
             conclusion,

@@ -8,7 +8,11 @@
 //!     |          |            |              '--failure-> VotedAbort --half-----> Aborted
 //!     '----------'------------'-----------------failure-------------------------> Aborted
 //! ```
+//!
+//! "All" are the round's participants: every host, or a majority of the voters that has given up the others.
+//! `between_rounds` has the steps of a host without an open round.
 
+mod between_rounds;
 mod host;
 mod record;
 
@@ -18,8 +22,8 @@ use ostler_types::time::{Millis, MonoTime};
 use serde::{Deserialize, Serialize};
 
 pub use self::host::{Host, Progress};
-pub use self::record::{Goal, HostId, Phase, Record, Seal, Seals, State};
-use crate::error::{Error, Result, bail};
+pub use self::record::{Goal, HostId, Phase, Record, Restart, Seal, Seals, State};
+use crate::error::{Result, bail};
 
 /// Limit on a phase, and on the silence of a host. A JVM with 2 GiB takes 0.6 s to exit.
 const TIMEOUT: Millis = Millis(5_000);
@@ -27,10 +31,14 @@ const TIMEOUT: Millis = Millis(5_000);
 const EXPORT_TIMEOUT: Millis = Millis(300_000);
 
 /// An operator's request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Opens a round. A cut then follows ZooKeeper until [`Command::Cut`].
     Begin(Goal),
+    /// Opens a rollback or a finish without hosts that are down.
+    BeginWithout(Goal, BTreeSet<HostId>),
+    /// Cuts after a rollback, while ZooKeeper does not serve.
+    Resume,
     Cut,
     Cancel,
 }
@@ -73,13 +81,18 @@ impl Machine {
     /// Accepts or refuses a command. A refusal changes nothing.
     pub fn command(&mut self, command: Command, host: &mut impl Host, now: MonoTime) -> Result<()> {
         match command {
-            Command::Begin(goal) => {
-                self.require_all(now, |record| record.allows(goal))?;
-                let last = self.records().map(|record| record.round).max().unwrap_or(0);
-                self.open(last.saturating_add(1), goal, host, now);
+            Command::Begin(goal) => self.begin(Record { goal, ..Record::default() }, host, now)?,
+            Command::BeginWithout(goal, given_up) => {
+                self.check_may_give_up(goal, &given_up, host, now)?;
+                self.begin(Record { goal, given_up, ..Record::default() }, host, now)?;
             }
+            Command::Resume if self.record.may_resume() => {
+                let resumes = Some("ZooKeeper did not serve after the rollback".to_owned());
+                self.begin(Record { resumes, ..Record::default() }, host, now)?;
+            }
+            Command::Resume => bail!("there is no trial to resume in state {}", self.record.state().name()),
             Command::Cut => {
-                self.require_all(now, |record| {
+                self.require_all(&BTreeSet::new(), now, |record| {
                     self.is_same_round(record) && record.phase == Phase::Following
                 })?;
                 self.get_ready(host, now)?;
@@ -120,21 +133,6 @@ impl Machine {
         }
     }
 
-    /// Joins a round that another host has opened, or keeps the current system running.
-    fn idle(&mut self, host: &mut impl Host, now: MonoTime) -> Result<()> {
-        let is_open = |other: &&Record| {
-            other.round > self.record.round && other.phase <= Phase::Ready && self.record.allows(other.goal)
-        };
-        let opened = self.records().find(is_open).map(|other| (other.round, other.goal));
-        match (opened, self.record.state()) {
-            (Some((round, goal)), _) => self.open(round, goal, host, now),
-            (None, State::None) => self.adopt(host, now)?,
-            (None, State::Trial | State::Done) => self.serve(host)?,
-            (None, _) => {}
-        }
-        Ok(())
-    }
-
     fn serve(&self, host: &mut impl Host) -> Result<()> {
         let is_trial = self.record.state() != State::Done;
         if is_trial && !host.is_fenced() {
@@ -146,30 +144,61 @@ impl Machine {
         host.serve(is_trial)
     }
 
-    /// Fences a host with a new disk, if a majority runs Ostler.
-    fn adopt(&mut self, host: &mut impl Host, now: MonoTime) -> Result<()> {
-        let serving = self.records().filter(|other| matches!(other.state(), State::Trial | State::Done));
-        let serving: Vec<&Record> = serving.collect();
-        if serving.len() < self.majority() {
-            return Ok(());
+    /// Two rounds must have a participant in common, and the longest log among them must have every write.
+    fn check_may_give_up(
+        &self,
+        goal: Goal,
+        given_up: &BTreeSet<HostId>,
+        host: &impl Host,
+        now: MonoTime,
+    ) -> Result<()> {
+        if goal == Goal::Cut {
+            bail!(
+                "a cut needs all hosts; remove a server that cannot return from ZooKeeper's ensemble first"
+            );
         }
-        let record = Record { seal: None, ..serving[0].clone() };
-        if let Progress::Waiting(condition) = host.stop_zookeeper()? {
-            return Err(Error(condition));
+        for id in given_up {
+            if !self.others.contains(id) {
+                bail!("cannot give up server {id}: it is not one of the other servers in the configuration");
+            }
+            if self.heard.get(id).is_some_and(|&(_, at)| now.since(at) <= TIMEOUT) {
+                bail!("cannot give up server {id}: Ostler is running there; stop it, or omit --without");
+            }
         }
-        host.write_fence()?;
-        self.store(record, host, now)
+        if !host.is_quorum(&self.others.difference(given_up).copied().chain([self.id]).collect()) {
+            bail!(
+                "the remaining servers are not a majority of the voters; see \"Manual recovery\" in \
+                 docs/manual/live-migration.md"
+            );
+        }
+        Ok(())
     }
 
-    fn open(&mut self, round: u64, goal: Goal, host: &mut impl Host, now: MonoTime) {
-        self.record = Record { round, goal, phase: Phase::Following, is_pending: true, ..Record::default() };
-        let opened = if goal == Goal::Cut { host.save(&self.record) } else { self.get_ready(host, now) };
+    /// Opens the round that `proposal` describes, under the next number.
+    fn begin(&mut self, proposal: Record, host: &mut impl Host, now: MonoTime) -> Result<()> {
+        let generation = self.newest_generation();
+        self.require_all(&proposal.given_up, now, |record| record.allows(proposal.goal))?;
+        if self.require_all(&proposal.given_up, now, |record| is_current(record, generation)).is_err() {
+            bail!("a server that was given up has not caught up yet; see `ostler move status`");
+        }
+        let last = self.records().map(|record| record.round).max().unwrap_or(0);
+        self.open(Record { round: last.saturating_add(1), generation, ..proposal }, host, now);
+        Ok(())
+    }
+
+    fn open(&mut self, proposal: Record, host: &mut impl Host, now: MonoTime) {
+        let Record { round, goal, given_up, generation, resumes, .. } = proposal;
+        let follows = goal == Goal::Cut && resumes.is_none();
+        let restart = if follows || goal == Goal::Finish { Restart::Served } else { Restart::Awaited };
+        let begun = Record { phase: Phase::Following, is_pending: true, restart, ..Record::default() };
+        self.record = Record { round, goal, given_up, generation, resumes, ..begun };
+        let opened = if follows { host.save(&self.record) } else { self.get_ready(host, now) };
         opened.unwrap_or_else(|error| self.fail(error));
         self.since = now;
     }
 
     fn get_ready(&mut self, host: &mut impl Host, now: MonoTime) -> Result<()> {
-        host.check_ready(self.record.goal)?;
+        host.check_ready(&self.record)?;
         self.store(Record { phase: Phase::Ready, ..self.record.clone() }, host, now)
     }
 
@@ -183,7 +212,7 @@ impl Machine {
         if self.failure.is_some() {
             return Ok(());
         }
-        self.check_contact(now)?;
+        self.check_contact(&self.record.given_up, now)?;
         let progress = match (phase, self.first_before(phase)) {
             (Phase::Following, _) if self.count(Phase::Ready) > 0 => return self.get_ready(host, now),
             (Phase::Following, _) => return host.follow(),
@@ -195,8 +224,8 @@ impl Machine {
             (Phase::Sealed, None) => self.prepare(host, now)?,
             (_, None) => bail!("the servers prepared different data; run `ostler move check` for details"),
         };
-        let limit =
-            if self.record.goal == Goal::Back && phase > Phase::Ready { EXPORT_TIMEOUT } else { TIMEOUT };
+        let handles_tree = self.record.goal == Goal::Back || self.record.resumes.is_some();
+        let limit = if handles_tree && phase > Phase::Ready { EXPORT_TIMEOUT } else { TIMEOUT };
         match progress {
             Progress::Waiting(condition) if now.since(self.since) > limit => bail!("timed out: {condition}"),
             _ => Ok(()),
@@ -210,7 +239,7 @@ impl Machine {
                     return Ok(waiting);
                 }
                 host.write_fence()?;
-                host.seal_zookeeper()?
+                host.seal_zookeeper(self.record.resumes.is_none())?
             }
             Goal::Back => host.seal_ostler()?,
             Goal::Finish => Seal::default(),
@@ -224,6 +253,8 @@ impl Machine {
         let seals: Seals = self.round().filter_map(|(id, record)| Some((id, record.seal.clone()?))).collect();
         let source = seals.iter().max_by_key(|(_, seal)| seal.end).map_or(self.id, |(&id, _)| id);
         let prepared = match self.record.goal {
+            // M2: the source is the server that ZooKeeper would elect, and a log that has diverged gives another digest.
+            Goal::Cut if self.record.resumes.is_some() => host.prepare_import(source, &seals)?,
             Goal::Cut => check_one_epoch(&seals).and_then(|()| host.prepare_import(source, &seals))?,
             Goal::Back => host.prepare_export(source, &seals)?,
             Goal::Finish => Progress::Done(0),
@@ -247,14 +278,19 @@ impl Machine {
 
     /// The outcome of the round and its reason, if the records determine it.
     fn outcome(&self) -> Option<(Phase, Option<String>)> {
-        let is_committed =
-            self.count(Phase::Committed) > 0 || self.count(Phase::VotedCommit) >= self.majority();
+        let heard = self.participants().filter_map(|id| Some(&self.heard.get(&id)?.0));
+        let later: Vec<&Record> =
+            heard.filter(|other| other.round >= self.record.round && !self.is_same_round(other)).collect();
+        // Hosts are given up only during a trial. So this host's cut has committed, or its other round has not.
+        let is_given_up = later.iter().any(|other| other.given_up.contains(&self.id));
+        let is_committed = self.count(Phase::Committed) > 0
+            || self.count(Phase::VotedCommit) >= self.majority()
+            || is_given_up && self.record.goal == Goal::Cut;
         if is_committed && self.record.phase >= Phase::Prepared {
             return Some((Phase::Committed, None));
         }
-        // A round cannot commit without all hosts, and the round after a commit opens only when all have applied it.
-        let is_superseded =
-            self.records().any(|other| other.round >= self.record.round && !self.is_same_round(other));
+        // A round cannot commit without all participants, and the next one includes only hosts that have applied it.
+        let is_superseded = !later.is_empty();
         let is_aborted =
             self.count(Phase::Aborted) > 0 || self.size() - self.count(Phase::VotedAbort) < self.majority();
         let reason =
@@ -276,7 +312,11 @@ impl Machine {
     ) -> Result<()> {
         let before = self.record.phase;
         // Following changes no files. A fence that exists then belongs to something else, and must stay.
-        let record = Record { phase, reason, is_pending: before > Phase::Following, ..self.record.clone() };
+        let mut record =
+            Record { phase, reason, is_pending: before > Phase::Following, ..self.record.clone() };
+        if (record.goal, phase) == (Goal::Back, Phase::Committed) && !record.given_up.is_empty() {
+            record.generation = record.round;
+        }
         if before >= Phase::Prepared {
             self.store(record, host, now)?;
         } else {
@@ -297,7 +337,12 @@ impl Machine {
             (Goal::Back, Phase::Committed) => {
                 // M5: the fence is removed last. Without it, ZooKeeper may already have newer data.
                 if host.is_fenced() {
-                    host.install_export(&self.record)?;
+                    if self.record.given_up.contains(&self.id) {
+                        host.discard_zookeeper(&self.record)?;
+                    } else {
+                        host.install_export(&self.record)?;
+                    }
+                    host.discard_ostler()?;
                 }
                 host.release();
                 host.remove_fence()?;
@@ -321,17 +366,23 @@ impl Machine {
         Ok(())
     }
 
-    fn check_contact(&self, now: MonoTime) -> Result<()> {
+    fn check_contact(&self, given_up: &BTreeSet<HostId>, now: MonoTime) -> Result<()> {
         let last_heard = |id| self.heard.get(id).map_or(self.since, |&(_, at)| at);
-        match self.others.iter().find(|id| now.since(last_heard(id)) > TIMEOUT) {
+        match self.others.difference(given_up).find(|id| now.since(last_heard(id)) > TIMEOUT) {
             Some(id) => bail!("no contact with server {id}; check that Ostler is running there"),
             None => Ok(()),
         }
     }
 
-    fn require_all(&self, now: MonoTime, is_met: impl Fn(&Record) -> bool) -> Result<()> {
-        self.check_contact(now)?;
-        let others = self.others.iter().map(|&id| (id, self.heard.get(&id).map(|(record, _)| record)));
+    fn require_all(
+        &self,
+        given_up: &BTreeSet<HostId>,
+        now: MonoTime,
+        is_met: impl Fn(&Record) -> bool,
+    ) -> Result<()> {
+        self.check_contact(given_up, now)?;
+        let others =
+            self.others.difference(given_up).map(|&id| (id, self.heard.get(&id).map(|(record, _)| record)));
         for (id, record) in others.chain([(self.id, self.announcement())]) {
             if !record.is_some_and(&is_met) {
                 let state = record.map_or("unknown", |record| record.state().name());
@@ -346,20 +397,31 @@ impl Machine {
         self.heard.values().map(|(record, _)| record).chain([&self.record])
     }
 
+    fn newest_generation(&self) -> u64 {
+        self.records().map(|record| record.generation).max().unwrap_or(0)
+    }
+
+    /// The other participants of the current round.
+    fn participants(&self) -> impl Iterator<Item = HostId> {
+        self.others.difference(&self.record.given_up).copied()
+    }
+
     /// The records of the current round, including this host's.
     fn round(&self) -> impl Iterator<Item = (HostId, &Record)> {
-        let others = self.heard.iter().map(|(&id, (record, _))| (id, record));
+        let others = self.participants().filter_map(|id| Some((id, &self.heard.get(&id)?.0)));
         others.filter(|(_, record)| self.is_same_round(record)).chain([(self.id, &self.record)])
     }
 
     fn is_same_round(&self, other: &Record) -> bool {
-        (other.round, other.goal) == (self.record.round, self.record.goal)
+        let own = &self.record;
+        (other.round, other.goal, &other.given_up, other.resumes.is_some())
+            == (own.round, own.goal, &own.given_up, own.resumes.is_some())
     }
 
     /// Returns a host that has not reached `phase`.
     fn first_before(&self, phase: Phase) -> Option<HostId> {
         let has_reached = |other| self.round().any(|(id, record)| id == other && record.phase >= phase);
-        self.others.iter().copied().find(|&other| !has_reached(other))
+        self.participants().find(|&other| !has_reached(other))
     }
 
     fn count(&self, phase: Phase) -> usize {
@@ -367,12 +429,17 @@ impl Machine {
     }
 
     fn size(&self) -> usize {
-        self.others.len() + 1
+        self.participants().count() + 1
     }
 
     fn majority(&self) -> usize {
         self.size() / 2 + 1
     }
+}
+
+/// Whether a host has the data of this generation, or has taken no part yet.
+fn is_current(record: &Record, generation: u64) -> bool {
+    record.generation == generation || record.state() == State::None
 }
 
 /// M2: a later leader may have dropped transactions that were copied. It first makes a majority accept its epoch.

@@ -1,6 +1,6 @@
 //! The state that each host stores and announces to the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -66,6 +66,29 @@ pub struct Record {
     pub digest: Option<u64>,
     /// The cause of an abort.
     pub reason: Option<String>,
+    // 0.3.0 neither writes nor reads the following fields.
+    /// The hosts that take no part in the round.
+    #[serde(default)]
+    pub given_up: BTreeSet<HostId>,
+    /// The round of the last rollback that gave up a host. A host with a lower one has outdated data.
+    #[serde(default)]
+    pub generation: u64,
+    /// Why this cut resumes a trial. It reads ZooKeeper's files after the kill, so it needs no running ZooKeeper.
+    #[serde(default)]
+    pub resumes: Option<String>,
+    /// Applies after a rollback, and after an aborted cut that [`resumes`](Self::resumes).
+    #[serde(default)]
+    pub restart: Restart,
+}
+
+/// Whether a host's ZooKeeper has served since a rollback.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Restart {
+    #[default]
+    Served,
+    Awaited,
+    Failed(String),
 }
 
 /// The state of a migration as operators see it.
@@ -103,6 +126,15 @@ impl Record {
             Goal::Cut => matches!(self.state(), State::None | State::Void | State::Left),
             Goal::Back | Goal::Finish => self.state() == State::Trial,
         }
+    }
+
+    /// Whether ZooKeeper's data is from a rollback, and no ordinary cut has begun since.
+    pub fn may_resume(&self) -> bool {
+        self.state() == State::Left || self.state() == State::Void && self.resumes.is_some()
+    }
+
+    pub fn awaits_zookeeper(&self) -> bool {
+        self.may_resume() && self.restart != Restart::Served
     }
 }
 

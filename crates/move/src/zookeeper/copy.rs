@@ -39,6 +39,8 @@ pub struct Copy {
 pub struct RecentRecords {
     records: VecDeque<(Zxid, Box<[u8]>)>,
     bytes: usize,
+    /// No record after this zxid is missing.
+    complete_after: Zxid,
 }
 
 impl Copy {
@@ -47,7 +49,8 @@ impl Copy {
         // ZooKeeper writes this file after it has truncated its log for the new leader.
         let epoch = read_epoch(layout, "currentEpoch")?;
         let import = LiveImport::open(&layout.data_dir, &layout.log_dir, progress)?;
-        let (recent, checkpoints, cursor) = Default::default();
+        let recent = RecentRecords { complete_after: import.last_zxid(), ..Default::default() };
+        let (checkpoints, cursor) = Default::default();
         let mut copy =
             Copy { import, epoch, recent, checkpoints, layout: layout.clone(), cursor, is_live: false };
         progress(format_args!("reading the log in {}", layout.logs().display()));
@@ -148,18 +151,27 @@ impl Copy {
 
 impl RecentRecords {
     pub fn after(&self, zxid: Zxid) -> Vec<u8> {
+        self.records_after(zxid).collect::<Vec<_>>().concat()
+    }
+
+    /// The size of the records after `zxid`; `None` if some are no longer here.
+    pub fn bytes_after(&self, zxid: Zxid) -> Option<usize> {
+        (zxid >= self.complete_after).then(|| self.records_after(zxid).map(<[u8]>::len).sum())
+    }
+
+    fn records_after(&self, zxid: Zxid) -> impl Iterator<Item = &[u8]> {
         let later = self.records.iter().rev().take_while(|&&(known, _)| known > zxid).count();
-        let records = self.records.range(self.records.len() - later..);
-        records.map(|(_, bytes)| &bytes[..]).collect::<Vec<_>>().concat()
+        self.records.range(self.records.len() - later..).map(|(_, bytes)| &bytes[..])
     }
 
     fn push(&mut self, zxid: Zxid, bytes: &[u8]) {
         self.records.push_back((zxid, bytes.into()));
         self.bytes += bytes.len();
-        while let Some((_, oldest)) =
+        self.complete_after = self.complete_after.min(zxid);
+        while let Some((dropped, oldest)) =
             self.records.pop_front_if(|_| self.bytes > ostler_peers::MAX_ANSWER_BYTES)
         {
-            self.bytes -= oldest.len();
+            (self.bytes, self.complete_after) = (self.bytes - oldest.len(), dropped);
         }
     }
 }
@@ -170,4 +182,21 @@ fn read_epoch(layout: &Layout, name: &str) -> Result<i64> {
     let Some(bytes) = read_file(&path)? else { return Ok(0) };
     let epoch = String::from_utf8_lossy(&bytes).trim().parse::<i32>();
     epoch.map(i64::from).map_err(|error| Error(format!("{} is corrupt: {error}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_that_is_further_behind_than_the_records_reach_is_told() {
+        let mut recent = RecentRecords { complete_after: Zxid(10), ..Default::default() };
+        assert_eq!([9, 10].map(|zxid| recent.bytes_after(Zxid(zxid))), [None, Some(0)]);
+        (11..=30).for_each(|zxid| recent.push(Zxid(zxid), &vec![0; 1 << 20]));
+        assert_eq!(
+            [13, 14, 29].map(|zxid| recent.bytes_after(Zxid(zxid))),
+            [None, Some(16 << 20), Some(1 << 20)]
+        );
+        assert_eq!(recent.after(Zxid(28)).len(), 2 << 20);
+    }
 }

@@ -67,22 +67,31 @@ pub fn digest(layout: &Layout) -> Result<u64> {
 
 /// Moves ZooKeeper's old files to a subdirectory, then gives the staged snapshot its name. Can be repeated.
 pub fn install(layout: &Layout, round: u64) -> Result<()> {
-    let (staged, kept) = (layout.snapshots().join(STAGED), format!("before-move-{round}"));
+    let staged = layout.snapshots().join(STAGED);
     if staged.try_exists().map_err(io_error("access", &staged))? {
-        let name = layout.snapshots().join(format!("snapshot.{:x}", staged_zxid(layout, &staged)?.0));
-        for dir in layout.zookeeper_dirs() {
-            move_files(&dir, &dir.join(&kept))?;
-        }
+        // At its start, ZooKeeper overwrites the snapshot of this zxid in place. With the leading zero, this one survives
+        // a crash during that write.
+        let name = layout.snapshots().join(format!("snapshot.0{:x}", staged_zxid(layout, &staged)?.0));
+        set_files_aside(layout, round)?;
         fs::rename(&staged, &name).map_err(io_error("rename to", &name))?;
-    } else if !layout.snapshots().join(kept).exists() {
+    } else if !layout.snapshots().join(kept(round)).exists() {
         bail!("{} is missing; copy the exported snapshot of another server to this name", staged.display());
     }
     Ok(sync(&layout.snapshots())?)
 }
 
+/// Moves ZooKeeper's files to a subdirectory. Can be repeated.
+pub fn set_files_aside(layout: &Layout, round: u64) -> Result<()> {
+    layout.zookeeper_dirs().iter().try_for_each(|dir| move_files(dir, &dir.join(kept(round))))
+}
+
 /// Removes a snapshot that was not installed.
 pub fn discard(layout: &Layout) -> Result<()> {
     [PARTIAL, STAGED].iter().try_for_each(|name| remove_file(&layout.snapshots().join(name)))
+}
+
+fn kept(round: u64) -> String {
+    format!("before-move-{round}")
 }
 
 fn stage(layout: &Layout, write: impl FnOnce(&Path) -> Result<()>) -> Result<()> {

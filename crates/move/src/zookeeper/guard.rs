@@ -3,7 +3,9 @@
 
 use std::ffi::OsString;
 use std::fs::File;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode};
 use std::time::Duration;
 
@@ -19,6 +21,10 @@ use crate::layout::{Layout, Lock};
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Number of polls between searches for the JVM, until it is found.
 const POLLS_PER_SEARCH: usize = 50;
+/// Number of waits at the fence between checks for missing files.
+const WAITS_PER_CHECK: usize = 5;
+/// Names a file without which ZooKeeper cannot start. The agent may be in another container, and cannot check that itself.
+const MISSING_FILE: &str = "missing-file";
 /// Shells report a fatal signal as this exit status plus its number.
 const SIGNAL_STATUS: i32 = 128;
 
@@ -26,14 +32,23 @@ struct Guard<'a> {
     layout: &'a Layout,
     signals: Signals,
     is_stopping: bool,
+    program: &'a Path,
+    /// The JVM of the last run.
+    jvm: Option<Jvm>,
+}
+
+/// Returns a file that the waiting guard needs to start ZooKeeper, and cannot find.
+pub fn missing_file(layout: &Layout) -> Option<String> {
+    Some(String::from_utf8_lossy(&layout.read(MISSING_FILE).ok()??).into_owned())
 }
 
 /// Runs the command whenever ZooKeeper may run. Returns its status when it exits by itself.
 pub fn run(layout: &Layout, program: &OsString, arguments: &[OsString]) -> Result<ExitCode> {
     let signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGQUIT])?;
-    let mut guard = Guard { layout, signals, is_stopping: false };
+    let mut guard = Guard { layout, signals, is_stopping: false, program: Path::new(program), jvm: None };
     while let Some([inherited, _running]) = guard.wait_until_allowed()? {
         Jvm::forget(layout)?;
+        guard.jvm = None;
         fcntl_setfd(&inherited, FdFlags::empty())?;
         let child = Command::new(program).args(arguments).process_group(0).spawn();
         let child = child.map_err(|error| Error(format!("cannot run {}: {error}", program.display())))?;
@@ -50,6 +65,7 @@ impl Guard<'_> {
     /// Returns ZooKeeper's lock and the guard's, or `None` after a signal to stop.
     fn wait_until_allowed(&mut self) -> Result<Option<[File; 2]>> {
         let (mut logged, mut standby) = ("", None);
+        let mut waits = (0..WAITS_PER_CHECK).cycle();
         loop {
             self.forward_signals(None);
             if self.is_stopping {
@@ -58,6 +74,10 @@ impl Guard<'_> {
             // An error must not keep ZooKeeper from starting. A rollback is then refused.
             standby = standby.or_else(|| self.layout.try_lock(Lock::Standby).ok().flatten());
             let reason = if self.is_blocked() {
+                if standby.is_some() && waits.next() == Some(0) {
+                    // Without it, a rollback that fails resumes the trial.
+                    let _ = self.describe_next_start();
+                }
                 "ZooKeeper is fenced and stays stopped; see `ostler move status`"
             } else {
                 self.layout.create()?;
@@ -76,9 +96,24 @@ impl Guard<'_> {
         }
     }
 
+    /// Stores what is known about the next start, for the check before a rollback.
+    fn describe_next_start(&self) -> Result<()> {
+        if self.jvm.is_none() {
+            // The JVM of an earlier guard may have had other options.
+            Jvm::forget(self.layout)?;
+        }
+        let mut files = self.jvm.iter().flat_map(|jvm| &jvm.files).map(PathBuf::as_path);
+        let missing = Some(self.program).filter(|program| !is_installed(program));
+        match missing.or_else(|| files.find(|file| !file.exists())) {
+            Some(file) if missing_file(self.layout).as_deref() == file.to_str() => Ok(()),
+            Some(file) => self.layout.write(MISSING_FILE, file.as_os_str().as_bytes()),
+            None => self.layout.remove(MISSING_FILE),
+        }
+    }
+
     /// Returns the command's status, or `None` if it was killed for a cut.
     fn supervise(&mut self, mut child: Child) -> Result<Option<ExitCode>> {
-        let (group, mut is_described) = (Pid::from_child(&child), false);
+        let group = Pid::from_child(&child);
         let mut polls = (0..POLLS_PER_SEARCH).cycle();
         while !self.is_stop_requested() {
             self.forward_signals(Some(group));
@@ -86,8 +121,8 @@ impl Guard<'_> {
                 let code = status.code().unwrap_or_else(|| SIGNAL_STATUS + status.signal().unwrap_or(0));
                 return Ok(Some(ExitCode::from(code as u8)));
             }
-            if !is_described && polls.next() == Some(0) {
-                is_described = Jvm::in_group(group).is_some_and(|jvm| jvm.store(self.layout).is_ok());
+            if self.jvm.is_none() && polls.next() == Some(0) {
+                self.jvm = Jvm::in_group(group).filter(|jvm| jvm.store(self.layout).is_ok());
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -115,6 +150,14 @@ impl Guard<'_> {
     fn is_stop_requested(&self) -> bool {
         self.layout.is_held(Lock::Stop).unwrap_or(false)
     }
+}
+
+fn is_installed(program: &Path) -> bool {
+    if program.components().count() > 1 {
+        return program.exists();
+    }
+    std::env::var_os("PATH")
+        .is_none_or(|path| std::env::split_paths(&path).any(|dir| dir.join(program).exists()))
 }
 
 fn log(text: &str) {

@@ -4,20 +4,30 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ostler_values::size;
 use rustix::process::{Pid, getpgid};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
-use crate::layout::{Layout, Lock, remove_file};
+use crate::layout::{Layout, Lock};
 
 const FILE: &str = "jvm.json";
-/// Environment variables from which a JVM takes options.
-const OPTION_VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS=", "JDK_JAVA_OPTIONS=", "_JAVA_OPTIONS="];
 
-#[derive(Serialize, Deserialize)]
+/// A guard of 0.3.0 stores only the properties.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Jvm {
     /// The system properties that were set with `-D`.
     pub properties: BTreeMap<String, String>,
+    /// The configuration file when the JVM was found.
+    pub config: Option<Vec<u8>>,
+    /// `-Xmx`, in bytes.
+    pub max_heap: Option<u64>,
+    /// The files of `-javaagent`.
+    pub agents: Vec<String>,
+    /// The executable and the jar files, as the JVM's own container sees them.
+    #[serde(skip)]
+    pub files: Vec<PathBuf>,
 }
 
 impl Jvm {
@@ -27,11 +37,15 @@ impl Jvm {
 
     /// Returns the guard's JVM, or else a visible one that was started with `config_file`.
     pub fn find(layout: &Layout, config_file: &Path) -> Option<Jvm> {
-        let stored = layout.read(FILE).ok().flatten().filter(|_| layout.is_held(Lock::Guard) == Ok(true));
-        stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).or_else(|| {
+        Jvm::stored(layout).filter(|_| layout.is_held(Lock::Guard) == Ok(true)).or_else(|| {
             let wanted = config_file.canonicalize().ok()?;
             search(|pid, last| entry(pid, "cwd").join(last).canonicalize().is_ok_and(|file| file == wanted))
         })
+    }
+
+    /// Returns the JVM that the guard runs, or has run last.
+    pub fn stored(layout: &Layout) -> Option<Jvm> {
+        serde_json::from_slice(&layout.read(FILE).ok()??).ok()
     }
 
     pub fn store(&self, layout: &Layout) -> Result<()> {
@@ -39,7 +53,7 @@ impl Jvm {
     }
 
     pub fn forget(layout: &Layout) -> Result<()> {
-        remove_file(&layout.directory().join(FILE))
+        layout.remove(FILE)
     }
 }
 
@@ -58,13 +72,53 @@ fn search(is_wanted: impl Fn(Pid, &str) -> bool) -> Option<Jvm> {
 }
 
 fn describe(pid: Pid, arguments: &[String]) -> Jvm {
-    let environment = strings(pid, "environ");
-    let options = environment
+    let directory = fs::read_link(entry(pid, "cwd")).unwrap_or_default();
+    let mut jvm = parse(arguments, &strings(pid, "environ"), &directory);
+    jvm.files.extend(fs::read_link(entry(pid, "exe")));
+    jvm
+}
+
+fn parse(arguments: &[String], environment: &[String], directory: &Path) -> Jvm {
+    let variable =
+        |name: &str| environment.iter().find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+    let words = |name| variable(name).into_iter().flat_map(str::split_whitespace);
+    // Later options win.
+    let before = words("JAVA_TOOL_OPTIONS").chain(words("JDK_JAVA_OPTIONS"));
+    let options: Vec<&str> =
+        before.chain(arguments.iter().map(String::as_str)).chain(words("_JAVA_OPTIONS")).collect();
+    let values = |prefix: &'static str| options.iter().filter_map(move |option| option.strip_prefix(prefix));
+    let properties = values("-D").filter_map(|property| property.split_once('='));
+    let mut heaps = options
         .iter()
-        .filter_map(|pair| OPTION_VARIABLES.iter().find_map(|name| pair.strip_prefix(name)));
-    let words = options.flat_map(str::split_whitespace).chain(arguments.iter().map(String::as_str));
-    let properties = words.filter_map(|word| word.strip_prefix("-D")?.split_once('='));
-    Jvm { properties: properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect() }
+        .filter_map(|option| option.strip_prefix("-Xmx").or(option.strip_prefix("-XX:MaxHeapSize=")));
+    let class_path =
+        options.windows(2).rfind(|pair| ["-cp", "-classpath", "--class-path"].contains(&pair[0]));
+    let class_path = class_path.map(|pair| pair[1]).or(variable("CLASSPATH")).unwrap_or_default();
+    Jvm {
+        properties: properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        config: arguments.last().and_then(|file| read_regular(&directory.join(file))),
+        max_heap: heaps.next_back().and_then(|heap| size::parse(heap, 1).ok()),
+        agents: values("-javaagent:")
+            .filter_map(|agent| agent.split('=').next())
+            .map(str::to_owned)
+            .collect(),
+        files: class_path.split(':').flat_map(|entry| jars(&directory.join(entry))).collect(),
+    }
+}
+
+/// Reading a pipe could block the guard.
+fn read_regular(path: &Path) -> Option<Vec<u8>> {
+    path.is_file().then(|| fs::read(path).ok()).flatten()
+}
+
+/// The existing jar files of an entry of the class path.
+fn jars(entry: &Path) -> Vec<PathBuf> {
+    let mut files = match entry.parent().filter(|_| entry.ends_with("*")) {
+        Some(dir) => fs::read_dir(dir).into_iter().flatten().flatten().map(|file| file.path()).collect(),
+        None => vec![entry.to_owned()],
+    };
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "jar") && file.exists());
+    files
 }
 
 fn strings(pid: Pid, name: &str) -> Vec<String> {
@@ -74,4 +128,27 @@ fn strings(pid: Pid, name: &str) -> Vec<String> {
 
 fn entry(pid: Pid, name: &str) -> PathBuf {
     format!("/proc/{}/{name}", pid.as_raw_nonzero()).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_read_in_the_order_of_a_jvm() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("lib")).unwrap();
+        for file in ["zoo.cfg", "lib/zookeeper.jar", "lib/README"] {
+            fs::write(root.path().join(file), file).unwrap();
+        }
+        let arguments = "java -Xmx1000m -Da=2 -Db=2 -Xmx64m -javaagent:/x.jar=7071:c -cp conf:gone.jar:lib/* Main zoo.cfg";
+        let environment =
+            ["JAVA_TOOL_OPTIONS=-Da=1 -Xmx1g", "_JAVA_OPTIONS=-Db=3", "CLASSPATH=other"].map(String::from);
+        let jvm =
+            parse(&arguments.split(' ').map(String::from).collect::<Vec<_>>(), &environment, root.path());
+        assert_eq!([&jvm.properties["a"], &jvm.properties["b"]], ["2", "3"]);
+        assert_eq!((jvm.max_heap, jvm.agents), (Some(64 << 20), vec!["/x.jar".to_owned()]));
+        assert_eq!(jvm.files, [root.path().join("lib/zookeeper.jar")]);
+        assert_eq!(jvm.config.as_deref(), Some(&b"zoo.cfg"[..]));
+    }
 }

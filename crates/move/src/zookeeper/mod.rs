@@ -6,3 +6,4 @@ pub mod follower;
 pub mod guard;
 pub mod jvm;
 mod log_cursor;
+pub mod sockets;

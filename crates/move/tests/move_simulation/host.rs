@@ -1,9 +1,11 @@
 //! The protocol's operations on a modelled host. Each can fail or crash before or after its effect.
 
-use ostler_move::machine::{Goal, Host, HostId, Phase, Progress, Record, Seal, Seals};
+use std::collections::BTreeSet;
+
+use ostler_move::machine::{Host, HostId, Phase, Progress, Record, Restart, Seal, Seals};
 use ostler_move::{Error, Result};
 
-use crate::world::{Bug, Log, Node, Server, World, last_zxid};
+use crate::world::{Bug, Log, Node, Server, System, World, last_zxid};
 
 pub struct ModelHost<'w> {
     pub world: &'w mut World,
@@ -42,9 +44,11 @@ impl ModelHost<'_> {
         (*epoch, last_zxid(copy))
     }
 
-    /// The digest is constant, so that the protocol must be safe without that second check.
+    /// Only a resumed trial relies on the digest. Otherwise it is constant, so that the protocol must be safe without it.
     fn stage(&mut self, log: Log) -> Result<Progress<u64>> {
-        self.operation(|host| host.node().staged = log).map(|()| Progress::Done(0))
+        let is_compared = self.node().record.resumes.is_some() && !self.has(Bug::ResumeWithoutTail);
+        let digest = log.iter().filter(|_| is_compared).fold(0, |sum, (_, number)| sum ^ number);
+        self.operation(|host| host.node().staged = log).map(|()| Progress::Done(digest))
     }
 }
 
@@ -68,7 +72,11 @@ impl Host for ModelHost<'_> {
         Ok(())
     }
 
-    fn check_ready(&mut self, _: Goal) -> Result<()> {
+    fn is_quorum(&self, hosts: &BTreeSet<HostId>) -> bool {
+        2 * hosts.len() > self.world.nodes.len() || self.has(Bug::MinorityGoesOn)
+    }
+
+    fn check_ready(&mut self, _: &Record) -> Result<()> {
         self.fault()
     }
 
@@ -79,7 +87,11 @@ impl Host for ModelHost<'_> {
     }
 
     fn write_fence(&mut self) -> Result<()> {
-        self.operation(|host| (host.node().is_fenced, host.node().has_new_disk) = (true, false))
+        self.operation(|host| {
+            let node = host.node();
+            node.is_outdated &= !node.ostler.log.is_empty();
+            (node.is_fenced, node.has_new_disk) = (true, false);
+        })
     }
 
     fn remove_fence(&mut self) -> Result<()> {
@@ -90,7 +102,7 @@ impl Host for ModelHost<'_> {
         self.world.nodes[self.at].is_fenced || self.has(Bug::ExportAtReplay)
     }
 
-    fn seal_zookeeper(&mut self) -> Result<Seal> {
+    fn seal_zookeeper(&mut self, _: bool) -> Result<Seal> {
         let (epoch, zxid) = self.operation(Self::read_log)?;
         let (epoch, accepted_epoch) =
             if self.has(Bug::NoEpochCheck) { (0, 0) } else { (epoch, self.node().zookeeper.accepted_epoch) };
@@ -108,7 +120,9 @@ impl Host for ModelHost<'_> {
         };
         let (_, mut log) = self.node().copy.clone().unwrap();
         self.world.reached.extend((log.len() < longest.len()).then_some("tail"));
-        append_later(&mut log, &longest);
+        if !self.has(Bug::ResumeWithoutTail) || self.node().record.resumes.is_none() {
+            append_later(&mut log, &longest);
+        }
         self.stage(log)
     }
 
@@ -120,10 +134,12 @@ impl Host for ModelHost<'_> {
     fn install_import(&mut self) -> Result<()> {
         self.operation(|host| {
             let mut server = Server::of(host.node().staged.clone());
-            let newest =
-                host.world.nodes.iter().map(|node| &node.zookeeper).max_by_key(|server| server.position());
-            host.world
-                .check(newest.unwrap().log == server.log, "M2: the import is not ZooKeeper's newest log");
+            // A host may install the import of a trial that has since ended without it.
+            let is_late = host.node().is_outdated;
+            let current = host.world.nodes.iter().filter(|node| !node.is_outdated);
+            let newest = current.map(|node| &node.zookeeper).max_by_key(|server| server.position());
+            let is_newest = is_late || newest.unwrap().log == server.log;
+            host.world.check(is_newest, "M2: the import is not ZooKeeper's newest log");
             let is_new = last_zxid(&host.node().ostler.log) <= last_zxid(&server.log);
             host.world.check(is_new, "M4: an import replaced newer data");
             if host.has(Bug::EpochNotAdvanced) {
@@ -142,10 +158,44 @@ impl Host for ModelHost<'_> {
                 world.check(staged.starts_with(&world.acknowledged), "M5: the export lacks a write");
                 world.export = (record.round, staged.clone());
                 world.leaders = [None; 2];
+                record.given_up.iter().for_each(|&id| world.nodes[id as usize].is_outdated = true);
             }
             world.check(world.export.1 == staged, "M5: the exports differ");
-            (host.node().zookeeper, host.node().ostler) = (Server::of(staged), Server::default());
+            host.node().zookeeper = Server::of(staged);
         })
+    }
+
+    fn discard_zookeeper(&mut self, _: &Record) -> Result<()> {
+        self.operation(|host| {
+            let is_fenced = host.node().is_fenced;
+            host.world.check(is_fenced, "M4: the files of an unfenced ZooKeeper were discarded");
+            host.world.reached.insert("returned to ZooKeeper");
+            host.node().zookeeper = Server::default();
+        })
+    }
+
+    fn discard_ostler(&mut self) -> Result<()> {
+        self.operation(|host| {
+            let Node { is_outdated, record, .. } = host.node().clone();
+            host.world
+                .reached
+                .extend((is_outdated && !record.is_pending).then_some("returned to a new trial"));
+            (host.node().ostler, host.node().is_outdated) = (Server::default(), false);
+        })
+    }
+
+    /// A fault is a start that takes too long, or a guard that is restarted.
+    fn watch_restart(&mut self) -> Restart {
+        let leader = self.world.leaders[System::ZooKeeper as usize];
+        let epoch = leader.map(|at| self.world.nodes[at].zookeeper.current_epoch);
+        let Node { zookeeper, is_broken, .. } = self.node().clone();
+        if zookeeper.is_running && Some(zookeeper.current_epoch) == epoch {
+            Restart::Served
+        } else if self.fault().is_err() || is_broken && !zookeeper.is_running {
+            Restart::Failed("it exited".to_owned())
+        } else {
+            Restart::Awaited
+        }
     }
 
     fn release(&mut self) {

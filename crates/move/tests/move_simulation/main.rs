@@ -8,7 +8,7 @@ mod world;
 use std::collections::BTreeMap;
 
 use run::Run;
-use world::Bug;
+use world::{Bug, World};
 
 /// Set `OSTLER_MOVE_SEEDS` for a longer search.
 fn seeds() -> std::ops::Range<u64> {
@@ -23,7 +23,9 @@ fn invariants_hold_under_random_faults() {
         assert_eq!(world.violation, None, "seed {seed}");
         world.reached.into_iter().for_each(|event| *reached.entry(event).or_default() += 1);
     }
-    for event in ["trial", "void", "left", "done", "truncation", "tail", "outvoted", "new disk"] {
+    let given_up = ["finished without a host", "returned to ZooKeeper", "returned to a new trial"];
+    let events = ["trial", "void", "left", "done", "resumed", "truncation", "tail", "outvoted", "new disk"];
+    for event in events.into_iter().chain(given_up) {
         assert!(reached.contains_key(event), "no run reached {event:?}: {reached:?}");
     }
 }
@@ -40,6 +42,18 @@ fn a_move_completes_after_a_crash_before_or_after_any_operation() {
 }
 
 #[test]
+fn a_rollback_ends_with_one_system_serving_despite_a_crash() {
+    for (size, lost, is_broken) in [(1, 0, true), (3, 0, true), (3, 1, true), (3, 1, false)] {
+        let run = |point| Run::with_rollback(size, lost, is_broken, point);
+        let World { crash_points, reached, .. } = run(None);
+        assert_eq!(reached.contains("resumed"), is_broken);
+        for point in 0..crash_points {
+            assert_eq!(run(Some(point)).violation, None, "{size} hosts, {lost} lost, point {point}");
+        }
+    }
+}
+
+#[test]
 fn planted_bugs_are_found() {
     for (bug, invariant) in [
         (Bug::SealBeforeExit, "M1"),
@@ -50,6 +64,8 @@ fn planted_bugs_are_found() {
         (Bug::ExportAtReplay, "M4"),
         (Bug::ExportOfOwnLog, "M5"),
         (Bug::EpochNotAdvanced, "M6"),
+        (Bug::MinorityGoesOn, "M5"),
+        (Bug::ResumeWithoutTail, "M2"),
     ] {
         let mut violations = (0..5_000).filter_map(|seed| Run::with_random_faults(seed, Some(bug)).violation);
         assert!(violations.any(|found| found.starts_with(invariant)), "{bug:?} was not found");

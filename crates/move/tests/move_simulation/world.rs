@@ -19,6 +19,8 @@ pub enum Bug {
     ExportAtReplay,
     ExportOfOwnLog,
     EpochNotAdvanced,
+    MinorityGoesOn,
+    ResumeWithoutTail,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,10 @@ pub struct Node {
     pub staged: Log,
     /// Set until the host is fenced again. Its empty ZooKeeper has no majority.
     pub has_new_disk: bool,
+    /// Its ZooKeeper exits when it is started.
+    pub is_broken: bool,
+    /// A rollback has given this host up. Its Ostler server may still run, but belongs to no cluster that has a majority.
+    pub is_outdated: bool,
     /// The following fields are lost in a crash.
     pub holds_stop_lock: bool,
     pub copy: Option<(i64, Log)>,
@@ -104,19 +110,18 @@ impl World {
     pub fn tick(&mut self) {
         for node in &mut self.nodes {
             if self.random.u8(..3) == 0 {
-                node.zookeeper.is_running =
-                    !node.holds_stop_lock && (node.zookeeper.is_running || !node.is_fenced);
+                node.zookeeper.is_running = !node.holds_stop_lock
+                    && (node.zookeeper.is_running || !node.is_fenced && !node.is_broken);
             }
         }
         for system in [System::ZooKeeper, System::Ostler] {
-            match self.leaders[system as usize].filter(|&leader| self.server(system, leader).is_running) {
+            match self.leaders[system as usize].filter(|leader| self.running(system).contains(leader)) {
                 Some(leader) => self.lead(system, leader),
                 None => self.elect(system),
             }
         }
         let can_run = |node: &Node| !node.has_new_disk && (node.zookeeper.is_running || !node.is_fenced);
-        let is_shared =
-            self.nodes.iter().any(can_run) && self.nodes.iter().any(|node| node.ostler.is_running);
+        let is_shared = self.nodes.iter().any(can_run) && !self.running(System::Ostler).is_empty();
         self.check(!is_shared, "M1: Ostler runs while a ZooKeeper runs or can start");
     }
 
@@ -168,8 +173,12 @@ impl World {
         }
     }
 
-    fn running(&mut self, system: System) -> Vec<usize> {
-        (0..self.nodes.len()).filter(|&at| self.server(system, at).is_running).collect()
+    fn running(&self, system: System) -> Vec<usize> {
+        let is_running = |node: &Node| match system {
+            System::ZooKeeper => node.zookeeper.is_running,
+            System::Ostler => node.ostler.is_running && !node.is_outdated,
+        };
+        (0..self.nodes.len()).filter(|&at| is_running(&self.nodes[at])).collect()
     }
 
     fn server(&mut self, system: System, at: usize) -> &mut Server {

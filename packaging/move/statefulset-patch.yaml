@@ -15,12 +15,15 @@ spec:
             - {name: ostler, mountPath: /ostler}
       containers:
         - name: zookeeper
-          # The entrypoint writes zoo.cfg and then runs these arguments.
+          # The entrypoint writes zoo.cfg and then runs these arguments. Ostler's container gets a copy, with the dynamic file.
           args:
             - sh
             - -ec
             - |
-              cp /conf/zoo.cfg /ostler/zoo.cfg.new
+              key='^[[:space:]]*dynamicConfigFile[[:space:]=:]*'
+              dynamic=$(sed -n "s/[[:space:]]*$//; s/$key//p" /conf/zoo.cfg | tail -n 1)
+              [ -z "$dynamic" ] || cp -f "$dynamic" /ostler/
+              sed "s|$key.*|dynamicConfigFile=/ostler/${dynamic##*/}|" /conf/zoo.cfg >/ostler/zoo.cfg.new
               mv -f /ostler/zoo.cfg.new /ostler/zoo.cfg
               exec /ostler/ostler move guard /conf/zoo.cfg -- zkServer.sh start-foreground
           volumeMounts:

@@ -44,9 +44,9 @@ def cycle(deployment: Deployment) -> str:
 def with_tls_and_observer(deployment: Deployment) -> str:
     toolchain.run([toolchain.ostler_binary(), "tls", "create", "127.0.0.1,localhost", "--dir", deployment.directory / "tls"])
     keys = deployment.directory / "tls/servers/127.0.0.1"
-    observer, line = list(deployment.members.items())[-1]
+    deployment.make_observer(deployment.hosts[-1])
     for host in deployment.hosts:
-        host.configure("sslQuorum=true", f"{observer}={line.replace(';', ':observer;')}")
+        host.configure("sslQuorum=true")
         host.configure(f"ssl.quorum.keyStore.location={keys}/keys.pem", f"ssl.quorum.trustStore.location={keys}/trust.pem")
     return cycle(deployment)
 

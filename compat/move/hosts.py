@@ -26,6 +26,7 @@ SETTINGS = {
     "preAllocSize": "64",
     "snapCount": "200",
     "readonlymode.enabled": "false",
+    "znode.container.checkIntervalMs": "60000",
     "reconfigEnabled": "false",
     "extendedTypesEnabled": "false",
     "ostler.move.portOffset": str(PORT_OFFSET),
@@ -45,6 +46,10 @@ class Host(servers.Server):
     def configure(self, *lines: str) -> None:
         with self.config_file.open("a") as file:
             print(*lines, sep="\n", file=file)
+
+    def unconfigure(self, *keys: str) -> None:
+        lines = self.config_file.read_text().splitlines(keepends=True)
+        self.config_file.write_text("".join(line for line in lines if line.partition("=")[0] not in keys))
 
     def start_service(self) -> None:
         guard = [toolchain.ostler_binary(), "move", "guard", self.config_file, "--"] if self.guarded else []
@@ -120,6 +125,11 @@ class Deployment:
         self.wait_for_system("zookeeper")
         for host in self.hosts:
             host.launch()
+
+    def make_observer(self, observer: Host) -> None:
+        key = f"server.{observer.myid}"
+        for host in self.hosts:
+            host.configure(f"{key}={self.members[key].replace(';', ':observer;')}")
 
     def wait_for_system(self, system: str) -> None:
         wait_for(f"{system} to serve on all hosts", lambda: all(host.serving() == system for host in self.hosts))

@@ -33,6 +33,13 @@ class Inspector(Server):
     def change(self, path: str) -> None:
         self.ask("setData", jute.buffer(path) + jute.buffer("changed") + jute.i32(-1))
 
+    def create(self, path: str, data: bytes = b"") -> None:
+        self.ask("create", trees.create_body(path, data))
+
+    def fill(self, megabytes: int) -> None:
+        for number in range(megabytes):
+            self.create(f"/large-{number}", bytes(1_000_000))
+
     def owner(self, path: str) -> int:
         """The session of an ephemeral znode; 0 if there is none."""
         _, error, stat = self.request(self.control, "exists", jute.buffer(path) + jute.boolean(False))

@@ -88,15 +88,15 @@ def start(deployment: Deployment) -> None:
     settle(deployment, "none")
 
 
-def perform(deployment: Deployment, verb: str) -> None:
+def perform(deployment: Deployment, verb: str, *options: str) -> None:
     """Runs a command that must succeed, and waits for its result."""
-    command = Command(deployment.hosts[0], verb)
+    command = Command(deployment.hosts[0], verb, *options)
     assert command.wait(), command
     settle(deployment, RESULTS[verb])
 
 
-def expect_refusal(host: Host, verb: str, cause: str) -> None:
-    command = Command(host, verb)
+def expect_refusal(host: Host, verb: str, cause: str, *options: str) -> None:
+    command = Command(host, verb, *options)
     assert not command.wait(), command
     command.expect_cause(cause)
 

@@ -16,13 +16,17 @@ sys.path[:0] = [str(Path(__file__).resolve().parent.parent / name) for name in (
 
 import bad_input_cases as bad
 import outcomes
+import packaging_cases as packaging
 import recovery_cases as recovery
+import rehearsal_cases as rehearsal
+import rollback_cases as rollback
 import toolchain
 import trees
 from application_case import CREATED, application
 from cycle_case import cycle, idle, with_tls_and_observer
 from hosts import Deployment
 from kill_cases import KILLS, kill
+from new_hosts_case import new_hosts
 from suites import Kit
 
 SUMMARY = "live migration from Apache ZooKeeper and back, under load and with faults"
@@ -68,6 +72,23 @@ CASES = {
     "bad-two-operators": Case(partial(bad.recover_from, bad.two_operators)),
     "bad-cut-and-cancel": Case(partial(bad.recover_from, bad.cut_and_cancel)),
     "bad-start-after-cut": Case(partial(bad.recover_from, bad.start_after_cut), 1),
+    "check-ignored-lines": Case(rehearsal.ignored_lines, 1),
+    "check-words-of-3.4": Case(rehearsal.default_words, 1, VERSIONS[0]),
+    "check-lag": Case(rehearsal.lag),
+    "check-quota-without-limits": Case(rehearsal.quota_without_limits, settings={"snapCount": "100000"}),
+    "check-observers": Case(rehearsal.observers),
+    "check-taken-port": Case(rehearsal.taken_port, 1),
+    "check-guard-of-root": Case(rehearsal.guard_of_root, 1),
+    "back-small-heap": Case(rollback.small_heap, 1),
+    **{f"back-missing-jars-{count}": Case(rollback.missing_jars, count) for count in (1, 3)},
+    "back-hanging-zookeeper": Case(rollback.hanging_zookeeper, 1),
+    "back-torn-snapshot": Case(rollback.torn_snapshot, 1),
+    "back-then-crash": Case(rollback.crash_after_serving),
+    "give-up-back": Case(partial(rollback.give_up_voter, False)),
+    "give-up-back-resumed": Case(partial(rollback.give_up_voter, True)),
+    "give-up-finish": Case(rollback.give_up_observer),
+    "new-hosts": Case(new_hosts),
+    **{f"packaging-{example.__name__}": Case(example, 1) for example in (packaging.systemd, packaging.statefulset, packaging.compose)},
     **{f"app-{name}": Case(partial(application, name)) for name in CREATED},
 }
 

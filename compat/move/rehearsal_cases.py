@@ -118,6 +118,14 @@ def taken_port(deployment: Deployment) -> str:
     return "refused while the port was in use"
 
 
+def other_process_group(deployment: Deployment) -> str:
+    [host] = deployment.hosts
+    host.zookeeper[:0] = ["setsid", "--wait", "sh", "-c", 'echo $$ >"$0" && exec "$@"', str(host.directory / "jvm.pid")]
+    start(deployment)
+    expect_harmless_refusal(deployment, "not in the process group")
+    return "refused"
+
+
 def guard_of_root(_: Deployment) -> str:
     if os.geteuid() != 0:
         raise toolchain.Unavailable("it needs root")

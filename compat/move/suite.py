@@ -78,6 +78,7 @@ CASES = {
     "check-quota-without-limits": Case(rehearsal.quota_without_limits, settings={"snapCount": "100000"}),
     "check-observers": Case(rehearsal.observers),
     "check-taken-port": Case(rehearsal.taken_port, 1),
+    "check-other-process-group": Case(rehearsal.other_process_group, 1),
     "check-guard-of-root": Case(rehearsal.guard_of_root, 1),
     "back-small-heap": Case(rollback.small_heap, 1),
     **{f"back-missing-jars-{count}": Case(rollback.missing_jars, count) for count in (1, 3)},

@@ -2,11 +2,13 @@
 
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ostler_config::{DataConfig, ListenAddress, ZooKeeperSettings};
 use ostler_datadir::offline::new_data::remove;
 use ostler_datadir::{deferred_snapshot, recovery};
 use ostler_platform::listen::{self, PortUse};
+use ostler_runtime::bootstrap::ensemble::peer_settings;
 use ostler_server::{Reserved, Server};
 use parking_lot::Mutex;
 
@@ -14,7 +16,8 @@ use super::srvr::ServerStats;
 use super::{HostReport, Severity};
 use crate::context::Context;
 use crate::error::{Result, bail};
-use crate::layout::Layout;
+use crate::layout::{Layout, Lock};
+use crate::zookeeper::jvm::Jvm;
 use crate::zookeeper::sockets;
 
 /// Exists briefly in each directory that a cut writes to.
@@ -30,7 +33,8 @@ pub fn run(
     report: &mut HostReport,
 ) {
     let _running = RUNNING.lock();
-    report.require(Severity::Problem, Server::check_credentials(&context.config).map_err(Into::into));
+    report.require(Severity::Transient, check_kill_reaches_jvm(context));
+    report.require(Severity::Problem, load_credentials(context));
     report.require(Severity::Problem, open_ports(context));
     report.require(Severity::Problem, write_files(context));
     let ensemble = context.config.ensemble.iter().filter(|_| !context.config.is_standalone());
@@ -43,6 +47,28 @@ pub fn run(
         let master: Vec<_> = quorum.into_iter().map(|address| ListenAddress { port, ..address }).collect();
         report.learners.extend(sockets::at(&master).connected);
     }
+}
+
+fn load_credentials(context: &Context) -> Result<()> {
+    if !context.config.is_standalone() {
+        peer_settings(&context.config, &context.layout.directory(), &Arc::default())?;
+    }
+    Ok(Server::check_credentials(&context.config)?)
+}
+
+/// The guard kills a process group, and stores the JVM that it finds there.
+fn check_kill_reaches_jvm(context: &Context) -> Result<()> {
+    let layout = &context.layout;
+    if layout.is_held(Lock::Guard)?
+        && Jvm::stored(layout).is_none()
+        && Jvm::find(layout, &context.config_file).is_some()
+    {
+        bail!(
+            "ZooKeeper's JVM is not in the process group of the guard's command, so a cut could not kill it; start it \
+             without setsid, su or sudo"
+        );
+    }
+    Ok(())
 }
 
 /// Also opens the audit log.

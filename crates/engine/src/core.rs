@@ -821,7 +821,9 @@ impl Core {
                 && self.forwarded_to.replace((leader, term)) != Some((leader, term))
             {
                 self.forward_again();
-                self.replica.silence.detached.repeat_to(leader);
+                if leader != self.replicator.node_id() {
+                    self.replica.silence.detached.repeat_to(leader);
+                }
             }
             if known.0 != had.0 {
                 self.status.leader_changes += u64::from(known.0.is_some());

@@ -8,7 +8,7 @@ use ostler_types::{LogIndex, SessionId, Term};
 
 use crate::command::{CommandBuffer, CommandError, Fields};
 use crate::evidence::SessionEvidence;
-use crate::silence::{DetachedSession, Silences};
+use crate::silence::{DetachedSession, Silences, put_ms};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 8;
@@ -286,7 +286,7 @@ impl PeerFrame {
                 out.put_u8(kind::WAITS);
                 for (session, waited) in waits {
                     out.put_i64(session.0);
-                    out.put_u32(waited.get().try_into().unwrap_or(u32::MAX));
+                    put_ms(&mut out, *waited);
                 }
             }
         }

@@ -222,6 +222,6 @@ impl Silences {
     }
 }
 
-fn put_ms(out: &mut BytesMut, time: Millis) {
+pub(crate) fn put_ms(out: &mut BytesMut, time: Millis) {
     out.put_u32(time.get().try_into().unwrap_or(u32::MAX));
 }

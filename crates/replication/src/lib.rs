@@ -370,6 +370,7 @@ impl Replicator {
     /// must stop.
     pub fn receive(&mut self, message: PeerMessage) -> Result<(), HistoryError> {
         let message = message.0;
+        self.notice_step_down(&message);
         if self.is_from_deposed_leader(&message) {
             return Ok(());
         }
@@ -412,19 +413,23 @@ impl Replicator {
         Ok(())
     }
 
+    /// Forgets a leader that requests pre-votes.
+    fn notice_step_down(&mut self, message: &Message) {
+        let raft = &mut self.node.raft;
+        let is_candidate =
+            message.get_msg_type() == MessageType::MsgRequestPreVote && message.term > raft.term;
+        if is_candidate && message.from == raft.leader_id {
+            self.leaderless_term = raft.term;
+            raft.leader_id = raft::INVALID_ID;
+        }
+    }
+
     /// Whether a leader sent this message before it stepped down. On a narrow link its appends keep arriving for
     /// seconds, and each would postpone the election. Its request for pre-votes overtakes them.
-    fn is_from_deposed_leader(&mut self, message: &Message) -> bool {
-        let raft = &self.node.raft;
-        match message.get_msg_type() {
-            MessageType::MsgRequestPreVote if message.from == raft.leader_id && message.term > raft.term => {
-                self.leaderless_term = raft.term;
-                self.node.raft.leader_id = raft::INVALID_ID;
-                false
-            }
-            MessageType::MsgAppend => message.term == self.leaderless_term && message.term == raft.term,
-            _ => false,
-        }
+    fn is_from_deposed_leader(&self, message: &Message) -> bool {
+        message.get_msg_type() == MessageType::MsgAppend
+            && message.term == self.leaderless_term
+            && message.term == self.node.raft.term
     }
 
     /// Reports that a long message from `node` is arriving. Its heartbeats, or its responses to them, may be queued

@@ -10,7 +10,7 @@ use ostler_types::time::{Millis, MonoTime};
 const PACE_MS: Millis = Millis(10);
 
 /// Whether the backlog stays at its limit. A slow disk takes it below the limit with every fsync, and a burst of writes
-/// takes that of a fast disk up to it. Neither counts: the backlog must be full in more than three ticks out of four.
+/// takes that of a fast disk up to it. To be sustained, the backlog must be full in more than three ticks out of four.
 #[derive(Debug, Default)]
 pub(super) struct BacklogPressure(u8);
 

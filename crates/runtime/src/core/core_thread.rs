@@ -294,7 +294,7 @@ impl CoreThread {
                     // The download thread runs until shutdown.
                     let _ = self.archive.send(DownloadEvent::Written(requesters, index));
                 }
-                self.log.budget().set_durable(self.core.durable().0);
+                self.purge_log();
                 self.log.budget().snapshot_ended(offer.as_ref().map(|offer| offer.index.0), now);
                 self.log.wake();
                 self.failed_snapshots =

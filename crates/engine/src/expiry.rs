@@ -2,7 +2,7 @@
 //!
 //! A late expiry is harmless, an early one is not. So silence counts only
 //! * up to the time through which the session's server has processed its sockets. If that server's reports were
-//!   interrupted, a session that had a connection instead gets 4/3 of its timeout from the last report;
+//!   interrupted, a session that may still have a connection instead gets 4/3 of its timeout from the last report;
 //! * up to the start of the last round in which a majority confirmed that this server leads; and
 //! * while this server was running: stalls of its event loop do not count against any session.
 //!
@@ -153,6 +153,22 @@ struct Reports {
     interrupted_until: Option<MonoTime>,
     /// The last report of the server's previous process, and the first one of its current process.
     restart: Option<(MonoTime, MonoTime)>,
+    /// The number of the last report.
+    number: Option<u64>,
+}
+
+impl Reports {
+    fn new(now: MonoTime) -> Reports {
+        let heard_through = MonoTime::ZERO;
+        Reports { heard_through, first: now, last: now, interrupted_until: None, restart: None, number: None }
+    }
+
+    /// Whether an interruption after `since` may have cost clients time. One that ended with a restart has closed their connections,
+    /// and they could go to other servers meanwhile.
+    fn was_interrupted(&self, since: MonoTime) -> bool {
+        let restarted = self.restart.map_or(MonoTime::ZERO, |(_, first)| first);
+        self.interrupted_until.is_some_and(|until| until > since.max(restarted))
+    }
 }
 
 #[derive(Debug)]
@@ -170,8 +186,6 @@ pub(crate) struct Expiry {
     /// Number of sessions with `is_late` set.
     late: usize,
     reports: BTreeMap<Slot, Reports>,
-    /// The number of each server's last report.
-    numbers: BTreeMap<Slot, u64>,
     clocks: BTreeMap<Slot, SenderClock>,
     last_observed: MonoTime,
     stalled: Millis,
@@ -201,7 +215,6 @@ impl Expiry {
             alarm: Alarm::new(settings.alarm_percent),
             late: 0,
             reports: BTreeMap::new(),
-            numbers: BTreeMap::new(),
             clocks: BTreeMap::new(),
             last_observed: now,
             stalled: Millis::ZERO,
@@ -329,23 +342,16 @@ impl Expiry {
     /// Records the number of a report, before [`reported`](Self::reported). Each process counts from a random number, so a
     /// jump shows a restart.
     pub(crate) fn numbered(&mut self, server: Slot, number: u64, now: MonoTime) {
-        if let Some(last) = self.numbers.insert(server, number)
-            && !(1..=u32::MAX.into()).contains(&number.wrapping_sub(last))
-            && let Some(reports) = self.reports.get_mut(&server)
-        {
+        let reports = self.reports.entry(server).or_insert(Reports::new(now));
+        let last = reports.number.replace(number);
+        if last.is_some_and(|last| !(1..=u32::MAX.into()).contains(&number.wrapping_sub(last))) {
             reports.restart = Some((reports.last, now));
         }
     }
 
     /// Records a report of `server` that covers all client activity up to `heard_through`.
     pub(crate) fn reported(&mut self, server: Slot, heard_through: MonoTime, now: MonoTime) {
-        let reports = self.reports.entry(server).or_insert(Reports {
-            heard_through,
-            first: now,
-            last: now,
-            interrupted_until: None,
-            restart: None,
-        });
+        let reports = self.reports.entry(server).or_insert(Reports::new(now));
         if now.since(reports.last) > INTERRUPTED_MS {
             reports.interrupted_until = Some(now);
         }
@@ -611,7 +617,7 @@ impl Expiry {
         let silent_until = last_heard + timeout + stalled + clock_error;
         let is_reporting = now.since(reports.last) <= INTERRUPTED_MS;
         let to_reconnect = if !is_reporting
-            || reports.interrupted_until.is_some_and(|until| until > last_heard)
+            || reports.was_interrupted(last_heard)
             || heard == (Heard::Measured { had_outage: true })
         {
             third

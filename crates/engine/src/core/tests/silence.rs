@@ -110,6 +110,15 @@ fn a_follower_may_have_served_a_silent_client_just_before_its_crash() {
     assert!((4_000..=4_500).contains(&lifetime), "{lifetime}");
 }
 
+/// A bookie that restarts with its server waits one timeout for its old znode.
+#[test]
+fn a_client_that_dies_with_its_server_gets_one_timeout_from_the_restart() {
+    let mut world = with_session_on(3);
+    world.restart(3);
+    let lifetime = lifetime(&mut world, |_| ());
+    assert!((4_000..=4_500).contains(&lifetime), "{lifetime}");
+}
+
 #[test]
 fn a_dead_server_holds_no_lease_for_a_session_without_a_connection() {
     // The end of another connection than the current one says nothing.

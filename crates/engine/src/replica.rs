@@ -220,6 +220,8 @@ pub struct Replica {
     /// This server's slot; [`Slot::NONE`] while it has none.
     slot: Slot,
     lane: Lane,
+    /// The boot number for a slot that has never had one.
+    first_boot: u32,
     pending: Pending,
     /// Sessions whose connection is on this server: their generations, and the frontends that have them.
     attached: HashMap<SessionId, (Generation, FrontendId), FixedState>,
@@ -284,6 +286,7 @@ impl Replica {
             auth_cache: AuthCache::default(),
             slot: Slot::NONE,
             lane: Lane::Closed,
+            first_boot: 1,
             pending: Pending::default(),
             attached: HashMap::default(),
             silence: SilenceTracker::default(),
@@ -317,6 +320,12 @@ impl Replica {
         replica
     }
 
+    /// Derives the first boot number of a server from `random`. Otherwise a server that restarts without its data would repeat its
+    /// session ids. At least half of the numbers remain.
+    pub fn with_random_first_boot(self, random: u64) -> Replica {
+        Replica { first_boot: 1 + (random % u64::from(ostler_tree::MAX_BOOT / 2)) as u32, ..self }
+    }
+
     /// Looks up this server's slot after a change of the membership. Each lane belongs to one slot, so another slot
     /// needs a new lane.
     fn find_slot(&mut self, state: &State) {
@@ -340,7 +349,7 @@ impl Replica {
         let state = self.state.read();
         self.settings.recorder.caught_up(&state);
         self.next_inherited = state.sessions().next().map(|(session, _)| session);
-        let boot = state.lane(self.slot).map_or(0, |(boot, _)| boot) + 1;
+        let boot = state.lane(self.slot).map_or(self.first_boot, |(boot, _)| boot + 1);
         drop(state);
         self.lane = Lane::Registering;
         let (server, nonce) = (self.slot, self.settings.nonce);

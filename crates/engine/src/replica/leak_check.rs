@@ -14,6 +14,7 @@ impl Replica {
             auth_cache: _,
             slot: _,
             lane: _,
+            first_boot: _,
             pending,
             attached,
             silence,

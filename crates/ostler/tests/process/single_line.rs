@@ -53,6 +53,16 @@ fn a_single_server_line_is_published_only_by_a_server_that_may_grow() {
 }
 
 #[test]
+fn a_server_that_starts_empty_again_does_not_repeat_its_session_ids() {
+    let first_session = || {
+        let dir = tempfile::tempdir().unwrap();
+        block_on(visit(&Server::start(dir.path(), ""), None)).0.id
+    };
+    let ids = [first_session(), first_session()];
+    assert!(ids[0] != ids[1] && ids.iter().all(|id| id.0 >> 56 == 1), "{ids:?}");
+}
+
+#[test]
 fn an_ensemble_of_one_reports_a_leader() {
     let mut ensemble = Ensemble::new(1);
     ensemble.configure(1, &[(1, "participant")], "standaloneEnabled=false");

@@ -68,7 +68,8 @@ impl Consensus {
         let replicator = replicator(config, identity, log_tail, snapshot, membership)?;
         let (serving_sender, serving) = sync_channel(1);
         let replica =
-            Replica::new(replica_settings(config, shared), shared.state.clone(), workers.inboxes.clone());
+            Replica::new(replica_settings(config, shared), shared.state.clone(), workers.inboxes.clone())
+                .with_random_first_boot(ostler_platform::random::random_id());
         let settings = core_settings(config, NodeId(identity.node_id));
         let frontends = workers.workers.len();
         let core = Core::new(settings, replicator, replica, shared.lease.clone(), frontends, clock::now());

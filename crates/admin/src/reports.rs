@@ -54,7 +54,10 @@ impl Reporter {
         if word.needs_serving() && server.metrics.mode().is_none() {
             let trouble = server.metrics.trouble();
             return match MissingVoters::of(server).filter(|_| word == Word::Srvr && trouble.is_none()) {
-                Some(missing) => four_letter::not_serving_because(missing.reason()),
+                Some(missing) => {
+                    let lines = server.metrics.lines_notice().map(|notice| format!(". Also, {notice}"));
+                    four_letter::not_serving_because(missing.reason() + &lines.unwrap_or_default())
+                }
                 None => four_letter::not_serving(trouble),
             };
         }

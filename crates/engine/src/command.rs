@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::{BufMut as _, Bytes};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use ostler_tree::{Command, EndCause, EndCondition, Member, Operation, SecretChange, Settings};
+use ostler_tree::{Command, EndCause, EndCondition, Member, Operation, SecretChange, ServerLines, Settings};
 use ostler_types::member::ServerSpec;
 use ostler_types::{
     AuthId, ErrorCode, Generation, LogIndex, NodeId, Sequence, ServerId, SessionId, Slot, WriteId, Xid, Zxid,
@@ -51,6 +51,7 @@ mod kind {
     pub(super) const RESTORE_SUBTREE: u8 = 22;
     /// The end of a session, followed by the evidence for its cause.
     pub(super) const END_WITH_EVIDENCE: u8 = 23;
+    pub(super) const FOLLOW_LINES: u8 = 24;
 }
 
 /// A log entry has a valid checksum but cannot be decoded. The cause is a newer release or a bug.
@@ -228,6 +229,10 @@ impl CommandBuffer {
             Command::BeginReplace { server, node } => self.push(kind::BEGIN_REPLACE, |b| {
                 b.put_u8(server.0);
                 b.put_u64(node.0);
+            }),
+            Command::FollowLines { version, lines } => self.push(kind::FOLLOW_LINES, |b| {
+                b.put_i64(version.0);
+                put_lines(b, lines);
             }),
             Command::Write { .. } => unreachable!("writes are kept as received: push_write"),
         }
@@ -506,6 +511,7 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], auth: &mut AuthCache) -> Result<Decode
         kind::BEGIN_REPLACE => {
             Command::BeginReplace { server: f.slot("server")?, node: NodeId(f.u64("node")?) }
         }
+        kind::FOLLOW_LINES => Command::FollowLines { version: Zxid(f.i64("version")?), lines: f.lines()? },
         other => return Err(CommandError::Unknown { what: "command kind", value: other.into() }),
     };
     let decoded = match kind {
@@ -602,6 +608,12 @@ fn put_members(b: &mut Vec<u8>, members: &BTreeMap<ServerId, Member>, is_wide: b
         b.extend_from_slice(&(spec.len() as u32).to_be_bytes());
         b.extend_from_slice(spec.as_bytes());
     }
+}
+
+/// Encodes lines as members without nodes.
+pub(crate) fn put_lines(b: &mut Vec<u8>, lines: &ServerLines) {
+    let members = lines.iter().map(|(&server, spec)| (server, Member { node: None, spec: spec.clone() }));
+    put_members(b, &members.collect(), true);
 }
 
 fn put_condition(b: &mut Vec<u8>, condition: EndCondition) {
@@ -704,6 +716,10 @@ impl<'a> Fields<'a> {
         Ok(members)
     }
 
+    pub(crate) fn lines(&mut self) -> Result<ServerLines, CommandError> {
+        Ok(self.members(true)?.into_iter().map(|(server, member)| (server, member.spec)).collect())
+    }
+
     fn condition(&mut self) -> Result<EndCondition, CommandError> {
         let tag = self.u8("end condition")?;
         let (generation, sequence) = (Generation(self.u64("generation")?), Sequence(self.u64("sequence")?));
@@ -783,12 +799,15 @@ mod tests {
         adopt.extend_from_slice(&[254, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, line_254.len() as u8]);
         adopt.extend_from_slice(line_254);
         let settings = Settings { standalone_enabled: false, ..Settings::default() };
+        let mut follow = vec![24, 0, 0, 0, 1, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 1];
+        follow.extend([0; 11].into_iter().chain([line_1.len() as u8]).chain(*line_1));
+        let lines = members().into_iter().take(1).map(|(server, member)| (server, member.spec)).collect();
         let mut adopt_any =
             vec![19, 1, 0, 0, 0, 0, 0, 0, 3, 0xe9, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, line_1.len() as u8];
         adopt_any.extend_from_slice(line_1);
         let member = members().remove(&1.into()).unwrap();
         let any_members = BTreeMap::from([(ServerId::new(1001).unwrap(), member)]);
-        let golden: [(&[u8], Command<'_>, bool); 9] = [
+        let golden: [(&[u8], Command<'_>, bool); 10] = [
             (&[1, 3, 0, 0, 1, 2], Command::RegisterBoot { server: Slot(3), boot: 258, nonce: 0 }, false),
             (
                 &[10, 3, 0, 0, 1, 2, 1, 2, 3, 4, 5, 6, 7, 8],
@@ -809,6 +828,7 @@ mod tests {
                 Command::BeginReplace { server: Slot(3), node: NodeId(0x0102_0304_0506_0708) },
                 true,
             ),
+            (&follow, Command::FollowLines { version: Zxid(0x1_0000_0002), lines }, true),
             (&[8, 0b10_1000, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1], Command::Configure(settings), true),
         ];
         for (bytes, command, is_written) in golden {

@@ -12,6 +12,7 @@ mod catch_up;
 mod clock;
 mod disk_space;
 mod durability;
+mod edited_lines;
 mod failover;
 mod findings;
 mod install;
@@ -20,6 +21,7 @@ mod leadership;
 mod leak_check;
 mod log_syncs;
 mod memory;
+mod prospects;
 mod removal;
 mod scheduling;
 mod session_reports;
@@ -329,6 +331,8 @@ pub struct Core {
     campaigns: Option<failover::Campaigns>,
     membership: Nodes,
     reconfiguring: leadership::ReconfigProgress,
+    edited_lines: edited_lines::EditedLines,
+    prospects: prospects::Prospects,
     /// Whether the leader's own tasks must run in this iteration.
     has_leader_work: bool,
     applied: LogIndex,
@@ -386,6 +390,8 @@ impl Core {
             campaigns: None,
             membership: Nodes::default(),
             reconfiguring: leadership::ReconfigProgress::default(),
+            edited_lines: Default::default(),
+            prospects: Default::default(),
             has_leader_work: false,
             applied: LogIndex(0),
             committed: VecDeque::new(),
@@ -433,6 +439,7 @@ impl Core {
         self.count_log_syncs();
         self.announce_detached(now);
         self.share_load(now);
+        self.forget_added_prospects();
     }
 
     /// Marks round `number` and all earlier rounds as durable.
@@ -470,6 +477,7 @@ impl Core {
         self.repeat_findings();
         self.replica.silence.detached.repeat_to(node);
         self.contact.forget(node);
+        self.edited_lines.forget(node);
         self.clock.linked();
         // A linked server is initialized.
         self.unborn.remove(&server);
@@ -594,6 +602,8 @@ impl Core {
             PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
             PeerFrame::Silences(silences) => self.handle_silences(node, &silences, now),
             PeerFrame::Detached { applied, sessions } => self.handle_detached(applied, &sessions, now),
+            PeerFrame::EditedLines(lines) => self.edited_lines.record(node, lines, now),
+            PeerFrame::Prospective(server) => self.prospective_peer(server, node, now),
             PeerFrame::Findings(all) => self.handle_findings(all, now),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }

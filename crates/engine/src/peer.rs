@@ -3,10 +3,11 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ostler_fairness::{Tickets, UsageReport, WatchedPath};
 use ostler_replication::{MessageError, PeerMessage};
+use ostler_tree::ServerLines;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{LogIndex, SessionId, Term};
+use ostler_types::{LogIndex, ServerId, SessionId, Term};
 
-use crate::command::{CommandBuffer, CommandError, Fields};
+use crate::command::{CommandBuffer, CommandError, Fields, put_lines};
 use crate::evidence::SessionEvidence;
 use crate::silence::{DetachedSession, Silences, put_ms};
 
@@ -18,6 +19,8 @@ pub const FRAGMENTS_VERSION: u16 = 8;
 pub(crate) const RECEIPTS_VERSION: u16 = 8;
 /// First version with [`Silences`] and [`DetachedSession`], and with reports that are acknowledged without a confirmation round.
 pub(crate) const SILENCES_VERSION: u16 = 8;
+/// First version with edited `server.N` lines and their feature level, and with prospective members.
+pub const LINES_VERSION: u16 = 8;
 /// First version in which reports carry the sender's clock.
 pub(crate) const REPORT_CLOCK_VERSION: u16 = 2;
 /// First version in which a removed server is notified with `NotMember`.
@@ -69,6 +72,8 @@ mod kind {
     pub(super) const WATCHED: u8 = 15;
     pub(super) const SILENCES: u8 = 16;
     pub(super) const DETACHED: u8 = 17;
+    pub(super) const EDITED_LINES: u8 = 18;
+    pub(super) const PROSPECTIVE: u8 = 19;
 }
 
 /// One frame between two cores.
@@ -142,6 +147,10 @@ pub enum PeerFrame {
         applied: LogIndex,
         sessions: Vec<DetachedSession>,
     },
+    /// The sender was restarted with these edited `server.N` lines. Since version 8.
+    EditedLines(ServerLines),
+    /// The sender has never been a member, and asks to serve as a learner until it is added. Since version 8.
+    Prospective(ServerId),
 }
 
 /// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
@@ -181,7 +190,9 @@ pub enum FrameError {
 pub fn is_bulk(frame: &[u8]) -> bool {
     match frame {
         [_, kind::CONSENSUS, message @ ..] => PeerMessage::is_bulk(message),
-        [_, kind::FORWARD | kind::NOT_MEMBER | kind::WATCHED | kind::DETACHED, ..] => true,
+        [_, kind::FORWARD | kind::NOT_MEMBER | kind::WATCHED | kind::DETACHED | kind::EDITED_LINES, ..] => {
+            true
+        }
         _ => false,
     }
 }
@@ -282,6 +293,15 @@ impl PeerFrame {
                 out.put_u64(applied.0);
                 sessions.iter().for_each(|session| session.put(&mut out));
             }
+            PeerFrame::EditedLines(lines) => {
+                let mut body = vec![kind::EDITED_LINES];
+                put_lines(&mut body, lines);
+                out.put_slice(&body);
+            }
+            PeerFrame::Prospective(server) => {
+                out.put_u8(kind::PROSPECTIVE);
+                out.put_i64(server.get());
+            }
             PeerFrame::Waits(waits) => {
                 out.put_u8(kind::WAITS);
                 for (session, waited) in waits {
@@ -375,6 +395,14 @@ impl PeerFrame {
                 applied: LogIndex(bytes.try_get_u64().map_err(cut)?),
                 sessions: read_all(&mut bytes, DetachedSession::read)?,
             },
+            kind::EDITED_LINES => {
+                let mut fields = Fields(&bytes);
+                let lines = fields.lines().ok().filter(|_| fields.0.is_empty());
+                return lines.map(PeerFrame::EditedLines).ok_or(FrameError::Malformed("server lines"));
+            }
+            kind::PROSPECTIVE => PeerFrame::Prospective(
+                ServerId::new(bytes.try_get_i64().map_err(cut)?).ok_or(FrameError::Malformed("server"))?,
+            ),
             kind::USAGE => PeerFrame::Usage(read_all(&mut bytes, UsageReport::read)?),
             kind::WATCHED => PeerFrame::Watched(read_all(&mut bytes, WatchedPath::read)?),
             kind::WAITS => PeerFrame::Waits(read_all(&mut bytes, |bytes| {
@@ -402,6 +430,7 @@ mod tests {
     use super::*;
     use ostler_fairness::{Class, TenantUse, Ticket};
     use ostler_tree::Command;
+    use ostler_types::member::ServerSpec;
     use ostler_types::{ErrorCode, Generation, Sequence, Slot, WriteId};
 
     fn frames() -> Vec<PeerFrame> {
@@ -431,6 +460,8 @@ mod tests {
             PeerFrame::NotMember { index: LogIndex(5) },
             PeerFrame::Time { wall_ms: -7 },
             PeerFrame::Memory { is_short: true },
+            PeerFrame::EditedLines([(7.into(), ServerSpec::parse("a:1:2;3").unwrap())].into()),
+            PeerFrame::Prospective(4.into()),
             PeerFrame::Disk { is_full: true },
             PeerFrame::Forward { term: Term(3), commands: commands.repeat(3).into(), tickets },
             PeerFrame::Usage(vec![UsageReport { tenant: 9, used, is_limited: true }]),

@@ -23,13 +23,14 @@ mod log_reads;
 mod lost_data;
 mod recovery;
 mod rejoin;
+mod server_lines;
 mod snapshots;
 mod startup;
 
 pub use append_queue::{AppendQueue, DurableRounds};
 pub use bootstrap::{
     BootstrapOutcome, Discovery, NEW_ENSEMBLE_FILE, PeerAnnouncement, PeerStatus, PriorData,
-    ZooKeeperPosition, announcement, may_join, members_text, own_line,
+    ZooKeeperPosition, announcement, may_be_prospective, may_join, members_text, own_line,
 };
 pub use core_schedule::CoreSchedule;
 pub use initial_state::{initial_state, write_initial_snapshot, write_initial_state};
@@ -37,5 +38,6 @@ pub use log_reads::{LogCursorError, LogCursors, LogPurge};
 pub use lost_data::{LostData, SetAside};
 pub use recovery::{DataError, Recovered, log_entries, replicator, restore, restore_on};
 pub use rejoin::Rejoin;
+pub use server_lines::SERVER_LINES_FILE;
 pub use snapshots::{SnapshotInProgress, SnapshotRequest, SnapshotWriteProgress, offer, ticket_from};
 pub use startup::{DataDirState, DataPaths, SECRET_FILE, StartupHooks, StartupState, Uninitialized};

@@ -3,3 +3,4 @@
 pub mod core_thread;
 pub mod peer_addresses;
 pub mod rejoin;
+pub mod server_lines;

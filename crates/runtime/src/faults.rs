@@ -1,4 +1,4 @@
-//! Faults that the server's threads report for the event history. Healthy operation never takes these locks.
+//! Faults that the server's threads report for the event history and the status. No request takes these locks.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,6 +12,7 @@ pub struct Faults {
     /// At most one of each kind.
     bursts: Mutex<Vec<Burst>>,
     refusing: Mutex<BTreeSet<ServerId>>,
+    lines: Mutex<Option<String>>,
 }
 
 impl Faults {
@@ -38,6 +39,15 @@ impl Faults {
         } else {
             refusing.remove(&server);
         }
+    }
+
+    pub(crate) fn set_lines_notice(&self, notice: Option<String>) {
+        *self.lines.lock() = notice;
+    }
+
+    /// Returns the warning that the `server.N` lines differ from the membership.
+    pub fn lines_notice(&self) -> Option<String> {
+        self.lines.lock().clone()
     }
 
     /// Returns the peers whose processes have exited.

@@ -124,6 +124,13 @@ pub enum Command<'a> {
         /// The member's new node.
         node: NodeId,
     },
+    /// Starts a reconfig to the edited `server.N` lines of a majority. It ends like a client's. Needs the feature level
+    /// [`Settings::EDITED_LINES`].
+    FollowLines {
+        /// The version of the membership in which that majority was counted.
+        version: Zxid,
+        lines: crate::ServerLines,
+    },
 }
 
 /// Largest boot number: it has 24 bits of the session id.

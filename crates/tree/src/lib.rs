@@ -81,7 +81,8 @@ pub use in_doubt::{InDoubt, WriteOutcome};
 pub use keeper::{KeeperOperation, KeeperResult, MAX_UNDOABLE_REMOVALS};
 pub use listing::{Listed, ListingCursor};
 pub use membership::{
-    Member, Membership, MembershipChange, PendingChange, PendingReconfig, ReconfigRequest, Slots, Step,
+    LinesDifference, Member, Membership, MembershipChange, PendingChange, PendingReconfig, ReconfigRequest,
+    ServerLines, Slots, Step,
 };
 pub use outcome::{
     Change, Ignored, MultiResult, OpResult, Outcome, QuotaExceeded, QuotaResource, SessionEnded, Verdict,

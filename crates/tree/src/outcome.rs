@@ -87,6 +87,8 @@ pub enum Outcome {
         /// [`OpResult::Config`], or the error it was abandoned with.
         result: Result<OpResult, ErrorCode>,
     },
+    /// The change to edited `server.N` lines is pending.
+    ReconfigBegun,
     /// The replacement is pending.
     ReplaceBegun {
         /// Slot of the member.
@@ -188,6 +190,8 @@ pub enum Ignored {
     /// A replacement while another change is pending, of a server that is no member, or by a node that another member
     /// has.
     NotReplaceable,
+    /// Edited lines while another change is pending, for another version of the membership, or without a voter.
+    NotFollowed,
 }
 
 /// The successful answer of an operation.

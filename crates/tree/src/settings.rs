@@ -37,8 +37,11 @@ impl Settings {
     pub const EXPIRY_EVIDENCE: u32 = 4;
     /// The feature level from which there are [`Tenant`](crate::Tenant)s.
     pub const TENANTS: u32 = 5;
+    /// The feature level from which the log may hold [`Command::FollowLines`](crate::Command::FollowLines). It is set only with the
+    /// first such command, so that other ensembles stay readable by release 0.3.
+    pub const EDITED_LINES: u32 = 6;
     /// The highest feature level that this release can apply. Logs and snapshots with a higher one are rejected.
-    pub const NEWEST_LEVEL: u32 = Settings::TENANTS;
+    pub const NEWEST_LEVEL: u32 = Settings::EDITED_LINES;
 
     pub(crate) fn has_tenants(&self) -> bool {
         self.feature_level >= Settings::TENANTS

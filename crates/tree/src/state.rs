@@ -228,6 +228,7 @@ impl State {
             Command::FinishReconfig { begun } => self.finish_reconfig(*begun, changes),
             Command::AbandonReconfig { begun, error } => self.abandon_reconfig(*begun, *error),
             Command::BeginReplace { server, node } => self.begin_replace(*server, *node),
+            Command::FollowLines { version, lines } => self.follow_lines(*version, lines),
         }
     }
 

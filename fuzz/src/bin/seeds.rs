@@ -330,6 +330,10 @@ fn peers(seeds: &mut Seeds) -> io::Result<()> {
         PeerFrame::Watched(Vec::new()),
         PeerFrame::Silences(Default::default()),
         PeerFrame::Detached { applied: Default::default(), sessions: Vec::new() },
+        PeerFrame::EditedLines(
+            [(1.into(), ostler_types::member::ServerSpec::parse("a:1:2;3").unwrap())].into(),
+        ),
+        PeerFrame::Prospective(4.into()),
         PeerFrame::NotLeading { term: Term(3) },
         PeerFrame::Report(Report {
             number: 1,

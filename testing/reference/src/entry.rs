@@ -370,6 +370,7 @@ mod tests {
             tree::Command::AbandonReconfig { .. } => &[13],
             tree::Command::BeginReplace { .. } => &[14],
             tree::Command::ForgetMembers => &[17],
+            tree::Command::FollowLines { .. } => &[24],
         }
     }
 

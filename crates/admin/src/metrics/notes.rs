@@ -65,9 +65,10 @@ impl Metrics {
         });
         let backups = self.sources.backups.as_ref().and_then(|backups| backups.lasting_failure());
         let trial = self.sources.resources.is_migration_trial().then_some(MIGRATION_TRIAL);
-        let warnings = certificate
-            .map(certificate_note)
+        let warnings = self
+            .lines_notice()
             .into_iter()
+            .chain(certificate.map(certificate_note))
             .chain(self.slow_log())
             .chain(set_aside)
             .chain(backups)
@@ -80,6 +81,10 @@ impl Metrics {
             sessions: self.session_notes(),
             members: self.is_membership_changing().then(|| MEMBERS_CHANGE.to_owned()),
         }
+    }
+
+    pub(crate) fn lines_notice(&self) -> Option<String> {
+        self.sources.resources.faults().lines_notice()
     }
 
     fn is_membership_changing(&self) -> bool {

@@ -62,7 +62,9 @@ impl Core {
             _ => 1,
         };
         let others = voters.iter().chain(learners).filter(|&&node| node != own);
-        let wanted = others.map(level_of).fold(self.settings.replicated.feature_level, u32::min);
+        // The next level is set by the first command that needs it.
+        let configured = self.settings.replicated.feature_level.min(Settings::TENANTS);
+        let wanted = others.map(level_of).fold(configured, u32::min);
         self.replica.state().read().settings().feature_level.max(wanted)
     }
 
@@ -126,7 +128,7 @@ impl Core {
         }
     }
 
-    fn own_command(&mut self, command: &Command<'_>) {
+    pub(super) fn own_command(&mut self, command: &Command<'_>) {
         if let Some(leader) = &mut self.leader {
             leader.propose(command);
         }
@@ -164,12 +166,18 @@ impl Core {
             return;
         }
         let begun = members.pending.as_ref().map(|pending| pending.begun);
-        let step = self.next_step(members, now);
+        let step = match self.next_step(&self.prospects.hide(members, now), now) {
+            NextStep::Idle => self.prospects.next_step(members, now).unwrap_or(NextStep::Idle),
+            step => step,
+        };
         // As in ZooKeeper: a change is refused before it begins if half of its voters are not connected.
         let is_new_change = begun.is_some() && begun != self.reconfiguring.accepted;
-        let has_quorum =
-            !is_new_change || members.has_target_quorum(|slot| self.is_reachable(members, slot, now));
+        let has_quorum = !is_new_change
+            || members.has_target_quorum(|slot| self.is_reachable(members, members.id_of(slot), now));
         drop(state);
+        if begun.is_none() {
+            self.follow_edited_lines(now);
+        }
         self.reconfiguring.is_in_progress = begun.is_some() || step != NextStep::Idle;
         if is_new_change && !has_quorum {
             if now.since(self.reconfiguring.since) >= NEW_LEADER_MS {
@@ -270,13 +278,13 @@ impl Core {
 
     /// Whether a member is connected with the disk that holds its vote. An empty disk with the same server id cannot
     /// vote.
-    pub(super) fn is_reachable(&self, members: &Membership, slot: Slot, now: MonoTime) -> bool {
-        match members.members.get(&slot).and_then(|member| member.node) {
+    pub(super) fn is_reachable(&self, members: &Membership, server: ServerId, now: MonoTime) -> bool {
+        match members.slot_of(server).and_then(|slot| members.members.get(&slot)?.node) {
             Some(node) => self.is_connected(node),
             None => {
-                let server = members.id_of(slot);
                 let claimed_at = self.unauthenticated.get(&server);
                 claimed_at.is_some_and(|heard| now.since(*heard) < ANNOUNCEMENT_TTL_MS)
+                    || self.prospects.is_running(server, now)
                     || self.node_of(server, now).is_some()
             }
         }

@@ -45,6 +45,9 @@ impl Core {
             campaigns,
             membership: _,
             reconfiguring: _,
+            // At most one entry for each server.
+            edited_lines: _,
+            prospects: _,
             has_leader_work: _,
             applied: _,
             committed,

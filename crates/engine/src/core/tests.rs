@@ -526,7 +526,7 @@ fn an_empty_disk_does_not_stand_for_the_voter_it_replaces() {
     world.core(1).link_down(NodeId(3), true, now);
     world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     let members = world.core(1).replica.state().read().membership().clone();
-    let there = [1, 2, 3].map(|server| world.core(1).is_reachable(&members, Slot(server), now));
+    let there = [1_u8, 2, 3].map(|server| world.core(1).is_reachable(&members, server.into(), now));
     assert_eq!(there, [true, true, false]);
     // Without the vote of server 2 nothing could be committed any more, the replacement of server 3 included.
     let core = world.core(1);
@@ -545,16 +545,16 @@ fn an_unauthenticated_peer_counts_as_reachable_but_replaces_no_disk() {
     world.core(1).link_down(NodeId(3), true, now);
     let mut members = world.core(1).replica.state().read().membership().clone();
     members.members.get_mut(&Slot(3)).unwrap().node = None;
-    assert!(!world.core(1).is_reachable(&members, Slot(3), now));
+    assert!(!world.core(1).is_reachable(&members, 3.into(), now));
     for _ in 0..8 {
         let now = world.now;
         world.core(1).unauthenticated_peer(3.into(), now);
-        assert!(world.core(1).is_reachable(&members, Slot(3), now));
+        assert!(world.core(1).is_reachable(&members, 3.into(), now));
         world.pass(Millis(1_000));
     }
     assert_eq!(world.core(1).membership.voters, [1, 2, 3].map(NodeId), "the old disk keeps its place");
     let later = world.now + Millis(6_000);
-    assert!(!world.core(1).is_reachable(&members, Slot(3), later));
+    assert!(!world.core(1).is_reachable(&members, 3.into(), later));
 }
 
 #[test]

@@ -415,8 +415,8 @@ impl Discovery {
             ),
             _ => format!(
                 "{this}, and server {me} is not a member of the cluster (seen at {servers}): add it with \
-                 reconfig. A single server also adds the servers in its server.N lines when it starts with \
-                 reconfigEnabled=false"
+                 reconfig or, with reconfigEnabled=false, add its server.N line on the members and restart them \
+                 in turn"
             ),
         }
     }

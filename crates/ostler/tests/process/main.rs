@@ -10,6 +10,7 @@ mod content;
 mod descriptors;
 mod dev;
 mod disk_full;
+mod edited_lines;
 mod ensemble;
 mod ensemble_clients;
 mod ensemble_damage;

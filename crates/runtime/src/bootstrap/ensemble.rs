@@ -21,6 +21,7 @@ use ostler_types::NodeId;
 use crate::bootstrap::{discovery, quorum_logins};
 use crate::combiner::CoreSender;
 use crate::core::peer_addresses::PeerAddressBook;
+use crate::core::server_lines::has_configured_secret;
 use crate::limits::memory::Sizes;
 use crate::messages::CoreEvent;
 
@@ -163,6 +164,10 @@ fn initialize(
         Some(BootstrapOutcome::Joined(identity)) => {
             // The cluster's data is at least as new as the local ZooKeeper files.
             drop(volume);
+            // The server finds out whether it is a member only from the log.
+            if has_configured_secret(config) && unborn.prior_data == PriorData::New {
+                home.set_prospective(true).map_err(RecoveryError::from)?;
+            }
             tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "joined a cluster");
             member.initialize(unborn, identity, None)?
         }

@@ -10,7 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use ostler_diagnosis::Cause;
 use ostler_diagnosis::events::BurstKind;
-use ostler_engine::{Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Recorder, SessionEnd, SharedState};
+use ostler_engine::{
+    Core, CoreEffect, CoreError, CoreNotice, CoreStatus, LINES_VERSION, Recorder, SessionEnd, SharedState,
+};
 use ostler_node::{CoreSchedule, LogPurge, SnapshotRequest, ticket_from};
 use ostler_peers::{Delivery, PeerEvent, PeerStatus, Peers, Sent};
 use ostler_platform::clock;
@@ -24,6 +26,7 @@ use parking_lot::Mutex;
 use crate::combiner::{CoreTask, FollowUp, RunBy};
 use crate::core::peer_addresses::PeerAddressBook;
 use crate::core::rejoin::Rejoin;
+use crate::core::server_lines::LinesWatch;
 use crate::disk::log_writer::LogWriterHandle;
 use crate::disk::membership_writer::MembershipWatch;
 use crate::disk::snapshots::SnapshotJob;
@@ -105,6 +108,7 @@ pub struct CoreThread {
     workers: Vec<WorkerHandle>,
     peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     membership: MembershipWatch,
+    lines: Option<LinesWatch>,
     status: Arc<Mutex<CoreStatus>>,
     stats: Arc<CoreStats>,
     recorder: Arc<Recorder>,
@@ -179,6 +183,7 @@ impl CoreThread {
             status,
             stats,
             recorder,
+            lines: None,
             newest_ms: i64::MAX,
             timer: EntryTimer::default(),
             serving: Some(serving),
@@ -190,6 +195,11 @@ impl CoreThread {
             quota_log: QuotaLog::default(),
             rejoin,
         }
+    }
+
+    /// Sets the `server.N` lines that are compared with the membership.
+    pub fn watch_lines(&mut self, lines: Option<LinesWatch>) {
+        self.lines = lines;
     }
 
     /// Sets the thread that reads the log for lagging followers. Without one, they receive snapshots.
@@ -235,6 +245,7 @@ impl CoreTask for CoreThread {
             *self.status.lock() = self.core.status();
             self.purge_log();
             self.watch_membership();
+            self.check_lines(now);
             if let Some((peers, address_book)) = &self.peers {
                 address_book.update_peers(peers);
             }
@@ -387,7 +398,15 @@ impl CoreThread {
                 match (from.cluster_id, is_trusted) {
                     (None, true)
                         if !ostler_node::may_join(from.server_id, &from.members, &self.state.read()) => {}
-                    (None, true) => self.core.uninitialized_peer(from.server_id, NodeId(from.node_id), now),
+                    (None, true) => {
+                        self.core.uninitialized_peer(from.server_id, NodeId(from.node_id), now);
+                        if self.lines.as_ref().is_some_and(LinesWatch::admits_prospects)
+                            && hello.versions.newest >= LINES_VERSION
+                            && ostler_node::may_be_prospective(&from.members)
+                        {
+                            self.core.prospective_peer(from.server_id, NodeId(from.node_id), now);
+                        }
+                    }
                     (None, false) => self.core.unauthenticated_peer(from.server_id, now),
                     (Some(_), _) => {}
                 }
@@ -458,6 +477,16 @@ impl CoreThread {
         let state = self.state.read();
         if self.membership.observe(state.membership(), state.last_zxid()) {
             address_book.mark_stale();
+        }
+    }
+
+    fn check_lines(&mut self, now: MonoTime) {
+        // During a live migration the members must stay those of ZooKeeper.
+        if let Some(lines) =
+            self.lines.as_mut().filter(|it| it.is_due(now) && self.resources.move_note().is_none())
+        {
+            let members = self.state.read().membership().clone();
+            self.resources.faults().set_lines_notice(lines.check(&mut self.core, &members, now));
         }
     }
 

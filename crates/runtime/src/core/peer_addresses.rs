@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_config::{EnsembleConfig, is_everywhere};
 use ostler_engine::{
-    EVIDENCE_VERSION, FAIRNESS_VERSION, LARGE_REMOVALS_VERSION, SharedState, TIME_REPORT_VERSION,
+    EVIDENCE_VERSION, FAIRNESS_VERSION, LARGE_REMOVALS_VERSION, LINES_VERSION, SharedState,
+    TIME_REPORT_VERSION,
 };
 use ostler_peers::{Hello, KnownServers, PeerAddress, PeerStatus, PeerTarget, Peers, Refusal, RefusalCode};
 use ostler_tree::{PendingChange, Settings, State};
@@ -176,6 +177,7 @@ fn quorum_addresses(spec: &ServerSpec) -> Vec<PeerAddress> {
 /// The oldest version of the peer protocol whose servers can apply every entry that the log has, or may get at any time.
 fn oldest_version(state: &State) -> u16 {
     match state.settings().feature_level {
+        Settings::EDITED_LINES.. => LINES_VERSION,
         Settings::TENANTS.. => FAIRNESS_VERSION,
         Settings::EXPIRY_EVIDENCE.. => EVIDENCE_VERSION,
         Settings::LARGE_REMOVALS.. => LARGE_REMOVALS_VERSION,

@@ -12,6 +12,7 @@ use ostler_replication::{Nodes, Recovered as LogTail, Replicator, Settings as Co
 use ostler_runtime::core::core_thread::{CoreParts, CoreThread};
 use ostler_runtime::core::peer_addresses::PeerAddressBook;
 use ostler_runtime::core::rejoin::Rejoin;
+use ostler_runtime::core::server_lines::LinesWatch;
 use ostler_runtime::disk::log_writer::LogWriterHandle;
 use ostler_runtime::disk::membership_writer::{self, MembershipWriter};
 use ostler_runtime::disk::snapshots::SnapshotJob;
@@ -76,7 +77,7 @@ impl Consensus {
         let status = Arc::new(Mutex::new(core.status()));
         let stats = Arc::new(CoreStats::default());
         let (membership, membership_writer) = membership_writer::watch(config, server_id(config));
-        let core = CoreThread::new(CoreParts {
+        let mut core = CoreThread::new(CoreParts {
             events: channels.events,
             core,
             log: channels.log,
@@ -95,6 +96,7 @@ impl Consensus {
             rejoin: Rejoin::new(config)?,
             serving: serving_sender,
         });
+        core.watch_lines(LinesWatch::open(config, clock::now()));
         Ok(Consensus { core, membership_writer, serving, status, stats })
     }
 }

@@ -3,9 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ostler_types::{AuthId, ErrorCode, LogIndex, NodeId, Perms, ServerId, Slot, Stat, WriteId, Zxid};
+use ostler_types::member::ServerSpec;
+use ostler_types::{
+    AuthId, ErrorCode, Generation, LogIndex, NodeId, Perms, Sequence, ServerId, SessionId, Slot, Stat,
+    WriteId, Zxid,
+};
 
-use super::{Member, Membership, MembershipChange, PendingChange, PendingReconfig, ReconfigRequest, Slots};
+use super::{
+    Member, Membership, MembershipChange, PendingChange, PendingReconfig, ReconfigRequest, ServerLines, Slots,
+};
 use crate::outcome::{Change, Ignored, OpResult, Outcome};
 use crate::state::State;
 use crate::transaction::CONFIG_PATH;
@@ -46,6 +52,24 @@ impl State {
         self.membership.pending = Some(PendingReconfig { begun: self.position.index, change });
         self.consume(id);
         Ok(())
+    }
+
+    pub(crate) fn follow_lines(&mut self, version: Zxid, lines: &ServerLines) -> Outcome {
+        let membership = &mut self.membership;
+        let is_valid = !membership.members.is_empty()
+            && membership.pending.is_none()
+            && membership.version == version
+            && lines.values().any(ServerSpec::votes);
+        let Some((slots, target)) = membership.place(lines.clone()).filter(|_| is_valid) else {
+            return Outcome::Ignored(Ignored::NotFollowed);
+        };
+        let id = WriteId { session: SessionId::NONE, generation: Generation(0), sequence: Sequence(0) };
+        membership.slots = slots;
+        membership.pending = Some(PendingReconfig {
+            begun: self.position.index,
+            change: PendingChange::Reconfig { id, target },
+        });
+        Outcome::ReconfigBegun
     }
 
     pub(crate) fn finish_reconfig(&mut self, begun: LogIndex, changes: Option<&mut Vec<Change>>) -> Outcome {

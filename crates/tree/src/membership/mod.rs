@@ -6,6 +6,7 @@
 //! [`Command::FinishReconfig`](crate::Command::FinishReconfig).
 
 mod apply;
+mod lines;
 mod request;
 mod slots;
 mod steps;
@@ -16,6 +17,7 @@ use ostler_types::member::{ServerSpec, config_text};
 use ostler_types::{LogIndex, NodeId, ServerId, Slot, WriteId, Zxid};
 
 pub(crate) use apply::voters;
+pub use lines::{LinesDifference, ServerLines};
 pub use request::ReconfigRequest;
 pub use slots::Slots;
 pub use steps::Step;
@@ -60,9 +62,9 @@ pub struct PendingReconfig {
 /// The target of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PendingChange {
-    /// A client's reconfig.
+    /// A client's reconfig, or edited `server.N` lines.
     Reconfig {
-        /// The request that waits for the answer.
+        /// The request that waits for the answer. Its session is 0 if there is none.
         id: WriteId,
         /// The requested members.
         target: BTreeMap<Slot, Member>,

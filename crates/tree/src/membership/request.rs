@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{ErrorCode, ServerId, Slot};
 
-use super::{Member, Membership, Slots};
+use super::{Member, Membership, ServerLines, Slots};
 
 /// A client's reconfig, as sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,13 +61,17 @@ impl Membership {
         if specs.values().filter(|spec| spec.votes()).count() < min_voters {
             return Err(ErrorCode::BadArguments);
         }
+        self.place(specs).ok_or(ErrorCode::BadArguments)
+    }
+
+    /// Gives the servers of a new membership their slots and known nodes. `None` if the slots run out.
+    pub(crate) fn place(&self, specs: ServerLines) -> Option<(Slots, BTreeMap<Slot, Member>)> {
         let mut slots = self.slots.clone();
         // A server that leaves keeps its slot until the change is done.
-        let assigned =
-            slots.assign(specs, |slot| self.members.contains_key(&slot)).ok_or(ErrorCode::BadArguments)?;
+        let assigned = slots.assign(specs, |slot| self.members.contains_key(&slot))?;
         let node = |slot: Slot| self.members.get(&slot).and_then(|member| member.node);
         let members = assigned.into_iter().map(|(slot, spec)| (slot, Member { node: node(slot), spec }));
-        Ok((slots, members.collect()))
+        Some((slots, members.collect()))
     }
 
     fn changed_members(
@@ -75,8 +79,7 @@ impl Membership {
         request: &ReconfigRequest<'_>,
         any_id: bool,
     ) -> Result<BTreeMap<ServerId, ServerSpec>, ErrorCode> {
-        let members = self.by_id(&self.members).into_iter();
-        let mut specs: BTreeMap<_, _> = members.map(|(id, member)| (id, member.spec.clone())).collect();
+        let mut specs = self.lines();
         for leaving in items(request.leaving.unwrap_or_default(), &[',']) {
             // Removing a server that is not a member is a no-op.
             if let Some(server) = ServerId::new(number(leaving)?) {

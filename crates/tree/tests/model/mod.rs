@@ -191,6 +191,7 @@ impl Model {
             | Command::ForgetMembers
             | Command::FinishReconfig { .. }
             | Command::AbandonReconfig { .. }
+            | Command::FollowLines { .. }
             | Command::BeginReplace { .. } => unreachable!("not generated"),
         }
     }
@@ -571,6 +572,7 @@ impl Expected {
             | Outcome::MembersAdopted { .. }
             | Outcome::MembersForgotten { .. }
             | Outcome::Reconfigured { .. }
+            | Outcome::ReconfigBegun
             | Outcome::ReplaceBegun { .. }
             | Outcome::ReplaceEnded { .. } => unreachable!("not generated"),
         }

@@ -169,7 +169,7 @@ fn reasons(answers: &[ServerStatus], stopped: usize, newest: Zxid) -> Vec<Proble
     if servers.iter().any(|Server { notes: Notes { members, .. }, .. }| members.is_some()) {
         reasons.push(problem(
             "A membership change is in progress.",
-            "Wait for `ostler reconfig` or the replacement of an empty disk to finish.",
+            "Wait for the reconfig, the edited server.N lines or the replacement of an empty disk to take effect.",
         ));
     }
     reasons

@@ -302,3 +302,84 @@ fn a_disk_is_not_replaced_within_five_seconds_of_its_disconnect() {
         assert_eq!(nodes(&mut world)[0], voters);
     }
 }
+
+/// The lines of these servers.
+fn lines(ids: &[u8]) -> ostler_tree::ServerLines {
+    ids.iter().map(|&id| (id.into(), ServerSpec::parse(&format!("h{id}:1:2;3")).unwrap())).collect()
+}
+
+/// Lets two seconds pass in which these nodes announce edited lines.
+fn pass_edited(world: &mut World, nodes: &[u64], ids: &[u8]) {
+    for _ in 0..4 {
+        let now = world.now;
+        nodes.iter().for_each(|&node| world.core(node).announce_edited_lines(&lines(ids), now));
+        world.pass(Millis(500));
+    }
+}
+
+fn feature_level(world: &mut World) -> u32 {
+    world.core(1).replica.state().read().settings().feature_level
+}
+
+#[test]
+fn the_members_follow_the_edited_lines_of_a_majority() {
+    let mut world = World::led_by_first(5);
+    pass_edited(&mut world, &[2, 3], &[1, 2, 3, 4]);
+    assert_eq!((members(&mut world), feature_level(&mut world)), (Some(5), 1));
+    pass_edited(&mut world, &[2, 3, 4], &[1, 2, 3, 4]);
+    assert_eq!((members(&mut world), nodes(&mut world)), (Some(4), [vec![1, 2, 3, 4], vec![]]));
+    assert_eq!(feature_level(&mut world), Settings::EDITED_LINES);
+}
+
+#[test]
+fn edited_lines_wait_for_their_servers_and_for_an_upgrade_and_need_reconfig_off() {
+    let mut world = World::led_by_first(3);
+    pass_edited(&mut world, &[1, 2], &[1, 2, 4, 5]);
+    assert_eq!(feature_level(&mut world), 1, "half of the new voters are missing");
+    world.link(1, 3, crate::LINES_VERSION - 1);
+    pass_edited(&mut world, &[1, 2], &[1, 2]);
+    assert_eq!(members(&mut world), Some(3));
+    world.link(1, 3, crate::LINES_VERSION);
+    pass_edited(&mut world, &[1, 2], &[1, 2]);
+    assert_eq!(members(&mut world), Some(2));
+
+    let mut world = ensemble(3);
+    pass_edited(&mut world, &[1, 2], &[1, 2]);
+    assert_eq!(members(&mut world), Some(3));
+}
+
+#[test]
+fn the_edit_of_a_server_that_has_restarted_again_does_not_count() {
+    let mut world = World::led_by_first(3);
+    pass_edited(&mut world, &[2], &[1, 2]);
+    world.restart(2);
+    pass_edited(&mut world, &[1], &[1, 2]);
+    assert_eq!(members(&mut world), Some(3));
+}
+
+fn pass_prospective(world: &mut World, node: u64) {
+    for _ in 0..4 {
+        world.core(node).announce_prospective((node as u8).into());
+        world.pass(Millis(500));
+    }
+}
+
+#[test]
+fn a_prospective_member_serves_as_a_learner_until_it_is_silent_or_removed() {
+    let mut world = ensemble(3);
+    start_another(&mut world);
+    pass_prospective(&mut world, 4);
+    assert_eq!((members(&mut world), nodes(&mut world)), (Some(3), [vec![1, 2, 3], vec![4]]));
+    assert!(world.core(4).is_serving());
+    reconfig(&mut world, 1, &[4], "participant", "");
+    world.pass(Millis(500));
+    assert_eq!(nodes(&mut world), [vec![1, 2, 3, 4], vec![]]);
+    reconfig(&mut world, 2, &[], "", "4");
+    world.pass(Millis(500));
+    assert_eq!(nodes(&mut world), [vec![1, 2, 3], vec![]]);
+
+    pass_prospective(&mut world, 4);
+    assert_eq!(nodes(&mut world)[1], [4]);
+    world.pass(Millis(31_000));
+    assert_eq!(nodes(&mut world), [vec![1, 2, 3], vec![]]);
+}

@@ -159,7 +159,7 @@ impl Fleet {
             stream,
             phase: Phase::Handshake,
             session: SessionId::NONE,
-            password: [0; PASSWORD_BYTES],
+            password: ostler_wire::connect::OSTLER_CLIENT,
             server,
             last_sent: Instant::now(),
             partial: Vec::new(),

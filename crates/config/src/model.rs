@@ -272,6 +272,8 @@ pub struct RequestLimits {
     pub extra_bytes: NonZeroU32,
     /// `globalOutstandingLimit`: requests in flight above which sockets are not read.
     pub max_outstanding: NonZeroU32,
+    /// `ostler.exactErrors`: whether every client gets an error when a resource is exhausted.
+    pub sends_exact_errors: bool,
 }
 
 /// Rules of the tree.

@@ -526,6 +526,7 @@ fn requests(reader: &mut Reader) -> RequestLimits {
         max_frame_bytes: positive(max_frame),
         extra_bytes: positive(extra.unwrap_or(max_frame).max(1024)),
         max_outstanding: positive(reader.system_number("globalOutstandingLimit", POSITIVE)),
+        sends_exact_errors: reader.switch("ostler.exactErrors"),
     }
 }
 

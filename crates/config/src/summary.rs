@@ -60,7 +60,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
     all.push(("maxSessionTimeout", json!(timeouts.max_ms())));
     let sync_limit = timeouts.sync_limit().map(|limit| limit.as_millis() as u64 / u64::from(tick_ms.get()));
     all.push(("syncLimit", json!(sync_limit)));
-    let RequestLimits { max_frame_bytes, extra_bytes, max_outstanding } = requests;
+    let RequestLimits { max_frame_bytes, extra_bytes, max_outstanding, sends_exact_errors } = requests;
     all.push(("jute.maxbuffer", json!(max_frame_bytes)));
     all.push(("jute.maxbuffer.extrasize", json!(extra_bytes)));
     all.push(("globalOutstandingLimit", json!(max_outstanding)));
@@ -89,6 +89,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
         MemoryLimit::None => json!(0),
     };
     all.push(("ostler.memoryLimit", memory_limit));
+    all.push(("ostler.exactErrors", json!(sends_exact_errors)));
     all.push(("ostler.migrationTrial", json!(is_migration_trial)));
     let ExpiryConfig { per_second, jitter_percent, alarm_percent } = expiry;
     all.push(("ostler.sessionExpiriesPerSecond", or_zero(*per_second)));

@@ -94,9 +94,7 @@ async fn perform_handshake(
         last_zxid_seen: options.last_zxid_seen.unwrap_or(Zxid::ZERO),
         timeout_ms: i32::try_from(options.session_timeout.as_millis()).unwrap_or(i32::MAX),
         session: resume.map_or(SessionId::NONE, |session| session.id),
-        password: Some(
-            resume.map_or(&[0; ostler_wire::connect::PASSWORD_BYTES], |session| &session.password),
-        ),
+        password: Some(resume.map_or(&ostler_wire::connect::OSTLER_CLIENT, |session| &session.password)),
         read_only: options.read_only,
     };
     let mut bytes = Vec::new();

@@ -48,6 +48,7 @@ use crate::{BetweenSteps, FrontendId, Lease};
 use agreement::Agreement;
 use clock::LogClock;
 use disk_space::DiskSpace;
+pub use disk_space::SpaceElsewhere;
 use durability::{BacklogPressure, PendingRounds};
 use findings::SharedFindings;
 use install::Install;

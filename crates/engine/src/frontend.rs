@@ -10,6 +10,7 @@
 //! [`request`] dispatches requests, [`ordering`] decides when each is served, and [`publication`] turns applied writes into
 //! replies and watch events. [`pipelined_reads`] serves reads after later writes have been applied. [`proxied`] and [`replay`]
 //! continue a session that has moved from another server. [`shares`] and [`tenants`] keep clients from slowing each other.
+//! [`refusals`] decides what a client sees when a resource is exhausted.
 
 mod acl_entries;
 mod assessment;
@@ -40,10 +41,12 @@ mod publication;
 mod read;
 mod read_only;
 mod records;
+mod refusals;
 mod replay;
 mod request;
 mod set_watches;
 mod shares;
+mod size_limits;
 mod snapshots;
 mod stats;
 mod tenants;
@@ -54,7 +57,7 @@ use std::sync::Arc;
 use ostler_recorder::Recorder;
 use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{AuthId, ErrorCode, ServerId, SessionId, Zxid};
+use ostler_types::{AuthId, ServerId, SessionId, Zxid};
 use ostler_wire::{Limits, RequestHeader, frame};
 
 use crate::audit::Audit;
@@ -92,9 +95,6 @@ const OUTPUT_LIMIT: usize = 64 << 20;
 const MAX_PRE_SESSION_BYTES: usize = 64 << 10;
 /// Number of watched paths that are scanned in one step. This delays other clients by a fraction of a millisecond.
 const WATCH_SCAN_BATCH: u32 = 5_000;
-/// The error for a write that is rejected for lack of disk space or memory. The write was not executed and may be
-/// retried.
-const RESOURCES_EXHAUSTED: ErrorCode = ErrorCode::ThrottledOp;
 
 /// Debug builds check the invariants of about this many connections and requests per iteration, on average.
 const CHECKED_PER_ITERATION: usize = 8;
@@ -147,6 +147,14 @@ pub trait Admission: Send + Sync {
     /// Whether the log has disk space for writes that only delete. These let clients free space.
     fn deletes_allowed(&self) -> bool {
         self.writes_allowed()
+    }
+    /// Whether this server's log has just run out of space, and the other servers have yet to confirm that theirs have some.
+    fn awaits_space_reports(&self) -> bool {
+        false
+    }
+    /// Whether every client gets THROTTLEDOP and QUOTAEXCEEDED, also one that has not asked for them.
+    fn sends_exact_errors(&self) -> bool {
+        true
     }
     /// Whether there is memory for a larger tree, here and on the other servers.
     fn growth_allowed(&self) -> bool {
@@ -202,6 +210,8 @@ pub enum Effect {
     Oversized(SocketAddr, SessionId, crate::LargePacket),
     /// A write was refused because this tenant exceeds its share of scarce memory.
     OverMemoryShare(Arc<str>),
+    /// A request of the client at this address, in this session, waits at a limit of this tenant, or for disk space or memory.
+    Delayed(SocketAddr, SessionId, Option<Arc<str>>),
 }
 
 /// The client-facing state machine of one I/O thread. See the module documentation.
@@ -353,7 +363,7 @@ impl Frontend {
         self.enforce_lease(now);
         self.expire_read_only(now);
         self.serve_turns(now);
-        self.resume_rate_limited(now);
+        self.wake_due(now);
         self.evict_stalled_input(now);
         if !self.watches.is_swept() {
             self.watches.sweep();
@@ -440,7 +450,7 @@ impl Frontend {
         {
             return MonoTime::ZERO;
         }
-        let report = self.heartbeats.next_report().min(self.tenants.next_deadline());
+        let report = self.heartbeats.next_report().min(self.shares.next_wake_up());
         self.connections.next_handshake_deadline().map_or(report, |deadline| deadline.min(report))
     }
 

@@ -43,7 +43,7 @@ pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, pe
 pub use batch::{ProposalSizes, Proposals};
 pub use cleaner::CleanerSettings;
 pub use command::{CommandError, membership_context, parse_membership_context};
-pub use core::{Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Persist};
+pub use core::{Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Persist, SpaceElsewhere};
 pub use evidence::SessionEvidence;
 pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use frontend::{

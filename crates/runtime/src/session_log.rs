@@ -56,11 +56,23 @@ pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePac
 
 pub(crate) fn over_memory_share(tenant: &str) {
     const LINE: Line = Line::warning(
-        "refused a write because memory is low and its tenant exceeds its share (QUOTAEXCEEDED): delete znodes, raise the \
+        "refused a write because memory is low and its tenant exceeds its share: delete znodes, raise the \
          tenant's weight, or add memory",
     );
     if let Some(text) = log_rate_limit::due(LINE) {
         tracing::warn!(tenant, "{text}");
+    }
+}
+
+pub(crate) fn delayed(peer: SocketAddr, session: SessionId, tenant: Option<&str>) {
+    const FOR_TENANT: Line = Line::warning(
+        "delaying a request at a limit of its tenant: see `ostler tenant list`, and raise the limit",
+    );
+    const FOR_SERVER: Line = Line::warning(
+        "delaying a request for lack of disk space or memory: `ostler status` gives the remedy",
+    );
+    if let Some(text) = log_rate_limit::due(if tenant.is_some() { FOR_TENANT } else { FOR_SERVER }) {
+        tracing::warn!(%peer, %session, tenant, "{text}");
     }
 }
 
@@ -223,7 +235,8 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         ConnectionEnd::Throttled => {
             "not admitted: too many sessions opened at once (connection_throttle), the log is out of disk \
              space and only existing sessions are accepted, or there is no memory for a new session, more \
-             watches or a stalled request (raise the memory limit)"
+             watches or a stalled request (raise the memory limit); or a request could not wait any longer \
+             for disk space, memory or a limit of its tenant"
         }
         ConnectionEnd::ClientAhead => "client has seen a newer zxid than this server",
         ConnectionEnd::SessionRefused => {

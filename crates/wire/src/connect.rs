@@ -9,6 +9,8 @@ use crate::jute::{Limits, Reader, Result};
 
 /// Bytes of a session password.
 pub const PASSWORD_BYTES: usize = 16;
+/// The password with which Ostler's clients request a new session (protocol, "Handshake"). Other servers ignore it.
+pub const OSTLER_CLIENT: [u8; PASSWORD_BYTES] = *b"ostler client v1";
 
 /// The first frame of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]

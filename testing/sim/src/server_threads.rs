@@ -588,7 +588,7 @@ impl World {
             match effect {
                 Effect::Flush(id) => outgoing.push(id),
                 Effect::Resume(_) => is_busy = true,
-                Effect::Oversized(..) | Effect::OverMemoryShare(_) => {}
+                Effect::Oversized(..) | Effect::OverMemoryShare(_) | Effect::Delayed(..) => {}
                 Effect::Text(..) => unreachable!("no simulated client sends four-letter words"),
                 Effect::Snapshot(..) => unreachable!("no simulated client requests a snapshot"),
                 Effect::Login(_) | Effect::LoginFailed(..) => unreachable!("no simulated client uses SASL"),

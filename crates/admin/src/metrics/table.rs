@@ -358,7 +358,7 @@ impl Metrics {
             ),
             Metric::counter(
                 "throttled_ops",
-                "Writes refused (THROTTLEDOP) for lack of disk space or memory",
+                "Writes refused (THROTTLEDOP) or delayed for lack of disk space or memory",
                 self.total(|s| s.refused_full.get()),
             ),
             Metric::counter(

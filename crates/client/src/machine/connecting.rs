@@ -108,7 +108,7 @@ impl<T: Caller> Machine<T> {
             timeout_ms: i32::try_from(asked.as_millis()).unwrap_or(i32::MAX),
             session: known.map_or(SessionId::NONE, |session| session.id),
             password: Some(
-                known.map_or(&[0; ostler_wire::connect::PASSWORD_BYTES][..], |session| &session.password),
+                known.map_or(&ostler_wire::connect::OSTLER_CLIENT[..], |session| &session.password),
             ),
             read_only: Some(self.config.read_only),
         }

@@ -19,6 +19,13 @@ pub(super) const SETTINGS: &[Setting] = &[
          different directory.",
     ),
     honoured(
+        "ostler.exactErrors",
+        "false",
+        "true/false",
+        "Sends THROTTLEDOP and QUOTAEXCEEDED to all clients when disk space, memory or a tenant's limit is exhausted, \
+         instead of delaying the request. Many libraries [do not survive these codes](semantics.md#refusals).",
+    ),
+    honoured(
         "ostler.migrationTrial",
         "false",
         "true/false",

@@ -113,7 +113,7 @@ pub(super) fn remarks(life: &Life, cause: Cause) -> String {
     let throttled = sum(|connection| connection.throttled);
     if throttled > 0 {
         remarks.push_str(&format!(
-            " The server refused {} for lack of disk space or memory (THROTTLEDOP): run `ostler status` for \
+            " The server refused or delayed {} for lack of disk space or memory (THROTTLEDOP): run `ostler status` for \
              the cause.",
             counted(throttled as usize, "write")
         ));

@@ -188,6 +188,9 @@ impl Frontend {
             self.assess_open(connection, now)
         };
         match earlier {
+            Finding::None if end == ConnectionEnd::Throttled && connection.refusals.has_failed => {
+                (Finding::Overloaded, Millis::ZERO)
+            }
             Finding::None => {
                 self.first_failure(end, connection.activity.last_heard(), connection.timeout_ms, now)
             }

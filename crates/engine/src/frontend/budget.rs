@@ -4,9 +4,9 @@ use ostler_tree::State;
 use ostler_types::{ErrorCode, WatcherKind};
 use ostler_wire::Request;
 
+use super::Frontend;
+use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
 use super::request::RequestContext;
-use super::tenants::LIMIT_REACHED;
-use super::{Frontend, RESOURCES_EXHAUSTED};
 use crate::ConnId;
 
 /// Memory of a session on one server, bytes: its row, its deadline, its record and the copies made to save them.

@@ -9,8 +9,8 @@ use ostler_fairness::{Holder, Turn};
 use ostler_recorder::Recorder;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ErrorCode, Generation, Sequence, SessionId, WriteId, Xid, Zxid};
-use ostler_wire::keeper::{self, KeeperOp, Transport};
-use ostler_wire::{OpCode, ReplyWriter, in_doubt};
+use ostler_wire::keeper::{KeeperOp, Transport};
+use ostler_wire::{OpCode, Request, RequestHeader, frame, in_doubt};
 
 use super::MAX_PRE_SESSION_BYTES;
 use super::barriers::ConnectionBarrier;
@@ -19,6 +19,7 @@ use super::heartbeats::Activity;
 use super::login::Login;
 use super::long_reply::LongRequest;
 use super::proxied::Resumable;
+use super::refusals::Refusals;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
 use super::tenants::Tenancy;
@@ -202,6 +203,15 @@ pub(super) enum DeferredKind {
     LongReply(usize),
 }
 
+impl DeferredKind {
+    /// The entry for a request that has been decoded already.
+    pub(super) fn of(request: &Request<'_>) -> DeferredKind {
+        let mut encoded = Vec::new();
+        request.encode(Xid(0), &mut encoded);
+        DeferredKind::Request(request.op(), encoded[frame::LENGTH_BYTES + RequestHeader::BYTES..].into())
+    }
+}
+
 /// The output buffer of a connection.
 #[derive(Debug, Default)]
 pub struct Output {
@@ -359,6 +369,7 @@ pub(super) struct Connection {
     pub(super) flow: ConnectionFlow,
     pub(super) holder: Holder,
     pub(super) turn: Turn,
+    pub(super) refusals: Refusals,
     /// Set by the first request while tenants exist.
     pub(super) tenancy: Option<Box<Tenancy>>,
     /// The frontend's version of the tenants when the session was created, or 0 if that was on another connection.
@@ -399,7 +410,7 @@ pub(super) struct Connection {
     /// Set from an [`Effect::Flush`](super::Effect::Flush) until the server has tried to write.
     pub(super) is_in_flush: bool,
     pub(super) oversized: u32,
-    /// Number of writes rejected for lack of disk space or memory.
+    /// Number of writes rejected or delayed for lack of disk space or memory.
     pub(super) throttled: u32,
     pub(super) end: Option<ConnectionEnd>,
     pub(super) stats: ConnectionStats,
@@ -422,6 +433,7 @@ impl Connection {
             flow: ConnectionFlow::default(),
             holder: Holder::default(),
             turn: Turn::default(),
+            refusals: Refusals::default(),
             tenancy: None,
             tenants_at_creation: 0,
             barrier: ConnectionBarrier::default(),
@@ -501,28 +513,6 @@ impl Connection {
         }
     }
 
-    /// Whether the client understands only Keeper's error codes. A client that requests write outcomes understands all
-    /// codes.
-    pub(super) fn has_keepers_codes(&self) -> bool {
-        self.is_keeper && !self.retains_outcomes
-    }
-
-    /// Returns the code of an error in the header of a reply to this client.
-    pub(super) fn error_code(&self, error: ErrorCode) -> i32 {
-        match error {
-            _ if !self.has_keepers_codes() => error.code(),
-            // ClickHouse ends its session if a header reports a lack of memory.
-            ErrorCode::QuotaExceeded if self.tenancy.is_some() => ErrorCode::BadArguments.code(),
-            _ => keeper::error_code(error),
-        }
-    }
-
-    /// Appends an error reply.
-    pub(super) fn reply_error(&mut self, xid: Xid, zxid: Zxid, error: ErrorCode) {
-        let err = self.error_code(error);
-        ReplyWriter::begin_with_code(self.output.bytes(), xid, zxid, err);
-    }
-
     pub(super) fn start_discarding(&mut self, bytes: usize) {
         self.discard = Some(Discard { left: bytes });
     }
@@ -577,6 +567,8 @@ pub struct ClosedConnection {
 
 #[cfg(test)]
 mod tests {
+    use ostler_wire::{ReplyWriter, keeper};
+
     use super::*;
 
     #[test]

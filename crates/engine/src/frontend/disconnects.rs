@@ -7,6 +7,7 @@ use ostler_types::time::{Millis, MonoTime};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd};
+use super::refusals::ErrorCodes;
 use crate::ConnToken;
 
 /// A request to close the connection of `session`, if its client is of this kind.
@@ -32,7 +33,7 @@ impl Connection {
     pub(super) fn client_kind(&self) -> ClientKind {
         match &self.resumable {
             Some(resumable) if resumable.is_proxied => ClientKind::Proxied(resumable.moved),
-            _ if self.has_keepers_codes() => ClientKind::Keeper,
+            _ if self.error_codes() == ErrorCodes::Keeper => ClientKind::Keeper,
             _ => ClientKind::Direct,
         }
     }

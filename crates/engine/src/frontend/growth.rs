@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_fairness::FanOut;
 use ostler_tree::{MAX_UNDOABLE_REMOVALS, State, enclosing_subtree, footprint};
-use ostler_types::{AuthId, CreateMode};
+use ostler_types::{AuthId, CreateMode, Perms};
 use ostler_wire::keeper::{AnyWrite, Write, Writes};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, Create, Request};
@@ -225,6 +225,44 @@ impl<'r> WriteRequest<'r> {
             Step::Delete { .. } | Step::TryDelete { .. } | Step::DeleteSubtree { .. } | Step::Check => {}
         });
         found
+    }
+
+    /// Reports the change in znodes and in bytes of data by each operation, as if it were the only one. Stops at the first that
+    /// lacks its permission or its znode, so that the client gets that error.
+    pub(super) fn for_each_size_change(
+        self,
+        auth: &[AuthId],
+        state: &State,
+        mut visit: impl FnMut(&str, i64, i64),
+    ) {
+        let len = |data: Option<&[u8]>| data.map_or(0, <[u8]>::len) as i64;
+        let find =
+            |path: &str, wanted| state.lookup(path).filter(|znode| state.is_allowed(znode, wanted, auth));
+        let parent = |path: &str, wanted| {
+            path.rsplit_once('/')
+                .and_then(|(parent, _)| find(if parent.is_empty() { "/" } else { parent }, wanted))
+        };
+        let mut is_valid = true;
+        self.for_each(|step| {
+            let change = match step {
+                Step::Create(Create { path, data, flags, .. }) => {
+                    let is_sequential = CreateMode::from_flags(*flags).is_some_and(CreateMode::is_sequential);
+                    let is_new = is_sequential || state.lookup(path).is_none();
+                    parent(path, Perms::CREATE).filter(|_| is_new).map(|_| (&**path, 1, len(*data)))
+                }
+                Step::SetData { path, data } => {
+                    find(path, Perms::WRITE).map(|old| (path, 0, len(data) - len(old.data())))
+                }
+                Step::Delete { path } => state.lookup(path).map(|old| (path, -1, -len(old.data()))),
+                Step::SetAcl { .. } | Step::TryDelete { .. } | Step::DeleteSubtree { .. } | Step::Check => {
+                    return;
+                }
+            };
+            match change.filter(|_| is_valid) {
+                Some((path, znodes, bytes)) => visit(path, znodes, bytes),
+                None => is_valid = false,
+            }
+        });
     }
 
     /// Whether the write may make the tree larger. This expands ACLs, so check the [cost](Self::cost) first.

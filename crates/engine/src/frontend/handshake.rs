@@ -3,6 +3,7 @@
 use ostler_tree::{NextSecret, SecretChange, Session, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid, session_password};
+use ostler_wire::connect::OSTLER_CLIENT;
 use ostler_wire::proxy::{Hello, STATUS_REQUEST};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, keeper};
 use sha2::Digest as _;
@@ -25,6 +26,17 @@ const WORD_WITH_ARGUMENT: (&[u8], usize) = (b"stmk", 12);
 /// gigabyte.
 fn is_four_letter_word(bytes: &[u8]) -> bool {
     bytes.get(..WORD_BYTES).is_some_and(|word| word.iter().all(u8::is_ascii_lowercase))
+}
+
+/// Number of bytes of [`OSTLER_CLIENT`] with which the secret of such a client starts, so that every server recognizes it after a
+/// reconnect. 96 random bits remain.
+const TAG_BYTES: usize = 4;
+
+pub(super) fn is_ostler_client(request: &ConnectRequest<'_>) -> bool {
+    request.password.is_some_and(|password| match request.session {
+        SessionId::NONE => password == OSTLER_CLIENT,
+        _ => password.starts_with(&OSTLER_CLIENT[..TAG_BYTES]),
+    })
 }
 
 impl Frontend {
@@ -102,6 +114,8 @@ impl Frontend {
         self.stats.connect_requests.add(1);
         let connection = &mut self.connections[id];
         connection.stats.received += 1;
+        connection.refusals.wants_exact_errors =
+            self.settings.admission.sends_exact_errors() || is_ostler_client(&request);
         let token = connection.token;
         let attach = request.session != SessionId::NONE;
         if !self.settings.admission.connect_allowed(attach, now) {
@@ -144,7 +158,10 @@ impl Frontend {
             if !self.admits_session(state) {
                 return self.close(id, ConnectionEnd::Throttled);
             }
-            let secret = (self.settings.generate_secret)();
+            let mut secret = (self.settings.generate_secret)();
+            if is_ostler_client(&request) {
+                secret[..TAG_BYTES].copy_from_slice(&OSTLER_CLIENT[..TAG_BYTES]);
+            }
             let is_random = !self.settings.admission.is_migration_trial();
             self.connections[id].phase = Phase::Connecting(Box::new(connecting(secret)));
             self.handshakes.push(Handshake::Create {
@@ -214,6 +231,10 @@ impl Frontend {
                     timeout_ms,
                     received,
                 });
+            }
+            // This server may be empty by mistake, and the session alive elsewhere.
+            None if connecting.last_zxid_seen > state.last_zxid() => {
+                self.close(id, ConnectionEnd::ClientAhead)
             }
             None => {
                 if row.is_none() {

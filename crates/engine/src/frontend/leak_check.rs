@@ -19,7 +19,7 @@ impl Frontend {
             connections,
             flow,
             shares,
-            tenants,
+            tenants: _,
             barriers,
             heartbeats,
             // Bounded.
@@ -56,7 +56,7 @@ impl Frontend {
             ("watches without their connection", watches.watches().filter(|(id, ..)| !is_there(id)).count()),
             ("connections whose watches are being removed", usize::from(!watches.is_swept())),
             ("connections that wait for a turn", usize::from(shares.turns.has_waiting())),
-            ("connections that wait for a rate", tenants.waiting.len()),
+            ("connections that wait for a rate or a retry", shares.wake_ups.len()),
             ("commands", commands.len()),
             ("handshakes", handshakes.len()),
             ("effects", effects.len()),

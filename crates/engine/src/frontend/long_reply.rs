@@ -28,6 +28,7 @@ use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind};
 use super::read::read_acl;
+use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
 use super::request::RequestContext;
 use crate::{ConnId, ConnToken};
 
@@ -223,7 +224,10 @@ impl Frontend {
                 && watching.any(|(read, _)| self.exceeds_watch_limit(id, read.path(), &mut new, cx.now))
             {
                 self.count_refusal(id);
-                super::tenants::LIMIT_REACHED
+                if self.delay(cx, LIMIT_REACHED, || DeferredKind::Request(op, body.into())) {
+                    return false;
+                }
+                LIMIT_REACHED
             } else {
                 return true;
             }
@@ -481,7 +485,7 @@ impl Frontend {
         let (part_bytes, settings) = (self.part_bytes(), &self.settings);
         let has_capacity = self.flow.unsent() <= settings.unsent_limit / 2;
         let buffer_bytes = if has_capacity { scaled(settings.unsent_limit / BUFFERS_IN_UNSENT) } else { 0 };
-        let view = state.view_at(pin).ok_or(Failure::Limit(super::RESOURCES_EXHAUSTED))?;
+        let view = state.view_at(pin).ok_or(Failure::Limit(RESOURCES_EXHAUSTED))?;
         let output = &mut self.connections[connection.id].output;
         // An ACL is no longer than the request that set it, so it needs no parts.
         if *op == OpCode::GetAcl

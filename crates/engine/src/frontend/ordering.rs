@@ -10,7 +10,7 @@
 //!    it (invariant 15).
 //! 4. A `sync`, or a read on a linearizable connection, then waits for a barrier.
 //! 5. A request that was next and cannot complete returns to the front of the deferred queue: for a barrier, a partially
-//!    applied command, a snapshot file or a long reply.
+//!    applied command, a snapshot file, a long reply, or the end of a [refusal](super::refusals).
 
 use ostler_tree::State;
 use ostler_types::Xid;
@@ -27,7 +27,7 @@ use crate::ConnId;
 impl Connection {
     /// Whether a request that has just arrived must be deferred (rules 1 to 3).
     pub(super) fn must_defer(&self, is_read: bool) -> bool {
-        !self.flow.deferred().is_empty() || self.must_wait_for_writes(is_read)
+        !self.flow.deferred().is_empty() || self.must_wait_for_writes(is_read) || self.refusals.is_delayed()
     }
 
     /// Whether the first deferred request must keep waiting (rules 2 to 5).
@@ -42,7 +42,9 @@ impl Connection {
             | DeferredKind::LongRead(_) => true,
             DeferredKind::Snapshot(None) | DeferredKind::LongReply(_) => return true,
         };
-        self.must_wait_for_writes(is_answered_locally) || self.barrier.is_waiting()
+        self.must_wait_for_writes(is_answered_locally)
+            || self.barrier.is_waiting()
+            || self.refusals.is_delayed()
     }
 
     /// Rules 2 and 3.
@@ -195,6 +197,7 @@ impl Frontend {
                     RequestContext { received, ..RequestContext::new(id, xid, state, now) },
                     kind,
                 );
+                self.connections[id].refusals.end_retry();
             }
         }
         self.close_if_stopped(id);

@@ -8,9 +8,9 @@ use ostler_wire::proxy::{Notice, WatchModes};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
 use super::connection::{ConnectionEnd, InFlight, Pause, Phase};
+use super::refusals::{ErrorCodes, LIMIT_REACHED};
 use super::request::{RequestContext, is_read};
 use super::set_watches::CATCH_UP_ZXID;
-use super::tenants::LIMIT_REACHED;
 use super::{Frontend, OUTPUT_LIMIT};
 use crate::command::CommandBuffer;
 use crate::inbox::Published;
@@ -37,7 +37,7 @@ impl Frontend {
                 changes.unpack().for_each(|change| self.notify(&change, state, now))
             }
             Published::BeforeWrite { id, pin } => self.serve_reads_before(id, &pin, state, now),
-            Published::Replied { id, verdict } => self.answer_write(id, verdict, now),
+            Published::Replied { id, verdict } => self.answer_write(id, verdict, state, now),
             Published::SessionReady { connection, session, generation, timeout_ms } => {
                 self.session_ready(connection, session, generation, timeout_ms, zxid, state, now);
             }
@@ -207,7 +207,7 @@ impl Frontend {
         is_awaited.then_some(id)
     }
 
-    fn answer_write(&mut self, write: WriteId, verdict: Verdict, now: MonoTime) {
+    fn answer_write(&mut self, write: WriteId, verdict: Verdict, state: &State, now: MonoTime) {
         let Some(id) = self.awaiting_connection(write) else { return };
         let connection = &mut self.connections[id];
         let (zxid, result) = match verdict {
@@ -232,15 +232,21 @@ impl Frontend {
             result if is_restore => to_restore_result(result, zxid),
             result => result,
         };
-        let code = if connection.has_keepers_codes() { keeper::error_code } else { ErrorCode::code };
-        match &result {
-            Ok(_) => encode_result(connection.output.bytes(), xid, zxid, &result, code),
-            Err(error) => connection.reply_error(xid, zxid, *error),
-        }
         let is_refused = match &result {
             Ok(OpResult::Multi(results)) => results.contains(&MultiResult::Failed(LIMIT_REACHED)),
             result => matches!(result, Err(LIMIT_REACHED)),
         };
+        let code =
+            if connection.error_codes() == ErrorCodes::Keeper { keeper::error_code } else { ErrorCode::code };
+        match &result {
+            // With `enforceQuota`, ZooKeeper sends this code too.
+            _ if is_refused && connection.is_stock() && state.settings().enforce_quota => {
+                encode_result(connection.output.bytes(), xid, zxid, &result, code);
+            }
+            _ if is_refused && connection.is_stock() => connection.reply_error(xid, zxid, LIMIT_REACHED),
+            Ok(_) => encode_result(connection.output.bytes(), xid, zxid, &result, code),
+            Err(error) => connection.reply_error(xid, zxid, *error),
+        }
         if is_refused {
             self.count_refusal(id);
         }
@@ -322,6 +328,9 @@ impl Frontend {
         received: MonoTime,
         now: MonoTime,
     ) {
+        if self.connections[id].refusals.has_failed {
+            return self.close(id, ConnectionEnd::Throttled);
+        }
         if is_read(op) {
             self.charge_reply(id, op, bytes, now);
         }

@@ -8,10 +8,12 @@ use ostler_types::{Acl, AuthId, ErrorCode, Perms, Stat};
 use ostler_wire::proxy::Notice;
 use ostler_wire::{ReplyWriter, Request};
 
+use super::connection::DeferredKind;
 use super::records::{VirtualZnode, is_record, record_read};
+use super::refusals::RESOURCES_EXHAUSTED;
 use super::request::RequestContext;
 use super::set_watches::CATCH_UP_ZXID;
-use super::{ConnectionEnd, Frontend, RESOURCES_EXHAUSTED};
+use super::{ConnectionEnd, Frontend};
 use crate::ConnId;
 use ostler_watches::Modes;
 
@@ -21,6 +23,9 @@ impl Frontend {
         if let Some(error) = self.watch_refusal(cx, request) {
             if error != RESOURCES_EXHAUSTED {
                 self.count_refusal(id);
+            }
+            if self.delay(cx, error, || DeferredKind::of(request)) {
+                return;
             }
             self.connections[id].reply_error(xid, view.zxid(), error);
             return self.answered_locally(cx, request.op());

@@ -1,8 +1,8 @@
 //! Read-only sessions, for clients that allow them, while this server is partitioned from the quorum
 //! (`readonlymode.enabled`; semantics, "Read-only sessions").
 //!
-//! These sessions read this server's possibly stale tree and cannot write. A client with a replicated session keeps its
-//! id; only a quorum decides whether that session survives. Any other client gets a local session, which is not logged
+//! These sessions read this server's possibly stale tree and cannot write. Ostler's client keeps the id of its replicated
+//! session; only a quorum decides whether that survives. A client without a session gets a local one, which is not logged
 //! and ends with its connection. When the server regains contact with a quorum, it closes these connections, so that
 //! the clients resume their sessions or open normal ones.
 
@@ -13,6 +13,7 @@ use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyWriter};
 
 use super::Frontend;
 use super::connection::{ConnectionEnd, DeferredKind, Phase};
+use super::handshake::is_ostler_client;
 use super::request::{RequestContext, is_write};
 use crate::{ConnId, ConnToken};
 
@@ -64,7 +65,8 @@ impl Frontend {
             let Some(secret) = request.password.and_then(|p| <[u8; 16]>::try_from(p).ok()) else {
                 return false;
             };
-            if !self.is_secret_of(request.session, &secret, state) {
+            // Curator and kazoo would keep their locks although the quorum expires the session.
+            if !is_ostler_client(request) || !self.is_secret_of(request.session, &secret, state) {
                 return false;
             }
             (request.session, secret)

@@ -9,7 +9,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Stat, Zxid};
 use ostler_wire::proxy::PROXY_XID;
 use ostler_wire::replay::ReplayStep;
-use ostler_wire::{OpCode, ReplyWriter, Request, frame, jute};
+use ostler_wire::{OpCode, ReplyWriter, Request, jute};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, DeferredKind};
@@ -90,10 +90,7 @@ impl Frontend {
 
     /// Defers a read until the next iteration.
     pub(super) fn block_request(&mut self, cx: RequestContext<'_>, request: &Request<'_>) {
-        let mut encoded = Vec::new();
-        request.encode(cx.xid, &mut encoded);
-        let body = encoded.split_off(frame::LENGTH_BYTES + ostler_wire::RequestHeader::BYTES);
-        self.block_read(cx, DeferredKind::Request(request.op(), body.into()));
+        self.block_read(cx, DeferredKind::of(request));
     }
 
     /// Returns whether the step is complete and its reply is in the output.
@@ -218,7 +215,11 @@ impl Frontend {
         let (error, body) = outcome
             .and_then(|outcome| Some((outcome.error, outcome.reply.as_deref()?)))
             .ok_or(ErrorCode::NoNode)?;
-        let code = ErrorCode::from_code(error).map_or(error, |error| connection.error_code(error));
+        let known = ErrorCode::from_code(error);
+        if known.is_some_and(|error| connection.must_hide(error)) {
+            return Err(ErrorCode::NoNode);
+        }
+        let code = known.map_or(error, |error| connection.error_code(error));
         // A failed multi has its codes in the body, which is recorded as ZooKeeper's clients expect it.
         if !body.is_empty() && code != error {
             return Err(ErrorCode::NoNode);

@@ -16,9 +16,9 @@ use super::flow_control::LARGE_REQUEST;
 use super::growth::{Cost, WriteRequest};
 use super::read_only::is_read_only_id;
 use super::records::RecordsWrite;
+use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
 use super::shares::Clearance;
-use super::tenants::LIMIT_REACHED;
-use super::{Frontend, acl_entries};
+use super::{Frontend, acl_entries, size_limits};
 use crate::ConnId;
 use crate::command::NumberedWrite;
 use crate::operation::to_operation;
@@ -125,7 +125,7 @@ pub(super) fn is_ping(input: &[u8]) -> bool {
 }
 
 /// Whether a write only deletes, and so frees disk space.
-fn only_deletes(request: &Request<'_>) -> bool {
+pub(super) fn only_deletes(request: &Request<'_>) -> bool {
     match request {
         Request::Delete { .. } => true,
         Request::Multi(ops) => {
@@ -304,6 +304,7 @@ impl Frontend {
             // Replies that wait for the client to read its output would be lost when the connection closes.
             Kind::Close if self.wait_for_reads(cx, op, body) => {}
             Kind::Close => self.submit_close(cx),
+            Kind::Write if self.delay_for_rate(cx, waiting) => {}
             Kind::Write => self.submit_write(cx, op, body),
             Kind::Read
                 if let Some(pin) = self.connections[id].replay_pin()
@@ -365,6 +366,9 @@ impl Frontend {
             })
         };
         if let Some(error) = refusal {
+            if self.delay(cx, error, || DeferredKind::Request(op, body.into())) {
+                return;
+            }
             self.audit_refused(id, op, decoded.as_ref().ok(), error);
             return self.refuse(cx, DeferredKind::Refused(op, error));
         }
@@ -397,6 +401,17 @@ impl Frontend {
         self.track_in_flight(id, xid, op, received, before, cost);
     }
 
+    /// Submits a write that only deletes, or drops it if there is no memory to apply it.
+    pub(super) fn submit_delete(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) {
+        let Ok(request) = Request::decode(op, body, self.settings.limits) else { return };
+        let cost = self.cost_of(cx.id, WriteRequest::ZooKeeper(&request), Some(cx.state));
+        if self.can_apply(cost) {
+            let before = self.assign_sequence(cx.id);
+            self.push_write(cx.id, cx.xid, op, body, request);
+            self.track_in_flight(cx.id, cx.xid, op, cx.received, before, cost);
+        }
+    }
+
     pub(super) fn cost_of(&self, id: ConnId, write: WriteRequest<'_>, state: Option<&State>) -> Cost {
         Cost { events: write.events(&self.shares.fan_out), ..write.cost(&self.connections[id].auth, state) }
     }
@@ -419,11 +434,12 @@ impl Frontend {
             return None;
         }
         self.stats.refused_full.add(1);
-        Some(super::RESOURCES_EXHAUSTED)
+        Some(RESOURCES_EXHAUSTED)
     }
 
     /// Returns an error if there is no disk space or memory for a write. The last disk space is reserved for writes
-    /// that only delete, and the last memory for writes that do not make the tree larger.
+    /// that only delete, and the last memory for writes that do not make the tree larger. For a stock client, this includes the
+    /// size limits of tenants.
     pub(super) fn check_write_capacity(
         &mut self,
         id: ConnId,
@@ -439,17 +455,30 @@ impl Frontend {
         let has_log = admission.writes_allowed() || only_deletes && admission.deletes_allowed();
         let grows = || write.is_some_and(|write| write.grows(&self.connections[id].auth, state));
         if has_log && self.can_apply(cost) && (cost.kept == 0 || admission.growth_allowed() || !grows()) {
-            let tenant = self.tenants.over_memory_share(write?, state).filter(|_| grows())?;
-            self.effects.push(super::Effect::OverMemoryShare(tenant));
+            let write = write?;
+            match self.tenants.over_memory_share(write, state).filter(|_| grows()) {
+                Some(tenant) => self.effects.push(super::Effect::OverMemoryShare(tenant)),
+                None if self.must_predict_size(id, write)
+                    && !state.settings().enforce_quota
+                    && size_limits::would_exceed(write, &self.connections[id].auth, state) => {}
+                None => return None,
+            }
             self.count_refusal(id);
             return Some(LIMIT_REACHED);
+        }
+        if self.connections[id].refusals.is_retry() {
+            return Some(RESOURCES_EXHAUSTED);
         }
         self.stats.refused_full.add(1);
         let connection = &mut self.connections[id];
         connection.throttled = connection.throttled.saturating_add(1);
         let count = connection.throttled;
         self.record_refused(id, count);
-        Some(super::RESOURCES_EXHAUSTED)
+        Some(RESOURCES_EXHAUSTED)
+    }
+
+    fn must_predict_size(&self, id: ConnId, write: WriteRequest<'_>) -> bool {
+        self.tenants.is_near_size_limit(write) && self.connections[id].is_stock()
     }
 
     /// Assigns the session's next sequence number to a write. Returns the offset of its command in the buffer.
@@ -559,11 +588,18 @@ impl Frontend {
             let Some(request) = decoded.ok().filter(|request| !super::records::touches(request)) else {
                 break;
             };
-            let cost = self.cost_of(id, WriteRequest::ZooKeeper(&request), None);
-            if !self.can_apply(cost) || self.has_oversized_acls(cost) {
+            let write = WriteRequest::ZooKeeper(&request);
+            let cost = self.cost_of(id, write, None);
+            if !self.can_apply(cost) || self.has_oversized_acls(cost) || self.must_predict_size(id, write) {
                 break;
             }
             match self.clear_request(id, payload, now) {
+                Clearance::Serve
+                    if self.connections[id].refusals.is_delayed()
+                        || self.connections[id].has_unmetered_writes() =>
+                {
+                    break;
+                }
                 Clearance::Serve => {}
                 Clearance::Refuse(op, error) => {
                     self.refuse_uncleared(id, payload, (op, error), now);
@@ -594,6 +630,7 @@ impl Frontend {
                 && connection.arriving_read.is_none()
                 && !connection.is_read_only
                 && !connection.turn.follows_refusal()
+                && !connection.has_unmetered_writes()
                 && !connection.must_defer(false)
         }) && self.is_authenticated(id)
             && self.pause_reason(id).is_none()
@@ -607,7 +644,7 @@ impl Frontend {
         }
     }
 
-    fn submit_close(&mut self, cx: RequestContext<'_>) {
+    pub(super) fn submit_close(&mut self, cx: RequestContext<'_>) {
         let RequestContext { id, xid, received, state, .. } = cx;
         self.assess_xids(id);
         let before = self.assign_sequence(id);

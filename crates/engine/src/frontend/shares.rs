@@ -34,11 +34,17 @@ pub(super) struct Shares {
     pub(super) held_back: HeldBack,
     next_report: MonoTime,
     pub(super) fan_out: FanOut,
+    /// Connections that wait for their tenant's rate or for the retry of a delayed request, by time and serial number.
+    pub(super) wake_ups: BTreeMap<(MonoTime, u64), ConnId>,
 }
 
 impl Shares {
     pub(super) fn connection_removed(&mut self, id: ConnId) {
         self.waits.remove(&id);
+    }
+
+    pub(super) fn next_wake_up(&self) -> MonoTime {
+        self.wake_ups.first_key_value().map_or(MonoTime::MAX, |(&(at, _), _)| at)
     }
 }
 
@@ -70,7 +76,7 @@ impl Frontend {
         }
         self.connections[id].turn.begin_request(body.len());
         if self.tenants.applies_to(&self.connections[id]) {
-            let clearance = self.clear_for_tenant(id, (op, writes), body, now);
+            let clearance = self.clear_for_tenant(id, (header.xid, op, writes), body, now);
             if clearance != Clearance::Serve {
                 return clearance;
             }
@@ -155,6 +161,23 @@ impl Frontend {
         }
     }
 
+    pub(super) fn wake_at(&mut self, id: ConnId, at: MonoTime) {
+        self.shares.wake_ups.insert((at, self.connections[id].token.serial), id);
+    }
+
+    /// Resumes the connections whose wake-up is due.
+    pub(super) fn wake_due(&mut self, now: MonoTime) {
+        while self.shares.next_wake_up() <= now
+            && let Some(((_, serial), id)) = self.shares.wake_ups.pop_first()
+        {
+            if self.connections.is_open(ConnToken { id, serial }) {
+                self.retry_delayed(id, now);
+                self.make_runnable(id);
+                self.resume(now);
+            }
+        }
+    }
+
     /// Charges a connection for the reply to a read.
     #[inline]
     pub(super) fn charge_reply(&mut self, id: ConnId, op: OpCode, bytes: usize, now: MonoTime) {
@@ -214,7 +237,8 @@ impl Frontend {
     }
 
     pub(super) fn count_refusal(&mut self, id: ConnId) {
-        self.flow.accounts.count(&self.connections[id].holder, |load| load.refused += 1);
+        let Connection { holder, refusals, .. } = &self.connections[id];
+        self.flow.accounts.count(holder, |load| load.refused += u64::from(!refusals.is_retry()));
     }
 
     fn sample_backlogs(&mut self, now: MonoTime) {

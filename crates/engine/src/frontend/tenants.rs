@@ -1,26 +1,26 @@
 //! Enforces the limits of tenants that apply cannot check: sessions, watches, the write rate and the share of memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ostler_fairness::{Backlog, Membership, MemoryShares, Meters};
 use ostler_tree::{State, Tenant, Tenants};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{ErrorCode, WatcherKind};
+use ostler_types::{WatcherKind, Xid};
 use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::keeper::{KeeperOp, Writes};
 use ostler_wire::{OpCode, first_path};
 
 use super::Frontend;
-use super::connection::{Connection, Pause};
+use super::connection::{Connection, DeferredKind, Pause};
 use super::flow_control::LARGE_REQUEST;
 use super::growth::WriteRequest;
-use super::request::is_read;
+use super::refusals::{Delay, LIMIT_REACHED, RETRY_MS};
+use super::request::{RequestContext, is_read};
 use super::shares::Clearance;
-use crate::{ConnId, ConnToken};
+use super::size_limits::NearLimits;
+use crate::ConnId;
 
-/// The error at a tenant's limit. More clients know it than THROTTLEDOP.
-pub(super) const LIMIT_REACHED: ErrorCode = ErrorCode::QuotaExceeded;
 /// After a change, the tenants are not fetched again for one millisecond per this many. Each fetch makes apply copy them.
 const TENANTS_PER_MS: usize = 50;
 
@@ -35,8 +35,7 @@ pub(super) struct TenantView {
     /// Whether a tenant has a limit on sessions or on its write rate.
     has_limits: bool,
     pub(super) memory: MemoryShares,
-    /// Connections that wait for their tenant's rate, by deadline and serial number.
-    pub(super) waiting: BTreeMap<(MonoTime, u64), ConnId>,
+    near_limits: NearLimits,
 }
 
 /// A connection's relation to the tenants.
@@ -54,6 +53,18 @@ pub(super) struct Tenancy {
     /// The time at which the write at the front of the input proceeds, and whether it is served or refused then.
     reservation: Option<(MonoTime, bool)>,
     backlog: Option<Backlog>,
+    /// Oldest first.
+    unmetered: VecDeque<UnmeteredWrite>,
+}
+
+/// A stock client's write that was taken from the input although it exceeded its tenant's rate.
+#[derive(Debug)]
+struct UnmeteredWrite {
+    xid: Xid,
+    tenant: Arc<Tenant>,
+    operations: u64,
+    /// The time of its reservation, once it has one.
+    at: Option<MonoTime>,
 }
 
 impl Tenancy {
@@ -101,6 +112,11 @@ impl Connection {
         }
     }
 
+    #[inline]
+    pub(super) fn has_unmetered_writes(&self) -> bool {
+        self.tenancy.as_ref().is_some_and(|tenancy| !tenancy.unmetered.is_empty())
+    }
+
     pub(super) fn tenant(&self) -> Option<&Arc<Tenant>> {
         self.tenancy.as_ref()?.current.as_ref()
     }
@@ -112,8 +128,15 @@ impl TenantView {
         connection.tenancy.is_some() || !self.tenants.is_empty()
     }
 
-    pub(super) fn next_deadline(&self) -> MonoTime {
-        self.waiting.first_key_value().map_or(MonoTime::MAX, |(&(at, _), _)| at)
+    /// Returns the present definition of a tenant, unless it has been removed.
+    pub(super) fn current(&self, tenant: &Tenant) -> Option<Arc<Tenant>> {
+        self.tenants.get(&tenant.name).cloned()
+    }
+
+    /// Whether a write stores something in a tenant that is near a size limit.
+    #[inline]
+    pub(super) fn is_near_size_limit(&self, write: WriteRequest<'_>) -> bool {
+        self.near_limits.concerns(write, &self.tenants)
     }
 
     #[inline]
@@ -122,10 +145,12 @@ impl TenantView {
             self.replace(state.tenants().clone(), now);
         }
         self.memory.refresh(&self.tenants, state, headroom);
+        self.near_limits.refresh(&self.tenants, state, now);
     }
 
     fn replace(&mut self, tenants: Arc<Tenants>, now: MonoTime) {
         self.version += 1;
+        self.near_limits.invalidate();
         self.has_limits = tenants.iter().any(|it| it.max_sessions.or(it.max_writes_per_second).is_some());
         let since = |name: &Arc<str>| (name.clone(), *self.limited_since.get(name).unwrap_or(&self.version));
         self.limited_since =
@@ -153,7 +178,7 @@ impl Frontend {
     pub(super) fn clear_for_tenant(
         &mut self,
         id: ConnId,
-        (op, writes): (OpCode, bool),
+        (xid, op, writes): (Xid, OpCode, bool),
         body: &[u8],
         now: MonoTime,
     ) -> Clearance {
@@ -161,9 +186,10 @@ impl Frontend {
         let (at, is_served) = reserved.unwrap_or_else(|| {
             let (mut at, mut is_served) = (now, true);
             for (tenant, operations) in self.classify(id, op, body) {
-                is_served = is_served && self.join_tenant(id, &tenant, now);
+                is_served = is_served
+                    && (self.join_tenant(id, &tenant, now) || self.delay_for_place(id, &tenant, now));
                 if is_served && writes {
-                    let reserved = self.reserve_rate(id, &tenant, operations, body.len(), now);
+                    let reserved = self.reserve_rate(id, &tenant, (xid, operations, body.len()), now);
                     (at, is_served) = (at.max(reserved.0), reserved.1);
                 }
             }
@@ -173,7 +199,7 @@ impl Frontend {
         let connection = &mut self.connections[id];
         if at > now {
             connection.tenancy.get_or_insert_default().reservation = Some((at, is_served));
-            self.tenants.waiting.insert((at, connection.token.serial), id);
+            self.wake_at(id, at);
             self.pause(id, Pause::Share);
             return Clearance::Wait;
         }
@@ -224,7 +250,7 @@ impl Frontend {
     }
 
     /// Counts a session for a tenant. Returns `false` if the tenant has too many.
-    fn join_tenant(&mut self, id: ConnId, tenant: &Tenant, now: MonoTime) -> bool {
+    pub(super) fn join_tenant(&mut self, id: ConnId, tenant: &Tenant, now: MonoTime) -> bool {
         let connection = &mut self.connections[id];
         let (is_super, created) = (connection.is_super(), connection.tenants_at_creation);
         // A session that may already own znodes there keeps its access.
@@ -238,21 +264,27 @@ impl Frontend {
     fn reserve_rate(
         &mut self,
         id: ConnId,
-        tenant: &Tenant,
-        operations: u64,
-        bytes: usize,
+        tenant: &Arc<Tenant>,
+        (xid, operations, bytes): (Xid, u64, usize),
         now: MonoTime,
     ) -> (MonoTime, bool) {
         let connection = &mut self.connections[id];
-        let is_super = connection.is_super();
-        let Tenancy { memberships, backlog, .. } = &mut **connection.tenancy.get_or_insert_default();
+        let (is_super, is_stock) = (connection.is_super(), connection.is_stock());
+        let Tenancy { memberships, backlog, unmetered, .. } =
+            &mut **connection.tenancy.get_or_insert_default();
         let is_pipelined = connection.flow.outstanding() > 0;
         let current = Backlog::of_write(*backlog, is_pipelined, connection.timeout_ms.into(), now);
         // A large write would wait with a reservation that other clients need.
         let may_wait = bytes <= LARGE_REQUEST || !self.flow.is_input_scarce();
         let latest = if may_wait { now.max(current.deadline) } else { now };
         let rate = tenant.max_writes_per_second.filter(|_| !is_super);
-        let granted = memberships[&tenant.name].reserve(operations, rate, latest, now);
+        let reserve = || memberships[&tenant.name].reserve(operations, rate, latest, now);
+        let granted = unmetered.is_empty().then(reserve).flatten();
+        // A refusal would cost a stock client its connection. Its write waits outside the input, where it delays no ping.
+        if granted.is_none() && is_stock {
+            unmetered.push_back(UnmeteredWrite { xid, tenant: tenant.clone(), operations, at: None });
+            return (now, true);
+        }
         let at = granted.unwrap_or(latest);
         if granted != Some(now) {
             backlog.insert(current).extend_to(at);
@@ -260,16 +292,32 @@ impl Frontend {
         (at, granted.is_some())
     }
 
-    /// Resumes the connections whose wait for their tenant's rate is over.
-    pub(super) fn resume_rate_limited(&mut self, now: MonoTime) {
-        while self.tenants.next_deadline() <= now
-            && let Some(((_, serial), id)) = self.tenants.waiting.pop_first()
-        {
-            if self.connections.is_open(ConnToken { id, serial }) {
-                self.make_runnable(id);
-                self.resume(now);
+    /// Delays the write that is being served until its tenants' rates allow it, if it is unmetered. Returns whether it was delayed.
+    pub(super) fn delay_for_rate(
+        &mut self,
+        cx: RequestContext<'_>,
+        request: impl FnOnce() -> DeferredKind,
+    ) -> bool {
+        let Connection { tenancy: Some(tenancy), timeout_ms, .. } = &mut self.connections[cx.id] else {
+            return false;
+        };
+        while let Some(index) = tenancy.unmetered.iter().position(|write| write.xid == cx.xid) {
+            let mut write = tenancy.unmetered.drain(..=index).next_back().expect("found above");
+            write.at = write.at.or_else(|| {
+                let rate = self.tenants.current(&write.tenant).and_then(|it| it.max_writes_per_second);
+                let latest = Backlog::of_write(None, false, (*timeout_ms).into(), cx.now).deadline;
+                let meters = &self.settings.lease.sharing().meters;
+                tenancy.membership(&write.tenant.name, meters).reserve(write.operations, rate, latest, cx.now)
+            });
+            let at = write.at.unwrap_or(cx.now + RETRY_MS.1);
+            if at > cx.now {
+                tenancy.unmetered.push_front(write);
+                self.count_wait(cx.id, Millis::ZERO, at - cx.now);
+                self.delay_until(cx, (Delay::ForRate(at), at), request());
+                return true;
             }
         }
+        false
     }
 
     /// Whether a watch at `path` would exceed the limit of its tenant. `new` counts the limited watches of the same request.

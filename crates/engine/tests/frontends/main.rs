@@ -23,6 +23,7 @@ mod proxied_records;
 mod read_only;
 mod reconfig;
 mod records;
+mod refusals;
 mod replay;
 mod replies;
 mod restart_detection;

@@ -71,9 +71,20 @@ pub fn frontend_on(
     Frontend::new(FrontendId(1), settings, state, inbox, Arc::new(FrontendStats::default()), START)
 }
 
+/// A secret of Ostler's client.
+const SECRET: [u8; 16] = *b"ostl0123456789ab";
+
 pub fn connect(frontend: &mut Frontend, session: SessionId, read_only: bool, now: MonoTime) -> ConnId {
+    connect_with(frontend, (session, SECRET), read_only, now)
+}
+
+fn connect_with(
+    frontend: &mut Frontend,
+    (session, password): (SessionId, [u8; 16]),
+    read_only: bool,
+    now: MonoTime,
+) -> ConnId {
     let mut bytes = Vec::new();
-    let password = [9; 16];
     ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid::ZERO,
@@ -90,12 +101,16 @@ pub fn connect(frontend: &mut Frontend, session: SessionId, read_only: bool, now
 
 /// Returns a state with a session, whose secret [`connect`] presents, and one ephemeral znode of that session.
 pub fn with_session() -> (State, SessionId) {
+    with_session_of(SECRET)
+}
+
+fn with_session_of(secret: [u8; 16]) -> (State, SessionId) {
     let mut state = State::with_index_seed(7);
     state.begin_entry(Term(1), LogIndex(1), 0);
     let (server, boot, number, timeout_ms) = (Slot(3), 1, 1, 6_000);
     state.apply(&Command::RegisterBoot { server, boot, nonce: 1 }, None);
     let create =
-        Command::CreateSession { server, boot, number, timeout_ms, secret_hash: hash_secret(&[9; 16]) };
+        Command::CreateSession { server, boot, number, timeout_ms, secret_hash: hash_secret(&secret) };
     let Outcome::SessionCreated { session, generation, .. } = state.apply(&create, None) else { panic!() };
     let (acl, kind) = (Some(AclEntry::open()), NodeKind::Plain);
     let operation = Operation::Create { path: "/mine", data: None, acl, flags: 1, kind, want_stat: false };
@@ -187,7 +202,15 @@ fn a_client_that_asks_for_linearizable_reads_can_only_close_it() {
 }
 
 #[test]
-fn a_client_with_a_session_is_served_under_its_id() {
+fn a_stock_client_with_a_session_is_refused() {
+    let (state, session) = with_session_of([9; 16]);
+    let mut frontend = frontend_of(state, true, Arc::default(), Arc::new(Lease::new(Millis(800))));
+    let id = connect_with(&mut frontend, (session, [9; 16]), true, START + Millis(5_000));
+    assert!(frontend.is_closing(id) && answer(&mut frontend, id).is_empty());
+}
+
+#[test]
+fn ostlers_client_with_a_session_is_served_under_its_id() {
     let (state, session) = with_session();
     let mut frontend = frontend_of(state, true, Arc::default(), Arc::new(Lease::new(Millis(800))));
     let now = START + Millis(5_000);
@@ -197,7 +220,7 @@ fn a_client_with_a_session_is_served_under_its_id() {
     let bytes = answer(&mut frontend, id);
     let response = ConnectResponse::decode(&bytes).unwrap();
     assert_eq!((response.session, response.read_only), (session, Some(true)));
-    assert_eq!(response.password, Some(&[9; 16][..]), "it returns with that");
+    assert_eq!(response.password, Some(&SECRET[..]), "it returns with that");
     let ephemerals = Request::GetEphemerals { prefix: None };
     let mut bytes = Vec::new();
     ephemerals.encode(Xid(5), &mut bytes);
@@ -234,7 +257,7 @@ fn read_only_starts_after_the_last_lease_and_requires_the_secret() {
         last_zxid_seen: Zxid::ZERO,
         timeout_ms: 6_000,
         session,
-        password: Some(&[8; 16]),
+        password: Some(b"ostl and no more"),
         read_only: Some(true),
     };
     request.encode(&mut bytes);

@@ -12,7 +12,7 @@ use crate::keeper::{body, clickhouse, items};
 use crate::records::connect_as;
 use crate::world::{Options, Peer, World, code, create, create_with, delete, get, set};
 
-fn world() -> World {
+pub fn world() -> World {
     let mut world = World::with(&Options { feature_level: Settings::TENANTS, ..Options::default() });
     let peer = world.connect(0, 40_000).peer;
     for path in ["/a", "/a/1", "/a/2", "/a/3", "/b"] {
@@ -21,15 +21,15 @@ fn world() -> World {
     world
 }
 
-fn tenant() -> Tenant {
+pub fn tenant() -> Tenant {
     Tenant::new("a", "/a")
 }
 
-fn add(world: &mut World, tenant: Tenant) {
+pub fn add(world: &mut World, tenant: Tenant) {
     add_with(world, tenant, SizeLimits::default());
 }
 
-fn add_with(world: &mut World, tenant: Tenant, limits: SizeLimits) {
+pub fn add_with(world: &mut World, tenant: Tenant, limits: SizeLimits) {
     world.advance(Millis(50));
     let plan = world.state.read().plan_tenant(&tenant, limits).unwrap();
     let creates = plan.iter().map(|write| {

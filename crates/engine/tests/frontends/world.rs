@@ -97,9 +97,19 @@ pub struct Room {
     pub last_kept: AtomicU64,
     pub spare_requests: AtomicU64,
     pub is_migration_trial: AtomicBool,
+    pub sends_exact_errors: AtomicBool,
+    pub awaits_space_reports: AtomicBool,
 }
 
 impl Admission for Room {
+    fn sends_exact_errors(&self) -> bool {
+        self.sends_exact_errors.load(Ordering::Relaxed)
+    }
+
+    fn awaits_space_reports(&self) -> bool {
+        self.awaits_space_reports.load(Ordering::Relaxed)
+    }
+
     fn is_migration_trial(&self) -> bool {
         self.is_migration_trial.load(Ordering::Relaxed)
     }
@@ -232,6 +242,8 @@ impl World {
             last_kept,
             spare_requests: AtomicU64::new(0),
             is_migration_trial: AtomicBool::new(false),
+            sends_exact_errors: AtomicBool::new(true),
+            awaits_space_reports: AtomicBool::new(false),
         });
         let lease = Arc::new(Lease::new(Millis(800)));
         let recorder = Arc::new(Recorder::default());
@@ -576,7 +588,7 @@ impl World {
                     }
                     Effect::Text(token, _) => self.frontends[index].answer_text(token, b"answer"),
                     Effect::Snapshot(token, read) => self.snapshot_reads.push((index, token, read)),
-                    Effect::Oversized(..) | Effect::OverMemoryShare(_) => {}
+                    Effect::Oversized(..) | Effect::OverMemoryShare(_) | Effect::Delayed(..) => {}
                     Effect::Login(_) | Effect::LoginFailed(..) => unreachable!("SASL is not configured"),
                 }
             }

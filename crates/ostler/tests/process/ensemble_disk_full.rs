@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
 use ostler_client::connection::{Client, Error};
-use ostler_types::{CreateMode, ErrorCode, open_acl};
+use ostler_types::{CreateMode, open_acl};
 
 use crate::disk_full::{NOT_ALLOWED, fill};
 use crate::ensemble::{Ensemble, Member};
@@ -43,7 +43,6 @@ async fn write_and_free_space(ensemble: &Ensemble, full: usize, client: Client) 
     back.sync("/").await.unwrap();
     assert_eq!(back.exists("/kept", false).await.unwrap().unwrap().version, version);
     back.set_data("/kept", b"", version).await.unwrap();
-    assert!(back.exists("/never", false).await.unwrap().is_none());
     client.close().await.unwrap();
     back.close().await.unwrap();
     compare(&ensemble.servers).await;
@@ -73,7 +72,7 @@ fn a_leader_without_space_hands_over_without_affecting_other_clients() {
 }
 
 #[test]
-fn a_follower_without_space_refuses_its_clients_writes_and_catches_up() {
+fn a_follower_without_space_refuses_no_write_and_catches_up() {
     let Some(ensemble) = Ensemble::form_on_small_disks(&SETTINGS) else {
         eprintln!("SKIPPED: {NOT_ALLOWED}");
         return;
@@ -88,12 +87,9 @@ fn a_follower_without_space_refuses_its_clients_writes_and_catches_up() {
         fill(&ensemble.servers[full].ballast());
         let is_full = || ensemble.servers[full].log().contains("is full: writes are refused");
         write_until(&client, is_full).await;
-        // Either the write is refused, or the connection closes because the server receives no commits.
-        match own.create("/never", b"", &open_acl(), CreateMode::Persistent).await {
-            Err(Error::Server(ErrorCode::ThrottledOp) | Error::NotSent(_)) => {}
-            other => panic!("{other:?}"),
-        }
-        assert!(client.exists("/never", false).await.unwrap().is_none());
+        // The connection may close first, because the server sends its clients elsewhere.
+        let written = own.create("/own", b"", &open_acl(), CreateMode::Persistent).await;
+        assert!(!matches!(written, Err(Error::Server(_))), "{written:?}");
         write_and_free_space(&ensemble, full, client).await;
     });
 }

@@ -512,6 +512,9 @@ impl Worker {
                 }
                 Effect::Oversized(peer, session, request) => session_log::oversized(peer, session, &request),
                 Effect::OverMemoryShare(tenant) => session_log::over_memory_share(&tenant),
+                Effect::Delayed(peer, session, tenant) => {
+                    session_log::delayed(peer, session, tenant.as_deref())
+                }
                 Effect::LoginFailed(peer, failure) => session_log::login_failed(peer, &failure),
                 Effect::Snapshot(connection, read) => {
                     let requester = SnapshotRequester::Client { frontend: self.frontend_id, connection };

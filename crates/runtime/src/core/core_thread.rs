@@ -469,6 +469,7 @@ impl CoreThread {
             Some(false) => tracing::info!("clients are accepted again"),
             None => {}
         }
+        self.resources.set_space_elsewhere(self.core.space_elsewhere());
         self.resources.set_log_full_elsewhere(self.core.full_voter_in_quorum());
     }
 

@@ -392,7 +392,7 @@ impl Writer {
                 None => tracing::info!("the log has space again: writes are accepted"),
                 Some(WriteFailure { obstacle, cause }) => tracing::error!(
                     cause,
-                    "{}: writes are refused (THROTTLEDOP, not executed), except deletes while the log's \
+                    "{}: writes are refused or delayed unless a quorum has space, except deletes while the log's \
                      reserve lasts; reads, heartbeats and reconnects continue; {} and writes resume \
                      automatically",
                     obstacle.at(LOG_DIR),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use ostler_config::{ConnectionThrottle, ListenConfig, Whitelist, Word};
 use ostler_diagnosis::events::BurstKind;
-use ostler_engine::Admission;
+use ostler_engine::{Admission, SpaceElsewhere};
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_storage::{Space, WriteFailureKind};
 use ostler_types::ServerId;
@@ -38,6 +38,9 @@ pub struct ResourceLimits {
     log_obstacle: Mutex<Option<WriteFailureKind>>,
     /// Another server whose log cannot grow, while there is no quorum without it. The flag is read for every write.
     log_full_elsewhere: (AtomicBool, parking_lot::Mutex<Option<ServerId>>),
+    /// A [`SpaceElsewhere`].
+    space_elsewhere: AtomicU8,
+    sends_exact_errors: bool,
     memory: Memory,
     /// `globalOutstandingLimit`, and the sum of the outstanding requests that the workers have reported.
     max_outstanding: usize,
@@ -133,6 +136,8 @@ impl ResourceLimits {
             log_space: AtomicU8::new(Space::Ok as u8),
             log_obstacle: Mutex::new(None),
             log_full_elsewhere: Default::default(),
+            space_elsewhere: AtomicU8::new(SpaceElsewhere::No as u8),
+            sends_exact_errors: false,
             memory: Memory::default(),
             max_outstanding: 0,
             outstanding: AtomicUsize::new(0),
@@ -150,6 +155,11 @@ impl ResourceLimits {
     /// Sets the enabled four-letter words.
     pub fn with_four_letter_words(self, words: Whitelist) -> ResourceLimits {
         ResourceLimits { words, ..self }
+    }
+
+    /// Sets `ostler.exactErrors`.
+    pub fn with_exact_errors(self, sends_exact_errors: bool) -> ResourceLimits {
+        ResourceLimits { sends_exact_errors, ..self }
     }
 
     /// Sets `ostler.migrationTrial`.
@@ -236,6 +246,14 @@ impl ResourceLimits {
         self.log_full_elsewhere.0.store(server.is_some(), Ordering::Relaxed);
     }
 
+    pub(crate) fn set_space_elsewhere(&self, space: SpaceElsewhere) {
+        self.space_elsewhere.store(space as u8, Ordering::Relaxed);
+    }
+
+    fn is_space_elsewhere(&self, space: SpaceElsewhere) -> bool {
+        self.space_elsewhere.load(Ordering::Relaxed) == space as u8
+    }
+
     /// Returns the memory state.
     pub fn memory(&self) -> &Memory {
         &self.memory
@@ -283,7 +301,16 @@ impl Admission for ResourceLimits {
     }
 
     fn writes_allowed(&self) -> bool {
-        self.has_log_space() && !self.log_full_elsewhere.0.load(Ordering::Relaxed)
+        (self.has_log_space() || self.is_space_elsewhere(SpaceElsewhere::Confirmed))
+            && !self.log_full_elsewhere.0.load(Ordering::Relaxed)
+    }
+
+    fn awaits_space_reports(&self) -> bool {
+        !self.has_log_space() && self.is_space_elsewhere(SpaceElsewhere::Presumed)
+    }
+
+    fn sends_exact_errors(&self) -> bool {
+        self.sends_exact_errors
     }
 
     fn deletes_allowed(&self) -> bool {

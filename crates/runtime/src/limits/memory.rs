@@ -146,8 +146,8 @@ impl Memory {
         match server {
             Some(server) => tracing::warn!(
                 server = server.get(),
-                "a server is short of memory: creates and other writes that make the tree larger are refused on all servers \
-                 (THROTTLEDOP, not executed)"
+                "a server is short of memory: creates and other writes that make the tree larger are refused or \
+                 delayed on all servers"
             ),
             None => tracing::info!("no other server is short of memory any more"),
         }
@@ -171,7 +171,7 @@ impl Memory {
                 used = %room,
                 %limit,
                 "memory is short: creates and other writes that make the tree larger are refused \
-                 (THROTTLEDOP, not executed); all other requests are served. Delete znodes, or raise the \
+                 or delayed; all other requests are served. Delete znodes, or raise the \
                  limit"
             ),
             MemoryPressure::Low if before == MemoryPressure::Enough => {

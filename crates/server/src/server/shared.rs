@@ -59,6 +59,7 @@ impl Shared {
                 ResourceLimits::new(&config.listen, places, clock::now())
                     .with_max_outstanding(config.requests.max_outstanding.get() as usize)
                     .with_four_letter_words(config.words)
+                    .with_exact_errors(config.requests.sends_exact_errors)
                     .with_migration_trial(config.sessions.is_migration_trial),
             ),
             lease: Arc::new(

@@ -14,9 +14,6 @@ pub fn cause(plan: &Plan, finding: &Finding) -> Option<&'static str> {
             && matches!(c.fault, Fault::SlowDisk(_) | Fault::DecayingDisk(_) | Fault::StalledDisk)
     });
     Some(match &finding.measure {
-        Measure::Error(code) if code == "ThrottledOp" && (plan.has(Fault::FullDisk) || limited) => {
-            "a server without disk space or memory refuses writes with a code that stock clients do not handle"
-        }
         Measure::Disconnects if limited && plan.has_readers() => {
             "under a memory limit, clients that wait for large replies are closed as not reading"
         }
@@ -42,10 +39,10 @@ mod tests {
 
     #[test]
     fn a_cause_covers_only_its_own_symptom() {
-        let of = |plan, code: &str| is_known(plan, System::Ostler, Measure::Error(code.into()));
-        assert!(of("--condition full-disk", "ThrottledOp"));
-        assert!(!of("--condition full-disk", "NoAuth"));
-        assert!(!of("--condition stalled-disk", "ThrottledOp"));
+        let of = |system, measure| is_known("--condition slow-disk:on=all,sync=3s", system, measure);
+        assert!(of(System::Proxied, Measure::Disconnects));
+        assert!(!of(System::Proxied, Measure::Gap));
+        assert!(!of(System::Ostler, Measure::Disconnects));
     }
 
     #[test]

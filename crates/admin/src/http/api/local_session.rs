@@ -58,7 +58,7 @@ impl Session {
             last_zxid_seen: Zxid(0),
             timeout_ms: SESSION_TIMEOUT_MS,
             session: SessionId::NONE,
-            password: Some(&[0; 16]),
+            password: Some(&ostler_wire::connect::OSTLER_CLIENT),
             read_only: Some(false),
         }
         .encode(&mut request);

@@ -66,3 +66,15 @@ fn an_earlier_release_gets_no_report_and_is_not_assumed_to_have_space() {
     assert!(!world.sent.iter().any(|(_, to, frame)| *to == 2 && matches!(frame, PeerFrame::Disk { .. })));
     assert_eq!(world.core(1).full_voter_in_quorum(), None);
 }
+
+#[test]
+fn a_full_server_relies_on_the_space_of_the_others_once_they_could_have_reported() {
+    use crate::SpaceElsewhere::{Confirmed, No, Presumed};
+    let mut world = World::led_by_first(3);
+    for (ms, full, expected) in
+        [(100, &[2][..], Presumed), (300, &[2], Confirmed), (100, &[2, 3], No), (200, &[], Presumed)]
+    {
+        world.pass_full(Millis(ms), full);
+        assert_eq!(world.core(2).space_elsewhere(), expected, "{full:?}");
+    }
+}

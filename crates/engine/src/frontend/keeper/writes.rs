@@ -28,6 +28,7 @@ impl Frontend {
         let RequestContext { id, xid, received, state, .. } = cx;
         let (mut writes, cost) = match self.validate_keeper_write(id, op, body, state) {
             Ok(validated) => validated,
+            Err(error) if self.delay(cx, error, || DeferredKind::Keeper(op, body.into())) => return,
             Err(error) => {
                 if op.nearest() != OpCode::Check {
                     self.audit_refused(id, op.nearest(), None, error);

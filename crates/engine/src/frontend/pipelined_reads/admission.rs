@@ -34,6 +34,7 @@ impl Frontend {
         // The old versions for a pin take memory that no limit can reclaim until the read is served.
         if matches!(newest.op, OpCode::Reconfig | OpCode::CloseSession)
             || !self.settings.admission.growth_allowed()
+            || connection.refusals.is_delayed()
         {
             return None;
         }

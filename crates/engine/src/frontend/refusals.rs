@@ -1,0 +1,280 @@
+//! Decides what a client sees of a request that is refused for lack of disk space or memory, or at a tenant's limit
+//! (decision 5).
+//!
+//! Ostler's client and ClickHouse get an error. ZooKeeper's client libraries have no code for this that they all survive, so their
+//! request is *delayed*: it stays at the front of the deferred queue and is tried again. If that is not possible, or takes too long,
+//! the client loses its connection, as it does when a ZooKeeper server fails.
+
+use std::sync::Arc;
+
+use ostler_tree::Tenant;
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ErrorCode, Xid, Zxid};
+use ostler_wire::{OpCode, ReplyWriter, Request, keeper};
+
+use super::Frontend;
+use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind, Pause};
+use super::request::{RequestContext, only_deletes};
+use crate::ConnId;
+
+/// The refusal for lack of disk space or memory. The request was not executed and may be retried.
+pub(super) const RESOURCES_EXHAUSTED: ErrorCode = ErrorCode::ThrottledOp;
+/// The refusal at a tenant's limit.
+pub(super) const LIMIT_REACHED: ErrorCode = ErrorCode::QuotaExceeded;
+/// Bounds of the interval between two attempts, which is an eighth of the delay so far.
+pub(super) const RETRY_MS: (Millis, Millis) = (Millis(20), Millis(250));
+/// The longest delay, in session timeouts. Curator's mutex survives one connection loss, and Hadoop's elector two.
+const MAX_TIMEOUTS: u64 = 10;
+
+/// The error codes that a client understands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ErrorCodes {
+    All,
+    /// ClickHouse's.
+    Keeper,
+    /// Those of ZooKeeper 3.4.
+    Stock,
+}
+
+/// The refusal state of one connection.
+#[derive(Debug, Default)]
+pub(super) struct Refusals {
+    /// Set by the handshake.
+    pub(super) wants_exact_errors: bool,
+    delay: Delay,
+    /// Set when a refusal costs the client its connection.
+    pub(super) has_failed: bool,
+}
+
+/// The reason why the deferred requests of a connection wait.
+#[derive(Debug, Default)]
+pub(super) enum Delay {
+    #[default]
+    None,
+    /// The first of them, which arrived at `since`, was refused.
+    Refused { since: MonoTime, retry_at: MonoTime },
+    /// The first of them exceeds its tenant's write rate until then.
+    ForRate(MonoTime),
+    /// These tenants have no place for the session. A reconnect would bypass that limit, so there is no deadline.
+    ForPlace(Vec<Arc<Tenant>>),
+    /// The first of them is being tried again.
+    Retry,
+}
+
+impl Refusals {
+    #[inline]
+    pub(super) fn is_delayed(&self) -> bool {
+        !matches!(self.delay, Delay::None | Delay::Retry)
+    }
+
+    /// Whether the refusal of the request that is being served has been counted already.
+    pub(super) fn is_retry(&self) -> bool {
+        matches!(self.delay, Delay::Retry)
+    }
+
+    pub(super) fn end_retry(&mut self) {
+        if self.is_retry() {
+            self.delay = Delay::None;
+        }
+    }
+}
+
+fn is_refusal(error: ErrorCode) -> bool {
+    matches!(error, RESOURCES_EXHAUSTED | LIMIT_REACHED)
+}
+
+impl Connection {
+    pub(super) fn error_codes(&self) -> ErrorCodes {
+        if self.is_keeper && !self.retains_outcomes {
+            ErrorCodes::Keeper
+        } else if self.retains_outcomes || self.refusals.wants_exact_errors {
+            ErrorCodes::All
+        } else {
+            ErrorCodes::Stock
+        }
+    }
+
+    pub(super) fn is_stock(&self) -> bool {
+        self.error_codes() == ErrorCodes::Stock
+    }
+
+    /// Whether this error must reach the client as the loss of its connection.
+    pub(super) fn must_hide(&self, error: ErrorCode) -> bool {
+        is_refusal(error) && self.is_stock()
+    }
+
+    /// Returns the code of an error in the header of a reply to this client.
+    pub(super) fn error_code(&self, error: ErrorCode) -> i32 {
+        debug_assert!(!self.must_hide(error), "a stock client never gets a refusal");
+        match self.error_codes() {
+            ErrorCodes::All | ErrorCodes::Stock => error.code(),
+            // ClickHouse ends its session if a header reports a lack of memory.
+            ErrorCodes::Keeper if error == LIMIT_REACHED && self.tenancy.is_some() => {
+                ErrorCode::BadArguments.code()
+            }
+            ErrorCodes::Keeper => keeper::error_code(error),
+        }
+    }
+
+    /// Appends an error reply. If the error must be hidden, [`Frontend::answered`] closes the connection instead.
+    pub(super) fn reply_error(&mut self, xid: Xid, zxid: Zxid, error: ErrorCode) {
+        if self.must_hide(error) {
+            self.refusals.has_failed = true;
+            return;
+        }
+        let err = self.error_code(error);
+        ReplyWriter::begin_with_code(self.output.bytes(), xid, zxid, err);
+    }
+}
+
+impl Frontend {
+    /// Delays the request that is being served instead of answering it with `error`. Returns `false` if the caller must answer.
+    /// `request` builds the queue entry.
+    pub(super) fn delay(
+        &mut self,
+        cx: RequestContext<'_>,
+        error: ErrorCode,
+        request: impl FnOnce() -> DeferredKind,
+    ) -> bool {
+        let connection = &self.connections[cx.id];
+        let is_hidden = connection.must_hide(error);
+        let is_brief = error == RESOURCES_EXHAUSTED && self.settings.admission.awaits_space_reports();
+        // Later writes have already overtaken a pipelined read.
+        if !is_hidden && !is_brief || cx.view.is_pinned() {
+            return false;
+        }
+        if is_hidden && !connection.refusals.is_retry() {
+            self.report_delay(cx.id, connection.tenant().filter(|_| error == LIMIT_REACHED).cloned());
+        }
+        let retry_at = cx.now + (cx.now.since(cx.received) / 8).clamp(RETRY_MS.0, RETRY_MS.1);
+        self.delay_until(cx, (Delay::Refused { since: cx.received, retry_at }, retry_at), request());
+        true
+    }
+
+    pub(super) fn delay_until(
+        &mut self,
+        cx: RequestContext<'_>,
+        (delay, at): (Delay, MonoTime),
+        request: DeferredKind,
+    ) {
+        self.connections[cx.id].refusals.delay = delay;
+        self.wake_at(cx.id, at);
+        self.defer_at_front(cx, request);
+    }
+
+    /// Delays a stock client's requests until `tenant` has a place for its session. Returns `false` for other clients.
+    pub(super) fn delay_for_place(&mut self, id: ConnId, tenant: &Arc<Tenant>, now: MonoTime) -> bool {
+        let connection = &mut self.connections[id];
+        if !connection.is_stock() {
+            return false;
+        }
+        match &mut connection.refusals.delay {
+            Delay::ForPlace(tenants) if tenants.iter().any(|it| it.name == tenant.name) => return true,
+            Delay::ForPlace(tenants) => tenants.push(tenant.clone()),
+            delay => {
+                *delay = Delay::ForPlace(vec![tenant.clone()]);
+                self.wake_at(id, now + RETRY_MS.1);
+            }
+        }
+        self.count_refusal(id);
+        self.report_delay(id, Some(tenant.clone()));
+        true
+    }
+
+    fn report_delay(&mut self, id: ConnId, tenant: Option<Arc<Tenant>>) {
+        let Connection { peer, session, .. } = self.connections[id];
+        self.effects.push(super::Effect::Delayed(peer, session, tenant.map(|tenant| tenant.name.clone())));
+    }
+
+    /// Lets the deferred requests of a connection proceed if their next attempt is due, or gives them up.
+    pub(super) fn retry_delayed(&mut self, id: ConnId, now: MonoTime) {
+        let connection = &self.connections[id];
+        if !connection.refusals.is_delayed() {
+            return;
+        }
+        if let Some(Pause::Closing(end)) = connection.flow.paused()
+            && connection.is_stock()
+            && connection.flow.in_flight().is_empty()
+        {
+            // The client, or its proxy, repeats them on another server.
+            return self.close(id, end);
+        }
+        if connection.is_stock() && self.must_give_up(connection, now) {
+            return self.give_up(id, now);
+        }
+        self.connections[id].refusals.delay = match &connection.refusals.delay {
+            &Delay::Refused { retry_at: at, .. } | &Delay::ForRate(at) if at > now => return,
+            Delay::Refused { .. } => Delay::Retry,
+            Delay::ForPlace(tenants) => {
+                // A limit may have been changed or removed.
+                let tenants: Vec<_> =
+                    tenants.iter().filter_map(|tenant| self.tenants.current(tenant)).collect();
+                if !tenants.iter().all(|tenant| self.join_tenant(id, tenant, now)) {
+                    return self.wake_at(id, now + RETRY_MS.1);
+                }
+                Delay::None
+            }
+            Delay::None | Delay::Retry | Delay::ForRate(_) => Delay::None,
+        };
+    }
+
+    fn must_give_up(&self, connection: &Connection, now: MonoTime) -> bool {
+        let (timeout, deferred) = (Millis::from(connection.timeout_ms), connection.flow.deferred());
+        // A socket that is not read keeps its session alive, even if the client has died.
+        let is_unread =
+            connection.flow.paused().is_some() && now.since(connection.activity.last_heard()) > timeout;
+        let is_closing = deferred.back().is_some_and(is_close);
+        is_unread
+            || match connection.refusals.delay {
+                // A delete may be the remedy.
+                Delay::Refused { since, .. } => {
+                    is_closing
+                        || now.since(since) >= timeout * MAX_TIMEOUTS
+                        || deferred
+                            .iter()
+                            .any(|it| now.since(it.received) >= timeout && self.as_delete(it).is_some())
+                }
+                Delay::ForPlace(_) => is_closing,
+                Delay::None | Delay::Retry | Delay::ForRate(_) => false,
+            }
+    }
+
+    /// Closes the connection. The deferred deletes and the close of the session are executed without a reply: after a
+    /// reconnect they would wait behind the same request again.
+    fn give_up(&mut self, id: ConnId, now: MonoTime) {
+        let Connection { flow, refusals, .. } = &self.connections[id];
+        let may_delete = matches!(refusals.delay, Delay::Refused { .. })
+            && self.settings.admission.deletes_allowed()
+            && !self.connections[id].has_unmetered_writes();
+        let deletes = flow.deferred().iter().filter(|_| may_delete).filter_map(|it| self.as_delete(it));
+        let deletes: Vec<_> = deletes.map(|(xid, op, body)| (xid, op, body.to_vec())).collect();
+        let close = flow.deferred().back().filter(|it| is_close(it)).map(|it| it.xid);
+        let state = self.state.clone();
+        let state = state.read();
+        self.drain_inbox(&state, now);
+        if self.connections[id].end.is_some() {
+            return;
+        }
+        for (xid, op, body) in deletes {
+            self.submit_delete(RequestContext::new(id, xid, &state, now), op, &body);
+        }
+        if let Some(xid) = close {
+            self.submit_close(RequestContext::new(id, xid, &state, now));
+        }
+        self.connections[id].refusals.has_failed = true;
+        self.close(id, ConnectionEnd::Throttled);
+    }
+
+    /// Returns the parts of a request that only deletes ordinary znodes.
+    fn as_delete<'d>(&self, request: &'d Deferred) -> Option<(Xid, OpCode, &'d [u8])> {
+        let DeferredKind::Request(op @ (OpCode::Delete | OpCode::Multi), body) = &request.kind else {
+            return None;
+        };
+        let decoded = Request::decode(*op, body, self.settings.limits).ok()?;
+        (only_deletes(&decoded) && !super::records::touches(&decoded)).then_some((request.xid, *op, body))
+    }
+}
+
+fn is_close(request: &Deferred) -> bool {
+    matches!(request.kind, DeferredKind::Request(OpCode::CloseSession, _))
+}

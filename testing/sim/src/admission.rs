@@ -2,9 +2,24 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use ostler_engine::Admission;
+use ostler_engine::{Admission, SpaceElsewhere};
 use ostler_storage::Space;
 use ostler_types::time::MonoTime;
+
+use crate::faults::Kind;
+use crate::world::World;
+
+impl World {
+    /// Whether a server has lacked disk space or memory in this run.
+    pub(crate) fn may_refuse_writes(&self) -> bool {
+        [Kind::FullDisk, Kind::ShortMemory].iter().any(|kind| self.faults.counts.contains_key(kind))
+    }
+
+    /// Whether a stock client may lose its connection for that.
+    pub(crate) fn may_close_for_refusals(&self) -> bool {
+        self.options.has_stock_clients() && self.may_refuse_writes()
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct AdmissionGate {
@@ -12,19 +27,22 @@ pub(crate) struct AdmissionGate {
     log: AtomicU8,
     has_memory: AtomicBool,
     is_quorum_full: AtomicBool,
+    /// A [`SpaceElsewhere`].
+    elsewhere: AtomicU8,
+    sends_exact_errors: bool,
 }
 
-impl Default for AdmissionGate {
-    fn default() -> Self {
+impl AdmissionGate {
+    pub(crate) fn new(sends_exact_errors: bool) -> Self {
         AdmissionGate {
             log: AtomicU8::new(Space::Ok as u8),
             has_memory: AtomicBool::new(true),
             is_quorum_full: AtomicBool::new(false),
+            elsewhere: AtomicU8::new(SpaceElsewhere::No as u8),
+            sends_exact_errors,
         }
     }
-}
 
-impl AdmissionGate {
     /// Sets the state of the log's disk. Returns whether ordinary writes had space before.
     pub(crate) fn set_space(&self, space: Space) -> bool {
         self.log.swap(space as u8, Ordering::Relaxed) == Space::Ok as u8
@@ -35,8 +53,9 @@ impl AdmissionGate {
         self.log.load(Ordering::Relaxed) == Space::Ok as u8
     }
 
-    /// Records whether too few voters have disk space to form a quorum.
-    pub(crate) fn set_quorum_full(&self, is_full: bool) {
+    /// Records whether too few voters have disk space to form a quorum, and whether the other voters form one.
+    pub(crate) fn set_quorum_space(&self, is_full: bool, elsewhere: SpaceElsewhere) {
+        self.elsewhere.store(elsewhere as u8, Ordering::Relaxed);
         self.is_quorum_full.store(is_full, Ordering::Relaxed);
     }
 
@@ -48,7 +67,16 @@ impl AdmissionGate {
 
 impl Admission for AdmissionGate {
     fn writes_allowed(&self) -> bool {
-        self.has_capacity() && !self.is_quorum_full.load(Ordering::Relaxed)
+        (self.has_capacity() || self.elsewhere.load(Ordering::Relaxed) == SpaceElsewhere::Confirmed as u8)
+            && !self.is_quorum_full.load(Ordering::Relaxed)
+    }
+
+    fn awaits_space_reports(&self) -> bool {
+        !self.has_capacity() && self.elsewhere.load(Ordering::Relaxed) == SpaceElsewhere::Presumed as u8
+    }
+
+    fn sends_exact_errors(&self) -> bool {
+        self.sends_exact_errors
     }
 
     fn deletes_allowed(&self) -> bool {

@@ -146,6 +146,11 @@ impl Options {
         self.seed % 7 >= 4
     }
 
+    /// Whether servers delay the refused requests of clients other than Ostler's. Otherwise they have `ostler.exactErrors`.
+    pub(crate) fn has_stock_clients(&self) -> bool {
+        self.seed % 7 < 3
+    }
+
     /// Returns the kinds of faults and their frequencies.
     pub(crate) fn mix(&self) -> Mix {
         let mut random = Random::new(self.seed ^ 0x5eed);

@@ -24,6 +24,7 @@ pub(crate) struct ServerLimits {
     pub(crate) expiry: ExpirySettings,
     pub(crate) recorder: RecorderSettings,
     pub(crate) history: HistoryLimits,
+    pub(crate) has_stock_clients: bool,
 }
 
 impl ServerLimits {
@@ -39,6 +40,7 @@ impl ServerLimits {
             recorder: RecorderSettings::default(),
             // As on a server with 4 GiB. Tight runs reach the limit, which one overwritten value of the largest size exceeds.
             history: HistoryLimits { pinned_bytes: 64 << 20, ..HistoryLimits::default() },
+            has_stock_clients: options.has_stock_clients(),
         };
         if !options.is_tight {
             return usual;

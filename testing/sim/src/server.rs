@@ -401,7 +401,7 @@ impl Server {
         if let Some((_, saved)) = self.saved_records.as_ref().filter(|(node, _)| *node == self.node) {
             recorder.load(saved).map_err(|error| error.to_string())?;
         }
-        let gate = Arc::new(AdmissionGate::default());
+        let gate = Arc::new(AdmissionGate::new(!self.bounds.has_stock_clients));
         let (mut workers, mut inboxes) = (Vec::new(), Vec::new());
         for number in 0..frontends {
             let inbox = Arc::new(Inbox::default());

@@ -81,7 +81,10 @@ impl World {
             process.core.update_memory_shortage(is_short, now);
             process.gate.set_memory(!is_short && process.core.short_of_memory().is_none());
             process.core.update_disk_space(!process.gate.has_capacity(), now);
-            process.gate.set_quorum_full(process.core.full_voter_in_quorum().is_some());
+            process.gate.set_quorum_space(
+                process.core.full_voter_in_quorum().is_some(),
+                process.core.space_elsewhere(),
+            );
         }
         if let Err(error) = self.advance_core(server, is_inline, now, wall_ms) {
             return self.core_stopped(server, &error);
@@ -694,7 +697,8 @@ impl World {
                 self.sockets[socket].closing.expect("the server has decided to close it");
             let is_rude = closed.end == ConnectionEnd::NotReading && (was_blocked || is_choked);
             // A server with a full disk refuses new sessions.
-            let is_full = closed.end == ConnectionEnd::Throttled && self.servers[server].may_fail;
+            let is_full = closed.end == ConnectionEnd::Throttled
+                && (self.servers[server].may_fail || self.may_close_for_refusals());
             let is_overtaken = closed.end == ConnectionEnd::Throttled && self.is_replay_overtaken(socket);
             let is_behind = closed.end == ConnectionEnd::LeaseOver && self.is_catching_up(server);
             if !is_rude && !is_full && !is_overtaken && !is_behind {

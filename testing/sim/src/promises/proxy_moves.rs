@@ -122,6 +122,7 @@ impl Circumstances {
             // The checker of connections verifies the servers' own reasons.
             ServerClosed => match self.server_reason.as_deref() {
                 Some("moved") | None => self.has_rival,
+                Some("throttled") => self.may_refuse_writes,
                 Some(reason) => ["not_reading", "read_too_large"].contains(&reason),
             },
             Superseded => self.has_rival,

@@ -4,7 +4,6 @@ use ostler_engine::Admission;
 use ostler_types::SessionId;
 
 use crate::Micros;
-use crate::faults::Kind;
 use crate::network::{Route, Socket};
 use crate::promises::proxy_moves::Circumstances;
 use crate::world::World;
@@ -33,9 +32,7 @@ impl World {
     /// Records that a proxy has left a server.
     pub(super) fn begin_move(&mut self, local: usize, server: usize) {
         let began = self.now;
-        let shown = self.clients[self.proxies[&local].client].shown();
-        let lacks_history =
-            self.servers[server].process.as_ref().is_some_and(|it| it.state.read().history_floor().0 > shown);
+        let lacks_history = self.lacks_history(server, self.proxies[&local].client) == Some(true);
         let proxy = self.proxy(local);
         if let Some(moving) = &mut proxy.moving {
             moving.lacked_history |= lacks_history;
@@ -45,6 +42,12 @@ impl World {
                 Move { from: server, began, possible_since: None, last: server, lacked_history: false };
             proxy.moving.get_or_insert(first).last = server;
         }
+    }
+
+    /// Whether a server's history starts after the last zxid that a client has seen. `None` if the server is down.
+    fn lacks_history(&self, server: usize, client: usize) -> Option<bool> {
+        let floor = self.servers[server].process.as_ref()?.state.read().history_floor();
+        Some(floor.0 > self.clients[client].shown())
     }
 
     /// Whether the client is connected through a proxy that has lost a server connection.
@@ -65,24 +68,29 @@ impl World {
             until <= now
                 && machine.slow_disk.until <= now
                 && machine.process.as_ref().is_some_and(|process| {
-                    process.core.is_serving() && !process.stopping && process.gate.writes_allowed()
+                    process.core.is_serving()
+                        && !process.stopping
+                        && process.gate.has_capacity()
+                        && process.gate.writes_allowed()
                 })
         };
         let is_possible = leader.is_some()
             && others.len() > 1
             && others.iter().all(is_well)
             && self.links.is_whole(now, &others)
-            && now - proxy.client_heard < self.session_timeout(local) * 2 / 5;
+            && now - proxy.client_heard < self.timeouts(local).0 * 2 / 5;
         if let Some(moving) = &mut self.proxy(local).moving {
             moving.possible_since = is_possible.then(|| moving.possible_since.unwrap_or(now));
         }
     }
 
-    /// The timeout that the client of this proxy was last told.
-    fn session_timeout(&self, local: usize) -> Micros {
+    /// The shorter and the longer of the session's timeout and the one that the client of this proxy has last read.
+    fn timeouts(&self, local: usize) -> (Micros, Micros) {
         let proxy = &self.proxies[&local];
         let row = proxy.relay.session().and_then(|session| self.promises.model.sessions.get(&session));
-        self.clients[proxy.client].timeout_us().max(row.map_or(0, |row| Micros::from(row.timeout_ms) * 1_000))
+        let read = self.clients[proxy.client].timeout_us();
+        let granted = row.map_or(read, |row| Micros::from(row.timeout_ms) * 1_000);
+        (read.min(granted), read.max(granted))
     }
 
     /// Returns the time for which a proxy's client has sent nothing. One whose input waits in the socket is not silent.
@@ -93,7 +101,7 @@ impl World {
     pub(super) fn check_attach(&mut self, local: usize) {
         let (client, silence) = (self.proxies[&local].client, self.client_silence(local));
         if self.clients[client].socket() == Some(local) {
-            let result = self.promises.proxy_silence.attaches(client, silence, self.session_timeout(local));
+            let result = self.promises.proxy_silence.attaches(client, silence, self.timeouts(local).1);
             self.check(result);
         }
     }
@@ -104,7 +112,7 @@ impl World {
         let silence = self.client_silence(local).min(self.now - self.steady_since());
         let silence = silence.saturating_sub(self.options.scenario.slack_us());
         if self.proxies[&local].relay.session().is_some() && !self.sockets[local].was_choked {
-            let result = self.promises.proxy_silence.sends(client, silence, self.session_timeout(local));
+            let result = self.promises.proxy_silence.sends(client, silence, self.timeouts(local).1);
             self.check(result);
         }
     }
@@ -155,11 +163,9 @@ impl World {
             possible_for: possible.map_or(0, |(_, since)| (self.now - since).saturating_sub(slack)),
             was_always_possible: possible.is_some_and(|(moving, since)| since == moving.began),
             detection_us: proxy.detection_us,
-            lacks_history: process.is_none_or(|it| it.state.read().history_floor().0 > client.shown())
+            lacks_history: last.and_then(|server| self.lacks_history(server, proxy.client)) != Some(false)
                 || proxy.moving.is_some_and(|moving| moving.lacked_history),
-            may_refuse_writes: [Kind::FullDisk, Kind::ShortMemory]
-                .iter()
-                .any(|kind| self.faults.counts.contains_key(kind)),
+            may_refuse_writes: self.may_refuse_writes(),
             has_small_limits: self.options.is_tight,
             unanswered,
         }

@@ -200,6 +200,20 @@ def python_environment(name, requirements):
     return once(WORK / name, requirements.read_text() + sys.version, create) / "venv"
 
 
+def node_modules():
+    """The directory with node-zookeeper-client, for NODE_PATH."""
+    node, npm = tool("node"), tool("npm")
+    source = COMPAT / "node"
+
+    def install(directory):
+        note(f"npm ci (node: {node})")
+        for file in ("package.json", "package-lock.json"):
+            shutil.copy(source / file, directory)
+        run([npm, "ci", "--no-audit", "--no-fund", "--ignore-scripts"], cwd=directory)
+
+    return once(WORK / "node" / "modules", (source / "package-lock.json").read_text(), install) / "node_modules"
+
+
 def target():
     """Where cargo builds this repository."""
     return Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")).resolve()

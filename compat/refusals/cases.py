@@ -25,17 +25,11 @@ def short(cause: Cause, contest: Contest) -> None:
 
 
 def long(cause: Cause, contest: Contest, timeouts: int = 1) -> None:
-    """The cause outlasts the session timeout, once or several times in a row."""
-    started = _start(cause, contest)
+    """The cause outlasts the session timeout, once or several times. Only libzookeeper notices: it sends no pings while it waits."""
+    _start(cause, contest)
     time.sleep(contest.timeout_s * (timeouts + 0.1))
-    if cause.disconnects:
-        contest.require(lambda each: each.times("disconnected"), "was not disconnected after the session timeout", contest.timeout_s)
     _recover(cause, contest)
-    if cause.disconnects:
-        earliest = started + contest.timeout_s * 0.9
-        contest.require(lambda each: min(each.times("disconnected", "retries")) > earliest, "lost its connection before the timeout")
-    else:
-        contest.require_undisturbed()
+    contest.require(lambda each: each.name == "c" or not each.times("disconnected", "retries"), "lost its connection")
 
 
 def exact(cause: Cause, contest: Contest) -> None:
@@ -84,8 +78,8 @@ def one_full_disk(of_leader: bool, contest: Contest) -> None:
     assert metric(full, "ostler_log_has_room") == 0, "the disk did not stay full"
 
 
-def _start(cause: Cause, contest: Contest) -> float:
-    """Lets the contenders run into the cause. Returns a time before their first request."""
+def _start(cause: Cause, contest: Contest) -> None:
+    """Lets the contenders run into the cause."""
     if not isinstance(cause, WatchLimit):
         contest.let_all_create()
     # A limit on sessions spares those that are already connected, whereas a full disk admits no new ones.
@@ -96,9 +90,7 @@ def _start(cause: Cause, contest: Contest) -> float:
         contest.open()
         cause.begin(contest.service)
     cause.verify(contest.service)
-    started = time.monotonic()
     contest.command("acquire", "acquiring")
-    return started
 
 
 def _recover(cause: Cause, contest: Contest) -> None:

@@ -19,8 +19,6 @@ class Cause(ABC):
     # What Ostler's own client gets.
     code = THROTTLEDOP
     small_disks = False
-    # Whether the server closes the connection of a request that has waited for the session timeout.
-    disconnects = True
 
     def settings(self) -> dict[str, str]:
         return {}
@@ -100,8 +98,6 @@ class WatchLimit(TenantLimit):
 
 
 class SessionLimit(TenantLimit):
-    disconnects = False
-
     def __init__(self) -> None:
         super().__init__("--max-sessions")
 

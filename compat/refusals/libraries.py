@@ -47,7 +47,7 @@ def plain_java(version: str) -> list[str]:
 
 
 def hadoop() -> list[str]:
-    return java(f"{toolchain.maven_libraries('refusals/hadoop', PROGRAMS / 'pom-hadoop.xml')}/lib/*", "hadoop", "HadoopContender")
+    return java(f"{toolchain.maven_libraries('refusals/hadoop', PROGRAMS.parent.parent / 'app/hadoop/pom.xml')}/lib/*", "hadoop", "HadoopContender")
 
 
 def kazoo(older_version: str | None, recipe: str) -> list[str]:

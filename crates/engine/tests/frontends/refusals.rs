@@ -149,7 +149,7 @@ fn a_write_waits_for_any_debt_of_its_tenant() {
     world.must(peer, &Request::Multi((0..12).map(|_| check()).collect()));
     world.ask(peer, 1, &set("/a", b""));
     wait(&mut world, peer, 2 * TIMEOUT);
-    world.advance(Millis(3_500));
+    world.advance(Millis(5_000));
     assert_eq!(answers(&mut world, peer), [(1, 0)]);
 }
 

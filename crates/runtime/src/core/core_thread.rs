@@ -482,10 +482,7 @@ impl CoreThread {
     }
 
     fn check_lines(&mut self, now: MonoTime) {
-        // During a live migration the members must stay those of ZooKeeper.
-        if let Some(lines) =
-            self.lines.as_mut().filter(|it| it.is_due(now) && self.resources.move_note().is_none())
-        {
+        if let Some(lines) = self.lines.as_mut().filter(|it| it.is_due(now)) {
             let members = self.state.read().membership().clone();
             self.resources.faults().set_lines_notice(lines.check(&mut self.core, &members, now));
         }

@@ -20,6 +20,8 @@ pub struct LinesWatch {
     before_edit: Option<ServerLines>,
     /// Whether `reconfig` is off.
     follows_edits: bool,
+    /// A rollback to ZooKeeper needs the members that it had.
+    is_migration_trial: bool,
     is_prospective: bool,
     admits_prospects: bool,
     paths: DataPaths,
@@ -49,8 +51,9 @@ impl LinesWatch {
             lines,
             before_edit,
             follows_edits,
+            is_migration_trial: config.sessions.is_migration_trial,
             is_prospective: or_warn(paths.is_prospective()) == Some(true),
-            admits_prospects: has_configured_secret(config),
+            admits_prospects: has_configured_secret(config) && !config.sessions.is_migration_trial,
             paths,
             started: now,
             next_check: now,
@@ -73,7 +76,7 @@ impl LinesWatch {
         if core.is_serving() && members.pending.is_none() {
             self.update_records(members);
         }
-        if self.before_edit.is_some() {
+        if self.before_edit.is_some() && !self.is_migration_trial {
             core.announce_edited_lines(&self.lines, now);
         }
         if self.is_prospective {
@@ -127,7 +130,9 @@ impl LinesWatch {
             LinesDifference::Role(server) => format!("server {server} has another role"),
             LinesDifference::Address(server) => format!("server {server} has another address"),
         };
-        let remedy = if self.before_edit.is_some() {
+        let remedy = if self.is_migration_trial {
+            "edits take effect only at a restart after the migration trial".to_owned()
+        } else if self.before_edit.is_some() {
             let needed = members.voters.len() / 2 + 1;
             format!(
                 "they take effect once {needed} of the {} voters run with the same edited lines",

@@ -42,6 +42,9 @@ const PIPELINES_IN_UNSENT: usize = 8;
 /// Maximum number of requests that are read from a connection behind its long reply.
 const MAX_BEHIND_LONG_REPLY: usize = 8;
 
+/// Bytes that the requests behind a [delayed](super::refusals) one may take before their connection is paused.
+const MAX_BEHIND_DELAYED: usize = 256 << 10;
+
 /// Sums over the estimates of pipelined reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Estimates {
@@ -72,6 +75,8 @@ pub(super) struct ConnectionFlow {
     pipelined: VecDeque<PipelinedRead>,
     estimates: Estimates,
     deferred: VecDeque<Deferred>,
+    /// The deferred requests, while they are delayed.
+    parked: Held,
     paused: Option<Pause>,
     /// Index in [`FlowControl::paused`], while paused.
     paused_at: usize,
@@ -129,6 +134,11 @@ impl ConnectionFlow {
         self.in_flight.iter().map(|write| write.bytes).chain(waiting.map(Deferred::bytes)).sum()
     }
 
+    fn bytes_behind_delayed(&self) -> usize {
+        let first = self.deferred.front().map_or(0, Deferred::bytes);
+        self.parked.bytes.saturating_sub(first) + self.parked.requests * size_of::<Deferred>()
+    }
+
     /// Whether further requests must stay in the socket until a long reply is sent. They would use up the limit that all
     /// connections share.
     fn is_backed_up(&self) -> bool {
@@ -141,7 +151,7 @@ impl ConnectionFlow {
 ///
 /// # Invariants
 ///
-/// * `outstanding`, `held_bytes`, `estimates`, `unsent` and the totals of `input` equal the sums over all connections.
+/// * `outstanding`, `held_bytes`, `parked`, `estimates`, `unsent` and the totals of `input` equal the sums over all connections.
 /// * `paused` contains exactly the paused connections, each at its `paused_at`.
 /// * An existing connection is in a wait queue, once, exactly if its flag for that queue is set. Entries of removed
 ///   connections are dropped lazily.
@@ -159,6 +169,8 @@ pub(super) struct FlowControl {
     spare: usize,
     /// Bytes that the outstanding requests hold.
     held_bytes: usize,
+    /// The part of them that is delayed. It may stay for minutes, and so must not use up the limits of other connections.
+    parked: Held,
     estimates: Estimates,
     /// Bytes of unsent output.
     unsent: usize,
@@ -256,7 +268,36 @@ impl FlowControl {
     /// Queues a request that has just arrived.
     pub(super) fn push_deferred(&mut self, connection: &mut Connection, request: Deferred) {
         self.charge(&mut connection.holder, request.bytes());
+        if connection.refusals.is_delayed() {
+            let Held { requests, bytes } = connection.flow.parked;
+            self.set_parked(
+                &mut connection.flow,
+                Held { requests: requests + 1, bytes: bytes + request.bytes() },
+            );
+        }
         connection.flow.deferred.push_back(request);
+    }
+
+    /// Exempts the deferred requests from the shared limits, until one of them is served.
+    pub(super) fn park(&mut self, flow: &mut ConnectionFlow) {
+        let bytes = flow.deferred.iter().map(Deferred::bytes).sum();
+        self.set_parked(flow, Held { requests: flow.deferred.len(), bytes });
+    }
+
+    fn set_parked(&mut self, flow: &mut ConnectionFlow, new: Held) {
+        let old = std::mem::replace(&mut flow.parked, new);
+        self.parked.requests = self.parked.requests - old.requests + new.requests;
+        self.parked.bytes = self.parked.bytes - old.bytes + new.bytes;
+    }
+
+    /// Whether delayed requests take more memory than they may, and those of this connection are large.
+    pub(super) fn has_parked_too_much(&self, flow: &ConnectionFlow, settings: &FrontendSettings) -> bool {
+        self.parked.bytes > settings.held_limit && flow.parked.bytes > LARGE_REQUEST
+    }
+
+    /// The bytes that count against the shared limit.
+    fn shared_bytes(&self, settings: &FrontendSettings) -> usize {
+        self.held_bytes.saturating_sub(self.parked.bytes.min(settings.held_limit))
     }
 
     /// Queues a request that was next to be served and has to wait after all.
@@ -266,6 +307,7 @@ impl FlowControl {
     }
 
     pub(super) fn pop_deferred(&mut self, connection: &mut Connection) -> Option<Deferred> {
+        self.set_parked(&mut connection.flow, Held::default());
         connection
             .flow
             .deferred
@@ -302,6 +344,7 @@ impl FlowControl {
         self.release_input(&mut connections[id]);
         let mut connection = connections.remove(id);
         self.release(&mut connection.holder, connection.flow.outstanding(), connection.flow.held_bytes());
+        self.set_parked(&mut connection.flow, Held::default());
         self.accounts.close(&mut connection.holder);
         connection.flow.pipelined.iter().for_each(|read| self.estimates.subtract(read.estimate));
         self.unsent -= connection.flow.unsent;
@@ -338,8 +381,9 @@ impl FlowControl {
     /// Exchanges the counts of outstanding requests with the other frontends. A session is served by one frontend, and
     /// would otherwise be limited to that frontend's share however idle the others are.
     pub(super) fn report_outstanding(&mut self, settings: &FrontendSettings) {
-        let reported = std::mem::replace(&mut self.reported, self.outstanding);
-        self.spare = settings.admission.spare_requests(reported, self.outstanding);
+        let outstanding = self.outstanding - self.parked.requests;
+        let reported = std::mem::replace(&mut self.reported, outstanding);
+        self.spare = settings.admission.spare_requests(reported, outstanding);
     }
 
     /// Returns the reason why a connection cannot take another request now.
@@ -356,6 +400,8 @@ impl FlowControl {
             Some(Pause::Output)
         } else if self.is_over_output_limit(settings) {
             Some(Pause::SharedOutput)
+        } else if connection.refusals.is_delayed() {
+            (connection.flow.bytes_behind_delayed() > MAX_BEHIND_DELAYED).then_some(Pause::Share)
         } else if connection.flow.outstanding() > 0
             && !self.has_capacity(settings, long_replies)
             && !self.is_within_share(connection, 0, settings)
@@ -429,12 +475,13 @@ impl FlowControl {
     }
 
     fn fits_large_request(&self, settings: &FrontendSettings) -> bool {
-        self.held_bytes < held_limit(settings).saturating_mul(LARGE_REQUEST_FACTOR)
+        self.shared_bytes(settings) < held_limit(settings).saturating_mul(LARGE_REQUEST_FACTOR)
     }
 
     fn has_capacity(&self, settings: &FrontendSettings, long_replies: usize) -> bool {
-        let outstanding = self.outstanding.saturating_sub(long_replies);
-        outstanding < settings.outstanding_limit.max(self.spare) && self.held_bytes < held_limit(settings)
+        let outstanding = self.outstanding.saturating_sub(long_replies + self.parked.requests);
+        outstanding < settings.outstanding_limit.max(self.spare)
+            && self.shared_bytes(settings) < held_limit(settings)
     }
 }
 
@@ -616,6 +663,8 @@ impl FlowControl {
         let sum =
             |of: &dyn Fn(&ConnectionFlow) -> usize| connections.iter().map(|c| of(&c.flow)).sum::<usize>();
         debug_assert_eq!(self.outstanding, sum(&ConnectionFlow::outstanding));
+        debug_assert_eq!(self.parked.requests, sum(&|flow| flow.parked.requests));
+        debug_assert_eq!(self.parked.bytes, sum(&|flow| flow.parked.bytes));
         debug_assert_eq!(self.held_bytes, sum(&ConnectionFlow::held_bytes));
         debug_assert_eq!(self.estimates.reply_bytes, sum(&|flow| flow.estimates.reply_bytes));
         debug_assert_eq!(self.estimates.watching, sum(&|flow| flow.estimates.watching));
@@ -648,6 +697,8 @@ impl FlowControl {
             outstanding,
             reported: _,
             spare: _,
+            // A part of the outstanding requests.
+            parked: _,
             held_bytes,
             estimates,
             unsent,

@@ -227,8 +227,8 @@ impl<'r> WriteRequest<'r> {
         found
     }
 
-    /// Reports the change in znodes and in bytes of data by each operation, as if it were the only one. Stops at the first that
-    /// lacks its permission or its znode, so that the client gets that error.
+    /// Reports the change in znodes and in bytes of data by each operation. Stops at the first that lacks its permission or its
+    /// znode, so that the client gets that error.
     pub(super) fn for_each_size_change(
         self,
         auth: &[AuthId],
@@ -236,31 +236,44 @@ impl<'r> WriteRequest<'r> {
         mut visit: impl FnMut(&str, i64, i64),
     ) {
         let len = |data: Option<&[u8]>| data.map_or(0, <[u8]>::len) as i64;
-        let find =
-            |path: &str, wanted| state.lookup(path).filter(|znode| state.is_allowed(znode, wanted, auth));
-        let parent = |path: &str, wanted| {
-            path.rsplit_once('/')
-                .and_then(|(parent, _)| find(if parent.is_empty() { "/" } else { parent }, wanted))
-        };
-        let mut is_valid = true;
+        let permits =
+            |path, wanted| state.lookup(path).is_none_or(|znode| state.is_allowed(&znode, wanted, auth));
+        // The length of each znode that an earlier operation has changed, or `None` if it has deleted it.
+        let (mut changed, mut is_valid) = (BTreeMap::new(), true);
         self.for_each(|step| {
-            let change = match step {
+            let stored =
+                |path| changed.get(path).copied().unwrap_or_else(|| Some(len(state.lookup(path)?.data())));
+            let (path, old, new, is_possible) = match step {
                 Step::Create(Create { path, data, flags, .. }) => {
-                    let is_sequential = CreateMode::from_flags(*flags).is_some_and(CreateMode::is_sequential);
-                    let is_new = is_sequential || state.lookup(path).is_none();
-                    parent(path, Perms::CREATE).filter(|_| is_new).map(|_| (&**path, 1, len(*data)))
+                    let parent = path.rfind('/').map_or("", |at| &path[..at.max(1)]);
+                    let is_new = CreateMode::from_flags(*flags).is_some_and(CreateMode::is_sequential)
+                        || stored(path).is_none();
+                    (
+                        &**path,
+                        None,
+                        Some(len(*data)),
+                        is_new && stored(parent).is_some() && permits(parent, Perms::CREATE),
+                    )
                 }
-                Step::SetData { path, data } => {
-                    find(path, Perms::WRITE).map(|old| (path, 0, len(data) - len(old.data())))
-                }
-                Step::Delete { path } => state.lookup(path).map(|old| (path, -1, -len(old.data()))),
+                Step::SetData { path, data } => (
+                    path,
+                    stored(path),
+                    Some(len(data)),
+                    stored(path).is_some() && permits(path, Perms::WRITE),
+                ),
+                Step::Delete { path } => (path, stored(path), None, stored(path).is_some()),
                 Step::SetAcl { .. } | Step::TryDelete { .. } | Step::DeleteSubtree { .. } | Step::Check => {
                     return;
                 }
             };
-            match change.filter(|_| is_valid) {
-                Some((path, znodes, bytes)) => visit(path, znodes, bytes),
-                None => is_valid = false,
+            is_valid &= is_possible;
+            if is_valid {
+                changed.insert(path, new);
+                visit(
+                    path,
+                    i64::from(new.is_some()) - i64::from(old.is_some()),
+                    new.unwrap_or(0) - old.unwrap_or(0),
+                );
             }
         });
     }

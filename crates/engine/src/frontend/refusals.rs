@@ -160,6 +160,7 @@ impl Frontend {
         self.connections[cx.id].refusals.delay = delay;
         self.wake_at(cx.id, at);
         self.defer_at_front(cx, request);
+        self.flow.park(&mut self.connections[cx.id].flow);
     }
 
     /// Delays a stock client's requests until `tenant` has a place for its session. Returns `false` for other clients.
@@ -225,53 +226,34 @@ impl Frontend {
             connection.flow.paused().is_some() && now.since(connection.activity.last_heard()) > timeout;
         let is_closing = deferred.back().is_some_and(is_close);
         is_unread
+            || self.flow.has_parked_too_much(&connection.flow, &self.settings)
             || match connection.refusals.delay {
-                // A delete may be the remedy.
+                // A delete may be the remedy. After a reconnect it can come first.
                 Delay::Refused { since, .. } => {
                     is_closing
                         || now.since(since) >= timeout * MAX_TIMEOUTS
-                        || deferred
-                            .iter()
-                            .any(|it| now.since(it.received) >= timeout && self.as_delete(it).is_some())
+                        || deferred.iter().any(|it| now.since(it.received) >= timeout && self.is_delete(it))
                 }
                 Delay::ForPlace(_) => is_closing,
                 Delay::None | Delay::Retry | Delay::ForRate(_) => false,
             }
     }
 
-    /// Closes the connection. The deferred deletes and the close of the session are executed without a reply: after a
-    /// reconnect they would wait behind the same request again.
+    /// Closes the connection. If the client has asked to close its session, that is done without a reply.
     fn give_up(&mut self, id: ConnId, now: MonoTime) {
-        let Connection { flow, refusals, .. } = &self.connections[id];
-        let may_delete = matches!(refusals.delay, Delay::Refused { .. })
-            && self.settings.admission.deletes_allowed()
-            && !self.connections[id].has_unmetered_writes();
-        let deletes = flow.deferred().iter().filter(|_| may_delete).filter_map(|it| self.as_delete(it));
-        let deletes: Vec<_> = deletes.map(|(xid, op, body)| (xid, op, body.to_vec())).collect();
-        let close = flow.deferred().back().filter(|it| is_close(it)).map(|it| it.xid);
-        let state = self.state.clone();
-        let state = state.read();
-        self.drain_inbox(&state, now);
-        if self.connections[id].end.is_some() {
-            return;
-        }
-        for (xid, op, body) in deletes {
-            self.submit_delete(RequestContext::new(id, xid, &state, now), op, &body);
-        }
-        if let Some(xid) = close {
-            self.submit_close(RequestContext::new(id, xid, &state, now));
+        if let Some(xid) =
+            self.connections[id].flow.deferred().back().filter(|it| is_close(it)).map(|it| it.xid)
+        {
+            let state = self.state.clone();
+            self.submit_close(RequestContext::new(id, xid, &state.read(), now));
         }
         self.connections[id].refusals.has_failed = true;
         self.close(id, ConnectionEnd::Throttled);
     }
 
-    /// Returns the parts of a request that only deletes ordinary znodes.
-    fn as_delete<'d>(&self, request: &'d Deferred) -> Option<(Xid, OpCode, &'d [u8])> {
-        let DeferredKind::Request(op @ (OpCode::Delete | OpCode::Multi), body) = &request.kind else {
-            return None;
-        };
-        let decoded = Request::decode(*op, body, self.settings.limits).ok()?;
-        (only_deletes(&decoded) && !super::records::touches(&decoded)).then_some((request.xid, *op, body))
+    fn is_delete(&self, request: &Deferred) -> bool {
+        matches!(&request.kind, DeferredKind::Request(op @ (OpCode::Delete | OpCode::Multi), body)
+            if Request::decode(*op, body, self.settings.limits).is_ok_and(|request| only_deletes(&request)))
     }
 }
 

@@ -401,17 +401,6 @@ impl Frontend {
         self.track_in_flight(id, xid, op, received, before, cost);
     }
 
-    /// Submits a write that only deletes, or drops it if there is no memory to apply it.
-    pub(super) fn submit_delete(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) {
-        let Ok(request) = Request::decode(op, body, self.settings.limits) else { return };
-        let cost = self.cost_of(cx.id, WriteRequest::ZooKeeper(&request), Some(cx.state));
-        if self.can_apply(cost) {
-            let before = self.assign_sequence(cx.id);
-            self.push_write(cx.id, cx.xid, op, body, request);
-            self.track_in_flight(cx.id, cx.xid, op, cx.received, before, cost);
-        }
-    }
-
     pub(super) fn cost_of(&self, id: ConnId, write: WriteRequest<'_>, state: Option<&State>) -> Cost {
         Cost { events: write.events(&self.shares.fan_out), ..write.cost(&self.connections[id].auth, state) }
     }
@@ -594,12 +583,7 @@ impl Frontend {
                 break;
             }
             match self.clear_request(id, payload, now) {
-                Clearance::Serve
-                    if self.connections[id].refusals.is_delayed()
-                        || self.connections[id].has_unmetered_writes() =>
-                {
-                    break;
-                }
+                Clearance::Serve if self.connections[id].keep_clearance_if_delayed(now) => break,
                 Clearance::Serve => {}
                 Clearance::Refuse(op, error) => {
                     self.refuse_uncleared(id, payload, (op, error), now);

@@ -63,8 +63,8 @@ struct UnmeteredWrite {
     xid: Xid,
     tenant: Arc<Tenant>,
     operations: u64,
-    /// The time of its reservation, once it has one.
-    at: Option<MonoTime>,
+    /// The time of its reservation once it has one, and the rate at which that was made.
+    reserved: Option<(MonoTime, Option<u64>)>,
 }
 
 impl Tenancy {
@@ -115,6 +115,16 @@ impl Connection {
     #[inline]
     pub(super) fn has_unmetered_writes(&self) -> bool {
         self.tenancy.as_ref().is_some_and(|tenancy| !tenancy.unmetered.is_empty())
+    }
+
+    /// Returns whether the request that was just cleared must wait after all. It then stays in the input, and is not charged again.
+    #[inline]
+    pub(super) fn keep_clearance_if_delayed(&mut self, now: MonoTime) -> bool {
+        let is_delayed = self.refusals.is_delayed() || self.has_unmetered_writes();
+        if let Some(tenancy) = self.tenancy.as_mut().filter(|_| is_delayed) {
+            tenancy.reservation = Some((now, true));
+        }
+        is_delayed
     }
 
     pub(super) fn tenant(&self) -> Option<&Arc<Tenant>> {
@@ -282,7 +292,7 @@ impl Frontend {
         let granted = unmetered.is_empty().then(reserve).flatten();
         // A refusal would cost a stock client its connection. Its write waits outside the input, where it delays no ping.
         if granted.is_none() && is_stock {
-            unmetered.push_back(UnmeteredWrite { xid, tenant: tenant.clone(), operations, at: None });
+            unmetered.push_back(UnmeteredWrite { xid, tenant: tenant.clone(), operations, reserved: None });
             return (now, true);
         }
         let at = granted.unwrap_or(latest);
@@ -298,18 +308,21 @@ impl Frontend {
         cx: RequestContext<'_>,
         request: impl FnOnce() -> DeferredKind,
     ) -> bool {
-        let Connection { tenancy: Some(tenancy), timeout_ms, .. } = &mut self.connections[cx.id] else {
+        let Some(tenancy) = &mut self.connections[cx.id].tenancy else {
             return false;
         };
         while let Some(index) = tenancy.unmetered.iter().position(|write| write.xid == cx.xid) {
             let mut write = tenancy.unmetered.drain(..=index).next_back().expect("found above");
-            write.at = write.at.or_else(|| {
-                let rate = self.tenants.current(&write.tenant).and_then(|it| it.max_writes_per_second);
-                let latest = Backlog::of_write(None, false, (*timeout_ms).into(), cx.now).deadline;
-                let meters = &self.settings.lease.sharing().meters;
-                tenancy.membership(&write.tenant.name, meters).reserve(write.operations, rate, latest, cx.now)
+            let rate = self.tenants.current(&write.tenant).and_then(|it| it.max_writes_per_second);
+            // Reservations are made in order of arrival, however distant, so that no connection starves.
+            let reserved = write.reserved.filter(|&(_, then)| then == rate).map(|(at, _)| at).or_else(|| {
+                let membership =
+                    tenancy.membership(&write.tenant.name, &self.settings.lease.sharing().meters);
+                membership.reserve(write.operations, rate, MonoTime::MAX, cx.now)
             });
-            let at = write.at.unwrap_or(cx.now + RETRY_MS.1);
+            write.reserved = reserved.map(|at| (at, rate));
+            // The limit may be raised meanwhile.
+            let at = reserved.unwrap_or(MonoTime::MAX).min(cx.now + RETRY_MS.1);
             if at > cx.now {
                 tenancy.unmetered.push_front(write);
                 self.count_wait(cx.id, Millis::ZERO, at - cx.now);

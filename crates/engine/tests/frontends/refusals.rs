@@ -12,7 +12,7 @@ use ostler_wire::{ConnectRequest, Request};
 
 use crate::keeper::clickhouse;
 use crate::tenants::{self, add, add_with, tenant};
-use crate::world::{Options, Peer, Session, World, code, create, delete, get, set};
+use crate::world::{Peer, Session, World, code, create, create_with, delete, get, set};
 
 const TIMEOUT_MS: i32 = 4_000;
 const TIMEOUT: Millis = Millis(TIMEOUT_MS as u64);
@@ -83,6 +83,20 @@ fn a_stock_client_waits_at_each_limit_of_its_tenant() {
 }
 
 #[test]
+fn the_size_of_a_multi_is_predicted_from_its_earlier_operations() {
+    let mut world = world();
+    add_with(&mut world, tenant(), SizeLimits { znodes: Some(5), bytes: None });
+    let [peer, other] = [TIMEOUT_MS, 40_000].map(|timeout| world.connect(0, timeout).peer);
+    let creates = ["/a/x", "/a/x/y"].map(|path| match create(path, 0) {
+        Request::Create(create) => WriteOp::Create(create),
+        _ => unreachable!(),
+    });
+    check_delay(&mut world, peer, &Request::Multi(creates.into()), |world| {
+        drop(world.must(other, &delete("/a/1")))
+    });
+}
+
+#[test]
 fn a_stock_clients_backlog_proceeds_at_the_rate_of_its_tenant() {
     let mut world = world();
     add(&mut world, Tenant { max_writes_per_second: Some(10), ..tenant() });
@@ -114,30 +128,68 @@ fn after_ten_timeouts_a_stock_client_loses_its_connection_and_keeps_its_session(
 }
 
 #[test]
-fn a_delete_waits_for_one_timeout_and_is_then_executed_without_a_reply() {
+fn a_delete_behind_a_large_delayed_write_ends_the_wait_after_one_timeout() {
     let mut world = world();
     let peer = world.connect(0, TIMEOUT_MS).peer;
     world.set_memory(false);
-    world.ask(peer, 1, &create("/c", 0));
-    world.ask(peer, 2, &set("/a", b""));
-    world.ask(peer, 3, &delete("/b"));
+    world.room.headroom.store(0, Relaxed);
+    world.ask(peer, 1, &create_with("/c", &[0; 900_000], 0));
+    world.ask(peer, 2, &delete("/b"));
     wait(&mut world, peer, TIMEOUT - Millis(500));
-    assert!(world.exists("/b"));
     world.advance(Millis(1_000));
     assert_eq!((answers(&mut world, peer), world.closed(peer)), (vec![], Some(ConnectionEnd::Throttled)));
-    assert!(!world.exists("/b") && !world.exists("/c"));
-    assert_eq!(world.state.read().lookup("/a").unwrap().stat().version, 0);
+    assert!(world.exists("/b"), "only a prefix of a connection's writes is executed");
+}
+
+#[test]
+fn delayed_writes_hold_up_no_other_connection_and_take_limited_memory() {
+    let mut world = world();
+    world.set_memory(false);
+    world.room.headroom.store(0, Relaxed);
+    let delayed = [(); 40].map(|()| {
+        let peer = world.connect(0, 40_000).peer;
+        world.ask(peer, 1, &create_with("/c", &[0; 1_000_000], 0));
+        world.advance(Millis(300));
+        peer
+    });
+    let waiting = delayed.iter().filter(|&&peer| world.closed(peer).is_none()).count();
+    assert!((20..=33).contains(&waiting), "{waiting}");
+    let checks = (0..1_000).map(|_| WriteOp::Check { path: "/a".into(), version: -1 });
+    let removal = WriteOp::Delete { path: "/b".into(), version: -1 };
+    let other = world.connect(0, TIMEOUT_MS).peer;
+    world.ask(other, 1, &Request::Multi(checks.chain([removal]).collect()));
+    world.advance(Millis(200));
+    assert_eq!(answers(&mut world, other), [(1, 0)]);
 }
 
 #[test]
 fn delayed_requests_do_not_keep_the_session_of_a_client_that_is_no_longer_read() {
-    let mut world = World::with(&Options { outstanding_limit: 2, ..Options::default() });
-    world.room.sends_exact_errors.store(false, Relaxed);
+    let mut world = world();
     let session = world.connect(0, TIMEOUT_MS);
     world.set_memory(false);
-    (1..=5).for_each(|xid| world.ask(session.peer, xid, &create("/c", 0)));
-    world.advance(2 * TIMEOUT + Millis(1_000));
+    (1..=5).for_each(|xid| world.ask(session.peer, xid, &create_with("/c", &[0; 200_000], 0)));
+    world.advance(TIMEOUT + Millis(1_000));
+    assert_eq!(world.closed(session.peer), Some(ConnectionEnd::Throttled));
+    world.advance(TIMEOUT);
     assert!(!world.has_session(&session));
+}
+
+#[test]
+fn stock_clients_take_turns_at_the_full_rate_of_their_tenant() {
+    let mut world = world();
+    add(&mut world, Tenant { max_writes_per_second: Some(5), ..tenant() });
+    let mut clients = [(); 10].map(|()| (world.connect(0, TIMEOUT_MS).peer, 0));
+    clients.iter().for_each(|&(peer, _)| world.ask(peer, 1, &set("/a", b"")));
+    for _ in 0..200 {
+        world.advance(Millis(50));
+        for (peer, done) in &mut clients {
+            if !answers(&mut world, *peer).is_empty() {
+                *done += 1;
+                world.ask(*peer, 1, &set("/a", b""));
+            }
+        }
+    }
+    assert!(clients.iter().all(|(_, done)| (4..=7).contains(done)), "{clients:?}");
 }
 
 #[test]
@@ -146,10 +198,10 @@ fn a_write_waits_for_any_debt_of_its_tenant() {
     add(&mut world, Tenant { max_writes_per_second: Some(1), ..tenant() });
     let peer = world.connect(0, TIMEOUT_MS).peer;
     let check = || WriteOp::Check { path: "/a".into(), version: -1 };
-    world.must(peer, &Request::Multi((0..12).map(|_| check()).collect()));
+    world.must(peer, &Request::Multi((0..10).map(|_| check()).collect()));
     world.ask(peer, 1, &set("/a", b""));
     wait(&mut world, peer, 2 * TIMEOUT);
-    world.advance(Millis(5_000));
+    world.advance(Millis(2_500));
     assert_eq!(answers(&mut world, peer), [(1, 0)]);
 }
 

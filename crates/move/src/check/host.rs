@@ -87,7 +87,7 @@ pub fn check_resources(context: &Context, goal: Goal, report: &mut HostReport) {
     };
     let data = &context.config.data;
     if goal == Goal::Back {
-        report.require(Severity::Problem, check_disk(&context.layout.snapshots(), bytes));
+        report.require(Severity::Problem, check_disk_for_rollback(&context.layout, bytes));
         return;
     }
     // Ostler's snapshot, the export for a rollback, and the current and next log segments.
@@ -96,6 +96,11 @@ pub fn check_resources(context: &Context, goal: Goal, report: &mut HostReport) {
     if report.require(Severity::Problem, disk.and_then(|()| check_memory(context, 0))).is_some() {
         report.add(Severity::Note, "memory and disk space are sufficient");
     }
+}
+
+/// ZooKeeper writes a snapshot beside the export when it starts. If that fills the disk, the trial cannot resume either.
+fn check_disk_for_rollback(layout: &Layout, snapshot_bytes: u64) -> Result<()> {
+    check_disk(&layout.snapshots(), 2 * snapshot_bytes)
 }
 
 fn check_memory(context: &Context, needed: u64) -> Result<()> {
@@ -134,4 +139,18 @@ fn check_disk(dir: &Path, needed: u64) -> Result<()> {
 fn files(dir: &Path) -> impl Iterator<Item = (String, Metadata)> + use<> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollback_needs_room_for_zookeepers_first_snapshot_too() {
+        let root = tempfile::tempdir().unwrap();
+        let layout = Layout { data_dir: root.path().to_owned(), log_dir: root.path().to_owned() };
+        let quarter = RealDisk.free_bytes(root.path()).unwrap() / 4;
+        assert_eq!(check_disk_for_rollback(&layout, quarter), Ok(()));
+        assert!(check_disk_for_rollback(&layout, 3 * quarter).is_err());
+    }
 }

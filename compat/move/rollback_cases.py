@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
+import shutil
 from pathlib import Path
 
 from hosts import Deployment, Host
 from inspector import Inspector
-from move_commands import expect_refusal, perform, settle, start, state
+from move_commands import Command, expect_refusal, perform, settle, start, state
 from recovery_cases import begin_trial
 from waiting import wait_for
 
@@ -77,6 +79,27 @@ def crash_after_serving(deployment: Deployment) -> str:
     return workload.summary()
 
 
+def crash_with_outdated_host(megabytes: int, deployment: Deployment) -> str:
+    """One ZooKeeper stops before the others. Beyond 16 MiB, the remedy in the message is needed."""
+    start(deployment)
+    perform(deployment, "cut")
+    perform(deployment, "back")
+    outdated, *others = deployment.hosts
+    outdated.stop_service()
+    wait_for("a quorum", lambda: all(host.serving() for host in others) and any(host.leads for host in others))
+    with Inspector(others[0].port) as inspector:
+        inspector.fill(megabytes)
+        inspector.create("/written")
+    for host in others:
+        host.stop_service()
+    if megabytes > 16:
+        follow_remedy(deployment, outdated)
+    perform(deployment, "cut", "--force")
+    with Inspector(outdated.port) as inspector:
+        assert "written" in inspector.children("/")
+    return "the trial resumed with all writes"
+
+
 def torn_snapshot(deployment: Deployment) -> str:
     """ZooKeeper crashes while it writes its first snapshot, which has the zxid of the export."""
     start(deployment)
@@ -124,6 +147,18 @@ def give_up_observer(deployment: Deployment) -> str:
     bring_back(deployment, lost, "done")
     workload.verify("the return")
     return workload.summary()
+
+
+def follow_remedy(deployment: Deployment, outdated: Host) -> None:
+    command = Command(outdated, "cut", "--force")
+    assert not command.wait(), command
+    remedy = re.search(r"version-2 .* with a copy from server (\d)", command.report)
+    assert remedy, command
+    wait_for("the abort", lambda: all(state(host) == "void" for host in deployment.hosts))
+    outdated.kill()
+    shutil.rmtree(outdated.directory / "data/version-2")
+    shutil.copytree(deployment.hosts[int(remedy[1]) - 1].directory / "data/version-2", outdated.directory / "data/version-2")
+    outdated.launch()
 
 
 def expect_resumed(deployment: Deployment, *options: str) -> None:

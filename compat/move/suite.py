@@ -85,6 +85,7 @@ CASES = {
     "back-hanging-zookeeper": Case(rollback.hanging_zookeeper, 1),
     "back-torn-snapshot": Case(rollback.torn_snapshot, 1),
     "back-then-crash": Case(rollback.crash_after_serving),
+    **{f"back-then-crash-{size}-mb-behind": Case(partial(rollback.crash_with_outdated_host, size)) for size in (1, 20)},
     "give-up-back": Case(partial(rollback.give_up_voter, False)),
     "give-up-back-resumed": Case(partial(rollback.give_up_voter, True)),
     "give-up-finish": Case(rollback.give_up_observer),

@@ -66,7 +66,11 @@ impl InitialState {
     }
 
     fn build(&self, mut copy: Copy) -> Result<State> {
-        copy.extend(&self.tail)?;
+        // The importer's remedies are for `ostler import-zookeeper`.
+        if let Err(error) = copy.extend(&self.tail) {
+            tracing::warn!("{error}");
+            bail!("the last records of server {} do not continue ZooKeeper's log on this host", self.source);
+        }
         let source = self.seal(self.source)?;
         let (epoch, end) = source.end.map_or((0, Zxid::ZERO), |(epoch, zxid)| (epoch, Zxid(zxid)));
         // In a resumed trial, this host's ZooKeeper may not have joined the last epoch.

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::host::{Host, Progress};
 pub use self::record::{Goal, HostId, Phase, Record, Restart, Seal, Seals, State};
-use crate::error::{Result, bail};
+use crate::error::{Error, Result, bail};
 
 /// Limit on a phase, and on the silence of a host. A JVM with 2 GiB takes 0.6 s to exit.
 const TIMEOUT: Millis = Millis(5_000);
@@ -222,7 +222,7 @@ impl Machine {
             }
             (Phase::Ready, None) => self.seal(host, now)?,
             (Phase::Sealed, None) => self.prepare(host, now)?,
-            (_, None) => bail!("the servers prepared different data; run `ostler move check` for details"),
+            (_, None) => bail!("the servers prepared different data; {}", self.remedy_for_difference()),
         };
         let handles_tree = self.record.goal == Goal::Back || self.record.resumes.is_some();
         let limit = if handles_tree && phase > Phase::Ready { EXPORT_TIMEOUT } else { TIMEOUT };
@@ -251,10 +251,12 @@ impl Machine {
 
     fn prepare(&mut self, host: &mut impl Host, now: MonoTime) -> Result<Progress<()>> {
         let seals: Seals = self.round().filter_map(|(id, record)| Some((id, record.seal.clone()?))).collect();
-        let source = seals.iter().max_by_key(|(_, seal)| seal.end).map_or(self.id, |(&id, _)| id);
+        let source = self.source();
         let prepared = match self.record.goal {
             // M2: the source is the server that ZooKeeper would elect, and a log that has diverged gives another digest.
-            Goal::Cut if self.record.resumes.is_some() => host.prepare_import(source, &seals)?,
+            Goal::Cut if self.record.resumes.is_some() => host
+                .prepare_import(source, &seals)
+                .map_err(|error| Error(format!("{error}; {}", self.remedy_for_difference())))?,
             Goal::Cut => check_one_epoch(&seals).and_then(|()| host.prepare_import(source, &seals))?,
             Goal::Back => host.prepare_export(source, &seals)?,
             Goal::Finish => Progress::Done(0),
@@ -266,6 +268,23 @@ impl Machine {
             }
             Progress::Waiting(condition) => Ok(Progress::Waiting(condition)),
         }
+    }
+
+    /// The sealed host with the longest log; among equals, the one with the highest id.
+    fn source(&self) -> HostId {
+        let ends = self.round().filter_map(|(id, record)| Some((record.seal.as_ref()?.end, id)));
+        ends.max().map_or(self.id, |(_, id)| id)
+    }
+
+    fn remedy_for_difference(&self) -> String {
+        if self.record.resumes.is_none() {
+            return "run `ostler move check` for details".to_owned();
+        }
+        format!(
+            "if a host's data is outdated, stop Ostler and the guard there, replace its version-2 directories with a copy \
+             from server {}, start both, and run `ostler move cut --force`",
+            self.source()
+        )
     }
 
     /// Whether all hosts have prepared the same state. A vote to commit proves that too.
@@ -293,8 +312,12 @@ impl Machine {
         let is_superseded = !later.is_empty();
         let is_aborted =
             self.count(Phase::Aborted) > 0 || self.size() - self.count(Phase::VotedAbort) < self.majority();
+        // 0.3.0 joins such a round as an ordinary one.
+        let is_unknown_to_0_3 = !self.record.given_up.is_empty() || self.record.resumes.is_some();
+        let hint =
+            if is_unknown_to_0_3 { ", or a server runs Ostler 0.3.0 and must be upgraded" } else { "" };
         let reason =
-            || self.abort_reason().unwrap_or_else(|| "another command ran at the same time".to_owned());
+            || self.abort_reason().unwrap_or_else(|| format!("another command ran at the same time{hint}"));
         (is_aborted || is_superseded).then(|| (Phase::Aborted, Some(reason())))
     }
 
@@ -449,4 +472,20 @@ fn check_one_epoch(seals: &Seals) -> Result<()> {
         bail!("ZooKeeper elected a new leader after the copy began; repeat the command");
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_that_ignores_without_aborts_the_round_and_the_cause_is_named() {
+        let joined =
+            Record { round: 2, goal: Goal::Back, phase: Phase::Ready, is_pending: true, ..Record::default() };
+        let own = Record { given_up: [3].into(), ..joined.clone() };
+        let mut machine = Machine::new(1, [2, 3].into(), own, MonoTime::default());
+        machine.receive(2, joined, MonoTime::default());
+        let Some((Phase::Aborted, Some(reason))) = machine.outcome() else { panic!("the round goes on") };
+        assert!(reason.contains("0.3.0"), "{reason}");
+    }
 }

@@ -47,7 +47,8 @@ def plain_java(version: str) -> list[str]:
 
 
 def hadoop() -> list[str]:
-    return java(f"{toolchain.maven_libraries('refusals/hadoop', PROGRAMS.parent.parent / 'app/hadoop/pom.xml')}/lib/*", "hadoop", "HadoopContender")
+    pom = PROGRAMS.parent.parent / "app/hadoop/pom.xml"
+    return java(f"{toolchain.maven_libraries('refusals/hadoop', pom)}/lib/*", "hadoop", "HadoopContender")
 
 
 def kazoo(older_version: str | None, recipe: str) -> list[str]:

@@ -7,9 +7,9 @@ use ostler_types::member::ServerSpec;
 use crate::{DataError, DataPaths, files};
 
 /// The lines with which the membership last agreed, or else those of the first start.
-pub const SERVER_LINES_FILE: &str = "ostler.server-lines";
+pub const SERVER_LINES_FILE: &str = "ostler-server-lines";
 /// Marks a server that has joined an ensemble without being a member.
-const PROSPECTIVE_FILE: &str = "ostler.prospective";
+const PROSPECTIVE_FILE: &str = "ostler-prospective";
 
 impl DataPaths {
     /// Returns the recorded lines, or `None` if there is no record.

@@ -239,11 +239,12 @@ impl Frontend {
         let code =
             if connection.error_codes() == ErrorCodes::Keeper { keeper::error_code } else { ErrorCode::code };
         match &result {
-            // With `enforceQuota`, ZooKeeper sends this code too.
-            _ if is_refused && connection.is_stock() && state.settings().enforce_quota => {
+            _ if is_refused && connection.must_hide_outcome(LIMIT_REACHED, state) => {
+                connection.reply_error(xid, zxid, LIMIT_REACHED);
+            }
+            _ if is_refused && connection.is_stock() => {
                 encode_result(connection.output.bytes(), xid, zxid, &result, code);
             }
-            _ if is_refused && connection.is_stock() => connection.reply_error(xid, zxid, LIMIT_REACHED),
             Ok(_) => encode_result(connection.output.bytes(), xid, zxid, &result, code),
             Err(error) => connection.reply_error(xid, zxid, *error),
         }

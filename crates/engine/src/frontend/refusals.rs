@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use ostler_tree::Tenant;
+use ostler_tree::{State, Tenant};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, Request, keeper};
@@ -101,6 +101,11 @@ impl Connection {
     /// Whether this error must reach the client as the loss of its connection.
     pub(super) fn must_hide(&self, error: ErrorCode) -> bool {
         is_refusal(error) && self.is_stock()
+    }
+
+    /// Like [`must_hide`](Self::must_hide), for the outcome of an applied write. With `enforceQuota`, ZooKeeper sends that error too.
+    pub(super) fn must_hide_outcome(&self, error: ErrorCode, state: &State) -> bool {
+        self.must_hide(error) && !state.settings().enforce_quota
     }
 
     /// Returns the code of an error in the header of a reply to this client.

@@ -216,10 +216,11 @@ impl Frontend {
             .and_then(|outcome| Some((outcome.error, outcome.reply.as_deref()?)))
             .ok_or(ErrorCode::NoNode)?;
         let known = ErrorCode::from_code(error);
-        if known.is_some_and(|error| connection.must_hide(error)) {
+        if known.is_some_and(|error| connection.must_hide_outcome(error, cx.state)) {
             return Err(ErrorCode::NoNode);
         }
-        let code = known.map_or(error, |error| connection.error_code(error));
+        let code =
+            known.filter(|_| !connection.is_stock()).map_or(error, |error| connection.error_code(error));
         // A failed multi has its codes in the body, which is recorded as ZooKeeper's clients expect it.
         if !body.is_empty() && code != error {
             return Err(ErrorCode::NoNode);

@@ -1,13 +1,16 @@
 //! The records and counters of a proxy's connections.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use ostler_engine::ConnectionEnd;
 use ostler_types::time::Millis;
-use ostler_types::{SessionId, Zxid};
+use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::ConnectRequest;
-use ostler_wire::proxy::{Hello, MoveReason, STATUS_REQUEST};
+use ostler_wire::proxy::{Hello, MoveReason, PROXY_XID, STATUS_REQUEST};
+use ostler_wire::replay::ReplayStep;
 
 use crate::records::{connect_as, path, read};
-use crate::world::{Session, World};
+use crate::world::{Options, Session, World, code, create, create_with, data_of};
 
 pub fn connect_proxy(world: &mut World, resume: Option<&Session>, moved: Option<MoveReason>) -> Session {
     let (peer, mut bytes) = (world.open(1), Vec::new());
@@ -56,4 +59,34 @@ fn the_end_of_a_status_connection_is_no_failure() {
     let ends: Vec<_> = stats.closed_by_reason().filter(|&(_, count)| count > 0).collect();
     assert_eq!(ends, [("no_session", 1), ("status_answered", 2)]);
     assert_eq!((stats.dropped(), stats.sessionless_closed.get()), (0, 1));
+}
+
+#[test]
+fn a_replay_gives_a_stock_client_the_quota_error_that_its_lost_reply_had() {
+    let mut world = World::with(&Options { enforce_quota: true, ..Options::default() });
+    world.room.sends_exact_errors.store(false, Relaxed);
+    let operator = world.connect(0, 40_000).peer;
+    world.must(operator, &create("/a", 0));
+    world.must(operator, &create("/zookeeper/quota/a", 0));
+    let limits = b"count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=1";
+    world.must(operator, &create_with("/zookeeper/quota/a/zookeeper_limits", limits, 0));
+    world.must(operator, &create_with("/zookeeper/quota/a/zookeeper_stats", b"count=0,bytes=0", 0));
+
+    let session = connect_proxy(&mut world, None, None);
+    let xid = Xid::telling(1, 0).0;
+    let frames = world.call(session.peer, xid, &create("/a/x", 0));
+    let lost = frames.iter().find(|frame| frame.xid == xid).unwrap();
+    assert_eq!(lost.err, code(ErrorCode::QuotaExceeded));
+    world.cut(session.peer);
+
+    let peer = connect_proxy(&mut world, Some(&session), Some(MoveReason::ConnectionLost)).peer;
+    let mut steps = Vec::new();
+    ReplayStep::From(Zxid(lost.zxid - 1)).encode(PROXY_XID, &mut steps);
+    ReplayStep::Write(Zxid(lost.zxid)).encode(PROXY_XID, &mut steps);
+    world.send(peer, &steps);
+    world.settle();
+    let frames = world.frames(peer);
+    let replayed = frames.iter().rfind(|frame| frame.xid == PROXY_XID.0).unwrap();
+    assert_eq!(replayed.err, 0);
+    assert_eq!(data_of(replayed), lost.err.to_be_bytes());
 }

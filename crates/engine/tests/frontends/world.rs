@@ -68,6 +68,7 @@ pub struct Options {
     pub is_ensemble: bool,
     /// The feature level that every server supports.
     pub feature_level: u32,
+    pub enforce_quota: bool,
 }
 
 impl Default for Options {
@@ -80,6 +81,7 @@ impl Default for Options {
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 16 << 20),
             is_ensemble: false,
             feature_level: 1,
+            enforce_quota: false,
         }
     }
 }
@@ -305,6 +307,7 @@ impl World {
                 skip_acl: options.is_ensemble,
                 standalone_enabled: !options.is_ensemble,
                 feature_level: options.feature_level,
+                enforce_quota: options.enforce_quota,
                 ..Settings::default()
             },
             cleaner: CleanerSettings::default(),

@@ -313,7 +313,9 @@ impl Frontend {
         connection.generation = generation;
         connection.sequence = Sequence(0);
         connection.timeout_ms = timeout_ms;
-        connection.activity.restart(now);
+        // The leader dates the session's creation by its own clock, and this server's reports later by the latency of the link.
+        // So the first silence must start with a report too.
+        self.heartbeats.touch(connection, now);
         connection.record_client(recorder);
         connection.tenants_at_creation = if connecting.attach { 0 } else { self.tenants.version };
         connection.is_fresh_client = !connecting.attach && connecting.last_zxid_seen == Zxid::ZERO;

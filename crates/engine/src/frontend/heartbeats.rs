@@ -58,7 +58,7 @@ impl Activity {
         self.last_heard
     }
 
-    /// Restarts the idle time when the session is established.
+    /// Restarts the idle time when a read-only session is established.
     pub(super) fn restart(&mut self, now: MonoTime) {
         self.last_heard = now;
     }
@@ -127,12 +127,18 @@ impl Heartbeats {
                 }
             }
         }
+        self.touch(connection, now);
+        is_recorded
+    }
+
+    /// Puts the connection into the next report.
+    #[inline]
+    pub(super) fn touch(&mut self, connection: &mut Connection, now: MonoTime) {
         connection.activity.last_heard = now;
         if !connection.activity.is_unreported {
             connection.activity.is_unreported = true;
             self.active.push(connection.token.id);
         }
-        is_recorded
     }
 
     /// Records that no more requests are taken from a connection.

@@ -50,6 +50,14 @@ fn the_core_gets_ten_reports_a_second_however_often_a_client_is_heard() {
 }
 
 #[test]
+fn a_client_that_is_silent_after_its_handshake_is_reported_once() {
+    let (mut frontend, _, _) = with_session();
+    let touches =
+        [100, 200].map(|ms| START + Millis(ms)).map(|now| frontend.take_requests(now, now).unwrap().touches);
+    assert_eq!(touches, [vec![(S, START)], vec![]]);
+}
+
+#[test]
 fn the_end_of_a_connection_is_reported_once_and_not_before_its_last_heartbeat() {
     for is_closed_here in [false, true] {
         let (mut frontend, _, id) = with_session();

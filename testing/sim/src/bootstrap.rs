@@ -139,6 +139,8 @@ impl World {
     }
 
     fn start_discovery(&mut self, server: usize, unborn: Uninitialized) {
+        // An old copy of a disk names a node that has been a member since. Only a leader can detect that.
+        let is_outdated = self.servers[server].is_suspect && self.servers[server].node == unborn.node;
         match &unborn.prior_data {
             PriorData::Lost(why) if self.servers[server].damaged.is_none() => {
                 let why =
@@ -148,7 +150,7 @@ impl World {
             PriorData::Lost(why) => {
                 self.note(format_args!("s{} cannot use its data: {why}", server + 1));
                 self.rare("servers that began again after a loss");
-                if self.faults.unverified_disk == Some(server) {
+                if self.faults.unverified_disk == Some(server) && !is_outdated {
                     self.faults.unverified_disk = None;
                 }
                 // The ensemble continues without the old node.
@@ -158,7 +160,7 @@ impl World {
         }
         let machine = &mut self.servers[server];
         (machine.node, machine.is_uninitialized) = (unborn.node, true);
-        (machine.is_suspect, machine.has_corrupt_snapshot) = (false, false);
+        (machine.is_suspect, machine.has_corrupt_snapshot) = (is_outdated, false);
         let me: ServerId = machine.id.into();
         let servers: BTreeMap<ServerId, ServerSpec> =
             (1..=self.options.servers).chain([machine.id]).map(|id| (id.into(), line(id))).collect();

@@ -1,5 +1,6 @@
 //! Disk faults (slow, failing, full, replaced, corrupt) and memory shortage.
 
+use ostler_node::LostData;
 use ostler_types::NodeId;
 
 use super::slow_minority::SlowDisk;
@@ -139,7 +140,10 @@ impl World {
             if machine.is_uninitialized || machine.is_suspect {
                 return false;
             }
-            machine.copy = Some((machine.disk.fork(), machine.node));
+            // A server that has discarded its data continues as the node in its marker.
+            let marker = LostData::find(&machine.disk.fork(), &machine.home().data_dir, &mut || 1);
+            let node = marker.ok().flatten().map_or(machine.node, |lost| lost.node);
+            machine.copy = Some((machine.disk.fork(), node));
             self.note(format_args!("disk of s{} is copied", server + 1));
             return true;
         };

@@ -132,10 +132,13 @@ impl World {
                 self.write_answered(client, sent, *mark, zxid, answer)?;
             }
             // A server may drop the state at which it repeats a long read for a proxy (semantics, "Long reads").
-            Purpose::Read { watch: None }
+            Purpose::Read { watch }
                 if error == ErrorCode::ThrottledOp.code()
                     && self.options.is_tight
-                    && self.has_proxy_lost_server(client) => {}
+                    && self.has_proxy_lost_server(client) =>
+            {
+                self.long_read_failed(client, sent, *watch, zxid);
+            }
             Purpose::Read { watch } => self.read_answered(client, sent, *watch, zxid, &answer)?,
             Purpose::Watches => {
                 self.check_staleness(client, sent, zxid)?;
@@ -272,6 +275,18 @@ impl World {
             set_watch(&mut state.table, kind, &request, answer, zxid);
         }
         Ok(())
+    }
+
+    /// Records the watch of a long read, which the server sets before it encodes the reply.
+    fn long_read_failed(&mut self, client: usize, sent: &Sent, watch: Option<Kind>, zxid: i64) {
+        let state = &mut self.clients[client];
+        let request = Request::decode(sent.op, &sent.body, NO_LIMIT).expect("a client's own bytes");
+        let (session, who) = (state.session().unwrap_or(SessionId::NONE), state.who());
+        if let Some(kind) = watch
+            && let Some(answer) = self.promises.model.answer_at(&request, zxid, (session, &who))
+        {
+            set_watch(&mut state.table, kind, &request, &answer, zxid);
+        }
     }
 
     fn keepers_read_answered(

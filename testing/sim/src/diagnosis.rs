@@ -27,6 +27,7 @@ impl World {
             // The model lags behind a partly applied entry.
             && let Some(generation) = process.state.read().session(response.session).map(|row| row.generation.0)
         {
+            self.sockets[socket].timeout_ms = Some(response.timeout_ms as u32);
             let (place, timeout) = (
                 (socket, self.sockets[socket].client, self.sockets[socket].server),
                 response.timeout_ms as Micros * 1_000,

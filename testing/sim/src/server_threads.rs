@@ -643,7 +643,9 @@ impl World {
         // Data that waited for the window may be of any age.
         match checkers.model.sessions.get(&session) {
             Some(row) if !self.sockets[socket].was_choked => {
-                let lease = lease_us(row.timeout_ms, self.slowness);
+                // A later connection of the session may have negotiated another timeout.
+                let lease =
+                    lease_us(self.sockets[socket].timeout_ms.unwrap_or(row.timeout_ms), self.slowness);
                 // A connection waits as long again for a renewal, and meanwhile gets the replies that precede its own close.
                 let waits = if row.end.is_some_and(|end| end.by_client) { lease } else { 0 };
                 checkers.expiry.served(session, self.now, lease + waits + SLACK_US)

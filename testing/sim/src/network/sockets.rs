@@ -72,6 +72,8 @@ pub(crate) struct Socket {
     pub(crate) was_last_write_blocked: bool,
     /// The connection's session, once the client knows it.
     pub(crate) session: SessionId,
+    /// The session timeout in the server's response to the handshake.
+    pub(crate) timeout_ms: Option<u32>,
     /// Frontend iterations since the server installed a snapshot, if it did so after this session was established.
     pub(crate) turns_since_install: Option<u32>,
     /// Both directions are blocked until this time.
@@ -183,6 +185,7 @@ impl World {
             closing: None,
             first_arrival: None,
             is_answered: false,
+            timeout_ms: None,
             to_server: Pipe::default(),
             to_client: Pipe::default(),
         });

@@ -647,7 +647,10 @@ impl World {
 
     /// Records that a client has received data in a read-only session.
     fn read_only_shown(&mut self, client: usize) {
-        let steady_since = (!self.changes_members()).then(|| self.steady_since());
+        let socket = self.clients[client].socket();
+        let server = socket.map(|socket| self.sockets[self.server_side(socket).unwrap_or(socket)].server);
+        let is_behind = server.is_some_and(|server| self.is_catching_up(server));
+        let steady_since = (!self.changes_members() && !is_behind).then(|| self.steady_since());
         let result = self.promises.read_only.served(client, self.arrived, steady_since);
         self.check(result);
     }

@@ -47,6 +47,7 @@ impl World {
 
     fn check_iteration(&mut self, server: usize) -> CheckResult {
         let (now, owners) = (self.now, self.servers.len() as u8);
+        self.observe_lag(server);
         // An old or corrupt disk may lack entries that its server had acknowledged.
         let suspects = self.servers.iter().filter(|server| server.is_suspect || server.has_corrupt_snapshot);
         let suspects: Vec<u64> = suspects.map(|server| server.node.0).collect();

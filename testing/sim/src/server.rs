@@ -98,6 +98,8 @@ pub(crate) struct Server {
     pub(crate) may_fail: bool,
     /// The server is too short of memory to grow the tree until this time.
     pub(crate) short_until: Micros,
+    /// The last time at which the server was far behind another.
+    pub(crate) lagged_at: Option<Micros>,
     /// Set if the disk may be corrupt, or lack entries that this server has acknowledged.
     pub(crate) is_suspect: bool,
     /// Set if a snapshot was corrupted while the server ran. The server may detect that at its next start.
@@ -294,6 +296,7 @@ impl Server {
             stalled_until: 0,
             may_fail: false,
             short_until: 0,
+            lagged_at: None,
             is_suspect: false,
             has_corrupt_snapshot: false,
             damaged: None,

@@ -627,13 +627,21 @@ impl World {
         }
     }
 
-    /// Whether a server is so far behind the leader that it can have no lease. After a long fault that may last for seconds.
-    fn is_catching_up(&self, server: usize) -> bool {
+    /// Records whether a server is so far behind another that it can have no lease.
+    pub(crate) fn observe_lag(&mut self, server: usize) {
         const ENTRIES: u64 = 100;
-        let applied = |server: usize| Some(self.servers[server].process.as_ref()?.core.applied().0);
-        applied(server)
-            .zip(self.leader().and_then(applied))
-            .is_some_and(|(own, leaders)| own + ENTRIES < leaders)
+        let applied = |server: &Server| Some(server.process.as_ref()?.core.applied().0);
+        let newest = self.servers.iter().filter_map(applied).max();
+        if applied(&self.servers[server]).zip(newest).is_some_and(|(own, newest)| own + ENTRIES < newest) {
+            self.servers[server].lagged_at = Some(self.now);
+        }
+    }
+
+    /// Whether a server may lack a lease because of its lag. After a long fault that may last for seconds.
+    pub(crate) fn is_catching_up(&self, server: usize) -> bool {
+        /// Time for the last entries, for the end of the draining that a full backlog causes, and for a report and its acknowledgement.
+        const RENEWAL_US: Micros = 600_000;
+        self.servers[server].lagged_at.is_some_and(|at| self.now < at + RENEWAL_US)
     }
 
     /// Checks that an ended session is served only for as long as its server may be unaware of the end.

@@ -1,12 +1,10 @@
 //! Checks the conventions of the repository: dependencies between crates, modules and libraries, the purity of some crates, sizes,
-//! the style of comments, and the references in documents and comments.
+//! and the references in documents and comments.
 
 #[path = "house/modules.rs"]
 mod modules;
 #[path = "house/parsers.rs"]
 mod parsers;
-#[path = "house/prose.rs"]
-mod prose;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

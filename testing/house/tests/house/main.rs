@@ -1,9 +1,7 @@
 //! Checks the conventions of the repository: dependencies between crates, modules and libraries, the purity of some crates, sizes,
 //! and the references in documents and comments.
 
-#[path = "house/modules.rs"]
 mod modules;
-#[path = "house/parsers.rs"]
 mod parsers;
 
 use std::collections::{BTreeMap, BTreeSet};

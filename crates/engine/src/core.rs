@@ -913,7 +913,7 @@ impl Core {
             let persist = Persist { number, install, entries, hard_state, must_sync, then_send };
             self.effects.push(CoreEffect::Persist(persist));
         } else {
-            debug_assert!(
+            assert!(
                 then_send.is_empty() || self.rounds.are_durable(),
                 "invariant 1: acknowledgements wait until all earlier rounds are durable"
             );
@@ -937,7 +937,7 @@ impl Core {
         while self.budget.slices > 0
             && let Some(entry) = self.committed.pop_front()
         {
-            debug_assert!(
+            assert!(
                 entry.index <= self.replicator.committed(),
                 "invariant 1: only committed entries are applied"
             );

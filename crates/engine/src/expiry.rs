@@ -451,8 +451,8 @@ impl Expiry {
                 liveness.last_heard = ends.into_iter().flatten().fold(liveness.last_heard, MonoTime::min);
             }
             let timeout_at = liveness.last_heard + Millis::from(liveness.timeout_ms);
-            debug_assert!(timeout_at <= now, "invariant 8: a session never expires early");
-            debug_assert!(
+            assert!(timeout_at <= now, "invariant 8: a session never expires early");
+            assert!(
                 liveness.queued <= self.confirmed,
                 "invariant 8c: an expiry needs a confirmation round begun after the deadline"
             );

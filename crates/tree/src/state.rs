@@ -490,7 +490,7 @@ impl State {
 
     /// Completes a transaction.
     pub(crate) fn commit(&mut self, zxid: Zxid) {
-        debug_assert_eq!(zxid, self.position.zxid.next(), "a transaction takes the next zxid (10a)");
+        assert!(zxid == self.position.zxid.next(), "invariant 10a: a transaction takes the next zxid");
         self.position.zxid = zxid;
         self.change_log.commit(zxid, self.position.time_ms);
         if zxid.0 % TREE_DIGEST_INTERVAL == 0 && self.settings.digest_enabled {

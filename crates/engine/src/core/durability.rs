@@ -90,7 +90,7 @@ impl PendingRounds {
     }
 
     fn assert_is_newest(&self, number: u64) {
-        debug_assert!(
+        assert!(
             self.waiting.back().is_none_or(|&(last, _)| last < number),
             "invariant 1: rounds are persisted in order"
         );

@@ -28,6 +28,7 @@ contents:
   - {src: move/, dst: /usr/share/ostler/move, type: tree}
   - {src: doc/, dst: /usr/share/doc/ostler, type: tree}
   - {src: changelog.Debian.gz, dst: /usr/share/doc/ostler/changelog.Debian.gz, packager: deb}
+  - {src: deb/lintian-overrides, dst: /usr/share/lintian/overrides/ostler, packager: deb, file_info: {mode: 0644}}
   # It may get passwords. On Debian the user is made behind the unpacking, and gets the file then.
   - {src: zoo.cfg, dst: /etc/ostler/zoo.cfg, type: config, packager: deb, file_info: {mode: 0640}}
   - {dst: /etc/ostler, type: dir, packager: rpm, file_info: {mode: 0755, owner: ostler, group: ostler}}

@@ -3,7 +3,9 @@
 //! The program is built to unwind, and [`abort_on_panic`] aborts it unless the panicking code runs inside this module's
 //! isolation. Every thread is therefore critical by default. A side task must not hold the state's write lock.
 
+use std::backtrace::Backtrace;
 use std::cell::Cell;
+use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,17 +23,21 @@ static PANICS: AtomicU64 = AtomicU64::new(0);
 
 /// Makes a panic on any thread abort the process, except in a side task of a server, where it is logged and counted.
 pub fn abort_on_panic() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
+    std::panic::set_hook(Box::new(|panic| {
+        let thread = std::thread::current();
         if !IS_ISOLATED.get() {
-            print(panic);
+            // The message goes first, in case resolving the backtrace fails. A closed stderr must not prevent the abort.
+            let _ = writeln!(std::io::stderr(), "thread '{}' {panic}", thread.name().unwrap_or("<unnamed>"));
+            let _ = writeln!(std::io::stderr(), "stack backtrace:\n{}", Backtrace::force_capture());
             std::process::abort();
         }
-        PANICS.fetch_add(1, Ordering::Relaxed);
+        // A request that panics can be repeated at any rate.
+        let is_first = PANICS.fetch_add(1, Ordering::Relaxed) == 0;
         tracing::error!(
-            thread = std::thread::current().name(),
+            thread = thread.name(),
             location = panic.location().map(ToString::to_string),
             cause = panic.payload_as_str(),
+            backtrace = is_first.then(|| Backtrace::force_capture().to_string()),
             "a background task panicked; the server keeps serving. Please report this as a bug"
         );
     }));
@@ -128,6 +134,20 @@ mod tests {
             let log = crate::testing::Log::start();
             assert_eq!(catch(|| panic!("broken")).unwrap_err().to_string(), "internal error: broken");
             assert_eq!((panics(), log.count("cause=\"broken\"")), (2, 1));
+        });
+        assert_eq!(status.code(), Some(SURVIVED));
+    }
+
+    #[test]
+    fn only_the_first_panic_of_a_side_task_is_logged_with_its_backtrace() {
+        #[inline(never)]
+        fn culprit() {
+            panic!("broken");
+        }
+        let status = in_child(|| {
+            let log = crate::testing::Log::start();
+            (0..2).for_each(|_| drop(catch(culprit)));
+            assert_eq!((log.count("cause=\"broken\""), log.count("culprit")), (2, 1));
         });
         assert_eq!(status.code(), Some(SURVIVED));
     }

@@ -5,44 +5,43 @@
 //! request, the log thread with a durable round, the peer thread with frames. Under load the lock is always held, and
 //! events from other threads wait in the channel for the next iteration.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+mod handover;
+#[cfg(test)]
+mod model;
+
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, OnceLock};
-use std::thread::Thread;
-use std::time::Duration;
 
 use ostler_engine::FrontendId;
-use ostler_platform::clock;
 use ostler_types::time::MonoTime;
-use parking_lot::Mutex;
 
+use self::handover::Handover;
 use crate::messages::CoreEvent;
 
-/// Maximum consecutive inline iterations while events keep arriving. After that the core thread takes over.
-const MAX_INLINE_ITERATIONS: usize = 4;
+/// The primitives of [`handover`].
+mod sync {
+    pub(super) use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+    pub(super) use std::thread::{Thread, current};
+    use std::time::Duration;
+
+    pub(super) use parking_lot::Mutex;
+
+    pub(super) fn park_until(deadline_us: u64) {
+        let left = deadline_us.saturating_sub(ostler_platform::clock::now_us());
+        std::thread::park_timeout(Duration::from_micros(left));
+    }
+}
 
 /// Handle through which other threads send events to the core and run it inline.
 #[derive(Clone)]
 pub struct CoreSender {
     events: Sender<CoreEvent>,
-    shared: Arc<CoreLock>,
+    shared: Arc<Handover<Box<dyn CoreTask>>>,
 }
 
 /// The core has stopped, and the server is shutting down.
 #[derive(Clone, Copy, Debug)]
 pub struct CoreStopped;
-
-#[derive(Default)]
-struct CoreLock {
-    /// `None` before the core thread starts and after it stops.
-    core: Mutex<Option<Box<dyn CoreTask>>>,
-    /// Set if events may have arrived since the last iteration began. Always swapped, so that the thread that clears it
-    /// sees those events.
-    has_new_events: AtomicBool,
-    /// Time at which the core thread wakes by itself, in microseconds. Written only while `core` is locked.
-    wakes_at: AtomicU64,
-    thread: OnceLock<Thread>,
-}
 
 /// Work that the caller must do after running the core inline.
 #[derive(Clone, Copy, Debug, Default)]
@@ -80,7 +79,7 @@ impl CoreSender {
     /// Returns a sender and the core's receiver.
     pub fn new() -> (CoreSender, Receiver<CoreEvent>) {
         let (events, receiver) = channel();
-        (CoreSender { events, shared: Arc::default() }, receiver)
+        (CoreSender { events, shared: Arc::new(Handover::new()) }, receiver)
     }
 
     /// Queues an event for the core thread and wakes it.
@@ -100,73 +99,34 @@ impl CoreSender {
     /// The core has stopped.
     pub(crate) fn enqueue(&self, event: CoreEvent) -> Result<(), CoreStopped> {
         self.events.send(event).map_err(|_| CoreStopped)?;
-        self.shared.has_new_events.swap(true, Ordering::SeqCst);
+        self.shared.announce();
         Ok(())
     }
 
-    /// Wakes the core thread unless the core is locked. The lock holder checks for new events after unlocking.
+    /// Wakes the core thread, unless another thread runs the core and will see the queued events.
     pub(crate) fn wake_if_idle(&self) {
-        fence(Ordering::SeqCst);
-        if !self.shared.core.is_locked() {
-            self.shared.wake();
-        }
+        self.shared.wake_if_idle();
     }
 
     /// Runs the core on this thread if its lock is free. An I/O worker passes its frontend, and performs the follow-up
     /// itself.
     pub(crate) fn run_inline(&self, caller: Option<FrontendId>) -> FollowUp {
-        let shared = &self.shared;
         let mut pending = FollowUp::default();
-        for _ in 0..MAX_INLINE_ITERATIONS {
-            fence(Ordering::SeqCst);
-            let Some(mut guard) = shared.core.try_lock() else { return pending };
-            let Some(core) = &mut *guard else { return pending };
-            shared.has_new_events.swap(false, Ordering::SeqCst);
+        self.shared.run_inline(|core| {
             let follow_up = ostler_platform::side_task::critical(|| core.iterate(RunBy::Inline(caller)));
             pending.has_inbox_work |= follow_up.has_inbox_work;
             pending.has_rounds |= follow_up.has_rounds;
-            let deadline = deadline_us(&**core);
-            let is_earlier = deadline < shared.wakes_at.load(Ordering::Relaxed);
-            if is_earlier {
-                shared.wakes_at.store(deadline, Ordering::Relaxed);
-            }
-            drop(guard);
-            if is_earlier {
-                shared.wake();
-            }
-            if !shared.has_new_events() {
-                return pending;
-            }
-        }
-        shared.wake();
+            deadline_us(&**core)
+        });
         pending
     }
 
     /// The body of the core thread: installs the core and runs it until it stops.
     pub fn run(&self, core: impl CoreTask) {
-        let shared = &self.shared;
-        // There is only one core thread.
-        let _ = shared.thread.set(std::thread::current());
-        *shared.core.lock() = Some(Box::new(core));
-        loop {
-            let mut guard = shared.core.lock();
-            let Some(core) = &mut *guard else { return };
-            shared.has_new_events.swap(false, Ordering::SeqCst);
+        self.shared.run(Box::new(core), |core| {
             core.iterate(RunBy::OwnThread);
-            if core.has_stopped() {
-                let core = guard.take();
-                drop(guard);
-                // Dropping the core's senders stops the other threads.
-                drop(core);
-                return;
-            }
-            let deadline = deadline_us(&**core);
-            shared.wakes_at.store(deadline, Ordering::Relaxed);
-            drop(guard);
-            if !shared.has_new_events() {
-                std::thread::park_timeout(Duration::from_micros(deadline.saturating_sub(clock::now_us())));
-            }
-        }
+            (!core.has_stopped()).then(|| deadline_us(&**core))
+        });
     }
 }
 
@@ -175,27 +135,17 @@ fn deadline_us(core: &dyn CoreTask) -> u64 {
     core.next_iteration().get().saturating_mul(1_000).min(core.short_deadline_us().unwrap_or(u64::MAX))
 }
 
-impl CoreLock {
-    /// Returns whether unhandled events may be queued. Call after unlocking the core: either this call sees an event,
-    /// or its sender finds the lock free.
-    fn has_new_events(&self) -> bool {
-        fence(Ordering::SeqCst);
-        self.has_new_events.load(Ordering::SeqCst)
-    }
-
-    fn wake(&self) {
-        if let Some(thread) = self.thread.get() {
-            thread.unpark();
-        }
-    }
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::sync::OnceLock;
+    use std::sync::atomic::Ordering;
     use std::sync::mpsc::sync_channel;
+    use std::thread::Thread;
 
+    use ostler_platform::clock;
     use ostler_platform::testing::TEST_TIMEOUT;
 
+    use super::handover::MAX_INLINE_ITERATIONS;
     use super::*;
     use crate::core::core_thread::tests::{Server, new_session};
 
@@ -237,7 +187,7 @@ pub(crate) mod tests {
 
         /// Installs a core without starting the core thread.
         pub(crate) fn install_core(&self, core: impl CoreTask) {
-            *self.shared.core.lock() = Some(Box::new(core));
+            *self.shared.task.lock() = Some(Box::new(core));
         }
     }
 
@@ -252,7 +202,7 @@ pub(crate) mod tests {
         let thread = std::thread::spawn(move || shared.run(core));
         replies.recv_timeout(TEST_TIMEOUT).unwrap();
         // Wait for the iteration to finish.
-        drop(sender.shared.core.lock());
+        drop(sender.shared.task.lock());
         assert!(!sender.shared.has_new_events() && sender.shared.wakes_at.load(Ordering::Relaxed) > 0);
         assert_eq!(sender.shared.thread.get().unwrap().id(), thread.thread().id());
         sender.send(CoreEvent::Stop).unwrap();
@@ -271,7 +221,7 @@ pub(crate) mod tests {
     #[test]
     fn an_event_sent_while_the_core_is_locked_is_left_to_the_lock_holder() {
         let Server { core, sender, .. } = Server::serving();
-        let mut guard = sender.shared.core.lock();
+        let mut guard = sender.shared.task.lock();
         *guard = Some(Box::new(core));
         sender.send(new_session()).unwrap();
         assert!(!sender.run_inline(None).has_rounds && sender.shared.has_new_events());
@@ -327,7 +277,7 @@ pub(crate) mod tests {
         sender.run_inline(None);
         let thread = std::thread::spawn(move || log_writer.unwrap().run());
         serving.recv_timeout(TEST_TIMEOUT).unwrap();
-        drop(sender.shared.core.lock().take());
+        drop(sender.shared.task.lock().take());
         thread.join().unwrap();
     }
 }

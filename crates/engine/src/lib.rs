@@ -62,7 +62,7 @@ pub use ostler_recorder::{
 pub use ostler_watches::{ConnId, Modes};
 pub use peer::{
     EVIDENCE_VERSION, FAIRNESS_VERSION, FRAGMENTS_VERSION, FrameError, LARGE_REMOVALS_VERSION, LINES_VERSION,
-    PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk,
+    PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk, oldest_version_for,
 };
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};

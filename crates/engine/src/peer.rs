@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ostler_fairness::{Tickets, UsageReport, WatchedPath};
 use ostler_replication::{MessageError, PeerMessage};
-use ostler_tree::ServerLines;
+use ostler_tree::{ServerLines, Settings};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, ServerId, SessionId, Term};
 
@@ -37,13 +37,32 @@ pub(crate) const DISK_REPORT_VERSION: u16 = 5;
 /// First version with fair scheduling, and with the feature level of tenants.
 pub const FAIRNESS_VERSION: u16 = 7;
 /// First version with findings about sessions, and with the feature level
-/// [`Settings::EXPIRY_EVIDENCE`](ostler_tree::Settings::EXPIRY_EVIDENCE).
+/// [`Settings::EXPIRY_EVIDENCE`].
 pub const EVIDENCE_VERSION: u16 = 6;
 
-/// First version that supports the feature level [`Settings::CERTIFICATES`](ostler_tree::Settings::CERTIFICATES).
+/// First version that supports the feature level [`Settings::CERTIFICATES`].
 pub(crate) const CERTIFICATES_VERSION: u16 = 4;
-/// First version that supports the feature level [`Settings::LARGE_REMOVALS`](ostler_tree::Settings::LARGE_REMOVALS).
+/// First version that supports the feature level [`Settings::LARGE_REMOVALS`].
 pub const LARGE_REMOVALS_VERSION: u16 = 5;
+
+/// Each feature level above 1 with the first version that can apply its entries, newest first.
+const FEATURE_LEVELS: [(u32, u16); Settings::NEWEST_LEVEL as usize - 1] = [
+    (Settings::EDITED_LINES, LINES_VERSION),
+    (Settings::TENANTS, FAIRNESS_VERSION),
+    (Settings::EXPIRY_EVIDENCE, EVIDENCE_VERSION),
+    (Settings::LARGE_REMOVALS, LARGE_REMOVALS_VERSION),
+    (Settings::CERTIFICATES, CERTIFICATES_VERSION),
+];
+
+/// Returns the highest feature level that a server with this protocol version supports.
+pub(crate) fn feature_level_of(version: u16) -> u32 {
+    FEATURE_LEVELS.iter().find(|&&(_, first)| first <= version).map_or(1, |&(level, _)| level)
+}
+
+/// Returns the oldest protocol version that supports this feature level.
+pub fn oldest_version_for(feature_level: u32) -> u16 {
+    FEATURE_LEVELS.iter().find(|&&(level, _)| level <= feature_level).map_or(0, |&(_, first)| first)
+}
 
 /// Layout versions of frames. Only `Report` and `Forward` have more than one.
 mod layout {

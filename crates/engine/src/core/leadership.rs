@@ -11,7 +11,7 @@ use super::Core;
 use crate::command::membership_context;
 use crate::expiry::EarlierLeases;
 use crate::leader::Leader;
-use crate::peer::{CERTIFICATES_VERSION, EVIDENCE_VERSION, FAIRNESS_VERSION, LARGE_REMOVALS_VERSION};
+use crate::peer::feature_level_of;
 
 /// Maximum lag, in entries, at which a learner may be promoted to voter.
 const CAUGHT_UP_ENTRIES: u64 = 1_024;
@@ -54,13 +54,7 @@ impl Core {
     fn feature_level(&self) -> u32 {
         let own = self.replicator.node_id();
         let Nodes { voters, learners } = &self.membership;
-        let level_of = |node: &NodeId| match self.links.get(node).map(|link| link.version) {
-            Some(FAIRNESS_VERSION..) => Settings::TENANTS,
-            Some(EVIDENCE_VERSION..) => Settings::EXPIRY_EVIDENCE,
-            Some(LARGE_REMOVALS_VERSION..) => Settings::LARGE_REMOVALS,
-            Some(CERTIFICATES_VERSION..) => Settings::CERTIFICATES,
-            _ => 1,
-        };
+        let level_of = |node: &NodeId| self.links.get(node).map_or(1, |link| feature_level_of(link.version));
         let others = voters.iter().chain(learners).filter(|&&node| node != own);
         // The next level is set by the first command that needs it.
         let configured = self.settings.replicated.feature_level.min(Settings::TENANTS);

@@ -9,12 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_config::{EnsembleConfig, is_everywhere};
-use ostler_engine::{
-    EVIDENCE_VERSION, FAIRNESS_VERSION, LARGE_REMOVALS_VERSION, LINES_VERSION, SharedState,
-    TIME_REPORT_VERSION,
-};
+use ostler_engine::{SharedState, TIME_REPORT_VERSION, oldest_version_for};
 use ostler_peers::{Hello, KnownServers, PeerAddress, PeerStatus, PeerTarget, Peers, Refusal, RefusalCode};
-use ostler_tree::{PendingChange, Settings, State};
+use ostler_tree::{PendingChange, State};
 use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
 use parking_lot::Mutex;
@@ -176,15 +173,8 @@ fn quorum_addresses(spec: &ServerSpec) -> Vec<PeerAddress> {
 
 /// The oldest version of the peer protocol whose servers can apply every entry that the log has, or may get at any time.
 fn oldest_version(state: &State) -> u16 {
-    match state.settings().feature_level {
-        Settings::EDITED_LINES.. => LINES_VERSION,
-        Settings::TENANTS.. => FAIRNESS_VERSION,
-        Settings::EXPIRY_EVIDENCE.. => EVIDENCE_VERSION,
-        Settings::LARGE_REMOVALS.. => LARGE_REMOVALS_VERSION,
-        Settings::CERTIFICATES.. => TIME_REPORT_VERSION,
-        _ if state.witnessed_ms().is_some() => TIME_REPORT_VERSION,
-        _ => 0,
-    }
+    let for_time = if state.witnessed_ms().is_some() { TIME_REPORT_VERSION } else { 0 };
+    oldest_version_for(state.settings().feature_level).max(for_time)
 }
 
 impl KnownServers for PeerAddressBook {
@@ -263,10 +253,11 @@ pub(crate) mod tests {
     use std::net::TcpListener;
     use std::sync::Arc;
 
+    use ostler_engine::{EVIDENCE_VERSION, FAIRNESS_VERSION, LARGE_REMOVALS_VERSION, LINES_VERSION};
     use ostler_peers::Versions;
     use ostler_peers::testing::hello;
     use ostler_testkit::ports::Ports;
-    use ostler_tree::{Command, Member, Moment};
+    use ostler_tree::{Command, Member, Moment, Settings};
     use ostler_types::{LogIndex, Slot, Term};
 
     use super::*;
@@ -365,6 +356,7 @@ pub(crate) mod tests {
             (Settings::LARGE_REMOVALS, LARGE_REMOVALS_VERSION),
             (Settings::EXPIRY_EVIDENCE, EVIDENCE_VERSION),
             (Settings::TENANTS, FAIRNESS_VERSION),
+            (Settings::EDITED_LINES, LINES_VERSION),
         ] {
             let state = SharedState::default();
             state.write().apply(&Command::Configure(Settings { feature_level, ..settings }), None);

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ostler_config::ServerConfig;
-use ostler_engine::{ConnectionInfo, Recorder, SharedState, WatchInfo};
+use ostler_engine::{ConnectionInfo, Recorder, WatchInfo};
 use ostler_peers::Peers;
 use ostler_platform::clock;
 use ostler_runtime::client_io::worker::ConnectionDispatcher;
@@ -27,6 +27,7 @@ use crate::four_letter::{
     SessionDeadline, SessionReport, Sessions, Summary, WatchTotals,
 };
 use crate::metrics::Metrics;
+use crate::state_reader::StateReader;
 
 /// Timeout for a thread's reply to a query. After it the report omits that thread's data.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,7 +40,7 @@ pub struct ServerHandle {
     pub config: ServerConfig,
     pub client_port: Option<u16>,
     pub secure_port: Option<u16>,
-    pub state: SharedState,
+    pub state: StateReader,
     pub workers: Vec<WorkerHandle>,
     pub core: CoreSender,
     pub metrics: Arc<Metrics>,

@@ -7,3 +7,4 @@ pub mod metrics;
 pub mod not_serving;
 mod quorum_contact;
 pub mod reports;
+pub mod state_reader;

@@ -13,8 +13,8 @@ pub(crate) struct MissingVoters {
 impl MissingVoters {
     pub(crate) fn of(server: &ServerHandle) -> Option<MissingVoters> {
         let connected = server.peers()?.connected();
-        let state = server.state.read();
-        let members = state.membership().by_id(&state.membership().members);
+        let membership = server.state.membership();
+        let members = membership.by_id(&membership.members);
         let voters: Vec<_> =
             members.into_iter().filter(|(_, member)| member.spec.votes()).map(|(id, _)| id.get()).collect();
         MissingVoters::among(&voters, |id| {

@@ -423,8 +423,11 @@ impl Server {
             // Until there is a quorum, four-letter words are answered and clients are refused.
             *self.serving.get_mut() = Some((serving, metrics));
         }
-        self.backups =
-            backups::start(backup_sources(&reporter.server), identity, reporter.server.metrics.backups())?;
+        self.backups = backups::start(
+            backup_sources(&reporter.server, self.state.clone()),
+            identity,
+            reporter.server.metrics.backups(),
+        )?;
         let questions = workers.questions;
         self.side.push(side_task::spawn("report", move || {
             // The peer links hold the context weakly, and query it even if this server has no HTTP port.
@@ -600,11 +603,14 @@ impl Server {
     }
 }
 
-fn backup_sources(server: &ostler_admin::handle::ServerHandle) -> backups::BackupSources {
+fn backup_sources(
+    server: &ostler_admin::handle::ServerHandle,
+    state: ostler_engine::SharedState,
+) -> backups::BackupSources {
     backups::BackupSources {
         config: server.config.clone(),
         id: server.recorder.server(),
-        state: server.state.clone(),
+        state,
         status: server.metrics.clone(),
         resources: server.resources.clone(),
         peers: server.peers.get().cloned().unwrap_or_default(),

@@ -50,7 +50,37 @@ pub(crate) enum ApplyProgress {
     Undoing,
 }
 
+/// The size of the tree.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    pub znodes: usize,
+    pub ephemerals: usize,
+    /// See [`State::approximate_data_size`].
+    pub data_bytes: u64,
+    pub has_quotas: bool,
+    pub tenants: usize,
+}
+
 impl State {
+    /// The size of the tree after the last complete command.
+    pub fn totals(&self) -> Totals {
+        if !self.is_settled() {
+            return self.totals_before;
+        }
+        Totals {
+            znodes: self.node_count(),
+            ephemerals: self.ephemeral_count(),
+            data_bytes: self.approximate_data_size(),
+            has_quotas: !self.tree.quotas.is_empty(),
+            tenants: self.tenants().len(),
+        }
+    }
+
+    fn begin_changing(&mut self) {
+        self.totals_before = self.totals();
+        self.apply_progress = ApplyProgress::Changing;
+    }
+
     /// Whether no command is half applied.
     pub fn is_settled(&self) -> bool {
         self.apply_progress == ApplyProgress::Nothing
@@ -141,7 +171,7 @@ fn multi(
         return Verdict::Void(void);
     }
     state.tree.begin_undoable();
-    state.apply_progress = ApplyProgress::Changing;
+    state.begin_changing();
     let noted = changes.len();
     let (mut results, mut over_quota) = (Vec::with_capacity(operations.len()), Vec::new());
     let (mut failed, mut removable) = (None, removal_limit(operations, &state.settings));
@@ -239,7 +269,7 @@ fn remove_subtree(
         hold.pause();
     }
     *removable -= removal.len();
-    hold.state().apply_progress = ApplyProgress::Changing;
+    hold.state().begin_changing();
     loop {
         let is_watched = hold.is_watched();
         let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
@@ -260,7 +290,7 @@ fn end_session(
     changes: &mut Vec<Change>,
 ) -> Outcome {
     let owned = sorted_ephemerals(hold, session);
-    hold.state().apply_progress = ApplyProgress::Changing;
+    hold.state().begin_changing();
     let mut deleted = DeletedEphemerals::default();
     for (done, &id) in owned.iter().enumerate() {
         if done > 0 && done.is_multiple_of(scaled(STEP)) {

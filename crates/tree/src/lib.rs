@@ -78,6 +78,7 @@ pub use digest::TREE_DIGEST_VERSION;
 pub use enclosing::enclosing_subtree;
 pub use import::{ImportError, Imported, Importer, NewZnode, Stamp, StoredZnode};
 pub use in_doubt::{InDoubt, WriteOutcome};
+pub use incremental_apply::Totals;
 pub use keeper::{KeeperOperation, KeeperResult, MAX_UNDOABLE_REMOVALS};
 pub use listing::{Listed, ListingCursor};
 pub use membership::{

@@ -74,6 +74,10 @@ impl QuotaPaths {
         self.0.remove(subtree);
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The subtrees with limits after `subtree`, in the order of their paths.
     pub(crate) fn after<'q>(&'q self, subtree: &str) -> impl Iterator<Item = &'q str> + use<'q> {
         self.0.range::<str, _>((Bound::Excluded(subtree), Bound::Unbounded)).map(|subtree| &**subtree)

@@ -12,7 +12,7 @@ use crate::command::{Command, EndCause, EndCondition, Operation};
 use crate::deleted_ephemerals::DeletedEphemerals;
 use crate::digest::{self, TREE_DIGEST_VERSION};
 use crate::in_doubt::{InDoubt, WriteOutcome};
-use crate::incremental_apply::ApplyProgress;
+use crate::incremental_apply::{ApplyProgress, Totals};
 use crate::keeper::removal_limit;
 use crate::membership::{self, Member, Membership, Slots};
 use crate::outcome::{Change, Ignored, Outcome, SessionEnded, Verdict, Void};
@@ -45,6 +45,8 @@ pub struct State {
     pub(crate) walks: u64,
     /// Progress of a command that is applied in steps.
     pub(crate) apply_progress: ApplyProgress,
+    /// The totals before the command in progress.
+    pub(crate) totals_before: Totals,
     /// Znodes that the command in progress has changed without updating their zxids.
     pub(crate) unmarked: BTreeSet<ZnodeId>,
     pub(crate) change_log: ChangeLog,
@@ -107,6 +109,7 @@ impl State {
             tree_digests: VecDeque::new(),
             walks: 0,
             apply_progress: ApplyProgress::default(),
+            totals_before: Totals::default(),
             unmarked: BTreeSet::new(),
             change_log: ChangeLog::default(),
             write_pins: WritePins::default(),

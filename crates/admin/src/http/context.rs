@@ -23,6 +23,7 @@ pub struct Context {
     pub(super) policy: Policy,
     pub(super) audit: Option<Arc<dyn Audit>>,
     query_permits: Arc<Semaphore>,
+    scrape_permit: Arc<Semaphore>,
 }
 
 impl Context {
@@ -44,6 +45,7 @@ impl Context {
             policy,
             audit,
             query_permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
+            scrape_permit: Arc::new(Semaphore::new(1)),
         }
     }
 
@@ -52,8 +54,24 @@ impl Context {
         self: &Arc<Self>,
         query: impl FnOnce(&Context) -> T + Send + 'static,
     ) -> T {
+        self.run_with_permit(&self.query_permits, query).await
+    }
+
+    /// Like [`run_blocking`](Self::run_blocking), for a scrape of the metrics, which must not queue behind other queries.
+    pub(super) async fn run_scrape<T: Send + 'static>(
+        self: &Arc<Self>,
+        scrape: impl FnOnce(&Context) -> T + Send + 'static,
+    ) -> T {
+        self.run_with_permit(&self.scrape_permit, scrape).await
+    }
+
+    async fn run_with_permit<T: Send + 'static>(
+        self: &Arc<Self>,
+        permits: &Arc<Semaphore>,
+        query: impl FnOnce(&Context) -> T + Send + 'static,
+    ) -> T {
         // If the client disconnects while this waits for a permit, the query is never started.
-        let permit = self.query_permits.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let permit = permits.clone().acquire_owned().await.expect("the semaphore is never closed");
         let context = self.clone();
         let work = move || {
             let _permit = permit;

@@ -8,8 +8,7 @@ use crate::metrics::prometheus;
 /// Registers `/metrics`, including the process metrics if `process` is set.
 pub(super) fn add(routes: &mut Routes, process: bool) {
     routes.add_with_context(Method::GET, "/metrics", move |context, _: Request| async move {
-        // This does not wait for other threads, so it runs inline and a scrape never queues behind blocking queries.
-        exposition(&context, process)
+        context.run_scrape(move |context| exposition(context, process)).await
     });
 }
 

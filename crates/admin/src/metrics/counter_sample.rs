@@ -51,7 +51,7 @@ impl CounterSample {
 impl Metrics {
     /// Samples the request counters and the last applied zxid.
     pub(crate) fn sample(&self) -> CounterSample {
-        let zxid = self.sources.state.read().last_zxid();
+        let zxid = self.sources.state.summary().zxid;
         let latency = self.latency();
         CounterSample {
             at: clock::now(),

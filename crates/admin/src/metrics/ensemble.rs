@@ -46,9 +46,8 @@ impl Metrics {
     pub(super) fn leader(&self, status: &CoreStatus) -> Vec<Metric> {
         let active: Vec<&PeerProgress> = status.peers.iter().filter(|peer| peer.active).collect();
         let (mut followers, mut non_voting, mut observers) = (0u64, 0u64, 0u64);
-        let state = self.sources.state.read();
+        let members = self.sources.state.membership();
         for peer in active.iter().filter(|peer| peer.matched.0 + SYNCED_ENTRIES >= status.last.0) {
-            let members = state.membership();
             let server = members.server_of(peer.node);
             let member = server.and_then(|server| members.members.get(&server));
             if member.is_some_and(|member| !member.spec.votes()) {
@@ -58,7 +57,7 @@ impl Metrics {
                 non_voting += u64::from(!peer.voter);
             }
         }
-        drop(state);
+        drop(members);
         let uptime = status.leading_since.map_or(0, |since| clock::now().since(since).get());
         let sizes = status.proposals.sizes.map(|sizes| [sizes.last, sizes.max, sizes.min]);
         let [last, max, min] = sizes.map_or([-1; 3], |sizes| sizes.map(|size| size as i64));

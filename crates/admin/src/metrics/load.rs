@@ -56,6 +56,9 @@ impl Metrics {
         first: impl Iterator<Item = &'a str>,
         count: usize,
     ) -> Vec<(String, Limits)> {
+        if self.sources.state.summary().totals.tenants == 0 {
+            return Vec::new();
+        }
         let (tenants, mut seen) = (self.sources.state.read().tenants().clone(), BTreeSet::new());
         let all = first.filter_map(|name| tenants.get(name)).chain(tenants.iter());
         let chosen = all.filter(|tenant| seen.insert(tenant.name.clone())).take(count);

@@ -88,7 +88,7 @@ impl Metrics {
     }
 
     fn is_membership_changing(&self) -> bool {
-        self.sources.state.read().membership().pending.is_some()
+        self.sources.state.membership().pending.is_some()
     }
 
     fn slow_log(&self) -> Option<String> {

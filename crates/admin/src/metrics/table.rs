@@ -7,9 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use ostler_datadir::lost_data::SetAside;
 use ostler_diagnosis::health::Notes;
-use ostler_engine::{
-    CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Namespaces, Recorder, SharedState,
-};
+use ostler_engine::{CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Namespaces, Recorder};
 use ostler_fairness::Totals;
 use ostler_platform::clock;
 use ostler_platform::tls::CertificateExpiry;
@@ -21,17 +19,18 @@ use ostler_runtime::disk::snapshots::SnapshotStats;
 use ostler_runtime::limits::admission::ResourceLimits;
 use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_runtime::stats::{CoreStats, DiskSpace, Metric, Mode, Series, ServerStatus, Value, top_level};
-use ostler_tree::{Quota, State};
+use ostler_tree::Quota;
 use ostler_types::LogIndex;
 use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 
 use super::process::{self, file_descriptors};
 use crate::four_letter::{ServerReport, Summary, VERSION};
+use crate::state_reader::{StateReader, StateSummary};
 
 /// The counters and state from which the metrics are read.
 pub struct Sources {
-    pub state: SharedState,
+    pub state: StateReader,
     pub frontends: Vec<Arc<FrontendStats>>,
     pub resources: Arc<ResourceLimits>,
     /// All zeros without TLS.
@@ -62,8 +61,8 @@ pub struct Sources {
     pub in_ensemble: bool,
 }
 
-/// All metrics of the server, readable at any time from any thread. Reading briefly takes the state's read lock and
-/// does not wait for replies from other threads.
+/// All metrics of the server, readable at any time from any thread. Reading does not wait for replies from other
+/// threads. Only the metrics of quotas and tenants wait for the end of a long command.
 pub struct Metrics {
     pub(super) sources: Sources,
     /// The server's start time, on the monotonic clock and in Unix time.
@@ -115,7 +114,7 @@ impl Metrics {
 
     /// Returns the indexes of the last applied entry and the last entry in the log.
     pub fn applied_of(&self) -> (LogIndex, LogIndex) {
-        (self.sources.state.read().applied_index(), self.sources.status.lock().last)
+        (self.sources.state.summary().applied, self.sources.status.lock().last)
     }
 
     /// Resets the counters and summaries for `srst`. Startup metrics are kept.
@@ -161,8 +160,7 @@ impl Metrics {
 
     /// Returns the data for `srvr`.
     pub fn server(&self) -> ServerReport {
-        // Compute the notes first, before the state lock is held.
-        ServerReport { notes: self.notes(), ..self.server_with(&self.sources.state.read()) }
+        ServerReport { notes: self.notes(), ..self.server_with(&self.sources.state.summary()) }
     }
 
     /// Returns the process metrics, which are not part of [`table`](Self::table) or `mntr`.
@@ -175,15 +173,10 @@ impl Metrics {
     /// collectd reads only the first 4 KiB of `mntr` and expects the metrics of ZooKeeper 3.4 there. Keys that contain
     /// a znode name come last, because some agents cannot parse them.
     pub fn table(&self) -> Vec<Metric> {
-        let (server, sessions, ephemerals, data_bytes) = {
-            let state = self.sources.state.read();
-            (
-                self.server_with(&state),
-                state.sessions().len() as u64,
-                state.ephemeral_count() as u64,
-                state.approximate_data_size(),
-            )
-        };
+        let state = self.sources.state.summary();
+        let server = self.server_with(&state);
+        let (sessions, ephemerals, data_bytes) =
+            (state.sessions as u64, state.totals.ephemerals as u64, state.totals.data_bytes);
         let ServerReport { latency_ms, received, sent, connections, outstanding, nodes, .. } = server;
         let tls = &self.sources.tls;
         let uptime = clock::now().since(MonoTime(self.serving_since.load(Ordering::Relaxed))).get();
@@ -422,7 +415,7 @@ impl Metrics {
         ends.for_each(|(end, count)| *closed.entry(end).or_default() += count);
         let closed = closed.into_iter().map(|(end, count)| (end.to_owned(), count.into()));
         let expiry = self.sources.status.lock().expiry;
-        let applied = state.read().applied_index().0;
+        let applied = state.summary().applied.0;
         let certificate = certificates.seconds_left(SystemTime::now()).map(|left| {
             let help = "Time until this server's first certificate expires, seconds; negative once expired";
             Metric::gauge("ostler_certificate_seconds_left", help, left)
@@ -533,14 +526,14 @@ impl Metrics {
     }
 
     fn change_history(&self) -> [Metric; 2] {
-        let state = self.sources.state.read();
+        let state = self.sources.state.summary();
         let age_ms =
-            state.history_oldest_ms().map_or(0, |oldest| clock::wall_ms().saturating_sub(oldest).max(0));
+            state.history_oldest_ms.map_or(0, |oldest| clock::wall_ms().saturating_sub(oldest).max(0));
         [
             Metric::gauge(
                 "ostler_change_history_bytes",
                 "Size of the change history, bytes",
-                state.history_bytes() as u64,
+                state.history_bytes as u64,
             ),
             Metric::gauge(
                 "ostler_change_history_seconds",
@@ -555,7 +548,7 @@ impl Metrics {
     fn quotas(&self) -> impl Iterator<Item = Metric> + use<> {
         let mut sums: BTreeMap<String, [i64; 4]> = BTreeMap::new();
         let (mut after, mut has_plain_quota) = (String::new(), BTreeSet::new());
-        loop {
+        while self.sources.state.summary().totals.has_quotas {
             let state = self.sources.state.read();
             let mut last = None;
             for quota in state.quotas_after(&after).take(QUOTAS_PER_LOCK) {
@@ -597,7 +590,7 @@ impl Metrics {
         sums.chain([errors])
     }
 
-    fn server_with(&self, state: &State) -> ServerReport {
+    fn server_with(&self, state: &StateSummary) -> ServerReport {
         let latency = self.latency();
         let mode = self.mode().unwrap_or(Mode::Standalone);
         let proposals = self.sources.status.lock().proposals;
@@ -614,8 +607,8 @@ impl Metrics {
             sent: self.total(|s| s.sent.get()),
             connections: self.total(|s| s.connections.get()),
             outstanding: self.total(|s| s.outstanding.get()),
-            zxid: state.last_zxid(),
-            nodes: state.node_count() as u64,
+            zxid: state.zxid,
+            nodes: state.totals.znodes as u64,
             notes: Notes::default(),
         }
     }
@@ -653,7 +646,7 @@ pub(super) mod tests {
     pub(in crate::metrics) fn idle_metrics() -> Metrics {
         let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
         let sources = Sources {
-            state: Arc::new(parking_lot::RwLock::new(State::with_index_seed(1))),
+            state: StateReader::new(Arc::default()),
             frontends: vec![Arc::default(), Arc::default()],
             resources: Arc::new(ResourceLimits::new(&config.listen, None, MonoTime::ZERO)),
             tls: Arc::default(),

@@ -10,6 +10,7 @@ use ostler_admin::http::Context;
 use ostler_admin::http::api::Policy;
 use ostler_admin::metrics::{Metrics, Sources};
 use ostler_admin::reports::Reporter;
+use ostler_admin::state_reader::StateReader;
 use ostler_config::ServerConfig;
 use ostler_datadir::lost_data;
 use ostler_engine::AuthSettings;
@@ -45,7 +46,7 @@ impl Reporting {
         started: MonoTime,
     ) -> Reporting {
         let sources = Sources {
-            state: shared.state.clone(),
+            state: StateReader::new(shared.state.clone()),
             frontends: workers.stats.clone(),
             resources: shared.resources.clone(),
             tls,
@@ -78,7 +79,7 @@ impl Reporting {
         let server = Arc::new(ServerHandle {
             client_port: port(addresses.clients),
             secure_port: port(addresses.secure),
-            state: shared.state.clone(),
+            state: StateReader::new(shared.state.clone()),
             workers: workers.handles.clone(),
             core: shared.core.clone(),
             metrics: metrics.clone(),

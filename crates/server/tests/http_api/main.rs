@@ -2,6 +2,7 @@
 
 mod changes;
 mod ensemble;
+mod long_commands;
 mod sessions;
 mod support;
 mod tree;

@@ -56,8 +56,7 @@ pub(super) fn own_names(server: &ServerHandle) -> Vec<String> {
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let mut names = vec![machine.trim().to_owned()];
     names.extend(server.config.listen.client.iter().filter_map(|address| address.host.clone()));
-    let state = server.state.read();
-    for member in state.membership().members.values() {
+    for member in server.state.membership().members.values() {
         names.extend(member.spec.addresses.iter().map(|address| address.host.clone()));
         names.extend(member.spec.client.iter().filter_map(|client| client.host.clone()));
     }

@@ -8,6 +8,7 @@ use ostler_types::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::http::{Response, reply};
+use crate::state_reader::Replaced;
 
 pub(super) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
@@ -20,6 +21,12 @@ pub(crate) struct ApiError {
     remedy: String,
     /// An extra response header, such as `Retry-After` or `Allow`.
     hint: Option<Box<(HeaderName, String)>>,
+}
+
+impl From<Replaced> for ApiError {
+    fn from(_: Replaced) -> ApiError {
+        ApiError::not_serving("A snapshot from the leader replaced this server's data during the request.")
+    }
 }
 
 impl ApiError {

@@ -41,7 +41,7 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
         load.addresses.clear();
         load.clients.clear();
     }
-    let tenant_count = context.server.state.read().tenants().len();
+    let tenant_count = context.server.state.summary().totals.tenants;
     ApiResponse::json(&Page {
         now_ms: clock::wall_ms(),
         load,

@@ -105,8 +105,7 @@ impl MemberStatus {
 
 /// Describes the replication progress of each peer, for operators who wait for a server to join.
 fn progress(status: &CoreStatus, context: &Context) -> Vec<(i64, String)> {
-    let state = context.server.state.read();
-    let membership = state.membership();
+    let membership = context.server.state.membership();
     let describe = |peer: &PeerProgress| {
         let id = membership.id_of(membership.server_of(peer.node)?).get();
         let behind = status.last.0.saturating_sub(peer.matched.0);

@@ -79,12 +79,12 @@ struct Change {
 
 /// Returns the reason why `caller` cannot change the membership, if any.
 pub(super) fn why_not(caller: &Caller, context: &Context) -> Option<String> {
-    let state = context.server.state.read();
-    if state.membership().members.is_empty() {
+    if context.server.state.membership().members.is_empty() {
         let text = "The server is standalone: its configuration has no server.N lines, or a single one and \
          reconfigEnabled=false.";
         return Some(text.to_owned());
     }
+    let state = context.server.state.read();
     if !state.settings().reconfig_enabled {
         return Some("Set reconfigEnabled=true in the configuration of every server.".to_owned());
     }
@@ -149,8 +149,7 @@ fn show(status: StatusCode, caller: &Caller, context: &Context) -> Result<ApiRes
     let overview = context.api.overview.get(|| Overview::gather(context));
     let why_not = why_not(caller, context);
     let last_change = context.api.changes.0.lock().last.clone();
-    let state = context.server.state.read();
-    let membership = state.membership();
+    let membership = &*context.server.state.membership();
     let since_ms = context.api.changes.since_ms(membership.pending.as_ref().map(|pending| pending.begun));
     let lines = membership.by_id(&membership.members);
     let line = |id: i64| {
@@ -281,8 +280,7 @@ pub(super) fn set(call: &Call, caller: &Caller, context: &Context) -> Result<Api
              optional only if clients connect with TLS (secureClientPort)";
             return Err(ApiError::bad_request(text));
         }
-        let state = context.server.state.read();
-        let membership = state.membership();
+        let membership = &*context.server.state.membership();
         (joining, leaving, members) = (None, None, Some(body.all_members(membership)?));
         // Require the current version, because a concurrent reconfiguration would make this list stale.
         config_id = if config_id == -1 { membership.version.0 } else { config_id };

@@ -126,8 +126,8 @@ struct ConfiguredMember {
 }
 
 fn configured(context: &Context) -> Vec<ConfiguredMember> {
-    let state = context.server.state.read();
-    let members = state.membership().by_id(&state.membership().members);
+    let membership = context.server.state.membership();
+    let members = membership.by_id(&membership.members);
     let member = |(id, member): (ostler_types::ServerId, &ostler_tree::Member)| ConfiguredMember {
         id: id.get(),
         role: member.spec.role.to_string(),
@@ -328,12 +328,12 @@ fn rates(statuses: &[MemberStatus]) -> EnsembleRates {
 
 fn totals(context: &Context, statuses: &[MemberStatus]) -> Totals {
     let since_ms = clock::wall_ms() - HOUR_MS;
-    let state = context.server.state.read();
+    let state = context.server.state.summary();
     Totals {
-        znodes: state.node_count(),
-        data_bytes: state.approximate_data_size(),
-        sessions: state.sessions().len(),
-        ephemerals: state.ephemeral_count(),
+        znodes: state.totals.znodes,
+        data_bytes: state.totals.data_bytes,
+        sessions: state.sessions,
+        ephemerals: state.totals.ephemerals,
         watches: statuses.iter().map(|status| status.watches).sum(),
         about_to_expire: statuses.iter().map(|status| status.about_to_expire).sum(),
         expired_last_hour: context.server.recorder.expired_since(since_ms),

@@ -127,8 +127,8 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
 
 /// Returns the other members.
 pub(super) fn others(context: &Context) -> Vec<ServerId> {
-    let (me, state) = (context.server.recorder.server(), context.server.state.read());
-    state.membership().by_id(&state.membership().members).into_keys().filter(|&id| id != me).collect()
+    let (me, membership) = (context.server.recorder.server(), context.server.state.membership());
+    membership.by_id(&membership.members).into_keys().filter(|&id| id != me).collect()
 }
 
 /// Sends a query to these servers concurrently, and waits for their replies.

@@ -6,6 +6,7 @@ use hyper::StatusCode;
 use ostler_config::Word;
 use ostler_diagnosis::health::Problem;
 use ostler_platform::clock;
+use ostler_tree::Totals;
 use ostler_types::ServerId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -20,6 +21,7 @@ use super::peer_query::{NoAnswer, PeerQuery, query_each};
 use super::{ApiResponse, Call};
 use crate::http::Context;
 use crate::metrics::{self, Metrics, Number};
+use crate::state_reader::StateSummary;
 
 /// A server's description of itself.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -84,15 +86,8 @@ impl Details {
         let server = &context.server;
         let (status, sizes, usage) =
             (server.metrics.status(), server.data_sizes(), server.resources.memory().usage());
-        let (data_bytes, znodes, zxid, leader) = {
-            let state = server.state.read();
-            (
-                state.approximate_data_size(),
-                state.node_count(),
-                state.last_zxid(),
-                leader(&status, state.membership()),
-            )
-        };
+        let StateSummary { zxid, totals: Totals { data_bytes, znodes, .. }, .. } = server.state.summary();
+        let leader = leader(&status, &server.state.membership());
         let data = &server.config.data;
         let disks = [
             disk("dataDir", &data.data_dir, sizes.snapshot_bytes),

@@ -334,14 +334,13 @@ pub(super) fn parse(id: &str) -> Result<SessionId> {
 
 /// Returns this server's record of a session.
 pub(super) fn record(session: SessionId, context: &Context) -> Option<Record> {
-    let json = context.server.recorder.describe(session, &context.server.state.read(), clock::now())?;
+    let json = context.server.state.session_record(&context.server.recorder, session)?;
     serde_json::from_slice(&json).ok()
 }
 
 /// Returns this server's record of a session as JSON, in reply to a peer's query.
 pub(super) fn record_of(session: &str, context: &Context) -> Option<serde_json::Value> {
-    let json =
-        context.server.recorder.describe(parse(session).ok()?, &context.server.state.read(), clock::now())?;
+    let json = context.server.state.session_record(&context.server.recorder, parse(session).ok()?)?;
     serde_json::from_slice(&json).ok()
 }
 

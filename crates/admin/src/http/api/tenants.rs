@@ -4,14 +4,13 @@ pub(super) mod changes;
 
 use std::collections::BTreeMap;
 
-use ostler_tree::{TENANTS_ROOT, Tenant};
+use ostler_tree::Tenant;
 use ostler_types::AuthId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::caller::Caller;
 use super::error::Result;
-use super::tree::settled;
 use super::{ApiResponse, Call};
 use crate::http::Context;
 
@@ -44,7 +43,7 @@ pub(super) fn list(call: &Call, caller: &Caller, context: &Context) -> Result<Ap
     let [text, after] = ["text", "after"].map(|name| query.text(name).unwrap_or_default());
     let limit = query.limit()?;
     query.finish()?;
-    let all = settled(context, TENANTS_ROOT).tenants().clone();
+    let all = context.server.state.read().tenants().clone();
     let later = all.iter().skip_while(|tenant| *tenant.name <= *after);
     let mut found = later.filter(|tenant| tenant.name.contains(&text) || tenant.subtree.contains(&text));
     let page: Vec<_> = found.by_ref().take(limit).map(|tenant| describe(tenant, caller, context)).collect();

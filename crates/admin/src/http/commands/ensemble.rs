@@ -31,8 +31,7 @@ pub(super) fn leader(server: &ServerHandle) -> Option<Leader> {
 
 /// Returns the server id and addresses of a node.
 fn member(server: &ServerHandle, node: NodeId) -> Option<(i64, ServerSpec)> {
-    let state = server.state.read();
-    let membership = state.membership();
+    let membership = server.state.membership();
     let slot = membership.server_of(node)?;
     let spec = membership.members.get(&slot)?.spec.clone();
     Some((membership.id_of(slot).get(), spec))
@@ -80,8 +79,7 @@ struct Voter {
 
 /// Returns the voters. The view is empty on a standalone server.
 pub(super) fn voting_view(server: &ServerHandle) -> VotingView {
-    let state = server.state.read();
-    let membership = state.membership();
+    let membership = server.state.membership();
     let voters = membership.members.iter().filter(|(_, member)| member.spec.votes());
     let voter = |spec: &ServerSpec| Voter {
         server_addresses: spec.addresses.iter().map(quorum_address).collect(),
@@ -112,7 +110,7 @@ pub(super) fn zabstate(server: &ServerHandle) -> ZabState {
     let ServerConfig { ensemble, .. } = &server.config;
     let ensemble = ensemble.as_ref().filter(|_| !server.config.is_standalone());
     let own = ensemble.map(|ensemble| ensemble.this());
-    let Zxid(zxid) = server.state.read().last_zxid();
+    let Zxid(zxid) = server.state.summary().zxid;
     ZabState {
         myid: ensemble.map_or(0, |ensemble| ensemble.server_id.get()),
         is_leader: mode == Some(Mode::Leader),

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use ostler_diagnosis::Life;
 use ostler_diagnosis::events::{Client, Ephemeral, Listing, LostSession};
-use ostler_engine::{CHILDREN_AT_ONCE, ListedSession};
+use ostler_engine::ListedSession;
 use ostler_peers::AskError;
 use ostler_platform::clock;
-use ostler_tree::{Listed, ListingCursor, Owner};
+use ostler_tree::Owner;
 use ostler_types::{ServerId, SessionId, Zxid};
 
 use super::super::peer_query::{Failure, PeerQuery, others, query_each};
@@ -22,7 +22,7 @@ const RECORD_TIMEOUT: Duration = Duration::from_millis(500);
 /// Number of sessions handled per acquisition of a lock.
 const SESSIONS_PER_LOCK: usize = 250;
 /// A parent with more children is not listed.
-const MAX_CHILDREN: usize = 100_000;
+const MAX_CHILDREN: u32 = 100_000;
 /// Maximum number of new sessions that one server reports at a time.
 const MAX_OPENED: usize = 20_000;
 /// A new session counts as a return at this age. Those of commands and probes end sooner.
@@ -49,7 +49,7 @@ fn is_writer(context: &Context) -> bool {
     let is_older = |leader| older.contains(&leader);
     let leaves_it = |peer: &ServerId| is_older(peer.get()) || peer.get() > server.server_id();
     status.is_leader
-        || (reading::leader(&status, server.state.read().membership()).is_some_and(is_older)
+        || (reading::leader(&status, &server.state.membership()).is_some_and(is_older)
             && server.peers().is_some_and(|peers| peers.connected().iter().all(leaves_it)))
 }
 
@@ -150,40 +150,27 @@ fn paced(next: Option<Instant>, work: impl FnOnce()) -> Option<Instant> {
     Some(Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE))
 }
 
-/// Lists the children of a znode, and returns its `pzxid` too. Returns `None` if that is still `known`, or if children
-/// were deleted between two parts of the listing.
+/// Lists the children of a znode, and returns its `pzxid` too. Returns `None` if that is still `known`.
 fn list(path: &str, known: Option<Zxid>, context: &Context) -> Option<(Zxid, Listing)> {
-    let (mut cursor, mut ephemerals) = (ListingCursor::default(), Vec::new());
-    let mut child = format!("{}/", path.trim_end_matches('/'));
-    let prefix = child.len();
-    loop {
-        let state = context.server.state.read();
-        let parent = state.lookup(path);
-        let (pzxid, children) =
-            parent.map_or((Zxid::ZERO, 0), |parent| (parent.stat().pzxid, parent.children().len()));
-        if known == Some(pzxid) || !state.is_settled_at(path) {
-            return None;
-        }
-        let add = |name: &str| {
-            child.replace_range(prefix.., name);
-            let znode = state.lookup(&child).filter(|znode| matches!(znode.owner(), Owner::Ephemeral(_)));
-            ephemerals.extend(
-                znode.map(|znode| znode.stat()).map(|stat| Ephemeral::new(name, stat.czxid.0, stat.ctime)),
-            );
-        };
-        let is_listed = children <= MAX_CHILDREN;
-        let listed = parent
-            .filter(|_| is_listed)
-            .map(|parent| parent.list_children(&mut cursor, CHILDREN_AT_ONCE, add));
-        match listed {
-            Some(Listed::More) => continue,
-            Some(Listed::Outdated) => return None,
-            Some(Listed::All) => {}
-            None => ephemerals.clear(),
-        }
-        let (zxid, ephemerals) = (state.last_zxid().0, is_listed.then_some(ephemerals));
-        return Some((pzxid, Listing { zxid, children: children as u32, ephemerals }));
+    let tree = context.server.state.pin();
+    let (zxid, parent) =
+        tree.read(|view| (view.zxid(), view.lookup(path).map(|parent| (parent, view.stat(parent))))).ok()?;
+    let (pzxid, children) =
+        parent.map_or((Zxid::ZERO, 0), |(_, stat)| (stat.pzxid, stat.num_children as u32));
+    if known == Some(pzxid) {
+        return None;
     }
+    let mut ephemerals = (children <= MAX_CHILDREN).then(Vec::new);
+    if let (Some((parent, _)), Some(ephemerals)) = (parent, &mut ephemerals) {
+        let listed = tree.for_each_child(parent, |view, child| {
+            if matches!(view.owner(child), Owner::Ephemeral(_)) {
+                let stat = view.stat(child);
+                ephemerals.push(Ephemeral::new(view.name(child), stat.czxid.0, stat.ctime));
+            }
+        });
+        listed.ok()?;
+    }
+    Some((pzxid, Listing { zxid: zxid.0, children, ephemerals }))
 }
 
 /// Returns the live sessions that this server opened after `from_ms` and until `until_ms`, with their times.

@@ -14,7 +14,6 @@ use serde_json::json;
 use super::super::caller::Caller;
 use super::super::error::{ApiError, Result};
 use super::super::local_session::Session;
-use super::super::tree::settled;
 use super::super::{ApiResponse, Call};
 use super::{Resource, describe};
 use crate::http::Context;
@@ -145,7 +144,7 @@ fn execute(caller: &Caller, context: &Context, plan: impl Fn(&State) -> Result<P
     let mut session = Session::open(caller, &context.server)?;
     let mut refusal: Option<(Vec<TenantWrite>, ErrorCode, String)> = None;
     for _ in 0..ATTEMPTS {
-        let (tenant, writes) = plan(&settled(context, TENANTS_ROOT))?;
+        let (tenant, writes) = plan(&context.server.state.read())?;
         if refusal.as_ref().is_some_and(|(tried, ..)| *tried == writes) {
             break;
         }

@@ -2,26 +2,22 @@
 
 use std::collections::BinaryHeap;
 
-use ostler_engine::CHILDREN_AT_ONCE;
-use ostler_tree::{Listed, ListingCursor, State, ZnodeRef};
+use ostler_tree::{View, ZnodeKey};
 use ostler_types::Perms;
 use serde::Serialize;
 
 use super::super::caller::Caller;
 use super::super::error::Result;
 use super::super::{ApiResponse, Call};
-use super::{Kind, child, readable, settled};
+use super::{Kind, readable};
 use crate::http::Context;
+use crate::state_reader::PinnedTree;
 
-/// Number of listing attempts. Concurrent deletes restart a listing; the last attempt runs under a single lock
-/// acquisition.
-const MAX_ATTEMPTS: u32 = 5;
-
-/// One page of child names.
+/// One page of children.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Names {
-    /// Sorted.
-    pub(super) names: Vec<String>,
+    /// Sorted by name.
+    pub(super) names: Vec<(String, ZnodeKey)>,
     /// Number of children that match the prefix.
     pub(super) total: usize,
     pub(super) has_more: bool,
@@ -37,43 +33,24 @@ pub(super) struct Selection<'w> {
 }
 
 /// Collects a page of names in one pass over the children. Memory use is bounded by the page size.
-pub(super) fn names(
-    context: &Context,
-    caller: &Caller,
-    path: &str,
-    selection: Selection<'_>,
-) -> Result<Names> {
-    let (mut cursor, mut attempts) = (ListingCursor::default(), 1);
-    let (mut first, mut total) = (BinaryHeap::new(), 0);
-    loop {
-        let state = settled(context, path);
-        let znode = readable(&state, path, caller)?;
-        let at_once = if attempts < MAX_ATTEMPTS { CHILDREN_AT_ONCE } else { usize::MAX };
-        let listed = znode.list_children(&mut cursor, at_once, |name| {
-            if !name.starts_with(selection.prefix) {
-                return;
-            }
-            total += 1;
-            let is_wanted = name > selection.after || selection.after.is_empty();
-            // Keep one extra name to detect whether another page follows.
-            let fits =
-                first.len() <= selection.limit || first.peek().is_some_and(|last: &String| name < &**last);
-            if is_wanted && fits {
-                first.push(name.to_owned());
-                if first.len() > selection.limit + 1 {
-                    first.pop();
-                }
-            }
-        });
-        match listed {
-            Listed::More => {}
-            Listed::All => break,
-            Listed::Outdated => {
-                (total, attempts) = (0, attempts + 1);
-                first.clear();
+pub(super) fn names(tree: &PinnedTree<'_>, parent: ZnodeKey, selection: Selection<'_>) -> Result<Names> {
+    let (mut first, mut total) = (BinaryHeap::<(String, ZnodeKey)>::new(), 0);
+    tree.for_each_child(parent, |view, child| {
+        let name = view.name(child);
+        if !name.starts_with(selection.prefix) {
+            return;
+        }
+        total += 1;
+        let is_wanted = name > selection.after || selection.after.is_empty();
+        // Keep one extra name to detect whether another page follows.
+        let fits = first.len() <= selection.limit || first.peek().is_some_and(|(last, _)| name < &**last);
+        if is_wanted && fits {
+            first.push((name.to_owned(), child));
+            if first.len() > selection.limit + 1 {
+                first.pop();
             }
         }
-    }
+    })?;
     let mut names = first.into_sorted_vec();
     let has_more = names.len() > selection.limit;
     names.truncate(selection.limit);
@@ -107,9 +84,9 @@ struct ChildSummary {
 }
 
 impl ChildSummary {
-    fn of(state: &State, znode: &ZnodeRef<'_>, caller: &Caller) -> Option<ChildSummary> {
-        let stat = state.is_allowed(znode, Perms::READ, &caller.identities).then(|| znode.stat())?;
-        let kind = Kind::of(znode);
+    fn of(view: &View<'_>, znode: ZnodeKey, caller: &Caller) -> Option<ChildSummary> {
+        let stat = view.allows(znode, Perms::READ, &caller.identities).then(|| view.stat(znode))?;
+        let kind = Kind::of(view.owner(znode));
         Some(ChildSummary {
             kind,
             bytes: stat.data_length,
@@ -125,15 +102,13 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
     let [prefix, after] = ["prefix", "after"].map(|name| query.text(name).unwrap_or_default());
     query.finish()?;
     let selection = Selection { prefix: &prefix, after: &after, limit };
-    let Names { names, total, has_more } = names(context, caller, &path, selection)?;
-    let next = names.last().filter(|_| has_more).cloned();
-    let state = context.server.state.read();
-    // Skip children that were deleted after the listing.
-    let shown = |name: String| {
-        let znode = state.lookup(&child(&path, &name))?;
-        Some(Child { summary: ChildSummary::of(&state, &znode, caller), name })
-    };
-    let children = names.into_iter().filter_map(shown).collect();
-    drop(state);
+    let tree = context.server.state.pin();
+    let parent = tree.read(|view| readable(view, &path, caller))??;
+    let Names { names, total, has_more } = names(&tree, parent, selection)?;
+    let next = names.last().filter(|_| has_more).map(|(name, _)| name.clone());
+    let children = tree.read(|view| {
+        let shown = |(name, child)| Child { name, summary: ChildSummary::of(view, child, caller) };
+        names.into_iter().map(shown).collect()
+    })?;
     ApiResponse::json(&Page { path: &path, total, children, next })
 }

@@ -54,7 +54,7 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
     query.finish()?;
     let text = text
         .ok_or_else(|| ApiError::bad_request("the parameter text is missing: specify the search string"))?;
-    readable(&context.server.state.read(), &top, caller)?;
+    readable(&context.server.state.read().view(), &top, caller)?;
     let search = Search { top, text: text.into_bytes(), place, limit };
     ApiResponse::json(&search.run(context, caller, ScanCursor::at(after)))
 }
@@ -88,7 +88,7 @@ impl Search {
                     && znode.is_in(&top)
                     && is_listable(&state, &znode, &top, caller)
                 {
-                    let (path, kind) = (znode.path(), Kind::of(&znode));
+                    let (path, kind) = (znode.path(), Kind::of(znode.owner()));
                     page.found.push(Found {
                         path,
                         place,

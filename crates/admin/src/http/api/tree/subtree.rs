@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use ostler_types::SessionId;
+use ostler_tree::{Owner, View, ZnodeKey};
+use ostler_types::{Perms, SessionId};
 use serde::Serialize;
 
 use super::super::caller::Caller;
 use super::super::error::Result;
 use super::super::{ApiResponse, Call};
 use super::children::{self, Names, Selection};
-use super::{child, owner, readable, settled};
+use super::{child, readable};
 use crate::http::Context;
 
 /// Maximum number of znodes that one request visits.
@@ -33,45 +34,39 @@ impl Subtree {
     /// Visits at most `limit` znodes.
     pub(super) fn walk(context: &Context, caller: &Caller, top: &str, limit: usize) -> Result<Subtree> {
         let mut found = Subtree::default();
-        let mut left = vec![top.to_owned()];
-        while let Some(path) = left.pop() {
-            if found.paths.len() == limit {
-                left.push(path);
-                break;
-            }
-            let is_parent = {
-                let state = settled(context, &path);
-                match readable(&state, &path, caller) {
-                    Ok(znode) => {
-                        found.bytes += znode.data().unwrap_or_default().len() as u64;
-                        found.ephemerals += u64::from(owner(&znode).is_some());
-                        found.sessions.extend(owner(&znode));
-                        znode.children().len() > 0
-                    }
-                    Err(refusal) if path == top => return Err(refusal),
-                    // Skip a znode that was deleted concurrently. Treat an unreadable znode as a leaf.
-                    Err(_) if state.lookup(&path).is_none() => continue,
-                    Err(_) => false,
-                }
-            };
-            if is_parent {
+        let tree = context.server.state.pin();
+        let mut left = vec![(top.to_owned(), tree.read(|view| readable(view, top, caller))??)];
+        while found.paths.len() < limit
+            && let Some((path, znode)) = left.pop()
+        {
+            if tree.read(|view| found.count(view, znode, caller))? {
                 let remaining = limit.saturating_sub(found.paths.len() + left.len()).max(1);
                 let selection = Selection { limit: remaining, ..Selection::default() };
-                let Ok(Names { names, has_more, .. }) = children::names(context, caller, &path, selection)
-                else {
-                    continue;
-                };
-                left.extend(names.iter().rev().map(|name| child(&path, name)));
+                let Names { names, has_more, .. } = children::names(&tree, znode, selection)?;
+                left.extend(names.iter().rev().map(|(name, znode)| (child(&path, name), *znode)));
                 if has_more {
                     found.mark_unfinished(&path);
                 }
             }
             found.paths.push(path);
         }
-        for path in &left {
+        for (path, _) in &left {
             found.mark_unfinished(&path[..path.rfind('/').unwrap_or(0).max(1)]);
         }
         Ok(found)
+    }
+
+    /// Adds a znode to the totals, and returns whether it has children. An unreadable znode counts as an empty leaf.
+    fn count(&mut self, view: &View<'_>, znode: ZnodeKey, caller: &Caller) -> bool {
+        if !view.allows(znode, Perms::READ, &caller.identities) {
+            return false;
+        }
+        self.bytes += view.data(znode).unwrap_or_default().len() as u64;
+        if let Owner::Ephemeral(session) = view.owner(znode) {
+            self.ephemerals += 1;
+            self.sessions.insert(session);
+        }
+        view.child_count(znode) > 0
     }
 
     /// Records that a child of `path` was not visited, so neither `path` nor its ancestors can be deleted yet.

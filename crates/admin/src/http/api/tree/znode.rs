@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::super::caller::Caller;
 use super::super::error::{ApiError, Result};
 use super::super::{ApiResponse, Call};
-use super::{Kind, readable, settled};
+use super::{Kind, readable};
 use crate::http::{Context, reply};
 
 /// Default limit for the bytes of data in a response.
@@ -164,16 +164,16 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
     let mut query = call.query();
     let (path, limit) = (query.path(None)?, query.number("most_bytes")?.unwrap_or(DEFAULT_DATA_LIMIT));
     query.finish()?;
-    let state = settled(context, &path);
+    let state = context.server.state.read();
     let znode = state.lookup(&path).ok_or_else(|| ApiError::no_node(&path))?;
     let may = may(&state, &znode, caller);
     if !may.contains(&"read") && !may.contains(&"admin") {
-        readable(&state, &path, caller)?;
+        readable(&state.view(), &path, caller)?;
     }
     let is_readable = may.contains(&"read");
     let data = znode.data().filter(|_| is_readable).map(|data| Data::of(data, limit));
     let shown = Znode {
-        kind: Kind::of(&znode),
+        kind: Kind::of(znode.owner()),
         data,
         stat: is_readable.then(|| znode.stat().into()),
         acl: state.acl_shown_to(&znode, &caller.identities).iter().map(AclJson::of).collect(),
@@ -190,8 +190,8 @@ pub(in super::super) fn download(call: &Call, caller: &Caller, context: &Context
     let mut query = call.query();
     let path = query.path(None)?;
     query.finish()?;
-    let state = settled(context, &path);
-    let data = readable(&state, &path, caller)?.data().unwrap_or_default().to_vec();
+    let state = context.server.state.read();
+    let data = state.view().data(readable(&state.view(), &path, caller)?).unwrap_or_default().to_vec();
     drop(state);
     let mut response = reply(StatusCode::OK, "application/octet-stream", data);
     let headers = response.headers_mut();

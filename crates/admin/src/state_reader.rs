@@ -1,0 +1,158 @@
+//! The only access of this crate to the replicated state, so that no report can show half of a transaction.
+//!
+//! The core releases the lock between the steps of a [long command](ostler_tree::incremental_apply). A reader of znodes
+//! waits for the end of that command. Whatever probes need is available at once, as of the last complete command.
+
+use std::time::Duration;
+
+use ostler_engine::{CHILDREN_AT_ONCE, Recorder, SharedState};
+use ostler_platform::clock;
+use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
+use ostler_types::{LogIndex, SessionId, Zxid};
+use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
+
+/// Interval between checks for the end of a long command: the time of about ten of its steps.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Reads the results of complete commands.
+#[derive(Clone)]
+pub struct StateReader(SharedState);
+
+/// The position and size of the state.
+pub(crate) struct StateSummary {
+    pub(crate) zxid: Zxid,
+    pub(crate) applied: LogIndex,
+    pub(crate) sessions: usize,
+    pub(crate) totals: Totals,
+    pub(crate) history_bytes: usize,
+    pub(crate) history_oldest_ms: Option<i64>,
+}
+
+/// The znodes after one command, for a read that takes the lock several times. Later writes keep the old versions of
+/// their znodes until this is dropped, so its lifetime must not depend on a client.
+pub(crate) struct PinnedTree<'s> {
+    state: &'s SharedState,
+    pin: Pin,
+}
+
+/// A snapshot from the leader has replaced the state of a [`PinnedTree`].
+#[derive(Debug)]
+pub(crate) struct Replaced;
+
+impl StateReader {
+    pub fn new(state: SharedState) -> StateReader {
+        StateReader(state)
+    }
+
+    /// Locks the state, after waiting for the end of a long command. That can take seconds, so asynchronous tasks must
+    /// not call this.
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
+        loop {
+            let state = self.0.read();
+            if state.is_settled() {
+                return state;
+            }
+            drop(state);
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Pins the current znodes. Waits as [`read`](Self::read) does.
+    pub(crate) fn pin(&self) -> PinnedTree<'_> {
+        PinnedTree { state: &self.0, pin: self.read().pin() }
+    }
+
+    /// Does not wait.
+    pub(crate) fn summary(&self) -> StateSummary {
+        let state = self.0.read();
+        StateSummary {
+            zxid: state.last_zxid(),
+            applied: state.applied_index(),
+            sessions: state.sessions().len(),
+            totals: state.totals(),
+            history_bytes: state.history_bytes(),
+            history_oldest_ms: state.history_oldest_ms(),
+        }
+    }
+
+    /// Does not wait: long commands do not change the membership.
+    pub(crate) fn membership(&self) -> MappedRwLockReadGuard<'_, Membership> {
+        RwLockReadGuard::map(self.0.read(), State::membership)
+    }
+
+    /// Returns the recorder's record of a session. Does not wait: a session ends in the last step of its command.
+    pub(crate) fn session_record(&self, recorder: &Recorder, session: SessionId) -> Option<Vec<u8>> {
+        recorder.describe(session, &self.0.read(), clock::now())
+    }
+}
+
+impl PinnedTree<'_> {
+    /// Calls `read` under the lock.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> Result<T, Replaced> {
+        self.state.read().view_at(&self.pin).map(|view| read(&view)).ok_or(Replaced)
+    }
+
+    /// Visits the children of a znode in no particular order, and releases the lock after every few thousand.
+    pub(crate) fn for_each_child(
+        &self,
+        parent: ZnodeKey,
+        mut visit: impl FnMut(&View<'_>, ZnodeKey),
+    ) -> Result<(), Replaced> {
+        let mut next = self.read(|view| view.first_child(parent))?;
+        while next.is_some() {
+            next = self.read(|view| {
+                let mut children = std::iter::successors(next, |&child| view.next_sibling(child));
+                children.by_ref().take(CHILDREN_AT_ONCE).for_each(|child| visit(view, child));
+                children.next()
+            })?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_tree::{AclEntry, Command, Operation, Outcome};
+    use ostler_types::{Generation, NodeKind, Sequence, Slot, WriteId};
+
+    use super::*;
+
+    fn create(path: &str) -> Operation<'_> {
+        let (acl, kind) = (Some(AclEntry::open()), NodeKind::Plain);
+        Operation::Create { path, data: None, acl, flags: 0, kind, want_stat: false }
+    }
+
+    /// Opens a session, and returns a function that applies its writes.
+    fn writer(state: &SharedState) -> impl FnMut(Operation<'_>) {
+        let (server, boot) = (Slot(1), 1);
+        state.write().apply(&Command::RegisterBoot { server, boot, nonce: 1 }, None);
+        let open =
+            Command::CreateSession { server, boot, number: 1, timeout_ms: 10_000, secret_hash: [0; 32] };
+        let Outcome::SessionCreated { session, .. } = state.write().apply(&open, None) else { panic!() };
+        let mut id = WriteId { session, generation: Generation(1), sequence: Sequence(0) };
+        move |operation| {
+            id.sequence = id.sequence.next();
+            state.write().apply(&Command::Write { id, auth: &[], operation }, None);
+        }
+    }
+
+    #[test]
+    fn a_long_listing_shows_the_pinned_children_until_the_state_is_replaced() {
+        let state = SharedState::default();
+        let (reader, mut write) = (StateReader::new(state.clone()), writer(&state));
+        let paths: Vec<String> = (0..=2 * CHILDREN_AT_ONCE).map(|number| format!("/p/{number}")).collect();
+        write(create("/p"));
+        paths.iter().for_each(|path| write(create(path)));
+        let tree = reader.pin();
+        let parent = tree.read(|view| view.lookup("/p")).unwrap().unwrap();
+        write(Operation::Delete { path: &paths[CHILDREN_AT_ONCE], version: -1 });
+        write(create("/p/later"));
+
+        let mut listed = Vec::new();
+        tree.for_each_child(parent, |view, child| listed.push(view.path(child))).unwrap();
+        assert!(listed == paths);
+
+        *state.write() = State::new();
+        assert!(tree.for_each_child(parent, |_, _| ()).is_err());
+    }
+}

@@ -1,0 +1,92 @@
+//! Reads while a command is applied in steps.
+
+use std::sync::mpsc::channel;
+use std::time::Duration;
+
+use ostler_tree::incremental_apply::{self, StateLock};
+use ostler_tree::{AclEntry, Command, KeeperOperation, Operation, Outcome, State};
+use ostler_types::{Generation, NodeKind, Sequence, Slot, WriteId};
+use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
+use serde_json::{Value, json};
+
+use crate::support::World;
+
+const CHILDREN: usize = 1_000;
+/// How long the delete pauses. Release 0.3.0 stopped waiting after two seconds.
+const PAUSE: Duration = Duration::from_millis(2_500);
+
+/// Holds the lock of a running server's state in place of its core, and calls `midway` when half of the children are deleted.
+struct Applier<'s, F> {
+    guard: Option<RwLockWriteGuard<'s, State>>,
+    midway: Option<F>,
+}
+
+impl<F: FnOnce()> StateLock for Applier<'_, F> {
+    fn state(&mut self) -> &mut State {
+        self.guard.as_mut().unwrap()
+    }
+
+    fn pause(&mut self) {
+        let is_midway = self.state().node_count() < CHILDREN / 2;
+        if let Some(midway) = self.midway.take_if(|_| is_midway) {
+            // Admits readers, but not the core.
+            let guard = RwLockWriteGuard::downgrade_to_upgradable(self.guard.take().unwrap());
+            midway();
+            self.guard = Some(RwLockUpgradableReadGuard::upgrade(guard));
+        }
+    }
+
+    fn released<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        work()
+    }
+
+    fn is_watched(&self) -> bool {
+        false
+    }
+}
+
+/// Creates `/big` with its children, and returns the command that deletes them.
+fn fill(state: &mut State) -> Command<'static> {
+    let (server, boot) = (Slot(9), 1);
+    state.apply(&Command::RegisterBoot { server, boot, nonce: 1 }, None);
+    let open = Command::CreateSession { server, boot, number: 1, timeout_ms: 60_000, secret_hash: [0; 32] };
+    let Outcome::SessionCreated { session, .. } = state.apply(&open, None) else { panic!("no session") };
+    let mut id = WriteId { session, generation: Generation(1), sequence: Sequence(1) };
+    for path in ["/big".to_owned()].into_iter().chain((0..CHILDREN).map(|number| format!("/big/n{number}"))) {
+        let (acl, kind) = (Some(AclEntry::open()), NodeKind::Plain);
+        let operation = Operation::Create { path: &path, data: None, acl, flags: 0, kind, want_stat: false };
+        state.apply(&Command::Write { id, auth: &[], operation }, None);
+        id.sequence = id.sequence.next();
+    }
+    let operation = Operation::Keeper(KeeperOperation::RemoveRecursive { path: "/big", limit: u32::MAX });
+    Command::Write { id, auth: &[], operation }
+}
+
+#[test]
+fn no_response_shows_half_of_a_recursive_delete() {
+    let world = &World::new("");
+    assert_eq!(world.ask("POST", "znode", &[], &json!({ "path": "/small" })).status, 201);
+    let state = world.server.state();
+    let mut guard = state.write();
+    let delete = fill(&mut guard);
+    let znodes = guard.node_count();
+    let targets = ["znode/children?path=/big", "znode/subtree?path=/big", "search?path=/big&text=n"];
+    let (sender, replies) = channel();
+
+    std::thread::scope(|scope| {
+        let midway = || {
+            for target in targets {
+                let sender = sender.clone();
+                scope
+                    .spawn(move || sender.send((target, world.ask("GET", target, &[], &Value::Null).status)));
+            }
+            assert_eq!(replies.recv_timeout(PAUSE).ok(), None, "a reply during the delete");
+            assert_eq!(world.get("overview", &[])["totals"]["znodes"], znodes);
+        };
+        let mut applier = Applier { guard: Some(guard), midway: Some(midway) };
+        incremental_apply::apply(&mut applier, &delete, &mut Vec::new());
+        assert!(applier.midway.is_none(), "the delete did not pause");
+    });
+
+    assert_eq!(replies.try_iter().map(|(_, status)| status).collect::<Vec<_>>(), [404; 3]);
+}

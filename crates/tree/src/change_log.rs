@@ -375,7 +375,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::listing::tests::Writer;
+    use crate::test_writer::Writer;
     use crate::{AclEntry, KeeperOperation, Operation};
 
     fn listed(state: &State, after: Zxid) -> Vec<(Zxid, ChangeKind, String)> {

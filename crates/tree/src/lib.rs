@@ -50,7 +50,6 @@ mod import;
 mod in_doubt;
 pub mod incremental_apply;
 mod keeper;
-mod listing;
 mod membership;
 mod outcome;
 mod packed_changes;
@@ -64,6 +63,8 @@ mod settings;
 pub mod snapshot;
 mod state;
 mod tenants;
+#[cfg(test)]
+mod test_writer;
 mod transaction;
 mod tree;
 mod view;
@@ -80,7 +81,6 @@ pub use import::{ImportError, Imported, Importer, NewZnode, Stamp, StoredZnode};
 pub use in_doubt::{InDoubt, WriteOutcome};
 pub use incremental_apply::Totals;
 pub use keeper::{KeeperOperation, KeeperResult, MAX_UNDOABLE_REMOVALS};
-pub use listing::{Listed, ListingCursor};
 pub use membership::{
     LinesDifference, Member, Membership, MembershipChange, PendingChange, PendingReconfig, ReconfigRequest,
     ServerLines, Slots, Step,

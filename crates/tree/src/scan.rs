@@ -91,7 +91,7 @@ impl<'s> ZnodeRef<'s> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::listing::tests::Writer;
+    use crate::test_writer::Writer;
     use crate::{AclEntry, Operation};
     use ostler_types::{NodeKind, Perms};
 

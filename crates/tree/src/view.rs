@@ -168,7 +168,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::listing::tests::Writer;
+    use crate::test_writer::Writer;
     use crate::{AclEntry, KeeperOperation, Operation};
 
     const PATHS: [&str; 9] = ["/a", "/a/a", "/a/b", "/a/c", "/a/a/a", "/a/a/b", "/b", "/b/a", "/c"];

@@ -71,7 +71,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::listing::tests::Writer;
+    use crate::test_writer::Writer;
     use crate::{HistoryLimits, Operation};
 
     const SESSION: SessionId = SessionId(1);

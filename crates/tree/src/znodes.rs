@@ -199,9 +199,6 @@ pub(crate) struct ZnodeStore {
     /// Number of empty chunks that are still allocated.
     spare: usize,
     live: usize,
-    /// Number of removed znodes that were [reinserted](Self::reinsert). A reinserted znode becomes its parent's last
-    /// child.
-    pub(crate) reinsertions: u64,
     index: NameIndex,
     /// Present during a snapshot walk.
     pub(crate) stash: Option<Stash>,
@@ -217,7 +214,6 @@ impl ZnodeStore {
             vacant: Vec::new(),
             spare: 0,
             live: 0,
-            reinsertions: 0,
             index: NameIndex::new(index_seed),
             stash: None,
             pins: Pins::default(),
@@ -374,7 +370,6 @@ impl ZnodeStore {
         if let Some(parent) = parent {
             self.link(parent, id);
         }
-        self.reinsertions += 1;
     }
 
     /// Makes `id` the last child of `parent`, which has none of that name.

@@ -330,7 +330,7 @@ impl SessionStash {
 mod tests {
     use super::*;
     use crate::Operation;
-    use crate::listing::tests::Writer;
+    use crate::test_writer::Writer;
 
     #[test]
     fn a_walk_stashes_only_unwritten_znodes() {

@@ -373,6 +373,7 @@ impl Drop for OpenLink<'_> {
     fn drop(&mut self) {
         self.queue.close();
         self.shared.links.linked.lock().remove(&self.server_id);
+        self.shared.kept_connections.borrow_mut().remove(&self.server_id);
         self.shared.without_secret.borrow_mut().remove(&self.node_id);
         self.shared.emit(PeerEvent::Down { server_id: self.server_id, node_id: self.node_id });
         self.shared.open_links.update(|open| open - 1);

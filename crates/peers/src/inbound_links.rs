@@ -39,6 +39,14 @@ impl InboundLinks {
         self.by_server.iter().map(|(&server_id, incoming)| (server_id, incoming.node_id))
     }
 
+    /// The number of the link from this process, if it has one that is authenticated as `is_proven` says.
+    pub(crate) fn number_of(&self, from: &Myself, is_proven: bool) -> Option<u64> {
+        let link = self.by_server.get(&from.server_id)?;
+        let is_same =
+            (link.node_id, link.incarnation, link.is_proven) == (from.node_id, from.incarnation, is_proven);
+        is_same.then_some(link.number)
+    }
+
     /// Checks a new connection against the existing links. Of two processes with the same node id, the one that answers
     /// at the server's address (`dialed`) is admitted, and otherwise the later one.
     pub(crate) fn admit(&self, hello: &Hello, dialed: Option<&LinkedPeer>) -> Result<(), Refusal> {

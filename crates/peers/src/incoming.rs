@@ -19,6 +19,7 @@ use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal
 use crate::link_reader::LinkReader;
 use crate::log_throttle::Subject;
 use crate::proof::{self, Mac, Transcript};
+use crate::request_connection::RequestConnection;
 use crate::shared::Shared;
 use crate::socket::{self, Stream};
 use crate::{PeerEvent, PeerStatus, certificate, request, snapshot_transfer, tls};
@@ -155,7 +156,10 @@ async fn receive(
                 snapshot_transfer::serve(&shared, &mut stream, &mut frames, ours, server_id, version).await;
             }
         }
-        Purpose::Question => request::answer(&shared, &mut stream, &mut frames, ours).await,
+        Purpose::Question => {
+            request::serve(&shared, RequestConnection { stream, frames, mac: ours }, &hello.from, version)
+                .await
+        }
     }
 }
 

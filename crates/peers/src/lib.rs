@@ -35,6 +35,7 @@ mod membership;
 mod proof;
 mod reassembly;
 mod request;
+mod request_connection;
 mod resolver;
 mod secret;
 mod send_queue;

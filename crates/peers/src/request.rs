@@ -1,4 +1,4 @@
-//! A request to another server and its response, on a separate connection.
+//! Requests to another server and their responses, on a connection that is separate from the link.
 //!
 //! ```text
 //! request   0  version  u8   1
@@ -6,7 +6,8 @@
 //! response  0  kind     u8   1: a part, 2: the end, others: an error
 //!           1  bytes of the response, in a part
 //! ```
-//! Both are sent as frames. Responses are split into parts so that heartbeats can be sent in between.
+//! Both are sent as frames. Responses are split into parts so that heartbeats can be sent in between. A connection
+//! carries one request at a time, and is kept for the next one as long as the link to that server lasts.
 
 use std::io;
 use std::pin::Pin;
@@ -17,16 +18,16 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use ostler_types::ServerId;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::dialer::{AddressSource, connect_to};
-use crate::frame::{FrameReader, write_frame};
-use crate::hello::Purpose;
+use crate::frame::ReadError;
+use crate::hello::{Myself, Purpose};
 use crate::links::LinkedPeer;
-use crate::proof::Mac;
+use crate::request_connection::RequestConnection;
 use crate::shared::Shared;
 
 /// Timeout from a request to the end of its response.
@@ -38,6 +39,10 @@ pub const MAX_ANSWER_BYTES: usize = 16 << 20;
 const PART_BYTES: usize = 256 << 10;
 /// First protocol version that supports requests.
 const REQUEST_VERSION: u16 = 4;
+/// First protocol version in which a connection carries more than one request.
+const REUSE_VERSION: u16 = 8;
+/// Time after which an unused connection is closed. Servers copy each other's journals every two seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Frame types of a response.
 mod kind {
@@ -139,54 +144,90 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, request: &[u8]) -> R
         return Err(AskError::Older(server_id));
     }
     let failed = |cause: &dyn std::fmt::Display| AskError::Failed { server_id, cause: cause.to_string() };
-    let connection =
-        connect_to(shared, server_id, address, AddressSource::Unverified, Purpose::Question).await;
-    let mut connection = connection.map_err(|error| failed(&error))?;
-    let [mut mac, theirs] = connection.confirm().await.map_err(|error| failed(&error))?;
-    let (mut stream, mut frames) = (connection.stream, connection.frames);
-    frames.expect(theirs);
-    frames.limit_to(1 + PART_BYTES);
-    write_frame(&mut stream, &mut mac, request).await.map_err(|error| failed(&error))?;
+    let kept = shared.kept_connections.borrow_mut().remove(&server_id);
+    let started = match kept {
+        // The peer may have closed the connection in the meantime.
+        Some(kept) => start(kept, request).await.ok(),
+        None => None,
+    };
+    let (mut connection, mut part) = match started {
+        Some(started) => started,
+        None => {
+            let dialed =
+                connect_to(shared, server_id, address, AddressSource::Unverified, Purpose::Question).await;
+            let mut dialed = dialed.map_err(|error| failed(&error))?;
+            let [mac, theirs] = dialed.confirm().await.map_err(|error| failed(&error))?;
+            dialed.frames.expect(theirs);
+            dialed.frames.limit_to(1 + PART_BYTES);
+            let connection = RequestConnection { stream: dialed.stream, frames: dialed.frames, mac };
+            start(connection, request).await.map_err(|error| failed(&error))?
+        }
+    };
     let mut answer = Vec::new();
-    loop {
-        let part = frames.read(&mut stream).await.map_err(|error| failed(&error))?;
-        let cause = match (part[0], &part[1..]) {
-            (kind::PART, bytes) if answer.len() + bytes.len() <= MAX_ANSWER_BYTES => {
-                answer.extend_from_slice(bytes);
-                continue;
-            }
-            (kind::END, _) => return Ok(answer),
-            (kind::PART | kind::TOO_LONG, _) => "its response exceeds 16 MiB",
-            (kind::NOT_UNDERSTOOD, _) => "its release does not support the request",
-            (kind::NOT_READY, _) => "it is still starting",
-            _ => "it failed to handle the request; check its log",
-        };
-        return Err(failed(&cause));
+    while part[0] == kind::PART && answer.len() + part[1..].len() <= MAX_ANSWER_BYTES {
+        answer.extend_from_slice(&part[1..]);
+        part = connection.read().await.map_err(|error| failed(&error))?;
     }
+    let cause = match part[0] {
+        kind::END => {
+            if version >= REUSE_VERSION && shared.links.linked.lock().contains_key(&server_id) {
+                shared.kept_connections.borrow_mut().insert(server_id, connection);
+            }
+            return Ok(answer);
+        }
+        kind::PART | kind::TOO_LONG => "its response exceeds 16 MiB",
+        kind::NOT_UNDERSTOOD => "its release does not support the request",
+        kind::NOT_READY => "it is still starting",
+        _ => "it failed to handle the request; check its log",
+    };
+    Err(failed(&cause))
 }
 
-/// Serves one request on an accepted connection.
-pub async fn answer<S>(shared: &Shared, stream: &mut S, frames: &mut FrameReader, mut mac: Option<Mac>)
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    frames.limit_to(1 + MAX_QUESTION_BYTES);
-    let answered = async {
-        // The peer may cancel before sending the request.
-        let Ok(request) = frames.read(stream).await else { return Ok(()) };
-        match run_handler(shared, request).await {
-            Ok(answer) => {
-                for part in answer.chunks(PART_BYTES) {
-                    write_frame(stream, &mut mac, &[&[kind::PART], part].concat()).await?;
-                }
-                write_frame(stream, &mut mac, &[kind::END]).await?;
-            }
-            Err(kind) => write_frame(stream, &mut mac, &[kind]).await?,
+/// Sends a request, and waits for the first frame of the response.
+async fn start(
+    mut connection: RequestConnection,
+    request: &[u8],
+) -> Result<(RequestConnection, Bytes), ReadError> {
+    connection.write(request).await?;
+    let first = connection.read().await?;
+    Ok((connection, first))
+}
+
+/// Serves the requests of an accepted connection.
+pub(crate) async fn serve(shared: &Shared, mut connection: RequestConnection, from: &Myself, version: u16) {
+    // Whatever revokes a server's access closes its link, so only the first request may do without one.
+    let is_proven = connection.frames.is_marked();
+    let current_link = || shared.connected.borrow().number_of(from, is_proven);
+    let link = current_link().filter(|_| version >= REUSE_VERSION);
+    connection.frames.limit_to(1 + MAX_QUESTION_BYTES);
+    let mut next = next_request(&mut connection, REQUEST_TIMEOUT).await;
+    while let Some(request) = next.take() {
+        // The requesting server reports failures.
+        let Ok(Ok(())) = timeout(REQUEST_TIMEOUT, respond(shared, &mut connection, request)).await else {
+            return;
+        };
+        if link.is_some() {
+            next = next_request(&mut connection, IDLE_TIMEOUT).await.filter(|_| current_link() == link);
         }
-        stream.shutdown().await
-    };
-    // The requesting server reports failures.
-    let _: Result<io::Result<()>, _> = timeout(REQUEST_TIMEOUT, answered).await;
+    }
+    // The connection is closed whether or not the peer learns of it.
+    let _ = timeout(REQUEST_TIMEOUT, connection.stream.shutdown()).await;
+}
+
+async fn next_request(connection: &mut RequestConnection, within: Duration) -> Option<Bytes> {
+    timeout(within, connection.read()).await.ok()?.ok()
+}
+
+async fn respond(shared: &Shared, connection: &mut RequestConnection, request: Bytes) -> io::Result<()> {
+    match run_handler(shared, request).await {
+        Ok(answer) => {
+            for part in answer.chunks(PART_BYTES) {
+                connection.write(&[&[kind::PART], part].concat()).await?;
+            }
+            connection.write(&[kind::END]).await
+        }
+        Err(kind) => connection.write(&[kind]).await,
+    }
 }
 
 /// Runs the handler. Returns the response, or the frame type of the error.

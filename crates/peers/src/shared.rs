@@ -17,6 +17,7 @@ use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
 use crate::inbound_links::InboundLinks;
 use crate::links::Links;
 use crate::log_throttle::{LogThrottle, Subject};
+use crate::request_connection::RequestConnection;
 use crate::resolver::Resolver;
 use crate::secret::Secret;
 use crate::tls::TlsHandshaker;
@@ -68,6 +69,8 @@ pub struct Shared {
     pub answers: Arc<Semaphore>,
     /// Limits concurrent outbound requests.
     pub asking: Semaphore,
+    /// For each linked server, the connection of the last completed request, unless it is in use.
+    pub(crate) kept_connections: RefCell<HashMap<ServerId, RequestConnection>>,
     /// Number of established outbound links.
     pub(crate) open_links: Cell<usize>,
     /// Notified when an outbound link closes.
@@ -103,6 +106,7 @@ impl Shared {
             answering: RefCell::default(),
             answers: Arc::new(Semaphore::new(QUESTIONS)),
             asking: Semaphore::new(QUESTIONS),
+            kept_connections: RefCell::default(),
             open_links: Cell::new(0),
             link_ended: Notify::new(),
         }

@@ -1,5 +1,8 @@
 //! Requests between servers, and their responses.
 
+use std::net::Shutdown;
+
+use super::stalls::relay;
 use super::*;
 
 const SOON: Duration = Duration::from_secs(5);
@@ -65,4 +68,65 @@ fn slow_responses_delay_only_their_requester() {
     assert_eq!(two.send(&one, b"a heartbeat"), Sent::Queued);
     assert_eq!(one.wait_frames(2, 1), ["a heartbeat"]);
     drop(ask_on);
+}
+
+/// A server whose connections to a second server, which echoes requests, are relayed one by one.
+struct Relayed {
+    asking: Server,
+    answering: Server,
+    listener: TcpListener,
+    link: [TcpStream; 2],
+}
+
+impl Relayed {
+    fn new(newest: u16) -> Relayed {
+        let settings = || PeerSettings { versions: Versions { oldest: 1, newest }, ..with_a_secret() };
+        let [mut asking, mut answering] =
+            [1, 2].map(|id| Server::with(settings(), myself(id), PeerStatus::Member));
+        answering.peers.answer_with(Arc::new(|question| question.to_vec()));
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        asking.peers.set_targets(vec![target(2, listener.local_addr().unwrap())]);
+        let link = relay(&listener, answering.address(), u64::MAX);
+        asking.wait_up(2);
+        assert_eq!(asking.send(&answering, b"a heartbeat"), Sent::Queued);
+        answering.wait_frames(1, 1);
+        Relayed { asking, answering, listener, link }
+    }
+
+    /// Makes a request that must open a connection, and returns the sockets of its relay.
+    fn ask_on_a_new_connection(&self) -> [TcpStream; 2] {
+        let asked = self.asking.peers.ask(2.into(), b"new", SOON);
+        let sockets = relay(&self.listener, self.answering.address(), u64::MAX);
+        assert_eq!(asked.wait(), Ok(b"new".to_vec()));
+        sockets
+    }
+}
+
+#[test]
+fn a_connection_carries_further_requests_and_is_replaced_once_it_is_closed() {
+    let servers = Relayed::new(8);
+    let [first, _] = servers.ask_on_a_new_connection();
+    for question in [&b"second"[..], b"", b"fourth"] {
+        assert_eq!(servers.asking.peers.ask(2.into(), question, SOON).wait(), Ok(question.to_vec()));
+    }
+    first.shutdown(Shutdown::Both).unwrap();
+    servers.ask_on_a_new_connection();
+}
+
+#[test]
+fn version_7_has_a_connection_for_each_request() {
+    let servers = Relayed::new(7);
+    let _first = servers.ask_on_a_new_connection();
+    servers.ask_on_a_new_connection();
+}
+
+#[test]
+fn a_kept_connection_is_not_served_after_its_server_has_lost_the_link() {
+    let servers = Relayed::new(8);
+    let _kept = servers.ask_on_a_new_connection();
+    // The relay does not pass on the close, so the asking server keeps its link and its connection.
+    servers.answering.peers.set_targets(Vec::new());
+    assert_eq!(io::copy(&mut &servers.link[1], &mut io::sink()).map(drop).ok(), Some(()));
+    let answer = servers.asking.peers.ask(2.into(), b"?", Duration::from_millis(300)).wait();
+    assert_eq!(answer, Err(AskError::Late(2.into())));
 }

@@ -5,7 +5,7 @@ use std::io::Read;
 use super::*;
 
 /// Relays one connection to `to`, but only the first `limit` bytes from the dialer. Returns the sockets, which stay open.
-fn relay(listener: &TcpListener, to: SocketAddr, limit: u64) -> [TcpStream; 2] {
+pub(super) fn relay(listener: &TcpListener, to: SocketAddr, limit: u64) -> [TcpStream; 2] {
     let sockets = [accept(listener), TcpStream::connect(to).unwrap()];
     for (from, limit) in [(0, limit), (1, u64::MAX)] {
         let [from, mut to] = [from, 1 - from].map(|side| sockets[side].try_clone().unwrap());

@@ -17,6 +17,7 @@ use ostler_types::ServerId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use crate::frame::{FrameReader, MAX_FRAME_BYTES, ReadError, header_of_kind};
 use crate::link_frame::{ACKNOWLEDGED, BUSY};
@@ -61,6 +62,8 @@ pub(crate) struct Links {
     /// Number of links opened so far.
     opened: AtomicU64,
     queue_bytes: usize,
+    /// The origin of the times at which links are checked.
+    epoch: Instant,
     /// The peer of each outbound link.
     pub linked: Mutex<BTreeMap<ServerId, LinkedPeer>>,
     /// Number of snapshots sent to other servers.
@@ -145,6 +148,7 @@ impl Links {
             by_node: Mutex::default(),
             opened: AtomicU64::new(0),
             queue_bytes,
+            epoch: Instant::now(),
             linked: Mutex::default(),
             snapshots_sent: Arc::default(),
         }
@@ -295,9 +299,9 @@ impl Link {
     }
 
     /// Requests acknowledgements periodically, and counts the checks at which one is missing.
-    async fn check_replies(&self) -> LinkEnd {
+    async fn check_replies(&self, epoch: Instant) -> LinkEnd {
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::time::sleep_until(next_check(epoch, Instant::now())).await;
             let mut outbox = self.outbox.lock();
             outbox.queue.request_acknowledgement();
             if outbox.queue.awaits_acknowledgement() {
@@ -309,6 +313,14 @@ impl Link {
             self.wake_task(outbox);
         }
     }
+}
+
+/// Returns the multiple of [`CHECK_INTERVAL`] after `epoch` that is nearest to one interval from now. All links are
+/// therefore checked in one wake-up of the thread.
+fn next_check(epoch: Instant, now: Instant) -> Instant {
+    let latest = now + CHECK_INTERVAL * 3 / 2;
+    let excess = latest.duration_since(epoch).as_nanos() % CHECK_INTERVAL.as_nanos();
+    latest - Duration::from_nanos(excess as u64)
 }
 
 impl From<ReadError> for LinkEnd {
@@ -423,7 +435,7 @@ impl LinkQueue {
             biased;
             () = self.link.overflow.notified() => LinkEnd::Overflow,
             end = self.link.read_replies(reader, theirs) => end,
-            end = self.link.check_replies() => end,
+            end = self.link.check_replies(self.links.epoch) => end,
             end = self.link.write_rest() => end,
         }
     }
@@ -654,5 +666,12 @@ mod tests {
         );
         let _next = links.open(NODE, VERSION);
         assert!(matches!(timeout(TEST_TIMEOUT, task).await, Ok(LinkEnd::Stopped)));
+    }
+
+    #[test]
+    fn checks_fall_on_common_times_and_a_late_one_is_not_repeated_at_once() {
+        let epoch = Instant::now();
+        let next_ms = |now_ms| (next_check(epoch, epoch + Duration::from_millis(now_ms)) - epoch).as_millis();
+        assert_eq!([0, 99, 100, 201, 399].map(next_ms), [200, 200, 400, 400, 600]);
     }
 }

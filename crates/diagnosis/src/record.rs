@@ -56,7 +56,7 @@ pub struct Notes {
 }
 
 /// The latest period in which a server delayed the session's requests.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Slowed {
     pub first_ms: i64,
     pub until_ms: i64,

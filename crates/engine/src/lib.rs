@@ -56,8 +56,8 @@ pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
 pub use ostler_fairness::Tickets;
 pub use ostler_recorder::{
-    CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, Evidence, Finding, LargePacket, ListedSession,
-    Recorder, RecorderSettings, parse_session,
+    CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, Evidence, Finding, LargePacket, Recorder,
+    RecorderSettings, parse_session, record_json,
 };
 pub use ostler_watches::{ConnId, Modes};
 pub use peer::{

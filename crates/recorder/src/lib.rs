@@ -17,6 +17,7 @@ mod ended;
 mod evidence;
 mod identities;
 mod notes;
+mod record_json;
 mod report;
 mod saved;
 
@@ -42,8 +43,9 @@ use identities::IdentityTable;
 pub use identities::display_name;
 pub use notes::LargePacket;
 use notes::Notes;
+pub use record_json::record_json;
 pub use report::Part;
-pub use report::{ListedSession, parse_session};
+pub use report::parse_session;
 pub use saved::LoadError;
 
 /// A gap in the core's loop longer than this is recorded as a stall of the server. Heartbeats are seconds apart.

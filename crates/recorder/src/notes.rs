@@ -1,8 +1,8 @@
 //! Unusual events of a session that do not fit into the compact records of its connections. Most sessions have none.
 
+use ostler_diagnosis::Slowed;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId};
-use serde::Serialize;
 
 use super::connection::Connection;
 use super::{MAX_PATH_BYTES, Recorder, Records, clamp};
@@ -86,19 +86,8 @@ pub(super) struct Incidents {
     pub(super) rejected: Option<(LargePacket, Series)>,
     /// The last large reply, with its connection and time.
     pub(super) reply: Option<(LargePacket, u32, i64)>,
-    /// Not saved: it changes every second, and never ends a session.
+    /// The latest period in which its requests were delayed. Not saved: it changes every second, and never ends a session.
     pub(super) slowed: Option<Slowed>,
-}
-
-/// The latest period in which the session's requests were delayed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Slowed {
-    first_ms: i64,
-    until_ms: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    tenant: Option<Box<str>>,
-    share_wait_ms: u32,
-    limit_wait_ms: u32,
 }
 
 impl Incidents {
@@ -155,8 +144,10 @@ impl Recorder {
         known.take_if(|known| at_ms - known.until_ms > SERIES_MS || known.tenant.as_deref() != tenant);
         let slowed = known.get_or_insert_with(|| Slowed {
             first_ms: at_ms - i64::from(waited_ms),
-            tenant: tenant.map(Box::from),
-            ..Slowed::default()
+            until_ms: at_ms,
+            tenant: tenant.map(str::to_owned),
+            share_wait_ms: 0,
+            limit_wait_ms: 0,
         });
         slowed.until_ms = at_ms;
         let total_ms = if by_limit { &mut slowed.limit_wait_ms } else { &mut slowed.share_wait_ms };

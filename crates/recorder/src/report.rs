@@ -1,18 +1,19 @@
-//! The recorder's reports, as JSON (protocol, "Session records"). Fields are only added; a change of meaning is a
-//! new version.
+//! The recorder's reports, as the types of [`ostler_diagnosis`] and as JSON (protocol, "Session records"). Fields are only
+//! added; a change of meaning is a new version.
 
 use std::sync::atomic::Ordering;
 
+use ostler_diagnosis::{self as diagnosis, CameBack, End, LateHeartbeats, Listed, Packet, Parent, Record};
 use ostler_tree::{EndCause, Session, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot};
-use ostler_wire::proxy::MoveReason;
 use serde::Serialize;
 
 use super::connection::{Connection, end_name};
 use super::ended::Ended;
 use super::identities::IdentityTable;
-use super::notes::{LargePacket, Notes, Series, Slowed};
+use super::notes::{LargePacket, Notes, Series};
+use super::record_json::record_json;
 use super::{Recorder, Records, Stall, clamp};
 
 /// Version of the documents.
@@ -26,155 +27,6 @@ const MAX_LIVE: usize = 4_000;
 const MAX_ENDED: usize = 1_000;
 
 #[derive(Serialize)]
-struct SessionReport<'a> {
-    version: u32,
-    session: String,
-    state: &'static str,
-    /// Id of the responding server.
-    server: i64,
-    /// Start time of that server.
-    up_since_ms: i64,
-    now_ms: i64,
-    /// The session's current or last server.
-    owner: i64,
-    timeout_ms: u32,
-    attached: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    end: Option<EndReport<'a>>,
-    connections: Vec<ConnectionReport<'a>>,
-    stalls: Vec<StallReport>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    notes: Option<NotesReport<'a>>,
-}
-
-#[derive(Serialize)]
-struct NotesReport<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    requested_timeout_ms: Option<u32>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    xids_exhausted: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    displaced: Option<SeriesReport>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    oversized_request: Option<PacketReport<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rejected_reply: Option<PacketReport<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rejections: Option<SeriesReport>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    slowed: Option<&'a Slowed>,
-}
-
-#[derive(Serialize)]
-struct SeriesReport {
-    times: u32,
-    first_ms: i64,
-    until_ms: i64,
-}
-
-#[derive(Serialize)]
-struct PacketReport<'a> {
-    operation: &'static str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    path: &'a str,
-    bytes: u32,
-    at_ms: i64,
-}
-
-#[derive(Serialize)]
-struct EvidenceReport {
-    finding: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    end: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    requested_timeout_ms: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stalled_ms: Option<u32>,
-}
-
-#[derive(Serialize)]
-struct ParentReport<'a> {
-    path: &'a str,
-    deleted: u32,
-    children: u32,
-}
-
-#[derive(Serialize)]
-struct EndReport<'a> {
-    cause: &'static str,
-    at_ms: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    zxid: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_heard_ms: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    silent_ms: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stalled_ms: Option<u32>,
-    ephemerals: u32,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    ephemeral_paths: &'a [Box<str>],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    came_back: Option<LateReconnects>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    parents: Vec<ParentReport<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    peer: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    evidence: Option<EvidenceReport>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    is_clickhouse: bool,
-}
-
-#[derive(Serialize)]
-struct LateReconnects {
-    first_ms: i64,
-    times: u32,
-}
-
-#[derive(Serialize)]
-struct ConnectionReport<'a> {
-    attach: u32,
-    peer: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    identities: Option<&'a str>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    is_proxied: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    move_reason: Option<&'static str>,
-    timeout_ms: u32,
-    opened_ms: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    heard_ms: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    closed_ms: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    end: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    silent_ms: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    late_heartbeats: Option<LateHeartbeats>,
-    finding: &'static str,
-    #[serde(skip_serializing_if = "is_zero")]
-    oversized: u16,
-    #[serde(skip_serializing_if = "is_zero")]
-    throttled: u16,
-}
-
-#[derive(Serialize)]
-struct LateHeartbeats {
-    times: u16,
-    longest_ms: u32,
-    longest_until_ms: i64,
-}
-
-#[derive(Serialize)]
-struct StallReport {
-    until_ms: i64,
-    for_ms: u32,
-}
-
-#[derive(Serialize)]
 struct ServerReport {
     version: u32,
     server: i64,
@@ -182,11 +34,11 @@ struct ServerReport {
 }
 
 #[derive(Serialize)]
-struct ListReport<'a> {
+struct ListReport {
     version: u32,
     server: i64,
     now_ms: i64,
-    sessions: Vec<ListedSession<'a>>,
+    sessions: Vec<Listed>,
     /// Number of sessions in other pages.
     left_out: usize,
     /// Names of the following pages.
@@ -223,61 +75,19 @@ pub fn parse_session(name: &str) -> Option<SessionId> {
     u64::from_str_radix(digits, 16).ok().filter(|_| is_hex).map(|id| SessionId(id as i64))
 }
 
-/// Summary of a session.
-#[derive(Clone, Debug, Serialize)]
-pub struct ListedSession<'a> {
-    /// The session id.
-    pub session: String,
-    /// `live` or `ended`.
-    pub state: &'static str,
-    /// The session's current or last server.
-    pub owner: i64,
-    /// Negotiated timeout.
-    pub timeout_ms: u32,
-    /// The client's address, if it is or was connected to this server, or if the log carries it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub peer: Option<String>,
-    /// The client's identities without credentials, if it is or was connected to this server.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub identities: Option<&'a str>,
-    /// Whether the client uses `ostler proxy`, if it is or was connected to this server.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_proxied: bool,
-    /// Creation time, if the session was created on this server.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub opened_ms: Option<i64>,
-    /// Cause of the session's end.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cause: Option<&'static str>,
-    /// Time of the session's end.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ended_ms: Option<i64>,
-    /// Number of ephemeral znodes that the session owns or owned.
-    pub ephemerals: u32,
-    /// Recent trouble of a live session on this server: `reply_too_large`, `contested`, `oversized_request` or `slowed`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub trouble: Option<&'static str>,
-    /// Number of watched paths, if the client is connected to this server and has any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub watches: Option<u32>,
-    /// Estimated number of those that do not exist, if there are many watches.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub absent_watches: Option<u32>,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires this signature")]
-fn is_zero(count: &u16) -> bool {
-    *count == 0
-}
-
 /// Returns the server id for a slot.
 fn id_of(state: &State, slot: Slot) -> i64 {
     state.membership().id_of(slot).get()
 }
 
 impl Recorder {
-    /// Returns the full record of a session as JSON, or `None` if the session is unknown.
+    /// Returns the [record](Self::record) of a session as JSON.
     pub fn describe(&self, session: SessionId, state: &State, now: MonoTime) -> Option<Vec<u8>> {
+        self.record(session, state, now).map(|record| record_json(session, &record))
+    }
+
+    /// Returns the full record of a session, or `None` if the session is unknown.
+    pub fn record(&self, session: SessionId, state: &State, now: MonoTime) -> Option<Record> {
         let records = self.records.lock();
         let row = state.session(session);
         let known = records.ended.get(&session);
@@ -292,11 +102,11 @@ impl Recorder {
         let is_concerned = |stall: &&Stall| {
             stall.until_ms >= since_ms && stall.until_ms - i64::from(stall.for_ms) <= until_ms
         };
-        let report = SessionReport {
+        let server = self.settings.server.get();
+        Some(Record {
             version: VERSION,
-            session: session.to_string(),
-            state: if row.is_some() { "live" } else { "ended" },
-            server: self.settings.server.get(),
+            state: if row.is_some() { diagnosis::State::Live } else { diagnosis::State::Ended },
+            server,
             up_since_ms: self.since_ms.load(Ordering::Relaxed),
             now_ms: self.wall_ms(now),
             owner: id_of(
@@ -306,16 +116,18 @@ impl Recorder {
             timeout_ms: row.map_or_else(|| ended.map_or(0, |ended| ended.timeout_ms), |row| row.timeout_ms),
             attached: row.map_or_else(|| ended.map_or(0, |ended| ended.attached), |row| row.generation.0),
             end: ended.map(|ended| ended.report()),
-            connections: connections.iter().map(|connection| connection.report(&records.names)).collect(),
+            connections: connections
+                .iter()
+                .map(|connection| connection.report(server, &records.names))
+                .collect(),
             stalls: records
                 .stalls
                 .iter()
                 .filter(is_concerned)
-                .map(|&Stall { until_ms, for_ms }| StallReport { until_ms, for_ms })
+                .map(|&Stall { until_ms, for_ms }| diagnosis::Stall { server, until_ms, for_ms })
                 .collect(),
-            notes: records.notes.get(&session).map(Notes::report),
-        };
-        Some(serde_json::to_vec_pretty(&report).expect("reports always serialize"))
+            notes: records.notes.get(&session).map(Notes::report).unwrap_or_default(),
+        })
     }
 
     /// Calls `visit` with up to `limit` live sessions in id order, starting at `first`. Returns the id of the next
@@ -325,7 +137,7 @@ impl Recorder {
         state: &State,
         first: SessionId,
         limit: usize,
-        mut visit: impl FnMut(ListedSession<'_>),
+        mut visit: impl FnMut(Listed),
     ) -> Option<SessionId> {
         let records = self.records.lock();
         let now_ms = self.wall_ms(MonoTime(self.observed.load(Ordering::Relaxed)));
@@ -341,12 +153,7 @@ impl Recorder {
     }
 
     /// Calls `visit` with each of `sessions` that has ended and is still recorded.
-    pub fn ended_among(
-        &self,
-        state: &State,
-        sessions: &[SessionId],
-        mut visit: impl FnMut(ListedSession<'_>),
-    ) {
+    pub fn ended_among(&self, state: &State, sessions: &[SessionId], mut visit: impl FnMut(Listed)) {
         let records = self.records.lock();
         let known = sessions.iter().filter_map(|id| Some((*id, records.ended.get(id)?)));
         known.for_each(|(id, ended)| visit(records.listed_ended(id, ended, state)));
@@ -428,43 +235,41 @@ impl Recorder {
 }
 
 impl Records {
-    fn listed_live(
-        &self,
-        session: SessionId,
-        row: &Session,
-        state: &State,
-        now_ms: i64,
-    ) -> ListedSession<'_> {
+    fn listed_live(&self, session: SessionId, row: &Session, state: &State, now_ms: i64) -> Listed {
         let history = self.histories.get(&session).map_or(&[][..], |history| &history.0);
         // A connection from before the session moved to another server does not count.
         let newest = history.last().filter(|connection| connection.generation == row.generation.0 as u32);
-        ListedSession {
+        Listed {
             session: session.to_string(),
-            state: "live",
+            state: diagnosis::State::Live,
             owner: id_of(state, row.server),
             timeout_ms: row.timeout_ms,
             peer: newest.map(|connection| connection.peer().to_string()),
-            identities: newest.and_then(|connection| self.names.text(connection.identity)),
+            identities: newest.and_then(|connection| self.names.text(connection.identity)).map(str::to_owned),
             is_proxied: newest.is_some_and(|connection| connection.marks.client().is_proxied()),
             opened_ms: history.first().filter(|first| first.generation == 1).map(|first| first.opened_ms),
             cause: None,
             ended_ms: None,
-            ephemerals: clamp(state.ephemeral_count_of(session) as u64),
+            ephemerals: Some(clamp(state.ephemeral_count_of(session) as u64)),
             watches: self.watching.get(&session).map(|(paths, _)| *paths),
             absent_watches: self.watching.get(&session).and_then(|(_, absent)| *absent),
-            trouble: self.notes.get(&session).and_then(|notes| notes.incidents.as_ref()?.trouble(now_ms)),
+            trouble: self
+                .notes
+                .get(&session)
+                .and_then(|notes| notes.incidents.as_ref()?.trouble(now_ms))
+                .map(str::to_owned),
         }
     }
 
-    fn listed_ended(&self, session: SessionId, ended: &Ended, state: &State) -> ListedSession<'_> {
+    fn listed_ended(&self, session: SessionId, ended: &Ended, state: &State) -> Listed {
         let newest = ended.history.0.last();
-        ListedSession {
+        Listed {
             session: session.to_string(),
-            state: "ended",
+            state: diagnosis::State::Ended,
             owner: id_of(state, ended.owner),
             timeout_ms: ended.timeout_ms,
             peer: ended.peer().or(newest.map(Connection::peer)).map(|peer| peer.to_string()),
-            identities: newest.and_then(|connection| self.names.text(connection.identity)),
+            identities: newest.and_then(|connection| self.names.text(connection.identity)).map(str::to_owned),
             is_proxied: newest.is_some_and(|connection| connection.marks.client().is_proxied()),
             opened_ms: ended
                 .history
@@ -472,9 +277,9 @@ impl Records {
                 .first()
                 .filter(|first| first.generation == 1)
                 .map(|first| first.opened_ms),
-            cause: Some(cause_name(ended.cause)),
+            cause: Some(cause_name(ended.cause).to_owned()),
             ended_ms: Some(ended.at_ms),
-            ephemerals: ended.ephemerals,
+            ephemerals: Some(ended.ephemerals),
             trouble: None,
             watches: None,
             absent_watches: None,
@@ -483,33 +288,33 @@ impl Records {
 }
 
 impl Ended {
-    fn report(&self) -> EndReport<'_> {
+    fn report(&self) -> End {
         // The silence matters only for expired sessions.
         let expired = self.cause == Some(EndCause::Expired);
-        EndReport {
-            cause: cause_name(self.cause),
+        End {
+            cause: cause_name(self.cause).to_owned(),
             at_ms: self.at_ms,
             zxid: self.cause.map(|_| self.zxid.to_string()),
             last_heard_ms: expired.then_some(self.last_heard_ms),
             silent_ms: expired.then(|| self.at_ms.saturating_sub(self.last_heard_ms)),
             stalled_ms: self.stalled_ms.filter(|_| expired),
             ephemerals: self.ephemerals,
-            ephemeral_paths: &self.paths,
-            came_back: self.asked_again.map(|(first_ms, times)| LateReconnects { first_ms, times }),
+            ephemeral_paths: self.paths.iter().map(|path| path.to_string()).collect(),
+            came_back: self.asked_again.map(|(first_ms, times)| CameBack { first_ms, times }),
             parents: self
                 .parents
                 .iter()
-                .map(|parent| ParentReport {
-                    path: &parent.path,
+                .map(|parent| Parent {
+                    path: parent.path.to_string(),
                     deleted: parent.deleted,
                     children: parent.children,
                 })
                 .collect(),
             peer: self.peer().map(|peer| peer.to_string()),
             is_clickhouse: self.is_clickhouse,
-            evidence: self.evidence.as_ref().map(|evidence| EvidenceReport {
-                finding: evidence.finding.name(),
-                end: end_name(evidence.end),
+            evidence: self.evidence.as_ref().map(|evidence| diagnosis::Evidence {
+                finding: evidence.finding.name().to_owned(),
+                end: end_name(evidence.end).map(str::to_owned),
                 requested_timeout_ms: nonzero(evidence.requested_ms),
                 stalled_ms: nonzero(evidence.stalled_ms),
             }),
@@ -518,25 +323,25 @@ impl Ended {
 }
 
 impl Notes {
-    fn report(&self) -> NotesReport<'_> {
+    fn report(&self) -> diagnosis::Notes {
         let incidents = self.incidents.as_deref();
         let rejected = incidents.and_then(|incidents| incidents.rejected.as_ref());
         let oversized = incidents.and_then(|incidents| incidents.oversized.as_ref());
-        NotesReport {
+        diagnosis::Notes {
             requested_timeout_ms: nonzero(self.requested_ms),
             xids_exhausted: self.are_xids_exhausted,
             displaced: incidents.and_then(|incidents| incidents.displaced.report()),
             oversized_request: oversized.map(|(request, at_ms)| request.report(*at_ms)),
             rejected_reply: rejected.map(|(reply, series)| reply.report(series.last_ms)),
             rejections: rejected.and_then(|(_, series)| series.report()),
-            slowed: incidents.and_then(|incidents| incidents.slowed.as_ref()),
+            slowed: incidents.and_then(|incidents| incidents.slowed.clone()),
         }
     }
 }
 
 impl Series {
-    fn report(self) -> Option<SeriesReport> {
-        (self.times > 0).then_some(SeriesReport {
+    fn report(self) -> Option<diagnosis::Series> {
+        (self.times > 0).then_some(diagnosis::Series {
             times: self.times,
             first_ms: self.first_ms,
             until_ms: self.last_ms,
@@ -545,8 +350,9 @@ impl Series {
 }
 
 impl LargePacket {
-    fn report(&self, at_ms: i64) -> PacketReport<'_> {
-        PacketReport { operation: self.operation(), path: &self.path, bytes: self.bytes, at_ms }
+    fn report(&self, at_ms: i64) -> Packet {
+        let path = (!self.path.is_empty()).then(|| self.path.to_string());
+        Packet { operation: self.operation().to_owned(), path, bytes: self.bytes, at_ms }
     }
 }
 
@@ -565,29 +371,30 @@ pub(crate) fn cause_name(cause: Option<EndCause>) -> &'static str {
 }
 
 impl Connection {
-    fn report<'n>(&self, names: &'n IdentityTable) -> ConnectionReport<'n> {
+    fn report(&self, server: i64, names: &IdentityTable) -> diagnosis::Connection {
         let end = self.end_name();
         let late = LateHeartbeats {
-            times: self.gaps,
+            times: self.gaps.into(),
             longest_ms: self.longest_gap_ms,
             longest_until_ms: self.opened_ms + 10 * i64::from(self.gap_over_cs),
         };
-        ConnectionReport {
+        diagnosis::Connection {
+            server,
             attach: self.generation,
             peer: self.peer().to_string(),
-            identities: names.text(self.identity),
+            identities: names.text(self.identity).map(str::to_owned),
             is_proxied: self.marks.client().is_proxied(),
-            move_reason: self.marks.client().moved().map(MoveReason::name),
+            move_reason: self.marks.client().moved().map(|reason| reason.name().to_owned()),
             timeout_ms: self.timeout_ms,
             opened_ms: self.opened_ms,
             heard_ms: end.is_none().then_some(self.closed_ms),
             closed_ms: end.map(|_| self.closed_ms),
-            end,
+            end: end.map(str::to_owned),
             silent_ms: end.map(|_| self.silent_ms),
             late_heartbeats: (self.gaps > 0).then_some(late),
-            finding: self.marks.finding().name(),
-            oversized: self.oversized,
-            throttled: self.throttled,
+            finding: Some(self.marks.finding().name().to_owned()),
+            oversized: self.oversized.into(),
+            throttled: self.throttled.into(),
         }
     }
 }

@@ -69,16 +69,17 @@ fn a_part_that_would_be_too_long_has_fewer_sessions_of_both_kinds() {
 
 #[test]
 fn sessions_can_be_visited_a_few_at_a_time() {
+    use ostler_diagnosis::State::{Ended, Live};
     let (recorder, (state, live)) = (recorder(10), with_sessions(4));
     end(&recorder, 1, T0);
     end(&recorder, 2, T0);
     let mut seen = Vec::new();
     let mut visit =
-        |listed: ListedSession<'_>| seen.push((parse_session(&listed.session).unwrap(), listed.state));
+        |listed: ostler_diagnosis::Listed| seen.push((parse_session(&listed.session).unwrap(), listed.state));
     assert_eq!(recorder.live(&state, live[1], 2, &mut visit), Some(live[3]));
     assert_eq!(recorder.live(&state, live[3], 2, &mut visit), None);
     recorder.ended_among(&state, &[live[0], SessionId(2), SessionId(77)], &mut visit);
-    assert_eq!(seen, [(live[1], "live"), (live[2], "live"), (live[3], "live"), (SessionId(2), "ended")]);
+    assert_eq!(seen, [(live[1], Live), (live[2], Live), (live[3], Live), (SessionId(2), Ended)]);
 }
 
 #[test]

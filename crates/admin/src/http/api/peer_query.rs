@@ -101,7 +101,7 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
         Ok(PeerQuery::Account) => serde_json::to_vec(&MemberStatus::own(context)),
         Ok(PeerQuery::History) => serde_json::to_vec(&History::own(context)),
         Ok(PeerQuery::Sessions) => serde_json::to_vec(&sessions::ServerSessions::gather(context)),
-        Ok(PeerQuery::Session(id)) => serde_json::to_vec(&sessions::record_of(&id, context)),
+        Ok(PeerQuery::Session(id)) => Ok(sessions::record_of(&id, context)),
         Ok(PeerQuery::Losses) => {
             serde_json::to_vec(&(context.server.server_id(), context.api.lost.refresh(context)))
         }

@@ -12,7 +12,7 @@ use ostler_diagnosis::{
     Cause, ClientAddress, Diagnosis, Event, Finding, Life, Listed, PathMatch, Record, State, diagnose,
     findings, merge, timeline,
 };
-use ostler_engine::{ListedSession, parse_session};
+use ostler_engine::{parse_session, record_json};
 use ostler_platform::clock;
 use ostler_types::SessionId;
 use ostler_wire::Request;
@@ -50,7 +50,7 @@ pub(super) struct ServerSessions(Vec<Listed>);
 impl ServerSessions {
     pub(super) fn gather(context: &Context) -> ServerSessions {
         let mut sessions = Vec::new();
-        let mut add = |listed: ListedSession<'_>| sessions.push(owned(&listed));
+        let mut add = |listed| sessions.push(listed);
         let mut next = Some(SessionId(i64::MIN));
         while let Some(first) = next {
             next = context.server.recorder.live(
@@ -66,25 +66,6 @@ impl ServerSessions {
             }
         }
         ServerSessions(sessions)
-    }
-}
-
-fn owned(listed: &ListedSession<'_>) -> Listed {
-    Listed {
-        session: listed.session.clone(),
-        state: if listed.ended_ms.is_some() { State::Ended } else { State::Live },
-        owner: listed.owner,
-        timeout_ms: listed.timeout_ms,
-        peer: listed.peer.clone(),
-        identities: listed.identities.map(str::to_owned),
-        is_proxied: listed.is_proxied,
-        opened_ms: listed.opened_ms,
-        cause: listed.cause.map(str::to_owned),
-        ended_ms: listed.ended_ms,
-        ephemerals: Some(listed.ephemerals),
-        watches: listed.watches,
-        absent_watches: listed.absent_watches,
-        trouble: listed.trouble.map(str::to_owned),
     }
 }
 
@@ -334,14 +315,13 @@ pub(super) fn parse(id: &str) -> Result<SessionId> {
 
 /// Returns this server's record of a session.
 pub(super) fn record(session: SessionId, context: &Context) -> Option<Record> {
-    let json = context.server.state.session_record(&context.server.recorder, session)?;
-    serde_json::from_slice(&json).ok()
+    context.server.state.session_record(&context.server.recorder, session)
 }
 
 /// Returns this server's record of a session as JSON, in reply to a peer's query.
-pub(super) fn record_of(session: &str, context: &Context) -> Option<serde_json::Value> {
-    let json = context.server.state.session_record(&context.server.recorder, parse(session).ok()?)?;
-    serde_json::from_slice(&json).ok()
+pub(super) fn record_of(id: &str, context: &Context) -> Vec<u8> {
+    let json = parse_session(id).and_then(|session| Some(record_json(session, &record(session, context)?)));
+    json.unwrap_or_else(|| b"null".to_vec())
 }
 
 pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {

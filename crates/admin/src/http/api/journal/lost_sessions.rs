@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use ostler_diagnosis::Life;
 use ostler_diagnosis::events::{Client, Ephemeral, Listing, LostSession};
-use ostler_engine::ListedSession;
+use ostler_diagnosis::{Life, Listed};
 use ostler_peers::AskError;
 use ostler_platform::clock;
 use ostler_tree::Owner;
@@ -179,12 +178,12 @@ pub(in super::super) fn opened_sessions(
     until_ms: i64,
     context: &Context,
 ) -> Vec<(i64, Client)> {
-    let new = |listed: ListedSession<'_>| {
+    let new = |listed: Listed| {
         let opened_ms = listed.opened_ms.filter(|&at_ms| from_ms < at_ms && at_ms <= until_ms)?;
         let address = listed.peer?.parse::<SocketAddr>().ok()?.ip().to_canonical();
         Some((
             opened_ms,
-            Client { address, timeout_ms: listed.timeout_ms, has_ephemerals: listed.ephemerals > 0 },
+            Client { address, timeout_ms: listed.timeout_ms, has_ephemerals: listed.ephemerals > Some(0) },
         ))
     };
     let (mut opened, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));

@@ -1,13 +1,12 @@
 //! `/api/v1/losses`: sessions that ended without being closed, with their times, causes and mass-loss events.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 
 use ostler_diagnosis::events::LossEvent;
 use ostler_diagnosis::{Cause, Loss};
 use ostler_platform::clock;
 use ostler_types::SessionId;
-use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::error::{ApiError, Result};
@@ -24,29 +23,12 @@ const MAX_POINTS: i64 = 288;
 const STEPS_MS: [i64; 7] = [60_000, 300_000, 600_000, 1_800_000, 3_600_000, 21_600_000, 86_400_000];
 /// Maximum number of mass-loss events in a response.
 const MAX_EVENTS: usize = 50;
-/// A record may still change for this long: the client may reconnect, or the owning server may report more detail.
-const MUTABLE_MS: i64 = 300_000;
 
-/// Cache of the session losses recorded on this server. A record is re-read only while it may still change.
-#[derive(Default)]
-pub(super) struct LossCache(Mutex<HashMap<SessionId, Loss>>);
-
-impl LossCache {
-    pub(super) fn refresh(&self, context: &Context) -> Vec<Loss> {
-        let [_, lost] = context.server.recorder.ended_ids();
-        let now_ms = clock::wall_ms();
-        let mut known = self.0.lock();
-        let still: HashSet<SessionId> = lost.iter().copied().collect();
-        known.retain(|session, loss| still.contains(session) && now_ms - loss.at_ms > MUTABLE_MS);
-        for session in lost {
-            if !known.contains_key(&session)
-                && let Some(loss) = loss(session, context)
-            {
-                known.insert(session, loss);
-            }
-        }
-        known.values().cloned().collect()
-    }
+/// Returns the losses in this server's session records. The journal cannot replace them: it has only the totals of
+/// groups, which may span several points of the timeline.
+pub(super) fn own(context: &Context) -> (i64, Vec<Loss>) {
+    let [_, lost] = context.server.recorder.ended_ids();
+    (context.server.server_id(), lost.into_iter().filter_map(|session| loss(session, context)).collect())
 }
 
 fn loss(session: SessionId, context: &Context) -> Option<Loss> {
@@ -73,8 +55,7 @@ pub(super) struct EnsembleLosses {
 
 impl EnsembleLosses {
     pub(super) fn gather(context: &Context) -> EnsembleLosses {
-        let own = (context.server.server_id(), context.api.lost.refresh(context));
-        let Replies { answers, no_answer } = query_all(context, &PeerQuery::Losses, own);
+        let Replies { answers, no_answer } = query_all(context, &PeerQuery::Losses, own(context));
         // Afterwards, so that the groups contain all of these losses.
         synchronize(context);
         EnsembleLosses { losses: merge(answers), no_answer }

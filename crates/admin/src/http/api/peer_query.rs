@@ -14,7 +14,7 @@ use super::history::History;
 use super::journal::{self, Cursor};
 use super::member_status::MemberStatus;
 use super::servers::Details;
-use super::{connections, hot, load, sessions, tree};
+use super::{connections, hot, load, losses, sessions, tree};
 use crate::http::Context;
 
 /// Timeout for a peer's reply. It is below the handshake's 2 s, so that a frozen peer fails with [`AskError::Late`].
@@ -102,9 +102,7 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
         Ok(PeerQuery::History) => serde_json::to_vec(&History::own(context)),
         Ok(PeerQuery::Sessions) => serde_json::to_vec(&sessions::ServerSessions::gather(context)),
         Ok(PeerQuery::Session(id)) => Ok(sessions::record_of(&id, context)),
-        Ok(PeerQuery::Losses) => {
-            serde_json::to_vec(&(context.server.server_id(), context.api.lost.refresh(context)))
-        }
+        Ok(PeerQuery::Losses) => serde_json::to_vec(&losses::own(context)),
         Ok(PeerQuery::Hot) => serde_json::to_vec(&hot::ServerLoad::gather(context)),
         Ok(PeerQuery::Load) => serde_json::to_vec(&load::own(context)),
         Ok(PeerQuery::Watchers(path)) => serde_json::to_vec(&tree::watchers::local(&path, context)),

@@ -1,8 +1,9 @@
 //! The threads that write and read the data directory.
 
 pub mod catch_up;
-pub mod checked_file;
+mod checked_file;
 pub mod disk_budget;
+pub mod history_files;
 pub mod log_writer;
 pub mod membership_writer;
 pub mod session_records;

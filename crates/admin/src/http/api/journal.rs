@@ -9,7 +9,6 @@
 //! The threads are separate so that neither an unresponsive peer nor a hung disk delays the observations.
 
 mod exchange;
-mod files;
 mod lost_sessions;
 mod reading;
 
@@ -22,11 +21,11 @@ use ostler_diagnosis::events::{Journal, Observer};
 use ostler_peers::Asked;
 use ostler_platform::clock;
 use ostler_platform::side_task::{self, SideThread};
+use ostler_runtime::disk::history_files::HistoryFiles;
 use parking_lot::Mutex;
 
 use self::exchange::Exchange;
 pub(super) use self::exchange::{Cursor, answer, synchronize};
-use self::files::Files;
 pub(super) use self::lost_sessions::opened_sessions;
 use self::lost_sessions::{Recorded, RecoveryWatch};
 pub(super) use self::reading::leader;
@@ -78,7 +77,7 @@ impl HistoryThreads {
     /// Loads the saved history, records the start of this server, and starts the threads.
     pub fn start(context: &Arc<Context>) -> std::io::Result<HistoryThreads> {
         let (server, shared) = (&context.server, &context.api.journal);
-        let mut files = Files::new(&server.config.data);
+        let mut files = HistoryFiles::new(&server.config.data);
         let started_ms = server.metrics.started_ms();
         let mut observer =
             Observer::new(server.server_id(), started_ms, env!("CARGO_PKG_VERSION"), files.has_older_data());

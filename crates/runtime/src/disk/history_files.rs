@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use ostler_config::DataConfig;
 use ostler_diagnosis::events::{Journal, Update};
-use ostler_runtime::disk::{checked_file, session_records};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+
+use super::{checked_file, session_records};
 
 const VERSION: u32 = 1;
 /// Minimum interval between synced writes of the whole journal.
@@ -28,7 +29,7 @@ struct Contents {
     journal: Update,
 }
 
-pub(super) struct Files {
+pub struct HistoryFiles {
     /// The journal without samples.
     whole: PathBuf,
     /// The samples, and the changes since `whole` was written.
@@ -38,13 +39,13 @@ pub(super) struct Files {
     attempted: Instant,
 }
 
-impl Files {
-    pub(super) fn new(config: &DataConfig) -> Files {
-        Files::within(&ostler_datadir::recovery::directories(config).0)
+impl HistoryFiles {
+    pub fn new(config: &DataConfig) -> HistoryFiles {
+        HistoryFiles::within(&ostler_datadir::recovery::directories(config).0)
     }
 
-    fn within(dir: &Path) -> Files {
-        Files {
+    fn within(dir: &Path) -> HistoryFiles {
+        HistoryFiles {
             whole: dir.join("history"),
             recent: dir.join("history.recent"),
             saved: 0,
@@ -53,7 +54,7 @@ impl Files {
     }
 
     /// Whether the last server that used the directory kept no history.
-    pub(super) fn has_older_data(&self) -> bool {
+    pub fn has_older_data(&self) -> bool {
         let (records, mut version) = (self.whole.with_file_name(session_records::FILE), [0]);
         let modified = |file: &Path| fs::metadata(file).and_then(|file| file.modified()).ok();
         File::open(&records).and_then(|mut file| file.read_exact(&mut version)).is_ok()
@@ -61,7 +62,7 @@ impl Files {
             && modified(&records) > modified(&self.whole).max(modified(&self.recent))
     }
 
-    pub(super) fn load(&self, journal: &Mutex<Journal>) {
+    pub fn load(&self, journal: &Mutex<Journal>) {
         for file in [&self.whole, &self.recent] {
             match read(file) {
                 Ok(update) => journal.lock().merge(update),
@@ -74,7 +75,7 @@ impl Files {
     }
 
     /// Writes the recent changes, and the whole journal if it is due.
-    pub(super) fn save(&mut self, journal: &Mutex<Journal>, now: Instant) {
+    pub fn save(&mut self, journal: &Mutex<Journal>, now: Instant) {
         let interval = if self.save_recent(journal) { SYNC_INTERVAL } else { MAX_SYNC_INTERVAL };
         if now.duration_since(self.attempted) >= interval {
             self.save_all(journal, now);
@@ -82,7 +83,7 @@ impl Files {
     }
 
     /// Writes both files.
-    pub(super) fn save_all(&mut self, journal: &Mutex<Journal>, now: Instant) {
+    pub fn save_all(&mut self, journal: &Mutex<Journal>, now: Instant) {
         self.attempted = now;
         let (mut whole, changes) = {
             let journal = journal.lock();
@@ -143,7 +144,7 @@ mod tests {
     }
 
     /// Returns the number of events in the files, and the number of files that were discarded.
-    fn loaded(files: &Files) -> (usize, usize) {
+    fn loaded(files: &HistoryFiles) -> (usize, usize) {
         let (journal, log) = (Mutex::default(), Log::start());
         files.load(&journal);
         (timeline(&journal.lock(), 1_000).len(), log.count("discarding"))
@@ -152,7 +153,7 @@ mod tests {
     #[test]
     fn changes_survive_a_crash_and_an_unreadable_file_loses_only_its_own_part() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut files, journal) = (Files::within(dir.path()), Mutex::default());
+        let (mut files, journal) = (HistoryFiles::within(dir.path()), Mutex::default());
         assert_eq!(loaded(&files), (0, 0));
         start(&journal, 1);
         files.save_all(&journal, Instant::now());
@@ -174,7 +175,7 @@ mod tests {
     #[test]
     fn the_recent_file_keeps_everything_while_the_whole_journal_cannot_be_written() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut files, journal) = (Files::within(dir.path()), Mutex::default());
+        let (mut files, journal) = (HistoryFiles::within(dir.path()), Mutex::default());
         fs::create_dir(&files.whole).unwrap();
         for server in [1, 2] {
             start(&journal, server);
@@ -187,7 +188,8 @@ mod tests {
     #[test]
     fn signs_of_life_are_synced_too_but_seldom() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut files, journal, began) = (Files::within(dir.path()), Mutex::default(), Instant::now());
+        let (mut files, journal, began) =
+            (HistoryFiles::within(dir.path()), Mutex::default(), Instant::now());
         files.save_all(&journal, began);
         start(&journal, 1);
         for (elapsed, synced) in [(SYNC_INTERVAL, 0), (MAX_SYNC_INTERVAL, 1)] {
@@ -200,7 +202,7 @@ mod tests {
     #[test]
     fn an_older_release_is_recognized_by_session_records_that_are_newer_than_the_history() {
         let dir = tempfile::tempdir().unwrap();
-        let mut files = Files::within(dir.path());
+        let mut files = HistoryFiles::within(dir.path());
         assert!(!files.has_older_data());
         let write_records = |first: u8, at: SystemTime| {
             let records = dir.path().join(session_records::FILE);

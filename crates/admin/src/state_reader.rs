@@ -3,7 +3,7 @@
 //! The core releases the lock between the steps of a [long command](ostler_tree::incremental_apply). A reader of znodes
 //! waits for the end of that command. Whatever probes need is available at once, as of the last complete command.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ostler_diagnosis::Record;
 use ostler_engine::{CHILDREN_AT_ONCE, Recorder, SharedState};
@@ -48,12 +48,24 @@ impl StateReader {
     /// Locks the state, after waiting for the end of a long command. That can take seconds, so asynchronous tasks must
     /// not call this.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
+        self.wait(None).expect("there is no deadline")
+    }
+
+    /// Like [`read`](Self::read), but gives up at `deadline`.
+    pub(crate) fn read_until(&self, deadline: Instant) -> Option<RwLockReadGuard<'_, State>> {
+        self.wait(Some(deadline))
+    }
+
+    fn wait(&self, deadline: Option<Instant>) -> Option<RwLockReadGuard<'_, State>> {
         loop {
             let state = self.0.read();
             if state.is_settled() {
-                return state;
+                return Some(state);
             }
             drop(state);
+            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return None;
+            }
             std::thread::sleep(POLL_INTERVAL);
         }
     }

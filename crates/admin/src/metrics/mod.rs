@@ -19,6 +19,7 @@ mod load;
 mod notes;
 mod process;
 pub mod prometheus;
+mod quota_sums;
 mod table;
 mod traffic;
 

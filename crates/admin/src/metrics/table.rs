@@ -18,13 +18,13 @@ use ostler_runtime::disk::log_writer::LogStats;
 use ostler_runtime::disk::snapshots::SnapshotStats;
 use ostler_runtime::limits::admission::ResourceLimits;
 use ostler_runtime::limits::memory::MemoryUsage;
-use ostler_runtime::stats::{CoreStats, DiskSpace, Metric, Mode, Series, ServerStatus, Value, top_level};
-use ostler_tree::Quota;
+use ostler_runtime::stats::{CoreStats, DiskSpace, Metric, Mode, Series, ServerStatus, Value};
 use ostler_types::LogIndex;
 use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 
 use super::process::{self, file_descriptors};
+use super::quota_sums::{LatestQuotaSums, QuotaSums};
 use crate::four_letter::{ServerReport, Summary, VERSION};
 use crate::state_reader::{StateReader, StateSummary};
 
@@ -62,7 +62,7 @@ pub struct Sources {
 }
 
 /// All metrics of the server, readable at any time from any thread. Reading does not wait for replies from other
-/// threads. Only the metrics of quotas and tenants wait for the end of a long command.
+/// threads. Only the metrics of tenants wait for the end of a long command.
 pub struct Metrics {
     pub(super) sources: Sources,
     /// The server's start time, on the monotonic clock and in Unix time.
@@ -76,19 +76,27 @@ pub struct Metrics {
     startup_snapshot: Series,
     /// Traffic that has been collected from the frontends.
     pub(super) namespaces: Mutex<Namespaces>,
+    quota_sums: LatestQuotaSums,
 }
 
 const NOT_YET: MonoTime = MonoTime::MAX;
-/// Number of quotas read per acquisition of the state lock.
-const QUOTAS_PER_LOCK: usize = 256;
 
 impl Metrics {
     /// `started` is the server's start time on the monotonic clock.
     pub fn new(sources: Sources, started: MonoTime) -> Metrics {
         let started_unix_ms = clock::wall_ms() - clock::now().since(started).get() as i64;
         let serving_since = AtomicU64::new(NOT_YET.get());
-        let (startup, startup_snapshot, namespaces) = Default::default();
-        Metrics { sources, started, started_unix_ms, serving_since, startup, startup_snapshot, namespaces }
+        let (startup, startup_snapshot, namespaces, quota_sums) = Default::default();
+        Metrics {
+            sources,
+            started,
+            started_unix_ms,
+            serving_since,
+            startup,
+            startup_snapshot,
+            namespaces,
+            quota_sums,
+        }
     }
 
     pub(crate) fn tenant_use(&self, name: &str) -> ostler_fairness::TenantUse {
@@ -546,27 +554,7 @@ impl Metrics {
     /// Returns ZooKeeper's quota metrics: sums over the quotas below each top-level znode. As in ZooKeeper, -1 (no
     /// limit) is added like any other value.
     fn quotas(&self) -> impl Iterator<Item = Metric> + use<> {
-        let mut sums: BTreeMap<String, [i64; 4]> = BTreeMap::new();
-        let (mut after, mut has_plain_quota) = (String::new(), BTreeSet::new());
-        while self.sources.state.summary().totals.has_quotas {
-            let state = self.sources.state.read();
-            let mut last = None;
-            for quota in state.quotas_after(&after).take(QUOTAS_PER_LOCK) {
-                let Quota { subtree, count_limit, byte_limit, count, bytes } = quota;
-                let sums = sums.entry(top_level(subtree).to_owned()).or_default();
-                for (sum, more) in sums.iter_mut().zip([count_limit, byte_limit, count, bytes]) {
-                    *sum = sum.saturating_add(more);
-                }
-                if state.tenants().of_path(subtree).is_none() {
-                    has_plain_quota.insert(top_level(subtree).to_owned());
-                }
-                last = Some(subtree.to_owned());
-            }
-            match last {
-                Some(last) => after = last,
-                None => break,
-            }
-        }
+        let QuotaSums { mut sums, has_plain_quota } = self.quota_sums.get(&self.sources.state);
         let of_tenants = sums.keys().filter(|top| !has_plain_quota.contains(*top));
         let omitted: BTreeSet<String> = of_tenants.skip(Totals::MAX_NAMES).cloned().collect();
         sums.retain(|top, _| !omitted.contains(top));

@@ -1,5 +1,7 @@
 //! Reads while a command is applied in steps.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use ostler_types::{Generation, NodeKind, Sequence, Slot, WriteId};
 use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
 use serde_json::{Value, json};
 
-use crate::support::World;
+use crate::support::{PATIENCE, World};
 
 const CHILDREN: usize = 1_000;
 /// How long the delete pauses. Release 0.3.0 stopped waiting after two seconds.
@@ -45,16 +47,20 @@ impl<F: FnOnce()> StateLock for Applier<'_, F> {
     }
 }
 
-/// Creates `/big` with its children, and returns the command that deletes them.
+/// Creates `/big` with its children and a quota, and returns the command that deletes it.
 fn fill(state: &mut State) -> Command<'static> {
     let (server, boot) = (Slot(9), 1);
     state.apply(&Command::RegisterBoot { server, boot, nonce: 1 }, None);
     let open = Command::CreateSession { server, boot, number: 1, timeout_ms: 60_000, secret_hash: [0; 32] };
     let Outcome::SessionCreated { session, .. } = state.apply(&open, None) else { panic!("no session") };
     let mut id = WriteId { session, generation: Generation(1), sequence: Sequence(1) };
-    for path in ["/big".to_owned()].into_iter().chain((0..CHILDREN).map(|number| format!("/big/n{number}"))) {
+    let quota =
+        ["", "/zookeeper_stats", "/zookeeper_limits"].map(|name| format!("/zookeeper/quota/big{name}"));
+    let children = (0..CHILDREN).map(|number| format!("/big/n{number}"));
+    for path in ["/big".to_owned()].into_iter().chain(quota).chain(children) {
         let (acl, kind) = (Some(AclEntry::open()), NodeKind::Plain);
-        let operation = Operation::Create { path: &path, data: None, acl, flags: 0, kind, want_stat: false };
+        let data = path.contains("/zookeeper_").then_some(&b"count=5000,bytes=-1"[..]);
+        let operation = Operation::Create { path: &path, data, acl, flags: 0, kind, want_stat: false };
         state.apply(&Command::Write { id, auth: &[], operation }, None);
         id.sequence = id.sequence.next();
     }
@@ -89,4 +95,29 @@ fn no_response_shows_half_of_a_recursive_delete() {
     });
 
     assert_eq!(replies.try_iter().map(|(_, status)| status).collect::<Vec<_>>(), [404; 3]);
+}
+
+#[test]
+fn mntr_has_the_previous_usage_of_quotas_during_a_recursive_delete() {
+    let world = &World::new("4lw.commands.whitelist=mntr");
+    let usage = || {
+        let (mut stream, mut text) = (TcpStream::connect(world.server.address()).unwrap(), String::new());
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.write_all(b"mntr").unwrap();
+        stream.read_to_string(&mut text).unwrap();
+        let line = text.lines().find(|line| line.contains("quota_count_usage")).expect("there is a quota");
+        line.split_once('\t').unwrap().1.parse::<usize>().unwrap()
+    };
+    assert_eq!(world.ask("POST", "znode", &[], &json!({ "path": "/small" })).status, 201);
+    let state = world.server.state();
+    let delete = fill(&mut state.write());
+    assert_eq!(usage(), CHILDREN + 1);
+
+    let mut applier =
+        Applier { guard: Some(state.write()), midway: Some(|| assert_eq!(usage(), CHILDREN + 1)) };
+    incremental_apply::apply(&mut applier, &delete, &mut Vec::new());
+    assert!(applier.midway.is_none(), "the delete did not pause");
+    drop(applier);
+
+    assert_eq!(usage(), 0);
 }

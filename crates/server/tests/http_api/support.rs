@@ -9,7 +9,7 @@ use ostler_server::config::{self, Overrides};
 use serde_json::Value;
 
 /// Timeout for events that must happen. Only a failing test reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_secs(60);
 /// `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 /// Authorization header of the super user.

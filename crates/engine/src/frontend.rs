@@ -50,6 +50,7 @@ mod size_limits;
 mod snapshots;
 mod stats;
 mod tenants;
+mod write_rate;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -20,10 +20,15 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// Returns the backlog of a write that arrives now: the connection's `latest`, or a new one.
-    pub fn of_write(latest: Option<Backlog>, is_pipelined: bool, timeout: Millis, now: MonoTime) -> Backlog {
-        let continues = |it: &Backlog| now <= it.end + GAP_MS && (is_pipelined || it.end >= it.deadline);
-        latest.filter(continues).unwrap_or(Backlog { deadline: now + MAX_WAIT_MS.min(timeout / 8), end: now })
+    /// Returns the backlog of a write that is metered now: the connection's `latest`, or a new one.
+    pub fn of_write(latest: Option<Backlog>, timeout: Millis, received: MonoTime, now: MonoTime) -> Backlog {
+        let new = Backlog { deadline: received + MAX_WAIT_MS.min(timeout / 8), end: now };
+        latest.filter(|it| now <= it.end + GAP_MS).unwrap_or(new)
+    }
+
+    /// Whether the backlog has reached its deadline.
+    pub fn is_overdue(&self) -> bool {
+        self.end >= self.deadline
     }
 
     pub fn extend_to(&mut self, end: MonoTime) {
@@ -45,9 +50,9 @@ mod tests {
     #[test]
     fn a_wait_extends_only_a_backlog_that_has_not_ended() {
         let deadlines = [100, 101].map(|since| {
-            let mut backlog = Backlog::of_write(None, true, Millis(4_000), MonoTime(0));
+            let mut backlog = Backlog::of_write(None, Millis(4_000), MonoTime(0), MonoTime(0));
             backlog.extend_over_wait(MonoTime(since), MonoTime(1_000));
-            Backlog::of_write(Some(backlog), true, Millis(4_000), MonoTime(1_000)).deadline
+            Backlog::of_write(Some(backlog), Millis(4_000), MonoTime(1_000), MonoTime(1_000)).deadline
         });
         assert_eq!(deadlines, [500, 1_500].map(MonoTime));
     }

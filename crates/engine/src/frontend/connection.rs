@@ -119,7 +119,7 @@ pub(super) enum Pause {
     /// A long setWatches waits for the connection's earlier requests or for a partially applied command, or a long
     /// multiRead waits for memory.
     LongRequest,
-    /// The next request waits for the connection's turn or its tenant's write rate, or behind too many delayed ones.
+    /// The next request waits for the connection's turn, or behind too many delayed ones.
     Share,
     /// The next request waits for the renewal of the serving lease.
     Lease,

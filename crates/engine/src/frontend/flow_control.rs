@@ -290,6 +290,11 @@ impl FlowControl {
         self.parked.bytes = self.parked.bytes - old.bytes + new.bytes;
     }
 
+    /// Whether a request of `bytes` can be delayed without taking memory that other connections need.
+    pub(super) fn can_park(&self, bytes: usize, settings: &FrontendSettings) -> bool {
+        bytes <= LARGE_REQUEST || self.parked.bytes + bytes <= settings.held_limit
+    }
+
     /// Whether delayed requests take more memory than they may, and those of this connection are large.
     pub(super) fn has_parked_too_much(&self, flow: &ConnectionFlow, settings: &FrontendSettings) -> bool {
         self.parked.bytes > settings.held_limit && flow.parked.bytes > LARGE_REQUEST

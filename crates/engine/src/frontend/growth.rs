@@ -74,7 +74,9 @@ enum Step<'r> {
         path: &'r str,
         limit: u32,
     },
-    Check,
+    Check {
+        path: &'r str,
+    },
 }
 
 impl<'r> Step<'r> {
@@ -83,7 +85,19 @@ impl<'r> Step<'r> {
             WriteOp::Create(create) => Step::Create(create),
             WriteOp::Delete { path, .. } => Step::Delete { path },
             WriteOp::SetData { path, data, .. } => Step::SetData { path, data: *data },
-            WriteOp::Check { .. } => Step::Check,
+            WriteOp::Check { path, .. } => Step::Check { path },
+        }
+    }
+
+    fn path(&self) -> &'r str {
+        match *self {
+            Step::Create(create) => &create.path,
+            Step::SetData { path, .. }
+            | Step::SetAcl { path, .. }
+            | Step::Delete { path }
+            | Step::TryDelete { path }
+            | Step::DeleteSubtree { path, .. }
+            | Step::Check { path } => path,
         }
     }
 
@@ -92,7 +106,7 @@ impl<'r> Step<'r> {
             Write::CreateIfNotExists(create) => Step::Create(create),
             Write::RemoveRecursive { path, limit } => Step::DeleteSubtree { path, limit: *limit },
             Write::TryRemove { path, .. } => Step::TryDelete { path },
-            Write::CheckNotExists { .. } | Write::CheckStat { .. } => Step::Check,
+            Write::CheckNotExists { path, .. } | Write::CheckStat { path, .. } => Step::Check { path },
         }
     }
 }
@@ -165,7 +179,7 @@ impl<'r> WriteRequest<'r> {
                     last_removal = Some((path, limit));
                     (0, 0, None)
                 }
-                Step::Delete { .. } | Step::TryDelete { .. } | Step::Check => (0, 0, None),
+                Step::Delete { .. } | Step::TryDelete { .. } | Step::Check { .. } => (0, 0, None),
             };
             let acl = acl.map_or(0, |entries| of_acl(entries, auth));
             cost.znodes += 1;
@@ -188,7 +202,7 @@ impl<'r> WriteRequest<'r> {
                         fan_out.events(path, true)
                     }
                     Step::SetData { path, .. } => fan_out.events(path, false),
-                    Step::SetAcl { .. } | Step::Check => 0,
+                    Step::SetAcl { .. } | Step::Check { .. } => 0,
                 };
             });
         }
@@ -215,6 +229,18 @@ impl<'r> WriteRequest<'r> {
         cost.znodes += znodes;
     }
 
+    /// Visits the path of each operation, or the empty path if there is none.
+    pub(super) fn for_each_path(self, mut visit: impl FnMut(&'r str)) {
+        let mut is_empty = true;
+        self.for_each(|step| {
+            is_empty = false;
+            visit(step.path());
+        });
+        if is_empty {
+            visit("");
+        }
+    }
+
     /// Returns the first result of `find` for the paths at which the write stores something.
     pub(super) fn find_stored<T>(self, mut find: impl FnMut(&str) -> Option<T>) -> Option<T> {
         let mut found = None;
@@ -222,7 +248,10 @@ impl<'r> WriteRequest<'r> {
             _ if found.is_some() => {}
             Step::Create(create) => found = find(&create.path),
             Step::SetData { path, .. } | Step::SetAcl { path, .. } => found = find(path),
-            Step::Delete { .. } | Step::TryDelete { .. } | Step::DeleteSubtree { .. } | Step::Check => {}
+            Step::Delete { .. }
+            | Step::TryDelete { .. }
+            | Step::DeleteSubtree { .. }
+            | Step::Check { .. } => {}
         });
         found
     }
@@ -262,7 +291,10 @@ impl<'r> WriteRequest<'r> {
                     stored(path).is_some() && permits(path, Perms::WRITE),
                 ),
                 Step::Delete { path } => (path, stored(path), None, stored(path).is_some()),
-                Step::SetAcl { .. } | Step::TryDelete { .. } | Step::DeleteSubtree { .. } | Step::Check => {
+                Step::SetAcl { .. }
+                | Step::TryDelete { .. }
+                | Step::DeleteSubtree { .. }
+                | Step::Check { .. } => {
                     return;
                 }
             };
@@ -352,7 +384,7 @@ impl<'r> Growth<'r, '_> {
                 self.changed.insert(path, Presence::Unknown);
                 self.cleared.insert(path);
             }
-            Step::SetData { .. } | Step::SetAcl { .. } | Step::Check => {}
+            Step::SetData { .. } | Step::SetAcl { .. } | Step::Check { .. } => {}
         }
     }
 

@@ -15,6 +15,7 @@ use ostler_wire::{OpCode, ReplyWriter, Request, keeper};
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind, Pause};
 use super::request::{RequestContext, only_deletes};
+use super::write_rate::{Metered, RateWait};
 use crate::ConnId;
 
 /// The refusal for lack of disk space or memory. The request was not executed and may be retried.
@@ -42,6 +43,8 @@ pub(super) struct Refusals {
     /// Set by the handshake.
     pub(super) wants_exact_errors: bool,
     delay: Delay,
+    /// The verdict on the first deferred write, if it has been metered.
+    pub(super) metered: Option<Metered>,
     /// Set when a refusal costs the client its connection.
     pub(super) has_failed: bool,
 }
@@ -53,8 +56,8 @@ pub(super) enum Delay {
     None,
     /// The first of them, which arrived at `since`, was refused.
     Refused { since: MonoTime, retry_at: MonoTime },
-    /// The first of them exceeds its tenant's write rate until then.
-    ForRate(MonoTime),
+    /// The first of them exceeds its tenant's write rate.
+    ForRate(Box<RateWait>),
     /// These tenants have no place for the session. A reconnect would bypass that limit, so there is no deadline.
     ForPlace(Vec<Arc<Tenant>>),
     /// The first of them is being tried again.
@@ -152,19 +155,31 @@ impl Frontend {
             self.report_delay(cx.id, connection.tenant().filter(|_| error == LIMIT_REACHED).cloned());
         }
         let retry_at = cx.now + (cx.now.since(cx.received) / 8).clamp(RETRY_MS.0, RETRY_MS.1);
-        self.delay_until(cx, (Delay::Refused { since: cx.received, retry_at }, retry_at), request());
+        self.delay_until(cx, (Delay::Refused { since: cx.received, retry_at }, retry_at), request);
         true
+    }
+
+    /// Like [`delay`](Self::delay), for a write that has been metered.
+    pub(super) fn delay_write(
+        &mut self,
+        cx: RequestContext<'_>,
+        error: ErrorCode,
+        request: impl FnOnce() -> DeferredKind,
+    ) -> bool {
+        let is_delayed = self.delay(cx, error, request);
+        self.connections[cx.id].refusals.metered = is_delayed.then_some(Metered::Granted);
+        is_delayed
     }
 
     pub(super) fn delay_until(
         &mut self,
         cx: RequestContext<'_>,
         (delay, at): (Delay, MonoTime),
-        request: DeferredKind,
+        request: impl FnOnce() -> DeferredKind,
     ) {
         self.connections[cx.id].refusals.delay = delay;
         self.wake_at(cx.id, at);
-        self.defer_at_front(cx, request);
+        self.defer_at_front(cx, request());
         self.flow.park(&mut self.connections[cx.id].flow);
     }
 
@@ -208,19 +223,21 @@ impl Frontend {
         if connection.is_stock() && self.must_give_up(connection, now) {
             return self.give_up(id, now);
         }
-        self.connections[id].refusals.delay = match &connection.refusals.delay {
-            &Delay::Refused { retry_at: at, .. } | &Delay::ForRate(at) if at > now => return,
-            Delay::Refused { .. } => Delay::Retry,
+        self.connections[id].refusals.delay = match std::mem::take(&mut self.connections[id].refusals.delay) {
+            Delay::Refused { retry_at, .. } if retry_at <= now => Delay::Retry,
+            Delay::ForRate(wait) => self.continue_rate_wait(id, wait, now),
             Delay::ForPlace(tenants) => {
                 // A limit may have been changed or removed.
                 let tenants: Vec<_> =
                     tenants.iter().filter_map(|tenant| self.tenants.current(tenant)).collect();
-                if !tenants.iter().all(|tenant| self.join_tenant(id, tenant, now)) {
-                    return self.wake_at(id, now + RETRY_MS.1);
+                if tenants.iter().all(|tenant| self.join_tenant(id, tenant, now)) {
+                    Delay::None
+                } else {
+                    self.wake_at(id, now + RETRY_MS.1);
+                    Delay::ForPlace(tenants)
                 }
-                Delay::None
             }
-            Delay::None | Delay::Retry | Delay::ForRate(_) => Delay::None,
+            unchanged => unchanged,
         };
     }
 

@@ -18,6 +18,7 @@ use super::read_only::is_read_only_id;
 use super::records::RecordsWrite;
 use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
 use super::shares::Clearance;
+use super::write_rate::Metered;
 use super::{Frontend, acl_entries, size_limits};
 use crate::ConnId;
 use crate::command::NumberedWrite;
@@ -304,7 +305,6 @@ impl Frontend {
             // Replies that wait for the client to read its output would be lost when the connection closes.
             Kind::Close if self.wait_for_reads(cx, op, body) => {}
             Kind::Close => self.submit_close(cx),
-            Kind::Write if self.delay_for_rate(cx, waiting) => {}
             Kind::Write => self.submit_write(cx, op, body),
             Kind::Read
                 if let Some(pin) = self.connections[id].replay_pin()
@@ -346,11 +346,18 @@ impl Frontend {
             return;
         }
         let write = decoded.as_ref().ok().map(WriteRequest::ZooKeeper);
+        let waiting = || DeferredKind::Request(op, body.into());
+        let metered = write.map(|write| self.meter_write(cx, (write, body.len()), waiting));
+        if metered == Some(Metered::Deferred) {
+            return;
+        }
         let cost = write.map_or(Cost::default(), |write| self.cost_of(id, write, Some(state)));
         let refusal = if let Err(error) = &decoded
             && null_path_error(op, error).is_none()
         {
             Some(ErrorCode::MarshallingError)
+        } else if metered == Some(Metered::Refused) {
+            Some(LIMIT_REACHED)
         } else if let Some(Err(error)) = to_records {
             Some(error)
         } else {
@@ -366,7 +373,7 @@ impl Frontend {
             })
         };
         if let Some(error) = refusal {
-            if self.delay(cx, error, || DeferredKind::Request(op, body.into())) {
+            if self.delay_write(cx, error, waiting) {
                 return;
             }
             self.audit_refused(id, op, decoded.as_ref().ok(), error);
@@ -583,13 +590,13 @@ impl Frontend {
                 break;
             }
             match self.clear_request(id, payload, now) {
-                Clearance::Serve if self.connections[id].keep_clearance_if_delayed(now) => break,
-                Clearance::Serve => {}
+                Clearance::Serve if self.connections[id].refusals.is_delayed() => break,
+                Clearance::Serve if self.count_unlimited_write(id, write, now) => {}
                 Clearance::Refuse(op, error) => {
                     self.refuse_uncleared(id, payload, (op, error), now);
                     return at + end;
                 }
-                Clearance::Wait => break,
+                Clearance::Serve | Clearance::Wait => break,
             }
             self.stats.received.add(1);
             self.connections[id].stats.received += 1;
@@ -614,7 +621,6 @@ impl Frontend {
                 && connection.arriving_read.is_none()
                 && !connection.is_read_only
                 && !connection.turn.follows_refusal()
-                && !connection.has_unmetered_writes()
                 && !connection.must_defer(false)
         }) && self.is_authenticated(id)
             && self.pause_reason(id).is_none()

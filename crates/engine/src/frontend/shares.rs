@@ -76,7 +76,7 @@ impl Frontend {
         }
         self.connections[id].turn.begin_request(body.len());
         if self.tenants.applies_to(&self.connections[id]) {
-            let clearance = self.clear_for_tenant(id, (header.xid, op, writes), body, now);
+            let clearance = self.clear_for_tenant(id, op, body, now);
             if clearance != Clearance::Serve {
                 return clearance;
             }

@@ -129,6 +129,42 @@ fn writes_above_the_rate_wait_in_order_and_keep_their_session() {
 }
 
 #[test]
+fn a_write_that_waits_behind_a_read_or_for_disk_space_is_metered_once() {
+    let mut world = world();
+    world.room.sends_exact_errors.store(false, Relaxed);
+    add(&mut world, Tenant { max_writes_per_second: Some(1), ..tenant() });
+    let peer = world.connect(0, 40_000).peer;
+    [set("/a", b""), get("/a", false), set("/a", b"")].iter().for_each(|request| world.ask(peer, 1, request));
+    world.advance(Millis(900));
+    assert_eq!(world.frames(peer).len(), 3);
+    world.set_room(false);
+    world.ask(peer, 1, &set("/a", b""));
+    world.advance(Millis(1_200));
+    world.set_room(true);
+    world.advance(Millis(300));
+    assert_eq!(world.frames(peer).len(), 1);
+}
+
+#[test]
+fn a_raised_rate_ends_the_wait_of_a_write() {
+    let mut world = world();
+    world.room.sends_exact_errors.store(false, Relaxed);
+    add(&mut world, Tenant { max_writes_per_second: Some(1), ..tenant() });
+    let peer = world.connect(0, 40_000).peer;
+    world.must(peer, &Request::Multi(vec![WriteOp::Check { path: "/a".into(), version: -1 }; 100]));
+    assert_eq!(world.call(peer, 1, &set("/a", b"")), []);
+    let raised = Tenant { max_writes_per_second: Some(2), ..tenant() };
+    let plan = world.state.read().plan_tenant(&raised, SizeLimits::default()).unwrap();
+    let operator = connect_as(&mut world, b"super:admin");
+    for write in plan {
+        let TenantWrite::SetData { path, data, .. } = write else { panic!("{write:?}") };
+        world.must(operator, &set(&path, data.as_bytes()));
+    }
+    world.advance(Millis(300));
+    assert_eq!(world.frames(peer).len(), 1);
+}
+
+#[test]
 fn a_write_is_refused_before_its_client_would_give_up() {
     let mut world = world();
     add(&mut world, Tenant { max_writes_per_second: Some(10), ..tenant() });
@@ -252,12 +288,16 @@ fn the_retry_of_a_refused_large_write_waits_for_the_rate() {
 fn refused_writes_take_turns_and_their_backlog_does_not_start_again() {
     let mut world = world();
     add(&mut world, Tenant { max_writes_per_second: Some(1), ..tenant() });
-    let [flood, quiet] = [(); 2].map(|()| world.connect(0, 4_000).peer);
+    let [flood, quiet, other] = [(); 3].map(|()| world.connect(0, 4_000).peer);
     (0..2_000).for_each(|xid| world.ask(flood, xid, &set("/a", b"")));
     world.settle();
+    // The thread is contended when the backlog reaches its deadline.
+    world.advance(Millis(400));
+    world.must(other, &get("/", false));
+    world.must(quiet, &get("/b", false));
     let mut replies = Vec::new();
     // Each iteration takes longer than the gap that ends a backlog.
-    for ms in [500].into_iter().chain([150; 14]) {
+    for ms in [100].into_iter().chain([150; 14]) {
         world.ask(quiet, 1, &get("/b", false));
         world.turn_after(Millis(ms));
         replies.push(world.frames(flood).len());

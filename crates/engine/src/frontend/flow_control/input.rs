@@ -92,11 +92,6 @@ fn reservation_limit(settings: &FrontendSettings) -> usize {
 }
 
 impl FlowControl {
-    /// Whether connections wait for a reservation.
-    pub(in crate::frontend) fn is_input_scarce(&self) -> bool {
-        !self.input.queue.is_empty()
-    }
-
     /// Returns the maximum number of bytes to read from a connection at once.
     pub(in crate::frontend) fn read_limit(
         &self,

@@ -12,7 +12,9 @@ use crate::frontend::acl_entries::invalidate_keeper_acls;
 use crate::frontend::connection::DeferredKind;
 use crate::frontend::growth::{Cost, WriteRequest};
 use crate::frontend::records::is_record;
+use crate::frontend::refusals::LIMIT_REACHED;
 use crate::frontend::request::RequestContext;
+use crate::frontend::write_rate::Metered;
 
 /// Bytes of writes in flight that can create about a thousand znodes.
 const LARGE_BACKLOG_BYTES: usize = 64 << 10;
@@ -26,9 +28,18 @@ impl Frontend {
         body: &[u8],
     ) {
         let RequestContext { id, xid, received, state, .. } = cx;
-        let (mut writes, cost) = match self.validate_keeper_write(id, op, body, state) {
+        let waiting = || DeferredKind::Keeper(op, body.into());
+        let validated = match Writes::decode(op, body, self.settings.limits) {
+            Ok(writes) => match self.meter_write(cx, (WriteRequest::Keeper(&writes), body.len()), waiting) {
+                Metered::Granted => self.validate_keeper_write(id, &writes, state).map(|cost| (writes, cost)),
+                Metered::Deferred => return,
+                Metered::Refused => Err(LIMIT_REACHED),
+            },
+            Err(_) => Err(ErrorCode::MarshallingError),
+        };
+        let (mut writes, cost) = match validated {
             Ok(validated) => validated,
-            Err(error) if self.delay(cx, error, || DeferredKind::Keeper(op, body.into())) => return,
+            Err(error) if self.delay_write(cx, error, waiting) => return,
             Err(error) => {
                 if op.nearest() != OpCode::Check {
                     self.audit_refused(id, op.nearest(), None, error);
@@ -50,15 +61,12 @@ impl Frontend {
         self.track_in_flight(id, xid, op.nearest(), received, before, cost);
     }
 
-    fn validate_keeper_write<'a>(
+    fn validate_keeper_write(
         &mut self,
         id: ConnId,
-        op: KeeperOp,
-        body: &'a [u8],
+        writes: &Writes<'_>,
         state: &State,
-    ) -> Result<(Writes<'a>, Cost), ErrorCode> {
-        let writes =
-            Writes::decode(op, body, self.settings.limits).map_err(|_| ErrorCode::MarshallingError)?;
+    ) -> Result<Cost, ErrorCode> {
         if !has_writes(state) {
             return Err(ErrorCode::Unimplemented);
         }
@@ -66,12 +74,12 @@ impl Frontend {
             let is_super = self.connections[id].is_super();
             return Err(if is_super { ErrorCode::Unimplemented } else { ErrorCode::NoAuth });
         }
-        let write = WriteRequest::Keeper(&writes);
+        let write = WriteRequest::Keeper(writes);
         let mut cost = self.cost_of(id, write, Some(state));
         // Only large writes can create a large subtree.
         let may_appear = self.connections[id].holder.bytes() > LARGE_BACKLOG_BYTES;
         write.add_removals(&mut cost, state, &self.shares.fan_out, may_appear);
         let refusal = self.check_write_capacity(id, writes.only_deletes(), Some(write), cost, state);
-        refusal.map_or(Ok((writes, cost)), Err)
+        refusal.map_or(Ok(cost), Err)
     }
 }

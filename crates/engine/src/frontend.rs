@@ -44,6 +44,7 @@ mod records;
 mod refusals;
 mod replay;
 mod request;
+mod rights;
 mod set_watches;
 mod shares;
 mod size_limits;
@@ -816,7 +817,7 @@ impl Frontend {
             return Some(rest.len());
         }
         if let Some((header, body_len)) = self.long_set_watches(rest) {
-            if self.clear_request(id, &rest[frame::LENGTH_BYTES..][..RequestHeader::BYTES], now)
+            if self.clear_request(id, &rest[frame::LENGTH_BYTES..][..RequestHeader::BYTES], Some(state), now)
                 == Clearance::Wait
             {
                 return None;
@@ -831,7 +832,7 @@ impl Frontend {
                     return None;
                 }
                 let (end, payload) = (range.end, &rest[range]);
-                match self.clear_request(id, payload, now) {
+                match self.clear_request(id, payload, Some(state), now) {
                     Clearance::Serve => self.handle_request(id, payload, state, now),
                     Clearance::Refuse(op, error) => self.refuse_uncleared(id, payload, (op, error), now),
                     Clearance::Wait => return None,
@@ -842,7 +843,7 @@ impl Frontend {
                 self.close(id, ConnectionEnd::BadFrame);
                 Some(rest.len())
             }
-            frame::Scan::TooLong { len } => self.take_oversized(id, rest, len, now),
+            frame::Scan::TooLong { len } => self.take_oversized(id, rest, len, state, now),
         }
     }
 

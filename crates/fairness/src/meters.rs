@@ -109,7 +109,7 @@ impl Meters {
     /// Returns a connection's empty part of a tenant's use.
     pub fn open(&self, tenant: &str) -> Membership {
         let meter = self.meters.lock().entry(hash(tenant.as_bytes())).or_default().clone();
-        Membership { meter, is_admitted: false, watches: 0 }
+        Membership { meter, is_admitted: false, watches: 0, counts_watches: false }
     }
 
     pub(crate) fn total(&self, tenant: &str, now: MonoTime) -> TenantUse {
@@ -165,6 +165,7 @@ pub struct Membership {
     meter: Arc<Mutex<Meter>>,
     is_admitted: bool,
     watches: u64,
+    counts_watches: bool,
 }
 
 impl Membership {
@@ -178,14 +179,30 @@ impl Membership {
         self.is_admitted
     }
 
-    pub fn clear_watches(&mut self) {
-        self.meter.lock().local.watches -= std::mem::take(&mut self.watches);
+    pub fn is_admitted(&self) -> bool {
+        self.is_admitted
     }
 
-    pub fn add_watches(&mut self, change: i64) {
-        let watches = self.watches.saturating_add_signed(change);
+    pub fn counts_watches(&self) -> bool {
+        self.counts_watches
+    }
+
+    fn counted_watches(&self) -> u64 {
+        if self.counts_watches { self.watches } else { 0 }
+    }
+
+    pub fn clear_watches(&mut self) {
+        self.meter.lock().local.watches -= self.counted_watches();
+        self.watches = 0;
+    }
+
+    /// The connection's watches count for the tenant from the first that `is_permitted`.
+    pub fn add_watches(&mut self, change: i64, is_permitted: impl FnOnce() -> bool) {
+        let before = self.counted_watches();
+        self.watches = self.watches.saturating_add_signed(change);
+        self.counts_watches = self.counts_watches || change > 0 && is_permitted();
         let local = &mut self.meter.lock().local;
-        local.watches = local.watches - std::mem::replace(&mut self.watches, watches) + watches;
+        local.watches = local.watches - before + self.counted_watches();
     }
 
     /// Returns the time at which a write may proceed under `rate` operations per second, and counts it. Returns `None`
@@ -222,7 +239,7 @@ impl Drop for Membership {
     fn drop(&mut self) {
         let local = &mut self.meter.lock().local;
         local.sessions -= u64::from(self.is_admitted);
-        local.watches -= self.watches;
+        local.watches -= self.counted_watches();
     }
 }
 

@@ -51,7 +51,7 @@ pub(super) struct Cost {
 }
 
 /// The effect of one operation on memory.
-enum Step<'r> {
+pub(super) enum Step<'r> {
     Create(&'r Create<'r>),
     SetData {
         path: &'r str,
@@ -76,6 +76,7 @@ enum Step<'r> {
     },
     Check {
         path: &'r str,
+        needs_znode: bool,
     },
 }
 
@@ -85,11 +86,11 @@ impl<'r> Step<'r> {
             WriteOp::Create(create) => Step::Create(create),
             WriteOp::Delete { path, .. } => Step::Delete { path },
             WriteOp::SetData { path, data, .. } => Step::SetData { path, data: *data },
-            WriteOp::Check { path, .. } => Step::Check { path },
+            WriteOp::Check { path, .. } => Step::Check { path, needs_znode: true },
         }
     }
 
-    fn path(&self) -> &'r str {
+    pub(super) fn path(&self) -> &'r str {
         match *self {
             Step::Create(create) => &create.path,
             Step::SetData { path, .. }
@@ -97,7 +98,7 @@ impl<'r> Step<'r> {
             | Step::Delete { path }
             | Step::TryDelete { path }
             | Step::DeleteSubtree { path, .. }
-            | Step::Check { path } => path,
+            | Step::Check { path, .. } => path,
         }
     }
 
@@ -106,13 +107,14 @@ impl<'r> Step<'r> {
             Write::CreateIfNotExists(create) => Step::Create(create),
             Write::RemoveRecursive { path, limit } => Step::DeleteSubtree { path, limit: *limit },
             Write::TryRemove { path, .. } => Step::TryDelete { path },
-            Write::CheckNotExists { path, .. } | Write::CheckStat { path, .. } => Step::Check { path },
+            Write::CheckNotExists { path, .. } => Step::Check { path, needs_znode: false },
+            Write::CheckStat { path, .. } => Step::Check { path, needs_znode: true },
         }
     }
 }
 
 impl<'r> WriteRequest<'r> {
-    fn for_each(self, mut visit: impl FnMut(Step<'r>)) {
+    pub(super) fn for_each(self, mut visit: impl FnMut(Step<'r>)) {
         match self {
             WriteRequest::Keeper(Writes::One(write)) => visit(Step::of_keeper(write)),
             WriteRequest::Keeper(Writes::Multi(writes)) => writes.iter().for_each(|write| match write {

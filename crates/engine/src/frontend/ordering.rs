@@ -10,7 +10,8 @@
 //!    it (invariant 15).
 //! 4. A `sync`, or a read on a linearizable connection, then waits for a barrier.
 //! 5. A request that was next and cannot complete returns to the front of the deferred queue: for a barrier, a partially
-//!    applied command, a snapshot file, a long reply, or the end of a [refusal](super::refusals).
+//!    applied command, a snapshot file, a long reply, the end of a [refusal](super::refusals), or a tenant's
+//!    [rate](super::write_rate).
 
 use ostler_tree::State;
 use ostler_types::Xid;
@@ -49,10 +50,9 @@ impl Connection {
 
     /// Rules 2 and 3.
     fn must_wait_for_writes(&self, is_answered_locally: bool) -> bool {
-        self.flow
-            .in_flight()
-            .back()
-            .is_some_and(|newest| is_answered_locally || newest.op == OpCode::Reconfig)
+        self.flow.in_flight().back().is_some_and(|newest| {
+            is_answered_locally || newest.op == OpCode::Reconfig || self.refusals.awaits_writes
+        })
     }
 }
 

@@ -45,6 +45,8 @@ pub(super) struct Refusals {
     delay: Delay,
     /// The verdict on the first deferred write, if it has been metered.
     pub(super) metered: Option<Metered>,
+    /// Whether that write is metered only after the writes in flight.
+    pub(super) awaits_writes: bool,
     /// Set when a refusal costs the client its connection.
     pub(super) has_failed: bool,
 }

@@ -212,6 +212,7 @@ impl Frontend {
         id: ConnId,
         rest: &[u8],
         len: usize,
+        state: &State,
         now: MonoTime,
     ) -> Option<usize> {
         if len < RequestHeader::BYTES {
@@ -223,7 +224,7 @@ impl Frontend {
         let (header, _) = RequestHeader::decode(header).expect("a whole header");
         if header.op == OpCode::MultiRead.code() {
             let start = &rest[frame::LENGTH_BYTES..];
-            match self.clear_request(id, start, now) {
+            match self.clear_request(id, start, Some(state), now) {
                 Clearance::Serve
                     if let ControlFlow::Break(taken) = self.begin_long_request(id, header.xid, len, now) =>
                 {
@@ -589,14 +590,10 @@ impl Frontend {
             if !self.can_apply(cost) || self.has_oversized_acls(cost) || self.must_predict_size(id, write) {
                 break;
             }
-            match self.clear_request(id, payload, now) {
-                Clearance::Serve if self.connections[id].refusals.is_delayed() => break,
-                Clearance::Serve if self.count_unlimited_write(id, write, now) => {}
-                Clearance::Refuse(op, error) => {
-                    self.refuse_uncleared(id, payload, (op, error), now);
-                    return at + end;
-                }
-                Clearance::Serve | Clearance::Wait => break,
+            if self.clear_request(id, payload, None, now) != Clearance::Serve
+                || !self.count_unlimited_write(id, write, now)
+            {
+                break;
             }
             self.stats.received.add(1);
             self.connections[id].stats.received += 1;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ostler_fairness::{FanOut, HeldBack, MAX_WATCHED_PATHS, Ticket, Turns, Waited, WatchedPath, cost};
+use ostler_tree::State;
 use ostler_types::ErrorCode;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::keeper::KeeperOp;
@@ -62,9 +63,16 @@ impl Frontend {
     }
 
     /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every request
-    /// passes here, except an oversized one that is discarded.
+    /// passes here, except an oversized one that is discarded. Without `state`, a request that depends on it gets
+    /// [`Clearance::Wait`], and the connection is not paused.
     #[inline]
-    pub(super) fn clear_request(&mut self, id: ConnId, payload: &[u8], now: MonoTime) -> Clearance {
+    pub(super) fn clear_request(
+        &mut self,
+        id: ConnId,
+        payload: &[u8],
+        state: Option<&State>,
+        now: MonoTime,
+    ) -> Clearance {
         let Ok((header, body)) = RequestHeader::decode(payload) else { return Clearance::Serve };
         let (op, writes) = match OpCode::from_code(header.op) {
             Some(op) if is_read(op) || is_write(op) => (op, is_write(op)),
@@ -76,7 +84,7 @@ impl Frontend {
         }
         self.connections[id].turn.begin_request(body.len());
         if self.tenants.applies_to(&self.connections[id]) {
-            let clearance = self.clear_for_tenant(id, op, body, now);
+            let clearance = self.clear_for_tenant(id, (op, header.op), body, state, now);
             if clearance != Clearance::Serve {
                 return clearance;
             }

@@ -4,20 +4,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ostler_fairness::{Backlog, Membership, MemoryShares, Meters};
+use ostler_fairness::{Backlog, Membership, MemoryShares, Meters, Reader};
 use ostler_tree::{State, Tenant, Tenants};
-use ostler_types::WatcherKind;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{AuthId, Perms, WatcherKind};
 use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::keeper::{KeeperOp, Writes};
-use ostler_wire::{OpCode, first_path};
+use ostler_wire::{OpCode, Request, first_path};
 
 use super::Frontend;
 use super::connection::Connection;
 use super::flow_control::LARGE_REQUEST;
 use super::growth::WriteRequest;
 use super::refusals::LIMIT_REACHED;
-use super::request::is_read;
+use super::request::{is_read, is_write};
+use super::rights::Rights;
 use super::shares::Clearance;
 use super::size_limits::NearLimits;
 use crate::ConnId;
@@ -77,11 +78,25 @@ impl Tenancy {
         self.memberships.entry(name.clone()).or_insert_with(|| meters.open(name))
     }
 
-    fn add_watches(&mut self, path: &str, change: i64, tenants: &Tenants, meters: &Meters) {
+    fn has_place(&self, tenant: &Tenant) -> bool {
+        self.memberships.get(&tenant.name).is_some_and(Membership::is_admitted)
+    }
+
+    fn add_watches(
+        &mut self,
+        (path, change): (&str, i64),
+        (tenants, meters): (&Tenants, &Meters),
+        is_permitted: impl FnOnce() -> bool,
+    ) {
         if let Some(name) = self.tenant_of_watch(path, tenants).map(|tenant| tenant.name.clone()) {
-            self.membership(&name, meters).add_watches(change);
+            self.membership(&name, meters).add_watches(change, is_permitted);
         }
     }
+}
+
+/// Whether a client would get the events of a watch at `path`. The callers hold the lock whenever they set a watch.
+fn may_watch(state: &Reader<State>, auth: &[AuthId], path: &str) -> bool {
+    state.try_read_recursive().is_none_or(|state| Rights { state: &state, auth }.permits(path, Perms::READ))
 }
 
 /// Client libraries read and watch these paths to start or continue a session, so no limit applies.
@@ -172,18 +187,109 @@ impl TenantView {
 }
 
 impl Frontend {
-    /// The part of [`clear_request`](Self::clear_request) for ensembles with tenants.
+    /// The part of [`clear_request`](Self::clear_request) for ensembles with tenants. `code` is the opcode in the request.
     pub(super) fn clear_for_tenant(
         &mut self,
         id: ConnId,
-        op: OpCode,
+        (op, code): (OpCode, i32),
         body: &[u8],
+        state: Option<&State>,
         now: MonoTime,
     ) -> Clearance {
-        let has_places = self
-            .classify(id, op, body)
-            .all(|tenant| self.join_tenant(id, &tenant, now) || self.delay_for_place(id, &tenant, now));
+        if !self.refresh_tenancy(id, state.is_some()) {
+            return Clearance::Wait;
+        }
+        let path = first_path(op.code(), body);
+        let is_exempt = is_read(op) && op != OpCode::MultiRead && (path.is_empty() || is_system_path(path));
+        let (mut tenant, lacks_place) = self.classify(id, op, body);
+        let mut charges = Charges::new();
+        if lacks_place && !is_exempt {
+            let Some(state) = state else { return Clearance::Wait };
+            charges = self.permitted_charges(id, (op, code), body, state);
+            tenant = tenant.filter(|_| !charges.is_empty());
+        }
+        let connection = &mut self.connections[id];
+        let current = &mut connection.tenancy.get_or_insert_default().current;
+        let is_same = tenant.as_ref().map(Arc::as_ptr) == current.as_ref().map(Arc::as_ptr);
+        let applies = tenant.is_some() && !is_exempt;
+        if !self.flow.accounts.covers(&connection.holder, path) || !is_same && (applies || !path.is_empty()) {
+            self.flow.accounts.assign(&mut connection.holder, tenant.as_deref(), connection.peer.ip(), path);
+            *current = tenant;
+        }
+        let has_places = charges
+            .values()
+            .all(|(tenant, _)| self.join_tenant(id, tenant, now) || self.delay_for_place(id, tenant, now));
         if has_places { Clearance::Serve } else { Clearance::Refuse(op, LIMIT_REACHED) }
+    }
+
+    /// Follows a change of the tenants or of the connection's identities. Returns `false` if that needs the state's lock.
+    fn refresh_tenancy(&mut self, id: ConnId, has_lock: bool) -> bool {
+        let (connection, TenantView { tenants, version, .. }) = (&mut self.connections[id], &self.tenants);
+        let (tenancy, auth) = (connection.tenancy.get_or_insert_default(), &connection.auth);
+        if tenancy.checked == (*version, auth.len()) {
+            return true;
+        }
+        if has_lock {
+            tenancy.checked = (*version, auth.len());
+            tenancy.own = tenants.of_client(auth, connection.peer.ip()).cloned();
+            tenancy.memberships.retain(|name, _| tenants.get(name).is_some());
+            // The watches may now belong to other tenants.
+            tenancy.memberships.values_mut().for_each(Membership::clear_watches);
+            tenancy.watched = self.watches.paths_of(id);
+            let meters = &self.settings.lease.sharing().meters;
+            for path in self.watches.watched_by(id) {
+                tenancy.add_watches((&path, 1), (tenants, meters), || may_watch(&self.state, auth, &path));
+            }
+        }
+        has_lock
+    }
+
+    /// Returns the first tenant of a request, and whether the session has yet to join any of its tenants.
+    fn classify(&self, id: ConnId, op: OpCode, body: &[u8]) -> (Option<Arc<Tenant>>, bool) {
+        let Some(tenancy) = &self.connections[id].tenancy else { return (None, false) };
+        let TenantView { tenants, limited_since, .. } = &self.tenants;
+        let mut tenant = tenancy.tenant_of(&String::from_utf8_lossy(first_path(op.code(), body)), tenants);
+        let mut lacks_place = tenant.is_some_and(|tenant| !tenancy.has_place(tenant));
+        if op == OpCode::Multi
+            && (!limited_since.is_empty() || tenant.is_none() && !tenants.is_empty())
+            && let Ok(writes) = Writes::decode(KeeperOp::Multi, body, self.settings.limits)
+        {
+            for other in writes.paths().filter_map(|path| tenancy.tenant_of(path, tenants)) {
+                lacks_place |= !tenancy.has_place(other);
+                tenant = tenant.or(Some(other));
+            }
+        }
+        (tenant.cloned(), lacks_place)
+    }
+
+    /// Returns the tenants of a request, or none if the client lacks the permission for it.
+    fn permitted_charges(
+        &self,
+        id: ConnId,
+        (op, code): (OpCode, i32),
+        body: &[u8],
+        state: &State,
+    ) -> Charges {
+        let (connection, limits) = (&self.connections[id], self.settings.limits);
+        let rights = Rights { state, auth: &connection.auth };
+        let of_write = |write: WriteRequest<'_>| (!rights.denies(write)).then(|| self.charges(id, write));
+        let keeper_op = if op == OpCode::Multi { Some(KeeperOp::Multi) } else { KeeperOp::from_code(code) };
+        let charges = if let Some(op) = keeper_op.filter(|op| op.is_write()) {
+            Writes::decode(op, body, limits).ok().and_then(|writes| of_write(WriteRequest::Keeper(&writes)))
+        } else if is_write(op) {
+            Request::decode(op, body, limits)
+                .ok()
+                .and_then(|request| of_write(WriteRequest::ZooKeeper(&request)))
+        } else {
+            let path = String::from_utf8_lossy(first_path(op.code(), body));
+            let wanted = if op == OpCode::GetAcl { Perms::READ | Perms::ADMIN } else { Perms::READ };
+            connection.tenancy.as_ref().filter(|_| rights.permits(&path, wanted)).map(|tenancy| {
+                let mut charges = Charges::new();
+                tenancy.charge(&mut charges, &path, &self.tenants.tenants);
+                charges
+            })
+        };
+        charges.unwrap_or_default()
     }
 
     /// Returns the tenants of a write.
@@ -193,44 +299,6 @@ impl Frontend {
             write.for_each_path(|path| tenancy.charge(&mut charges, path, &self.tenants.tenants));
         }
         charges
-    }
-
-    /// Assigns a connection to the account of a request. Returns the tenants whose limits apply.
-    fn classify(&mut self, id: ConnId, op: OpCode, body: &[u8]) -> impl Iterator<Item = Arc<Tenant>> + use<> {
-        let (connection, TenantView { tenants, version, .. }) = (&mut self.connections[id], &self.tenants);
-        let (tenancy, address) = (connection.tenancy.get_or_insert_default(), connection.peer.ip());
-        if tenancy.checked != (*version, connection.auth.len()) {
-            tenancy.checked = (*version, connection.auth.len());
-            tenancy.own = tenants.of_client(&connection.auth, address).cloned();
-            tenancy.memberships.retain(|name, _| tenants.get(name).is_some());
-            // The watches may now belong to other tenants.
-            tenancy.memberships.values_mut().for_each(Membership::clear_watches);
-            tenancy.watched = self.watches.paths_of(id);
-            let meters = &self.settings.lease.sharing().meters;
-            self.watches.watched_by(id).for_each(|path| tenancy.add_watches(&path, 1, tenants, meters));
-        }
-        let path = first_path(op.code(), body);
-        let is_exempt = is_read(op) && op != OpCode::MultiRead && (path.is_empty() || is_system_path(path));
-        let mut tenant = tenancy.tenant_of(&String::from_utf8_lossy(path), tenants);
-        let mut of_multi = BTreeMap::new();
-        if op == OpCode::Multi
-            && (!self.tenants.limited_since.is_empty() || tenant.is_none() && !tenants.is_empty())
-            && let Ok(writes) = Writes::decode(KeeperOp::Multi, body, self.settings.limits)
-        {
-            for other in writes.paths().filter_map(|path| tenancy.tenant_of(path, tenants)) {
-                of_multi.insert(&*other.name, other);
-                tenant = tenant.or(Some(other));
-            }
-        }
-        let of_multi: Vec<_> = of_multi.into_values().cloned().collect();
-        let is_same = tenant.map(Arc::as_ptr) == tenancy.current.as_ref().map(Arc::as_ptr);
-        let applies = tenant.is_some() && !is_exempt;
-        let only = tenant.filter(|_| applies && of_multi.is_empty()).cloned();
-        if !self.flow.accounts.covers(&connection.holder, path) || !is_same && (applies || !path.is_empty()) {
-            self.flow.accounts.assign(&mut connection.holder, tenant.map(|it| &**it), address, path);
-            tenancy.current = tenant.cloned();
-        }
-        only.into_iter().chain(of_multi)
     }
 
     /// Counts a session for a tenant. Returns `false` if the tenant has too many.
@@ -247,14 +315,16 @@ impl Frontend {
     /// Whether a watch at `path` would exceed the limit of its tenant. `new` counts the limited watches of the same request.
     pub(super) fn exceeds_watch_limit(&self, id: ConnId, path: &str, new: &mut u64, now: MonoTime) -> bool {
         let connection = &self.connections[id];
-        let tenant =
-            connection.tenancy.as_ref().and_then(|it| it.tenant_of_watch(path, &self.tenants.tenants));
+        let Some(tenancy) = &connection.tenancy else { return false };
+        let tenant = tenancy.tenant_of_watch(path, &self.tenants.tenants);
         let Some((tenant, limit)) = tenant.and_then(|tenant| Some((tenant, tenant.max_watches?))) else {
             return false;
         };
         if connection.is_super()
             || connection.is_proxied() && connection.replay().is_some()
             || self.watches.holds(id, path, WatcherKind::Any)
+            || !tenancy.memberships.get(&tenant.name).is_some_and(Membership::counts_watches)
+                && !may_watch(&self.state, &connection.auth, path)
         {
             return false;
         }
@@ -265,11 +335,14 @@ impl Frontend {
     /// Updates the tenant's count after a connection's watch at `path` may have been set or removed.
     #[inline]
     pub(super) fn count_watch(&mut self, id: ConnId, path: &str) {
-        let Some(tenancy) = self.connections.get_mut(id).and_then(|it| it.tenancy.as_mut()) else { return };
+        let Some(Connection { tenancy: Some(tenancy), auth, .. }) = self.connections.get_mut(id) else {
+            return;
+        };
         let watched = self.watches.paths_of(id);
         let change = watched as i64 - std::mem::replace(&mut tenancy.watched, watched) as i64;
         if change != 0 {
-            tenancy.add_watches(path, change, &self.tenants.tenants, &self.settings.lease.sharing().meters);
+            let tenants = (&*self.tenants.tenants, &self.settings.lease.sharing().meters);
+            tenancy.add_watches((path, change), tenants, || may_watch(&self.state, auth, path));
         }
     }
 }

@@ -14,6 +14,7 @@ use super::connection::DeferredKind;
 use super::growth::WriteRequest;
 use super::refusals::{Delay, RETRY_MS};
 use super::request::RequestContext;
+use super::rights::Rights;
 use super::tenants::Charges;
 use crate::ConnId;
 
@@ -37,14 +38,16 @@ pub(super) struct RateWait {
 }
 
 impl Frontend {
-    /// Charges the write that is being served to its tenants. `request` builds the queue entry.
+    /// Charges the write that is being served to its tenants, if the client has the permission for it. `request` builds the queue entry.
     pub(super) fn meter_write(
         &mut self,
         cx: RequestContext<'_>,
         (write, bytes): (WriteRequest<'_>, usize),
         request: impl FnOnce() -> DeferredKind,
     ) -> Metered {
-        if let Some(verdict) = self.connections[cx.id].refusals.metered.take() {
+        let refusals = &mut self.connections[cx.id].refusals;
+        refusals.awaits_writes = false;
+        if let Some(verdict) = refusals.metered.take() {
             return verdict;
         }
         let charges = self.charges(cx.id, write);
@@ -52,6 +55,15 @@ impl Frontend {
             return Metered::Granted;
         }
         let connection = &self.connections[cx.id];
+        if (Rights { state: cx.state, auth: &connection.auth }).denies(write) {
+            if connection.flow.in_flight().is_empty() || !has_rate(&charges) {
+                return Metered::Granted;
+            }
+            // An earlier write may grant the permission, which would let this one past the rate.
+            self.connections[cx.id].refusals.awaits_writes = true;
+            self.defer_at_front(cx, request());
+            return Metered::Deferred;
+        }
         let is_pipelined = connection.flow.outstanding() > 0 || cx.received < cx.now;
         let backlog = connection.backlog().filter(|it| is_pipelined || it.is_overdue());
         let backlog = Backlog::of_write(backlog, connection.timeout_ms.into(), cx.received, cx.now);

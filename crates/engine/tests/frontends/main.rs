@@ -5,6 +5,7 @@ mod blocked_reads;
 mod budgets;
 mod causes;
 mod counters;
+mod denied;
 mod disconnects;
 mod exactly_once;
 mod fairness;

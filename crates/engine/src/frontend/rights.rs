@@ -1,0 +1,99 @@
+//! Predicts whether a client has the permission for a request. A tenant is charged only for such requests: otherwise any client
+//! could use up its limits.
+
+use std::collections::BTreeSet;
+
+use ostler_tree::{State, enclosing_subtree};
+use ostler_types::{AuthId, Perms};
+
+use super::growth::{Step, WriteRequest};
+
+/// The permissions of one client in the current state.
+#[derive(Clone, Copy)]
+pub(super) struct Rights<'s> {
+    pub(super) state: &'s State,
+    pub(super) auth: &'s [AuthId],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Permitted,
+    Denied,
+    /// The znode does not exist, and the client has neither the permission nor CREATE on its nearest ancestor.
+    Missing,
+}
+
+impl Rights<'_> {
+    /// Whether the client has one of the permissions `wanted` at `path`.
+    pub(super) fn permits(self, path: &str, wanted: Perms) -> bool {
+        self.access(path, wanted) == Access::Permitted
+    }
+
+    /// Whether an operation of a write lacks its permission, so that the whole write fails or does nothing.
+    pub(super) fn denies(self, write: WriteRequest<'_>) -> bool {
+        let (mut must_fail, mut has_permitted, mut has_missing) = (false, false, false);
+        // These znodes may be created again with other ACLs.
+        let mut removed = BTreeSet::new();
+        write.for_each(|step| {
+            let path = step.path();
+            let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
+            let (znode, wanted, needs_znode) = match step {
+                _ if must_fail => return,
+                Step::Create(_) => (parent, Perms::CREATE, true),
+                Step::SetData { .. } => (path, Perms::WRITE, true),
+                Step::SetAcl { .. } => (path, Perms::ADMIN, true),
+                Step::Delete { .. } => (parent, Perms::DELETE, true),
+                Step::TryDelete { .. } | Step::DeleteSubtree { .. } => (parent, Perms::DELETE, false),
+                Step::Check { needs_znode, .. } => (path, Perms::READ, needs_znode),
+            };
+            match self.access(znode, wanted) {
+                access if access == Access::Permitted || enclosing_subtree(&removed, znode).is_some() => {
+                    has_permitted = true;
+                    if wanted == Perms::DELETE {
+                        removed.insert(path);
+                    }
+                }
+                Access::Missing if !needs_znode => has_missing = true,
+                _ => must_fail = true,
+            }
+        });
+        must_fail || has_missing && !has_permitted
+    }
+
+    fn access(self, path: &str, wanted: Perms) -> Access {
+        let allows = |znode, wanted| self.state.is_allowed(&znode, wanted, self.auth);
+        match self.state.lookup(path) {
+            Some(znode) => {
+                if allows(znode, wanted) {
+                    Access::Permitted
+                } else {
+                    Access::Denied
+                }
+            }
+            None if self
+                .state
+                .lookup(self.nearest_ancestor(path))
+                .is_some_and(|it| allows(it, wanted | Perms::CREATE)) =>
+            {
+                Access::Permitted
+            }
+            None => Access::Missing,
+        }
+    }
+
+    /// Searches by bisection, because a path may have half a million levels. The root is "".
+    fn nearest_ancestor(self, path: &str) -> &str {
+        let ancestor =
+            |end: usize| &path[..path.as_bytes()[..end].iter().rposition(|&byte| byte == b'/').unwrap_or(0)];
+        let (mut present, mut absent) = (0, path.len() + 1);
+        while absent - present > 1 {
+            let middle = present.midpoint(absent);
+            if self.state.lookup(ancestor(middle)).is_some() {
+                present = middle;
+            } else {
+                absent = middle;
+            }
+        }
+        ancestor(present)
+    }
+}

@@ -27,7 +27,7 @@ impl Frontend {
             }
         }
         self.published = state.last_zxid();
-        self.tenants.refresh(state, || self.settings.admission.headroom(), now);
+        self.tenants.refresh(state, &*self.settings.admission, now);
     }
 
     fn handle_published(&mut self, item: Published, zxid: Zxid, state: &State, now: MonoTime) {

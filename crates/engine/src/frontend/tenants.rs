@@ -12,7 +12,6 @@ use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::keeper::{KeeperOp, Writes};
 use ostler_wire::{OpCode, Request, first_path};
 
-use super::Frontend;
 use super::connection::Connection;
 use super::flow_control::LARGE_REQUEST;
 use super::growth::WriteRequest;
@@ -21,6 +20,7 @@ use super::request::{is_read, is_write};
 use super::rights::Rights;
 use super::shares::Clearance;
 use super::size_limits::NearLimits;
+use super::{Admission, Frontend};
 use crate::ConnId;
 
 /// After a change, the tenants are not fetched again for one millisecond per this many. Each fetch makes apply copy them.
@@ -155,12 +155,17 @@ impl TenantView {
     }
 
     #[inline]
-    pub(super) fn refresh(&mut self, state: &State, headroom: impl FnOnce() -> u64, now: MonoTime) {
+    pub(super) fn refresh(&mut self, state: &State, admission: &dyn Admission, now: MonoTime) {
         if !Arc::ptr_eq(&self.tenants, state.tenants()) && now >= self.next_refresh && state.is_settled() {
             self.replace(state.tenants().clone(), now);
         }
-        self.memory.refresh(&self.tenants, state, headroom);
-        self.near_limits.refresh(&self.tenants, state, now);
+        self.memory.refresh(&self.tenants, state, || admission.headroom());
+        // Only the writes of stock clients are predicted, and with `enforceQuota` those get the error too.
+        if self.tenants.is_empty() || admission.sends_exact_errors() || state.settings().enforce_quota {
+            self.near_limits = NearLimits::default();
+        } else {
+            self.near_limits.refresh(&self.tenants, state, now);
+        }
     }
 
     fn replace(&mut self, tenants: Arc<Tenants>, now: MonoTime) {

@@ -279,8 +279,12 @@ impl FlowControl {
     }
 
     /// Exempts the deferred requests from the shared limits, until one of them is served.
-    pub(super) fn park(&mut self, flow: &mut ConnectionFlow) {
-        let bytes = flow.deferred.iter().map(Deferred::bytes).sum();
+    pub(super) fn park(&mut self, Connection { flow, holder, .. }: &mut Connection) {
+        // The deferred queue may stay long for minutes, while the other two drain.
+        let ahead = flow.pipelined.iter().map(|read| read.request.bytes());
+        let bytes =
+            holder.bytes() - flow.in_flight.iter().map(|write| write.bytes).chain(ahead).sum::<usize>();
+        debug_assert_eq!(holder.bytes(), flow.held_bytes());
         self.set_parked(flow, Held { requests: flow.deferred.len(), bytes });
     }
 

@@ -213,9 +213,16 @@ impl Frontend {
     }
 
     fn serve_deferred(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
+        let with_entry = RequestContext { has_entry: true, ..cx };
         match kind {
-            DeferredKind::Request(op, body) | DeferredKind::AfterReads(op, body) => self.serve(cx, op, &body),
-            DeferredKind::Keeper(op, body) => self.serve_keeper(cx, op, &body),
+            DeferredKind::Request(op, ref body) | DeferredKind::AfterReads(op, ref body) => {
+                self.serve(with_entry, op, body);
+                self.park_if_delayed(cx, kind);
+            }
+            DeferredKind::Keeper(op, ref body) => {
+                self.serve_keeper(with_entry, op, body);
+                self.park_if_delayed(cx, kind);
+            }
             DeferredKind::LongRead(request) => self.serve_long_request(cx, request),
             DeferredKind::Refused(..) | DeferredKind::Unknown => self.answer_refused(cx, &kind),
             DeferredKind::Snapshot(Some(answer)) => self.reply_with_snapshot(cx, &answer),

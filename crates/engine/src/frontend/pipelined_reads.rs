@@ -58,7 +58,11 @@ impl Frontend {
         let Some(view) = state.view_at(pin) else { return self.close(id, ConnectionEnd::SnapshotInstalled) };
         let read = self.flow.pop_pipelined(&mut self.connections[id]).expect("a read is due");
         let Deferred { xid, received, kind } = read.request;
-        self.serve_from_pin(RequestContext { id, xid, received, state, view, now }, pin, kind);
+        self.serve_from_pin(
+            RequestContext { received, view, ..RequestContext::new(id, xid, state, now) },
+            pin,
+            kind,
+        );
         if read.estimate.may_watch {
             self.watching_changed();
         }

@@ -47,6 +47,10 @@ pub(super) struct Refusals {
     pub(super) metered: Option<Metered>,
     /// Whether that write is metered only after the writes in flight.
     pub(super) awaits_writes: bool,
+    /// Set if that write was refused for lack of disk space: whether it only deletes.
+    lacks_log: Option<bool>,
+    /// Number of deferred requests, from the first, that are known not to be deletes.
+    without_delete: usize,
     /// Set when a refusal costs the client its connection.
     pub(super) has_failed: bool,
 }
@@ -82,6 +86,10 @@ impl Refusals {
             self.delay = Delay::None;
         }
     }
+}
+
+fn next_attempt(since: MonoTime, now: MonoTime) -> MonoTime {
+    now + (now.since(since) / 8).clamp(RETRY_MS.0, RETRY_MS.1)
 }
 
 fn is_refusal(error: ErrorCode) -> bool {
@@ -156,7 +164,12 @@ impl Frontend {
         if is_hidden && !connection.refusals.is_retry() {
             self.report_delay(cx.id, connection.tenant().filter(|_| error == LIMIT_REACHED).cloned());
         }
-        let retry_at = cx.now + (cx.now.since(cx.received) / 8).clamp(RETRY_MS.0, RETRY_MS.1);
+        let refusals = &mut self.connections[cx.id].refusals;
+        refusals.lacks_log = None;
+        if !refusals.is_retry() {
+            refusals.without_delete = 0;
+        }
+        let retry_at = next_attempt(cx.received, cx.now);
         self.delay_until(cx, (Delay::Refused { since: cx.received, retry_at }, retry_at), request);
         true
     }
@@ -165,11 +178,15 @@ impl Frontend {
     pub(super) fn delay_write(
         &mut self,
         cx: RequestContext<'_>,
-        error: ErrorCode,
+        (error, only_deletes): (ErrorCode, bool),
         request: impl FnOnce() -> DeferredKind,
     ) -> bool {
         let is_delayed = self.delay(cx, error, request);
-        self.connections[cx.id].refusals.metered = is_delayed.then_some(Metered::Granted);
+        if is_delayed {
+            let lacks_log = (!self.has_log_space(only_deletes)).then_some(only_deletes);
+            let refusals = &mut self.connections[cx.id].refusals;
+            (refusals.metered, refusals.lacks_log) = (Some(Metered::Granted), lacks_log);
+        }
         is_delayed
     }
 
@@ -181,8 +198,17 @@ impl Frontend {
     ) {
         self.connections[cx.id].refusals.delay = delay;
         self.wake_at(cx.id, at);
-        self.defer_at_front(cx, request());
-        self.flow.park(&mut self.connections[cx.id].flow);
+        if !cx.has_entry {
+            self.park_if_delayed(cx, request());
+        }
+    }
+
+    /// Returns the request that has just been served to the front of the queue, if it was delayed.
+    pub(super) fn park_if_delayed(&mut self, cx: RequestContext<'_>, request: DeferredKind) {
+        if self.connections[cx.id].refusals.is_delayed() {
+            self.defer_at_front(cx, request);
+            self.flow.park(&mut self.connections[cx.id]);
+        }
     }
 
     /// Delays a stock client's requests until `tenant` has a place for its session. Returns `false` for other clients.
@@ -222,10 +248,18 @@ impl Frontend {
             // The client, or its proxy, repeats them on another server.
             return self.close(id, end);
         }
-        if connection.is_stock() && self.must_give_up(connection, now) {
+        let is_stock = connection.is_stock();
+        if is_stock && (self.must_give_up(connection, now) || self.has_overdue_delete(id, now)) {
             return self.give_up(id, now);
         }
+        // Other shortages depend on the state, so only an attempt shows whether they last.
+        let lacks_log = self.connections[id].refusals.lacks_log.is_some_and(|it| !self.has_log_space(it));
         self.connections[id].refusals.delay = match std::mem::take(&mut self.connections[id].refusals.delay) {
+            Delay::Refused { since, retry_at } if retry_at <= now && is_stock && lacks_log => {
+                let retry_at = next_attempt(since, now);
+                self.wake_at(id, retry_at);
+                Delay::Refused { since, retry_at }
+            }
             Delay::Refused { retry_at, .. } if retry_at <= now => Delay::Retry,
             Delay::ForRate(wait) => self.continue_rate_wait(id, wait, now),
             Delay::ForPlace(tenants) => {
@@ -252,15 +286,26 @@ impl Frontend {
         is_unread
             || self.flow.has_parked_too_much(&connection.flow, &self.settings)
             || match connection.refusals.delay {
-                // A delete may be the remedy. After a reconnect it can come first.
-                Delay::Refused { since, .. } => {
-                    is_closing
-                        || now.since(since) >= timeout * MAX_TIMEOUTS
-                        || deferred.iter().any(|it| now.since(it.received) >= timeout && self.is_delete(it))
-                }
+                Delay::Refused { since, .. } => is_closing || now.since(since) >= timeout * MAX_TIMEOUTS,
                 Delay::ForPlace(_) => is_closing,
                 Delay::None | Delay::Retry | Delay::ForRate(_) => false,
             }
+    }
+
+    /// Whether a delete has waited behind a refused request for a timeout. It may be the remedy, and after a reconnect it can come first.
+    fn has_overdue_delete(&mut self, id: ConnId, now: MonoTime) -> bool {
+        let Connection { refusals, flow, timeout_ms, .. } = &self.connections[id];
+        if !matches!(refusals.delay, Delay::Refused { .. }) {
+            return false;
+        }
+        let mut checked = refusals.without_delete;
+        let is_overdue = |request: &&Deferred| now.since(request.received) >= Millis::from(*timeout_ms);
+        let is_found = flow.deferred().iter().skip(checked).take_while(is_overdue).any(|request| {
+            checked += 1;
+            self.is_delete(request)
+        });
+        self.connections[id].refusals.without_delete = checked;
+        is_found
     }
 
     /// Closes the connection. If the client has asked to close its session, that is done without a reply.

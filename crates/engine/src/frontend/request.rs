@@ -48,12 +48,14 @@ pub(super) struct RequestContext<'s> {
     /// The znodes at the request's place in its session's order. Only for a pipelined read are they older than `state`.
     pub(super) view: View<'s>,
     pub(super) now: MonoTime,
+    /// Whether the caller has the request's queue entry, and puts it back if the request is delayed.
+    pub(super) has_entry: bool,
 }
 
 impl<'s> RequestContext<'s> {
     /// The context of a request that has just arrived.
     pub(super) fn new(id: ConnId, xid: Xid, state: &'s State, now: MonoTime) -> Self {
-        RequestContext { id, xid, received: now, state, view: state.view(), now }
+        RequestContext { id, xid, received: now, state, view: state.view(), now, has_entry: false }
     }
 }
 
@@ -352,6 +354,7 @@ impl Frontend {
         if metered == Some(Metered::Deferred) {
             return;
         }
+        let only_deletes = decoded.as_ref().is_ok_and(only_deletes);
         let cost = write.map_or(Cost::default(), |write| self.cost_of(id, write, Some(state)));
         let refusal = if let Err(error) = &decoded
             && null_path_error(op, error).is_none()
@@ -362,8 +365,7 @@ impl Frontend {
         } else if let Some(Err(error)) = to_records {
             Some(error)
         } else {
-            let refusal =
-                self.check_write_capacity(id, decoded.as_ref().is_ok_and(only_deletes), write, cost, state);
+            let refusal = self.check_write_capacity(id, only_deletes, write, cost, state);
             refusal.or_else(|| match &decoded {
                 Ok(Request::SetData { data: Some(begin), .. })
                     if to_records == Some(Ok(RecordsWrite::RestoreSubtree)) =>
@@ -374,7 +376,7 @@ impl Frontend {
             })
         };
         if let Some(error) = refusal {
-            if self.delay_write(cx, error, waiting) {
+            if self.delay_write(cx, (error, only_deletes), waiting) {
                 return;
             }
             self.audit_refused(id, op, decoded.as_ref().ok(), error);
@@ -448,8 +450,7 @@ impl Frontend {
         if self.has_oversized_acls(cost) {
             return Some(ErrorCode::BadArguments);
         }
-        let admission = &self.settings.admission;
-        let has_log = admission.writes_allowed() || only_deletes && admission.deletes_allowed();
+        let (admission, has_log) = (&self.settings.admission, self.has_log_space(only_deletes));
         let grows = || write.is_some_and(|write| write.grows(&self.connections[id].auth, state));
         if has_log && self.can_apply(cost) && (cost.kept == 0 || admission.growth_allowed() || !grows()) {
             let write = write?;
@@ -472,6 +473,10 @@ impl Frontend {
         let count = connection.throttled;
         self.record_refused(id, count);
         Some(RESOURCES_EXHAUSTED)
+    }
+
+    pub(super) fn has_log_space(&self, only_deletes: bool) -> bool {
+        self.settings.admission.writes_allowed() || only_deletes && self.settings.admission.deletes_allowed()
     }
 
     fn must_predict_size(&self, id: ConnId, write: WriteRequest<'_>) -> bool {

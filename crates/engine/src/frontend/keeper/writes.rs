@@ -29,7 +29,9 @@ impl Frontend {
     ) {
         let RequestContext { id, xid, received, state, .. } = cx;
         let waiting = || DeferredKind::Keeper(op, body.into());
-        let validated = match Writes::decode(op, body, self.settings.limits) {
+        let decoded = Writes::decode(op, body, self.settings.limits);
+        let only_deletes = decoded.as_ref().is_ok_and(Writes::only_deletes);
+        let validated = match decoded {
             Ok(writes) => match self.meter_write(cx, (WriteRequest::Keeper(&writes), body.len()), waiting) {
                 Metered::Granted => self.validate_keeper_write(id, &writes, state).map(|cost| (writes, cost)),
                 Metered::Deferred => return,
@@ -39,7 +41,7 @@ impl Frontend {
         };
         let (mut writes, cost) = match validated {
             Ok(validated) => validated,
-            Err(error) if self.delay_write(cx, error, waiting) => return,
+            Err(error) if self.delay_write(cx, (error, only_deletes), waiting) => return,
             Err(error) => {
                 if op.nearest() != OpCode::Check {
                     self.audit_refused(id, op.nearest(), None, error);

@@ -216,6 +216,7 @@ impl Server {
 
     fn send(&mut self) -> usize {
         let mut sent = 0;
+        self.frontend.record_latencies(|| self.now);
         let mut effects = self.frontend.take_effects();
         for effect in effects.drain(..) {
             if let Effect::Flush(id) = effect {

@@ -27,6 +27,7 @@ mod handshake;
 mod heartbeats;
 mod histogram;
 mod keeper;
+mod latency;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 mod leases;
@@ -257,6 +258,7 @@ pub struct Frontend {
     counted_sessions: usize,
 
     path_sampler: PathSampler,
+    untimed: latency::UntimedReplies,
     buffer_pool: BufferPool,
     /// Iterations until the next [`check_invariants`](Self::check_invariants).
     checks_to_skip: usize,
@@ -303,6 +305,7 @@ impl Frontend {
             proxy_support: Arc::default(),
             counted_sessions: 0,
             path_sampler: PathSampler::default(),
+            untimed: latency::UntimedReplies::default(),
             buffer_pool: BufferPool::default(),
             checks_to_skip: 0,
         }

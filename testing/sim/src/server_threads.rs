@@ -668,6 +668,7 @@ impl World {
         let room = self.room(socket);
         let process = self.servers[server].process.as_mut().expect("the process is running");
         let worker = &mut process.workers[frontend];
+        worker.frontend.record_latencies(|| now);
         let Some(output) = worker.frontend.output(id) else { return };
         let fits = output.unsent().len().min(room);
         let bytes = output.unsent()[..fits].to_vec();

@@ -36,8 +36,13 @@ impl Default for Histogram {
 impl Histogram {
     /// Records a value. Only one thread may call this.
     pub fn record(&self, number: u64, now: MonoTime) {
-        self.count.add(1);
-        self.sum.add(number);
+        self.record_many(number, 1, now);
+    }
+
+    /// Records a value `times` times.
+    pub(super) fn record_many(&self, number: u64, times: u64, now: MonoTime) {
+        self.count.add(times);
+        self.sum.add(number * times);
         self.max.raise_to(number);
         let min = self.min_plus_one.get();
         if min == 0 || number < min - 1 {
@@ -47,7 +52,7 @@ impl Histogram {
         if window != self.window.get() {
             self.begin(window);
         }
-        self.recent[(window % 2) as usize][bucket(number)].add(1);
+        self.recent[(window % 2) as usize][bucket(number)].add(times);
     }
 
     #[cold]

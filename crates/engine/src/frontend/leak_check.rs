@@ -45,6 +45,8 @@ impl Frontend {
             // These two have limits of their own.
             path_sampler: _,
             buffer_pool: _,
+            // Emptied before each flush.
+            untimed: _,
             checks_to_skip: _,
         } = self;
         let is_there = |id: &crate::ConnId| connections.contains(*id);

@@ -62,6 +62,8 @@ pub(super) struct PathSampler {
     /// Number of requests out of 2^32 that are not sampled.
     skipped: u32,
     pending: Vec<PendingSample>,
+    /// Samples that are answered, and whose latency has yet to be recorded.
+    untimed: Vec<PendingSample>,
     /// Start of the current window.
     since: MonoTime,
     current: PathTable,
@@ -151,7 +153,7 @@ impl PathSampler {
         }
     }
 
-    /// Records the latency of a request and the size of its reply, if it was sampled.
+    /// Records the size of a reply, if its request was sampled.
     #[inline]
     pub(super) fn answered(&mut self, connection: ConnId, xid: Xid, bytes: usize, now: MonoTime) {
         if !self.pending.is_empty() {
@@ -163,18 +165,29 @@ impl PathSampler {
         let is_match = |pending: &PendingSample| (pending.connection, pending.xid) == (connection, xid);
         let Some(at) = self.pending.iter().position(is_match) else { return };
         // Preserve the order, because a client may reuse an xid while an earlier request with it is outstanding.
-        let PendingSample { received, reply_weight, paths, .. } = self.pending.remove(at);
-        let read_bytes = reply_weight * f64::from(bytes as u32);
+        let sample = self.pending.remove(at);
+        let read_bytes = sample.reply_weight * f64::from(bytes as u32);
         self.has_traffic = true;
-        let latency = now.since(received);
-        for path in &paths {
+        for path in &sample.paths {
             if let Some(counters) = of_path(&mut self.current, path) {
-                counters.answered += 1;
-                counters.latency_total_ms += latency;
-                counters.latency_max_ms = counters.latency_max_ms.max(latency);
                 counters.traffic.read_bytes += read_bytes;
             } else {
                 self.namespaces.add_path(path, Traffic { read_bytes, ..Traffic::default() }, now);
+            }
+        }
+        self.untimed.push(sample);
+    }
+
+    /// Records that the replies since the last call are sent now.
+    pub(super) fn record_latencies(&mut self, now: MonoTime) {
+        for PendingSample { received, paths, .. } in self.untimed.drain(..) {
+            let latency = now.since(received);
+            for path in &paths {
+                if let Some(counters) = of_path(&mut self.current, path) {
+                    counters.answered += 1;
+                    counters.latency_total_ms += latency;
+                    counters.latency_max_ms = counters.latency_max_ms.max(latency);
+                }
             }
         }
     }
@@ -305,6 +318,13 @@ mod tests {
         sampler.facts(now).into_iter().find(|facts| facts.path == path)
     }
 
+    impl PathSampler {
+        fn sent(&mut self, connection: ConnId, xid: Xid, bytes: usize, now: MonoTime) {
+            self.answered(connection, xid, bytes, now);
+            self.record_latencies(now);
+        }
+    }
+
     #[test]
     fn a_quiet_server_counts_everything() {
         let (mut sampler, body) = (PathSampler::default(), read("/a"));
@@ -312,9 +332,9 @@ mod tests {
             sampler.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, MonoTime::ZERO);
         }
         // This reply belongs to another connection.
-        sampler.answered(ConnId(2), Xid(3), 20, MonoTime(500));
-        sampler.answered(ConnId(1), Xid(3), 20, MonoTime(30));
-        sampler.answered(ConnId(1), Xid(4), 20, MonoTime(10));
+        sampler.sent(ConnId(2), Xid(3), 20, MonoTime(500));
+        sampler.sent(ConnId(1), Xid(3), 20, MonoTime(30));
+        sampler.sent(ConnId(1), Xid(4), 20, MonoTime(10));
         sampler.arrived(ConnId(1), Xid::PING, OpCode::Ping, &[], MonoTime::ZERO);
         let facts = of(&mut sampler, "/a", MonoTime(2_000)).unwrap();
         assert_eq!((facts.reads_per_s, facts.writes_per_s), (10.0, 0.0));
@@ -397,7 +417,7 @@ mod tests {
                 let (body, now) =
                     (if number % 4 == 0 { &rare } else { &busy }, second * 1_000 + number / 100);
                 sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, body, MonoTime(now));
-                sampler.answered(ConnId(1), Xid(1), 20, MonoTime(now));
+                sampler.sent(ConnId(1), Xid(1), 20, MonoTime(now));
             }
         }
         assert!(sampler.taken < 2 * SAMPLES_PER_WINDOW, "{}", sampler.taken);
@@ -416,9 +436,9 @@ mod tests {
         sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &slow, MonoTime::ZERO);
         for now in 0..1_000 {
             sampler.arrived(ConnId(2), Xid(1), OpCode::Exists, &fast, MonoTime(now));
-            sampler.answered(ConnId(2), Xid(1), 20, MonoTime(now));
+            sampler.sent(ConnId(2), Xid(1), 20, MonoTime(now));
         }
-        sampler.answered(ConnId(1), Xid(1), 20, MonoTime(1_000));
+        sampler.sent(ConnId(1), Xid(1), 20, MonoTime(1_000));
         assert_eq!(of(&mut sampler, "/slow", MonoTime(1_000)).unwrap().latency_max_ms, 1_000);
         assert_eq!(of(&mut sampler, "/fast", MonoTime(1_000)).unwrap().latency_max_ms, 0);
     }
@@ -452,9 +472,9 @@ mod tests {
         for number in 0..30_000 {
             let now = MonoTime(number);
             sampler.arrived(ConnId(1), Xid(1), OpCode::Exists, &read(&format!("/a/{number}")), now);
-            sampler.answered(ConnId(1), Xid(1), 100, now);
+            sampler.sent(ConnId(1), Xid(1), 100, now);
             sampler.arrived(ConnId(1), Xid(2), OpCode::Delete, &delete, now);
-            sampler.answered(ConnId(1), Xid(2), 100, now);
+            sampler.sent(ConnId(1), Xid(2), 100, now);
             sampler.publish(&stats, now);
         }
         sampler.publish(&stats, MonoTime(31_000));

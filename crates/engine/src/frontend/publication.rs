@@ -335,8 +335,7 @@ impl Frontend {
         if is_read(op) {
             self.charge_reply(id, op, bytes, now);
         }
-        let latency = now.since(received);
-        self.stats.answered(op, latency, now);
+        self.stats.sent.add(1);
         self.path_sampler.answered(id, xid, bytes, now);
         let connection = &mut self.connections[id];
         // The exception is a read that closes its own connection because there is no memory for one of its watches.
@@ -344,7 +343,8 @@ impl Frontend {
             matches!(connection.end, None | Some(ConnectionEnd::Throttled)),
             "a closing connection gets no replies"
         );
-        connection.stats.answered(op, xid, zxid, latency, now);
+        connection.stats.answered(op, xid, zxid);
+        self.untimed.push(connection.token, op, received);
         // ZooKeeper does not count the handshake response.
         if op != OpCode::CreateSession {
             self.stats.record_frame(bytes, now);

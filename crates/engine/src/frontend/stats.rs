@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use super::connection::ConnectionEnd;
 use super::histogram::Histogram;
 use super::namespaces::Namespaces;
-use super::request::is_write;
 use ostler_watches::Modes;
 
 /// A number that one thread writes and other threads read.
@@ -139,13 +138,6 @@ impl FrontendStats {
         self.closed[end_index(end)].add(1);
     }
 
-    #[inline]
-    pub(super) fn answered(&self, op: OpCode, latency: Millis, now: MonoTime) {
-        self.sent.add(1);
-        let is_logged = is_write(op) || matches!(op, OpCode::CreateSession | OpCode::CloseSession);
-        if is_logged { &self.write_ms } else { &self.read_ms }.record(latency.get(), now);
-    }
-
     /// Records the size of a reply or event. `bytes` includes the length prefix.
     pub(super) fn record_frame(&self, bytes: usize, now: MonoTime) {
         let bytes = bytes.saturating_sub(4) as u64;
@@ -201,10 +193,8 @@ impl ConnectionStats {
         *self = ConnectionStats { last_op: None, ..ConnectionStats::new(self.established) };
     }
 
-    pub(super) fn answered(&mut self, op: OpCode, xid: Xid, zxid: Zxid, latency: Millis, now: MonoTime) {
-        let latency_ms = u32::try_from(latency.get()).unwrap_or(u32::MAX);
+    pub(super) fn answered(&mut self, op: OpCode, xid: Xid, zxid: Zxid) {
         self.sent += 1;
-        self.answered += 1;
         self.last_op = Some(op);
         if xid.0 >= 0 {
             self.last_xid = Some(xid);
@@ -212,11 +202,16 @@ impl ConnectionStats {
         if zxid.0 >= 0 {
             self.last_zxid = zxid;
         }
+    }
+
+    pub(super) fn record_latency(&mut self, latency: Millis, replies: u64, now: MonoTime) {
+        let latency_ms = u32::try_from(latency.get()).unwrap_or(u32::MAX);
+        self.answered += replies;
         self.last_response = now;
         self.last_latency_ms = latency_ms;
         self.min_latency_ms = Some(self.min_latency_ms.map_or(latency_ms, |min| min.min(latency_ms)));
         self.max_latency_ms = self.max_latency_ms.max(latency_ms);
-        self.total_latency_ms += latency.get();
+        self.total_latency_ms += latency.get() * replies;
     }
 }
 

@@ -215,6 +215,7 @@ fn a_long_reply_sets_its_watch_is_counted_and_unblocks_the_next_request() {
         let id = server.ask(&read);
         server.send(id, &data("/p"));
         assert_eq!(server.wait(id, |_, _| ()).0, 0);
+        server.frontend.record_latencies(|| NOW);
         assert_eq!(server.frontend.connection_info(NOW)[0].answered, 3, "with the handshake");
         assert_eq!(server.frontend.watchers_of("/p").len(), 1);
     }

@@ -692,6 +692,7 @@ fn own_member() -> (ServerId, Member) {
 
 /// Writes as much output as the client reads, and closes finished connections.
 fn flush(frontend: &mut Frontend, socket: &mut Socket, now: MonoTime, busy: &mut bool) {
+    frontend.record_latencies(|| now);
     let Some(output) = frontend.output(socket.id) else { return };
     let count = output.unsent().len().min(socket.budget);
     socket.budget -= if socket.takes == usize::MAX { 0 } else { count };

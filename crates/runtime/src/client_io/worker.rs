@@ -261,6 +261,7 @@ impl Worker {
         self.has_inbox_work = false;
         self.frontend.process_inbox(now);
         self.frontend.tick(now);
+        self.frontend.record_latencies(&clock);
         self.perform(now);
         self.drop_overdue(now);
         // Compute this before requeueing undrained sockets: they were read from, so they count as heard.

@@ -4,7 +4,7 @@ use ostler_types::{AuthId, ErrorCode};
 use ostler_wire::{OpCode, Response, SetWatches};
 
 use super::*;
-use crate::{ConnToken, Effect, Modes, WatchInfo};
+use crate::{ConnToken, Effect, HistogramSnapshot, Modes, WatchInfo};
 
 /// Returns the flight recorder's entry for the first connection of S.
 fn record(frontend: &Frontend) -> serde_json::Value {
@@ -180,12 +180,28 @@ fn many_replies_cause_one_flush_and_their_buffer_returns_to_the_pool() {
 }
 
 #[test]
+fn the_latency_of_a_read_lasts_until_its_reply_is_sent() {
+    let (mut frontend, _, id) = with_session();
+    frontend.record_latencies(|| START);
+    (0..3).for_each(|_| send(&mut frontend, id, &get("/", false), START));
+    let now = START + Millis(90);
+    frontend.record_latencies(|| now);
+    frontend.record_latencies(|| unreachable!("there is no reply to time"));
+    let all = HistogramSnapshot::of([&frontend.stats.read_ms], now);
+    assert_eq!((all.count, all.sum, all.quantile(0.5)), (3, 270, Some(90)));
+    let connection = &frontend.connection_info(now)[0];
+    assert_eq!((connection.last_latency_ms, connection.total_latency_ms), (90, 270));
+    assert_eq!(frontend.path_stats(now)[0].latency_avg_ms, 90.0);
+}
+
+#[test]
 fn a_reused_connection_id_inherits_no_latency_sample() {
     let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &ordering::write(), START);
     end(&mut frontend, id, START);
     assert_eq!(connect(&mut frontend, &inbox), id);
     send(&mut frontend, id, &get("/", false), START + Millis(500));
+    frontend.record_latencies(|| START + Millis(500));
     let latencies = frontend.path_stats(START + Millis(500)).into_iter().map(|facts| facts.latency_max_ms);
     assert_eq!(latencies.collect::<Vec<_>>(), [0, 0]);
 }

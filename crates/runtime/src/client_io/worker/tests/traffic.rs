@@ -134,6 +134,17 @@ fn a_snapshot_read_is_forwarded_to_the_download_thread_and_answered() {
 }
 
 #[test]
+fn the_time_that_an_iteration_spends_on_a_read_is_its_latency() {
+    let mut fixture = Fixture::new();
+    let mut client = fixture.with_session(arrival());
+    client.ask(&[read("/")]);
+    let time = std::cell::Cell::new(fixture.now);
+    fixture.worker.iterate(&mut fixture.buffers, || time.replace(time.get() + Millis(90)));
+    assert_eq!(client.replies(), [0]);
+    assert_eq!(fixture.worker.frontend.connection_info(time.get())[0].last_latency_ms, 90);
+}
+
+#[test]
 fn lists_tls_clients_and_resets_connection_counters() {
     let mut fixture = Fixture::new();
     let ((mut secure, client), peer) = (encrypted(|_| {}), SocketAddr::from(([127, 0, 0, 1], 8)));

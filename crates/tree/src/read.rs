@@ -142,6 +142,11 @@ impl State {
         }
     }
 
+    /// Whether the hard limits of the quota on `subtree` refuse writes.
+    pub fn enforces_quota(&self, subtree: &str) -> bool {
+        self.settings.enforce_quota || self.tree.tenants.of_path(subtree).is_some()
+    }
+
     /// Number of different access control lists in memory, the open one always among them.
     pub fn acl_list_count(&self) -> usize {
         self.tree.acls.len()

@@ -568,7 +568,7 @@ impl Metrics {
             self.sources.core.counts().quota_errors.into_iter().filter(|(top, _)| !omitted.contains(top));
         let errors = Metric {
             name: "quota_exceeded_error_per_namespace",
-            help: "Writes refused by quotas below a top-level znode while this server was leader",
+            help: "Writes of this server's clients refused by quotas below a top-level znode",
             value: Value::Counters(errors.map(|(top, count)| (top, count.into())).collect()),
         };
         let sums = names.into_iter().enumerate().map(move |(index, (name, help))| {

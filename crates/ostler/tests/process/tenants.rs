@@ -59,6 +59,21 @@ fn limits_hold_on_all_servers_and_after_a_restart_until_the_tenant_is_removed() 
 }
 
 #[test]
+fn a_refusal_is_counted_once_on_the_server_of_its_client() {
+    let (ensemble, _http) = form(3, &[], "");
+    wait_for("the feature level of tenants", || {
+        tenant(&ensemble, 1, "add app /app --max-znodes 1").status.success()
+    });
+    let follower = ensemble.leader(&[1, 2, 3]) % 3 + 1;
+    let create = |path: &str| ostler(&format!("shell {} create {path}", ensemble.address(follower)));
+    succeeded(create("/app"));
+    assert!(failed(create("/app/a")).contains("Quota"));
+    let metric = "zk_app_quota_exceeded_error_per_namespace";
+    wait_for("the count", || ensemble.word(follower, "mntr").contains(&format!("{metric}\t1\n")));
+    assert_eq!((1..=3).filter(|&id| ensemble.word(id, "mntr").contains(metric)).count(), 1);
+}
+
+#[test]
 fn refusals_name_their_cause_and_change_nothing() {
     let (ensemble, _http) = form(1, &[], "");
     let added = tenant(&ensemble, 1, "add app /x/app --network 10.0.0.0/8");

@@ -544,9 +544,9 @@ impl CoreThread {
         let over_quota = self.core.take_over_quota();
         if !over_quota.is_empty() && self.core.is_serving() {
             self.quota_log.exceeded(&over_quota, now);
-            if self.status.lock().is_leader && self.state.read().settings().enforce_quota {
-                self.stats.over_quota(&over_quota);
-            }
+            let state = self.state.read();
+            let refusals = over_quota.iter().filter(|quota| quota.hard && state.enforces_quota(&quota.path));
+            self.stats.count_quota_refusals(refusals);
         }
         if self.core.is_serving()
             && let Some(serving) = self.serving.take()

@@ -86,10 +86,10 @@ impl CoreStats {
         self.counts.lock().differences += 1;
     }
 
-    /// Counts violations of hard quotas. Call only on the leader, and if quotas are enforced.
-    pub(crate) fn over_quota(&self, exceeded: &[QuotaExceeded]) {
+    /// Counts the writes of this server's clients that quotas have refused.
+    pub(crate) fn count_quota_refusals<'q>(&self, refusals: impl IntoIterator<Item = &'q QuotaExceeded>) {
         let mut counts = self.counts.lock();
-        for quota in exceeded.iter().filter(|quota| quota.hard) {
+        for quota in refusals {
             *counts.quota_errors.entry(top_level(&quota.path).to_owned()).or_default() += 1;
         }
     }

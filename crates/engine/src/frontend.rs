@@ -536,6 +536,15 @@ impl Frontend {
     /// Removes a connection whose socket is closed or about to be. `end` is the reason, unless the frontend has already
     /// set one.
     pub fn remove(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) -> Option<ClosedConnection> {
+        self.forget(id, end, now).inspect(|closed| self.stats.close(closed.end))
+    }
+
+    /// Removes a connection that has received nothing, and whose socket will be registered again. It does not count as closed.
+    pub fn withdraw(&mut self, id: ConnId, now: MonoTime) {
+        self.forget(id, ConnectionEnd::NoSession, now);
+    }
+
+    fn forget(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) -> Option<ClosedConnection> {
         let end = self.connections.get(id)?.end_unless_polling(end);
         self.assess_removed(id, end, now);
         self.path_sampler.connection_closed(id);
@@ -545,7 +554,6 @@ impl Frontend {
             self.heartbeats.connection_ended(&connection);
         }
         let end = connection.end.take().unwrap_or(end);
-        self.stats.close(end);
         self.heartbeats.connection_removed(&connection);
         if connection.has_replicated_session() {
             let silent = now.since(connection.activity.last_heard());

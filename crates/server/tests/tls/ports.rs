@@ -23,6 +23,7 @@ fn a_unified_port_takes_both() {
     let mut answer = [0; 4];
     slow.read_exact(&mut answer).unwrap();
     assert_eq!(&answer, b"imok");
+    assert_eq!(secured.figure("bad_handshake_ostler_connections_closed_total"), 0);
 }
 
 #[test]

@@ -195,6 +195,15 @@ fn the_latency_of_a_read_lasts_until_its_reply_is_sent() {
 }
 
 #[test]
+fn a_withdrawn_connection_does_not_count_as_closed() {
+    let (mut frontend, _) = frontend();
+    let id = frontend.open("127.0.0.1:1".parse().unwrap(), START);
+    frontend.withdraw(id, START);
+    assert_eq!(frontend.stats.connections.get(), 0);
+    assert!(frontend.stats.closed_by_reason().all(|(_, count)| count == 0));
+}
+
+#[test]
 fn a_reused_connection_id_inherits_no_latency_sample() {
     let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &ordering::write(), START);

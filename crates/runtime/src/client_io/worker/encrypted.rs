@@ -90,9 +90,8 @@ impl Worker {
     pub(super) fn begin_handshake(&mut self, id: ConnId, received: &[u8], now: MonoTime) {
         let Some(mut socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) else { return };
         self.count_closed();
-        // The received bytes are not a ConnectRequest.
-        self.frontend.remove(id, ConnectionEnd::BadHandshake, now);
         let Some(handshakes) = &self.handshakes else {
+            self.frontend.remove(id, ConnectionEnd::BadHandshake, now);
             let line = "a client started TLS on a plaintext port";
             if let Some(text) = log_rate_limit::due(Line::warning(line)) {
                 tracing::warn!(
@@ -103,6 +102,7 @@ impl Worker {
             }
             return;
         };
+        self.frontend.withdraw(id, now);
         // Fails only for a socket that is not registered.
         let _ = self.poll.registry().deregister(&mut socket.stream);
         handshakes.begin(PendingHandshake {

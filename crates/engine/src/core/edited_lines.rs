@@ -33,7 +33,8 @@ impl EditedLines {
 }
 
 impl Core {
-    /// Announces that this server was restarted with edited lines. Call this every second until the membership has them.
+    /// Announces that this server was restarted with edited lines. The announcement expires, so repeat it until the
+    /// membership has them.
     pub fn announce_edited_lines(&mut self, lines: &ServerLines, now: MonoTime) {
         self.edited_lines.record(self.replicator.node_id(), lines.clone(), now);
         self.broadcast(LINES_VERSION, &PeerFrame::EditedLines(lines.clone()));

@@ -57,7 +57,7 @@ impl Prospects {
 }
 
 impl Core {
-    /// Announces that this server has never been a member. Call this every second until it is one.
+    /// Announces that this server has never been a member. The announcement expires, so repeat it until it is one.
     pub fn announce_prospective(&mut self, server: ServerId) {
         self.broadcast(LINES_VERSION, &PeerFrame::Prospective(server));
     }

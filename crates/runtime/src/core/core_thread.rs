@@ -483,8 +483,9 @@ impl CoreThread {
 
     fn check_lines(&mut self, now: MonoTime) {
         if let Some(lines) = self.lines.as_mut().filter(|it| it.is_due(now)) {
-            let members = self.state.read().membership().clone();
-            self.resources.faults().set_lines_notice(lines.check(&mut self.core, &members, now));
+            let is_serving = self.core.is_serving();
+            lines.compare(self.state.read().membership(), is_serving, self.resources.faults(), now);
+            lines.announce(&mut self.core, now);
         }
     }
 

@@ -6,8 +6,10 @@ use ostler_datadir::recovery;
 use ostler_engine::Core;
 use ostler_node::{DataError, DataPaths, SERVER_LINES_FILE};
 use ostler_tree::{LinesDifference, Membership, ServerLines};
-use ostler_types::ServerId;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ServerId, Zxid};
+
+use crate::faults::Faults;
 
 const CHECK_INTERVAL_MS: Millis = Millis(500);
 /// Time after which a server that does not serve reports a difference. Until then it may be replaying older memberships.
@@ -27,7 +29,19 @@ pub struct LinesWatch {
     paths: DataPaths,
     started: MonoTime,
     next_check: MonoTime,
-    notice: Option<String>,
+    compared: Option<Inputs>,
+}
+
+/// Everything on which the result of a comparison depends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Inputs {
+    version: Zxid,
+    members: usize,
+    voters: usize,
+    /// Whether the membership is the latest, and no change is pending.
+    is_final: bool,
+    /// Whether a difference is worth reporting.
+    is_known: bool,
 }
 
 /// Whether a server that is no member can authenticate. The secret that the servers generate is given only to members.
@@ -57,7 +71,7 @@ impl LinesWatch {
             paths,
             started: now,
             next_check: now,
-            notice: None,
+            compared: None,
         })
     }
 
@@ -69,30 +83,40 @@ impl LinesWatch {
         now >= self.next_check
     }
 
-    /// Checks the current membership, and returns the notice for the operator.
-    pub(crate) fn check(&mut self, core: &mut Core, members: &Membership, now: MonoTime) -> Option<String> {
+    /// Compares the lines with the membership unless nothing has changed, and updates the notice for the operator.
+    pub(crate) fn compare(&mut self, members: &Membership, is_serving: bool, faults: &Faults, now: MonoTime) {
         self.next_check = now + CHECK_INTERVAL_MS;
-        // A server that serves has applied everything that was logged before it started.
-        if core.is_serving() && members.pending.is_none() {
+        let inputs = Inputs {
+            version: members.version,
+            members: members.members.len(),
+            voters: members.voters.len(),
+            // A server that serves has applied everything that was logged before it started.
+            is_final: is_serving && members.pending.is_none(),
+            is_known: !members.members.is_empty() && (is_serving || now.since(self.started) > REPLAY_MS),
+        };
+        if self.compared.replace(inputs) == Some(inputs) {
+            return;
+        }
+        if inputs.is_final {
             self.update_records(members);
         }
+        let notice = if inputs.is_known { self.notice(members) } else { None };
+        if notice != faults.lines_notice() {
+            match &notice {
+                Some(notice) => tracing::warn!("{notice}"),
+                None => tracing::info!("the server.N lines match the members"),
+            }
+            faults.set_lines_notice(notice);
+        }
+    }
+
+    pub(crate) fn announce(&self, core: &mut Core, now: MonoTime) {
         if self.before_edit.is_some() && !self.is_migration_trial {
             core.announce_edited_lines(&self.lines, now);
         }
         if self.is_prospective {
             core.announce_prospective(self.server);
         }
-        let is_known =
-            !members.members.is_empty() && (core.is_serving() || now.since(self.started) > REPLAY_MS);
-        let notice = if is_known { self.notice(members) } else { None };
-        if notice != self.notice {
-            match &notice {
-                Some(notice) => tracing::warn!("{notice}"),
-                None => tracing::info!("the server.N lines match the members"),
-            }
-            self.notice.clone_from(&notice);
-        }
-        notice
     }
 
     fn update_records(&mut self, members: &Membership) {

@@ -129,17 +129,15 @@ impl PeerStatus {
 pub fn may_join(server: ServerId, introduction: &str, state: &State) -> bool {
     let membership = state.membership();
     let member = membership.slot_of(server).and_then(|slot| membership.members.get(&slot));
-    let has_zookeeper_data =
-        prior_data::zookeeper_position(introduction).is_some() || prior_data::has_unreadable(introduction);
-    !(has_zookeeper_data && member.is_some_and(|member| member.node.is_none() && member.spec.votes()))
+    !(prior_data::has_zookeeper_data(introduction)
+        && member.is_some_and(|member| member.node.is_none() && member.spec.votes()))
 }
 
 /// Whether an uninitialized server could serve before it is a member: it has never had data, and announces an address to dial.
 pub fn may_be_prospective(introduction: &str) -> bool {
     own_line(introduction).is_some_and(|line| !line.has_wildcard())
         && !prior_data::has_lost(introduction)
-        && !prior_data::has_unreadable(introduction)
-        && prior_data::zookeeper_position(introduction).is_none()
+        && !prior_data::has_zookeeper_data(introduction)
 }
 
 /// Formats the voters' `server.N` lines, which uninitialized servers compare, followed by this server's own line.

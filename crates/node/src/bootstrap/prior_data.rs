@@ -53,6 +53,11 @@ pub(super) fn has_lost(introduction: &str) -> bool {
     introduction.split(',').any(|item| item == LOST_ITEM)
 }
 
+/// Whether a server announces ZooKeeper data, readable or not.
+pub(super) fn has_zookeeper_data(introduction: &str) -> bool {
+    zookeeper_position(introduction).is_some() || has_unreadable(introduction)
+}
+
 /// Whether an announcement reports unreadable ZooKeeper data.
 pub(super) fn has_unreadable(introduction: &str) -> bool {
     introduction.split(',').any(|item| item == UNREADABLE_ITEM)

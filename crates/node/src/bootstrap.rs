@@ -22,6 +22,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use crate::server_lines::parse_line;
 use ostler_storage::Identity;
 use ostler_tree::{Member, State};
 use ostler_types::member::ServerSpec;
@@ -172,10 +173,7 @@ pub fn own_line(text: &str) -> Option<ServerSpec> {
 fn parse_voters(text: &str) -> BTreeMap<ServerId, ServerSpec> {
     text.split(',')
         .filter_map(|line| {
-            let line =
-                line.strip_prefix(VOTER_PREFIX).or_else(|| line.strip_prefix(VOTER_WITH_DATA_PREFIX))?;
-            let (server, spec) = line.split_once('=')?;
-            Some((server.parse().ok()?, ServerSpec::parse(spec)?))
+            parse_line(line, VOTER_PREFIX).or_else(|| parse_line(line, VOTER_WITH_DATA_PREFIX))
         })
         .collect()
 }

@@ -2,6 +2,7 @@
 //! a member (decision 23).
 
 use ostler_tree::ServerLines;
+use ostler_types::ServerId;
 use ostler_types::member::ServerSpec;
 
 use crate::{DataError, DataPaths, files};
@@ -17,12 +18,8 @@ impl DataPaths {
     /// # Errors
     /// Fails on an I/O error.
     pub fn recorded_lines(&self) -> Result<Option<ServerLines>, DataError> {
-        let line = |line: &str| {
-            let (server, spec) = line.strip_prefix("server.")?.split_once('=')?;
-            Some((server.parse().ok()?, ServerSpec::parse(spec)?))
-        };
         let text = files::read(&*self.disk, &self.data_dir.join(SERVER_LINES_FILE))?;
-        Ok(text.map(|text| text.lines().filter_map(line).collect()))
+        Ok(text.map(|text| text.lines().filter_map(|line| parse_line(line, "server.")).collect()))
     }
 
     /// # Errors
@@ -48,6 +45,12 @@ impl DataPaths {
             files::remove(&*self.disk, &file)
         }?)
     }
+}
+
+/// Parses `prefix`, an id, `=` and a server's addresses.
+pub(crate) fn parse_line(line: &str, prefix: &str) -> Option<(ServerId, ServerSpec)> {
+    let (server, spec) = line.strip_prefix(prefix)?.split_once('=')?;
+    Some((server.parse().ok()?, ServerSpec::parse(spec)?))
 }
 
 #[cfg(test)]

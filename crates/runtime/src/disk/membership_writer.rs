@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use ostler_config::{MembershipFiles, ServerConfig};
-use ostler_tree::{Member, Membership, PendingChange};
+use ostler_tree::{Membership, PendingChange};
 use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{LogIndex, ServerId, Zxid};
 
@@ -147,7 +147,7 @@ impl MembershipWatch {
         {
             if self.proposed != Some(pending.begun) {
                 self.proposed = Some(pending.begun);
-                self.send(Job::Propose(specs(&membership.by_id(target)), last_zxid.next()));
+                self.send(Job::Propose(membership.lines_of(target), last_zxid.next()));
             }
             return;
         }
@@ -157,7 +157,7 @@ impl MembershipWatch {
             self.proposed = None;
             self.written = membership.version;
             self.is_split = true;
-            let mut lines = specs(&membership.by_id(members));
+            let mut lines = membership.lines();
             if let Some((own, addresses)) = lines.get_mut(&self.server_id).zip(self.listens_at.as_ref()) {
                 own.addresses.clone_from(addresses);
             }
@@ -171,10 +171,6 @@ impl MembershipWatch {
             let _ = jobs.send(job);
         }
     }
-}
-
-fn specs(members: &BTreeMap<ServerId, &Member>) -> BTreeMap<ServerId, ServerSpec> {
-    members.iter().map(|(&server, member)| (server, member.spec.clone())).collect()
 }
 
 impl MembershipWriter {
@@ -208,7 +204,7 @@ fn with_ids(members: &BTreeMap<ServerId, ServerSpec>) -> impl Iterator<Item = (S
 
 #[cfg(test)]
 mod tests {
-    use ostler_tree::PendingReconfig;
+    use ostler_tree::{Member, PendingReconfig};
     use ostler_types::{Generation, NodeId, Sequence, SessionId, Slot, WriteId};
 
     use super::*;

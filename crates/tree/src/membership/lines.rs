@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use ostler_types::ServerId;
 use ostler_types::member::ServerSpec;
+use ostler_types::{ServerId, Slot};
 
-use super::Membership;
+use super::{Member, Membership};
 
 /// The `server.N` lines of one file.
 pub type ServerLines = BTreeMap<ServerId, ServerSpec>;
@@ -25,7 +25,12 @@ pub enum LinesDifference {
 
 impl Membership {
     pub fn lines(&self) -> ServerLines {
-        self.by_id(&self.members).into_iter().map(|(id, member)| (id, member.spec.clone())).collect()
+        self.lines_of(&self.members)
+    }
+
+    /// Returns the lines of the present members, or of the target of a pending change.
+    pub fn lines_of(&self, members: &BTreeMap<Slot, Member>) -> ServerLines {
+        members.iter().map(|(&slot, member)| (self.id_of(slot), member.spec.clone())).collect()
     }
 
     /// Compares the file of the server `own` with the members.

@@ -20,6 +20,7 @@ mod core_schedule;
 mod files;
 mod initial_state;
 mod log_reads;
+mod log_space;
 mod lost_data;
 mod recovery;
 mod rejoin;
@@ -35,6 +36,7 @@ pub use bootstrap::{
 pub use core_schedule::CoreSchedule;
 pub use initial_state::{initial_state, write_initial_snapshot, write_initial_state};
 pub use log_reads::{LogCursorError, LogCursors, LogPurge};
+pub use log_space::LogSpace;
 pub use lost_data::{LostData, SetAside};
 pub use recovery::{DataError, Recovered, log_entries, replicator, restore, restore_on};
 pub use rejoin::Rejoin;

@@ -1,8 +1,9 @@
 //! Admission control: reports a simulated server's disk space and memory to its frontends, as a real server does.
 
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_engine::{Admission, SpaceElsewhere};
+use ostler_node::LogSpace;
 use ostler_storage::Space;
 use ostler_types::time::MonoTime;
 
@@ -23,40 +24,30 @@ impl World {
 
 #[derive(Debug)]
 pub(crate) struct AdmissionGate {
-    /// A [`Space`].
-    log: AtomicU8,
+    log: LogSpace,
     has_memory: AtomicBool,
-    is_quorum_full: AtomicBool,
-    /// A [`SpaceElsewhere`].
-    elsewhere: AtomicU8,
     sends_exact_errors: bool,
 }
 
 impl AdmissionGate {
     pub(crate) fn new(sends_exact_errors: bool) -> Self {
-        AdmissionGate {
-            log: AtomicU8::new(Space::Ok as u8),
-            has_memory: AtomicBool::new(true),
-            is_quorum_full: AtomicBool::new(false),
-            elsewhere: AtomicU8::new(SpaceElsewhere::No as u8),
-            sends_exact_errors,
-        }
+        AdmissionGate { log: LogSpace::default(), has_memory: AtomicBool::new(true), sends_exact_errors }
     }
 
     /// Sets the state of the log's disk. Returns whether ordinary writes had space before.
     pub(crate) fn set_space(&self, space: Space) -> bool {
-        self.log.swap(space as u8, Ordering::Relaxed) == Space::Ok as u8
+        self.log.set_local(space)
     }
 
     /// Returns whether there is disk space for ordinary writes.
     pub(crate) fn has_capacity(&self) -> bool {
-        self.log.load(Ordering::Relaxed) == Space::Ok as u8
+        self.log.has_local()
     }
 
     /// Records whether too few voters have disk space to form a quorum, and whether the other voters form one.
     pub(crate) fn set_quorum_space(&self, is_full: bool, elsewhere: SpaceElsewhere) {
-        self.elsewhere.store(elsewhere as u8, Ordering::Relaxed);
-        self.is_quorum_full.store(is_full, Ordering::Relaxed);
+        self.log.set_elsewhere(elsewhere);
+        self.log.set_quorum_full(is_full);
     }
 
     /// Records whether there is memory for the tree to grow.
@@ -67,12 +58,11 @@ impl AdmissionGate {
 
 impl Admission for AdmissionGate {
     fn writes_allowed(&self) -> bool {
-        (self.has_capacity() || self.elsewhere.load(Ordering::Relaxed) == SpaceElsewhere::Confirmed as u8)
-            && !self.is_quorum_full.load(Ordering::Relaxed)
+        self.log.writes_allowed()
     }
 
     fn awaits_space_reports(&self) -> bool {
-        !self.has_capacity() && self.elsewhere.load(Ordering::Relaxed) == SpaceElsewhere::Presumed as u8
+        self.log.awaits_space_reports()
     }
 
     fn sends_exact_errors(&self) -> bool {
@@ -80,7 +70,7 @@ impl Admission for AdmissionGate {
     }
 
     fn deletes_allowed(&self) -> bool {
-        self.has_capacity() || self.log.load(Ordering::Relaxed) == Space::Scarce as u8
+        self.log.deletes_allowed()
     }
 
     fn growth_allowed(&self) -> bool {

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ostler_config::{ConnectionThrottle, ListenConfig, Whitelist, Word};
 use ostler_diagnosis::events::BurstKind;
 use ostler_engine::{Admission, SpaceElsewhere};
+use ostler_node::LogSpace;
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_storage::{Space, WriteFailureKind};
 use ostler_types::ServerId;
@@ -32,14 +33,11 @@ pub struct ResourceLimits {
     is_migration_trial: AtomicBool,
     /// The state of a live migration, as a warning for operators.
     move_note: Mutex<Option<&'static str>>,
-    /// The log's [`Space`]. Read for every write.
-    log_space: AtomicU8,
+    log_space: LogSpace,
     /// The reason why the log cannot grow.
     log_obstacle: Mutex<Option<WriteFailureKind>>,
-    /// Another server whose log cannot grow, while there is no quorum without it. The flag is read for every write.
-    log_full_elsewhere: (AtomicBool, parking_lot::Mutex<Option<ServerId>>),
-    /// A [`SpaceElsewhere`].
-    space_elsewhere: AtomicU8,
+    /// Another server whose log cannot grow, while there is no quorum without it.
+    log_full_elsewhere: parking_lot::Mutex<Option<ServerId>>,
     sends_exact_errors: bool,
     memory: Memory,
     /// `globalOutstandingLimit`, and the sum of the outstanding requests that the workers have reported.
@@ -133,10 +131,9 @@ impl ResourceLimits {
             words: Whitelist::NONE,
             is_migration_trial: AtomicBool::new(false),
             move_note: Mutex::new(None),
-            log_space: AtomicU8::new(Space::Ok as u8),
+            log_space: LogSpace::default(),
             log_obstacle: Mutex::new(None),
             log_full_elsewhere: Default::default(),
-            space_elsewhere: AtomicU8::new(SpaceElsewhere::No as u8),
             sends_exact_errors: false,
             memory: Memory::default(),
             max_outstanding: 0,
@@ -228,7 +225,7 @@ impl ResourceLimits {
 
     /// Returns whether the log has disk space for ordinary writes.
     pub fn has_log_space(&self) -> bool {
-        self.log_space.load(Ordering::Relaxed) == Space::Ok as u8
+        self.log_space.has_local()
     }
 
     /// Returns the reason why the log cannot grow, while writes are refused.
@@ -238,20 +235,16 @@ impl ResourceLimits {
 
     /// The server whose full log makes this one refuse writes.
     pub fn log_full_elsewhere(&self) -> Option<ServerId> {
-        *self.log_full_elsewhere.1.lock()
+        *self.log_full_elsewhere.lock()
     }
 
     pub(crate) fn set_log_full_elsewhere(&self, server: Option<ServerId>) {
-        *self.log_full_elsewhere.1.lock() = server;
-        self.log_full_elsewhere.0.store(server.is_some(), Ordering::Relaxed);
+        *self.log_full_elsewhere.lock() = server;
+        self.log_space.set_quorum_full(server.is_some());
     }
 
     pub(crate) fn set_space_elsewhere(&self, space: SpaceElsewhere) {
-        self.space_elsewhere.store(space as u8, Ordering::Relaxed);
-    }
-
-    fn is_space_elsewhere(&self, space: SpaceElsewhere) -> bool {
-        self.space_elsewhere.load(Ordering::Relaxed) == space as u8
+        self.log_space.set_elsewhere(space);
     }
 
     /// Returns the memory state.
@@ -284,10 +277,10 @@ impl ResourceLimits {
     /// refused, or the reason changed.
     pub fn set_log_space(&self, space: Space, obstacle: Option<WriteFailureKind>) -> bool {
         let obstacle = obstacle.filter(|_| space != Space::Ok);
-        let before = self.log_space.swap(space as u8, Ordering::Relaxed);
+        let had_space = self.log_space.set_local(space);
         let old =
             std::mem::replace(&mut *self.log_obstacle.lock().expect("the lock is not poisoned"), obstacle);
-        old != obstacle || (before == Space::Ok as u8) != (space == Space::Ok)
+        old != obstacle || had_space != (space == Space::Ok)
     }
 }
 
@@ -301,12 +294,11 @@ impl Admission for ResourceLimits {
     }
 
     fn writes_allowed(&self) -> bool {
-        (self.has_log_space() || self.is_space_elsewhere(SpaceElsewhere::Confirmed))
-            && !self.log_full_elsewhere.0.load(Ordering::Relaxed)
+        self.log_space.writes_allowed()
     }
 
     fn awaits_space_reports(&self) -> bool {
-        !self.has_log_space() && self.is_space_elsewhere(SpaceElsewhere::Presumed)
+        self.log_space.awaits_space_reports()
     }
 
     fn sends_exact_errors(&self) -> bool {
@@ -314,8 +306,7 @@ impl Admission for ResourceLimits {
     }
 
     fn deletes_allowed(&self) -> bool {
-        let space = self.log_space.load(Ordering::Relaxed);
-        space == Space::Ok as u8 || space == Space::Scarce as u8
+        self.log_space.deletes_allowed()
     }
 
     fn growth_allowed(&self) -> bool {

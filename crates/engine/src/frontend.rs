@@ -17,7 +17,7 @@ mod assessment;
 mod audit;
 mod barriers;
 mod blocked_reads;
-mod budget;
+mod ceiling;
 mod connection;
 mod connections;
 mod disconnects;
@@ -72,7 +72,7 @@ use crate::{ConnId, ConnToken, FrontendId, Lease, SharedState};
 use ostler_watches::{Modes, WatchTable};
 
 use barriers::Barriers;
-use budget::Budget;
+use ceiling::Ceiling;
 use connection::{BufferPool, Connection, Pause, Phase};
 pub use connection::{ClosedConnection, ConnectionEnd, Output};
 use connections::Connections;
@@ -237,8 +237,8 @@ pub struct Frontend {
     watches: WatchTable,
     commands: CommandBuffer,
     handshakes: Vec<Handshake>,
-    session_budget: Budget,
-    watch_budget: Budget,
+    session_ceiling: Ceiling,
+    watch_ceiling: Ceiling,
     effects: Vec<Effect>,
     notified: Vec<ConnId>,
     /// Connections that an operator wants closed, with the deadlines for their outstanding requests.
@@ -292,8 +292,8 @@ impl Frontend {
             watches: WatchTable::default(),
             commands: CommandBuffer::default(),
             handshakes: Vec::new(),
-            session_budget: Budget::default(),
-            watch_budget: Budget::default(),
+            session_ceiling: Ceiling::default(),
+            watch_ceiling: Ceiling::default(),
             effects: Vec::new(),
             notified: Vec::new(),
             disconnects: Vec::new(),

@@ -1,4 +1,4 @@
-//! Memory budgets for watches and sessions. Clients can create any number of both without making the tree larger.
+//! Memory ceilings for watches and sessions. Clients can create any number of both without making the tree larger.
 
 use ostler_tree::State;
 use ostler_types::{ErrorCode, WatcherKind};
@@ -21,22 +21,22 @@ const RESTORED_WATCHES: u64 = 64 << 20;
 
 /// Limits one use of memory. The use is unlimited while memory is plentiful, and may grow by a margin once it is not.
 #[derive(Debug, Default)]
-pub(super) struct Budget {
+pub(super) struct Ceiling {
     /// Set while memory is scarce.
-    ceiling: Option<u64>,
+    bytes: Option<u64>,
 }
 
-impl Budget {
+impl Ceiling {
     /// Whether the use may grow from `used` by `more` bytes.
     fn admits(&mut self, used: u64, more: u64, headroom: u64, least_margin: u64) -> bool {
         // A table that grows is copied, which briefly takes about half as much again.
         if headroom > used / 2 + more {
-            self.ceiling = None;
+            self.bytes = None;
             return true;
         }
         // The ceiling falls with the usage, because the tree may take the memory that was freed.
-        let ceiling = self.ceiling.unwrap_or(u64::MAX).min(used + least_margin.max(used / 16));
-        self.ceiling = Some(ceiling);
+        let ceiling = self.bytes.unwrap_or(u64::MAX).min(used + least_margin.max(used / 16));
+        self.bytes = Some(ceiling);
         used + more <= ceiling
     }
 }
@@ -47,13 +47,13 @@ impl Frontend {
         let admission = &self.settings.admission;
         let headroom = if admission.growth_allowed() { admission.headroom() } else { 0 };
         let used = state.sessions().len() as u64 * SESSION_BYTES;
-        self.session_budget.admits(used, SESSION_BYTES, headroom, SESSION_MARGIN)
+        self.session_ceiling.admits(used, SESSION_BYTES, headroom, SESSION_MARGIN)
     }
 
     /// Whether there is memory for this watch.
     pub(super) fn admits_watch(&mut self, id: ConnId, path: &str) -> bool {
         let (headroom, margin) = (self.settings.admission.headroom(), self.settings.held_limit as u64);
-        self.watch_budget.admits(self.watches.bytes() as u64, path.len() as u64, headroom, margin)
+        self.watch_ceiling.admits(self.watches.bytes() as u64, path.len() as u64, headroom, margin)
             || self.watches.paths_of(id) < GUARANTEED_WATCHES.0 && path.len() <= GUARANTEED_WATCHES.1
             || self.watches.holds(id, path, WatcherKind::Any)
     }
@@ -92,9 +92,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_grants_one_margin_for_each_shortage() {
-        let mut budget = Budget::default();
-        let mut admits = |used, headroom| budget.admits(used, 10, headroom, 100);
+    fn a_ceiling_grants_one_margin_for_each_shortage() {
+        let mut ceiling = Ceiling::default();
+        let mut admits = |used, headroom| ceiling.admits(used, 10, headroom, 100);
         assert!(admits(1_000, 600));
         assert!(admits(1_000, 400) && admits(1_090, 0) && !admits(1_091, 0));
         assert!(admits(500, 0) && !admits(600, 0), "freed memory does not stay reserved");

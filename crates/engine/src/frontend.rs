@@ -10,7 +10,7 @@
 //! [`request`] dispatches requests, [`ordering`] decides when each is served, and [`publication`] turns applied writes into
 //! replies and watch events. [`pipelined_reads`] serves reads after later writes have been applied. [`proxied`] and [`replay`]
 //! continue a session that has moved from another server. [`shares`] and [`tenants`] keep clients from slowing each other.
-//! [`refusals`] decides what a client sees when a resource is exhausted.
+//! [`refusals`] decides what a client sees when a resource is exhausted, and [`eviction`] which connections are closed to free memory.
 
 mod acl_entries;
 mod assessment;
@@ -21,6 +21,7 @@ mod ceiling;
 mod connection;
 mod connections;
 mod disconnects;
+mod eviction;
 mod flow_control;
 mod growth;
 mod handshake;
@@ -91,9 +92,6 @@ use shares::Clearance;
 pub use snapshots::{SnapshotName, SnapshotRead};
 pub use stats::{ConnectionInfo, FrontendStats, Gauge, WatchInfo};
 
-/// A connection is closed when its unsent output exceeds this many bytes. Only watch events can add that much, because
-/// a connection is paused at [`flow_control::OUTPUT_HIGH_WATER`].
-const OUTPUT_LIMIT: usize = 64 << 20;
 /// Bytes that a client may send before its session is established. Further input stays in the socket until then.
 const MAX_PRE_SESSION_BYTES: usize = 64 << 10;
 /// Number of watched paths that are scanned in one step. This delays other clients by a fraction of a millisecond.
@@ -116,8 +114,7 @@ pub struct FrontendSettings {
     pub outstanding_limit: usize,
     /// Bytes held by outstanding requests at which connections are paused.
     pub held_limit: usize,
-    /// Limit for the total unsent output of all connections, in bytes. Above it no requests are served, and clients
-    /// that do not read are disconnected, largest backlog first.
+    /// Limit for the total unsent output of all connections, in bytes. Above it reads with large replies wait.
     pub unsent_limit: usize,
     /// Timeout for a connection without a session, in milliseconds (`nio.sessionlessCnxnTimeout`).
     pub sessionless_timeout_ms: Millis,
@@ -369,13 +366,11 @@ impl Frontend {
         self.expire_read_only(now);
         self.serve_turns(now);
         self.wake_due(now);
-        self.evict_stalled_input(now);
+        self.evict_stalled(now);
         if !self.watches.is_swept() {
             self.watches.sweep();
             self.watching_changed();
         }
-        self.close_stalled_readers(now);
-        self.evict_stalled_long_requests(now);
         if self.has_long_reply_work() {
             self.advance_long_replies(now);
         }
@@ -493,15 +488,12 @@ impl Frontend {
         let Some(connection) = self.connections.get_mut(id) else { return };
         connection.is_in_flush = false;
         if connection.output.unsent().is_empty() {
-            connection.output.blocked_since = None;
+            connection.output.blocked = None;
             connection.output.shrink(&mut self.buffer_pool);
         } else {
-            connection.output.blocked_since.get_or_insert(now);
+            connection.output.block(now);
         }
-        self.flow.output_written(connection);
-        if self.flow.is_over_output_limit(&self.settings) {
-            self.drop_unsent();
-        }
+        self.flow.output_written(connection, &self.settings);
         if self.flow.has_runnable() || self.can_resume() {
             self.resume(now);
         }
@@ -636,7 +628,6 @@ impl Frontend {
     /// Stops accepting requests. Each connection closes once its outstanding requests are answered. Partially received
     /// requests are dropped.
     pub fn begin_shutdown(&mut self) {
-        self.flow.clear_capacity_queue(&mut self.connections);
         for id in self.connection_ids() {
             self.stop_reading(id, ConnectionEnd::Shutdown);
         }
@@ -693,6 +684,7 @@ impl Frontend {
                 connection.output.discard();
             }
             self.flow.release_input(connection);
+            self.flow.stop_waiting(connection);
             self.flush(id);
         }
     }
@@ -703,32 +695,15 @@ impl Frontend {
         if let (Some(resumable), Phase::Established) = (&mut connection.resumable, &connection.phase) {
             resumable.owes_progress = true;
         }
+        self.request_write(id);
+    }
+
+    /// Has the server try to write a connection's output.
+    fn request_write(&mut self, id: ConnId) {
+        let connection = &mut self.connections[id];
         if !connection.is_in_flush {
             connection.is_in_flush = true;
             self.effects.push(Effect::Flush(id));
-        }
-    }
-
-    /// Disconnects clients that do not read, largest backlog first. Frees an eighth of the limit at once, because
-    /// finding them takes a pass over all connections. A client counts as not reading only after a write to its socket
-    /// has blocked.
-    fn drop_unsent(&mut self) {
-        let mut blocked: Vec<_> = self
-            .connections
-            .iter()
-            .filter(|c| c.output.blocked_since.is_some())
-            .map(|c| (c.flow.counted_output(), c.token.id))
-            .collect();
-        blocked.sort_unstable_by(|a, b| b.cmp(a));
-        let target = self.settings.unsent_limit - self.settings.unsent_limit / 8;
-        for (_, id) in blocked {
-            if self.flow.unsent() <= target {
-                break;
-            }
-            self.close(id, ConnectionEnd::NotReading);
-            // If it was closing for another reason already, `close` has kept its output.
-            self.connections[id].output.discard();
-            self.flush(id);
         }
     }
 
@@ -879,15 +854,6 @@ impl Frontend {
     /// Whether a waiting connection can resume.
     fn can_resume(&self) -> bool {
         self.flow.can_resume(&self.connections, &self.settings, self.long_replies.len())
-    }
-
-    /// Closes connections that hold an input reservation without making progress while others wait for one.
-    fn evict_stalled_input(&mut self, now: MonoTime) {
-        let Some(stalled) = self.flow.find_stalled_input(&self.connections, now) else { return };
-        stalled.into_iter().for_each(|id| self.close(id, ConnectionEnd::Throttled));
-        if self.can_resume() {
-            self.resume(now);
-        }
     }
 
     /// Drains the inbox and serves the requests that this unblocks.

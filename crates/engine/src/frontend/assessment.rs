@@ -168,7 +168,7 @@ impl Frontend {
         let is_overdue = |since: MonoTime| now.since(since) >= patience + self.stalled_since(since, now);
         match connection.flow.paused() {
             None if is_overdue(connection.activity.last_heard()) => Finding::Silent,
-            Some(_) if connection.output.blocked_since.is_some_and(is_overdue) => Finding::NotReading,
+            Some(_) if connection.output.blocked_since().is_some_and(is_overdue) => Finding::NotReading,
             // The socket of a paused connection is not read, so nothing new is known.
             Some(_) => connection.activity.finding,
             None => Finding::None,

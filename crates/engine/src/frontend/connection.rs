@@ -105,15 +105,13 @@ impl fmt::Debug for Connecting {
 /// The reason why a connection is not being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pause {
-    /// The frontend is at its limit of requests. The connection resumes in the order of `FlowControl::capacity_queue`, or
+    /// The frontend is at its limit of requests. The connection resumes in order of arrival, or
     /// when all its own requests are answered.
     Capacity,
     /// A large request has started to arrive and waits for a memory reservation.
     Input,
-    /// The connection has too much unsent output. It resumes when the client reads some.
+    /// The connection has too much unsent output, or too many requests behind a reply that is not complete yet.
     Output,
-    /// The total unsent output is over its limit. The connection resumes in the order of `FlowControl::output_queue`.
-    SharedOutput,
     /// The client has sent too much before its session is established. It resumes once that happens.
     Session,
     /// A long setWatches waits for the connection's earlier requests or for a partially applied command, or a long
@@ -199,7 +197,7 @@ pub(super) enum DeferredKind {
     LongRead(Box<LongRequest>),
     /// A ClickHouse Keeper request.
     Keeper(KeeperOp, Box<[u8]>),
-    /// A request whose long reply is in `Frontend::long_replies`, with the bytes that it adds to `FlowControl::held_bytes`.
+    /// A request whose long reply is in `Frontend::long_replies`, with the bytes that it adds to the budget for requests.
     LongReply(usize),
 }
 
@@ -224,8 +222,16 @@ pub struct Output {
     held_back: VecDeque<Vec<u8>>,
     /// Total length of `held_back` without its last element.
     sealed: usize,
-    /// Time since which writes to the socket have blocked.
-    pub(super) blocked_since: Option<MonoTime>,
+    /// Set while writes to the socket block.
+    pub(super) blocked: Option<Blocked>,
+}
+
+/// A series of writes of which the socket has accepted nothing.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Blocked {
+    pub(super) since: MonoTime,
+    /// Time of the latest attempt.
+    pub(super) last: MonoTime,
 }
 
 impl Output {
@@ -238,7 +244,7 @@ impl Output {
     pub fn advance(&mut self, count: usize) {
         self.sent += count;
         if count > 0 {
-            self.blocked_since = None;
+            self.blocked = None;
         }
         if self.sent == self.bytes.len() {
             self.bytes.clear();
@@ -254,6 +260,20 @@ impl Output {
     /// The number of unsent bytes, including those that are held back.
     pub(super) fn len(&self) -> usize {
         self.bytes.len() - self.sent + self.sealed + self.held_back.back().map_or(0, Vec::len)
+    }
+
+    pub(super) fn blocked_since(&self) -> Option<MonoTime> {
+        self.blocked.map(|blocked| blocked.since)
+    }
+
+    /// Records that the socket is full. Only unsent bytes count against the budget, so a buffer that is mostly sent is replaced.
+    pub(super) fn block(&mut self, now: MonoTime) {
+        self.blocked = Some(Blocked { since: self.blocked_since().unwrap_or(now), last: now });
+        // A buffer that has just doubled is not replaced until a third of its content is sent.
+        if self.bytes.capacity() > KEPT_OUTPUT_BYTES.max(3 * self.unsent().len()) {
+            self.bytes = self.unsent().to_vec();
+            self.translated = self.translated.saturating_sub(std::mem::take(&mut self.sent));
+        }
     }
 
     /// Drops the unsent bytes.
@@ -609,6 +629,16 @@ mod tests {
             assert_eq!((output.len(), output.unsent()[0]), (4 * PIECE, piece.saturating_sub(3)));
             assert!(output.bytes().len() <= 3 << 20, "{} bytes are kept", output.bytes().len());
         }
+    }
+
+    #[test]
+    fn a_blocked_connection_keeps_no_buffer_that_is_mostly_sent() {
+        let mut output = Output::default();
+        output.append_front([vec![1; 900_000], vec![2; 100_000]].concat());
+        output.advance(900_000);
+        output.block(MonoTime::ZERO);
+        assert_eq!(output.bytes().capacity(), 100_000);
+        assert!(output.unsent().iter().eq(&[2; 100_000]));
     }
 
     #[test]

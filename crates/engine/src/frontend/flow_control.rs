@@ -4,11 +4,13 @@
 //! The request queues and flags of a connection ([`ConnectionFlow`]) are private to this module. They change only through
 //! [`FlowControl`], which updates the totals in the same step.
 
+mod budget;
 mod input;
+mod output;
 
 use std::collections::VecDeque;
 
-use ostler_fairness::{Accounts, Held, Holder};
+use ostler_fairness::{Accounts, Held};
 use ostler_types::ErrorCode;
 use ostler_types::time::MonoTime;
 
@@ -17,29 +19,30 @@ use super::connection::{Connection, Deferred, DeferredKind, InFlight, Pause, Pip
 use super::connections::Connections;
 use crate::{ConnId, ConnToken};
 
-pub(super) use input::STALLED_MS;
-use input::{InputBudget, InputShare};
+use budget::{Budget, Permit, WaitQueue};
+use input::PartialInput;
+#[cfg(test)]
+pub(super) use output::MAX_EVENT_BYTES;
+pub(super) use output::OUTPUT_HIGH_WATER;
 
-/// A connection with more unsent output than this is paused until its client reads some of it.
-pub(super) const OUTPUT_HIGH_WATER: usize = 1 << 20;
+/// Bytes of a budget that a connection may hold without waiting for it. They are part of the cost of a connection.
+pub(super) const ALLOWANCE: usize = 4 << 10;
 /// At this multiple of [`FrontendSettings::held_limit`], requests larger than [`LARGE_REQUEST`] wait even on connections
 /// without outstanding requests. Smaller requests cannot add up to much memory.
 const LARGE_REQUEST_FACTOR: usize = 4;
 /// Size above which a request counts as large, in bytes. See [`LARGE_REQUEST_FACTOR`].
-pub(super) const LARGE_REQUEST: usize = 4 << 10;
+pub(super) const LARGE_REQUEST: usize = ALLOWANCE;
 /// Requests may hold the [headroom](super::Admission::headroom) divided by this number. Each request is copied several
 /// times for the disk and the other servers, and there are several frontends.
 const HELD_HEADROOM_DIVISOR: u64 = 64;
 /// Bytes that requests may hold even without headroom.
 const MIN_HELD_BYTES: usize = 64 << 10;
-/// Entries that a queue may hold for removed connections, beyond one for each existing connection.
-const QUEUE_SLACK: usize = 1024;
 /// Limit for a connection's output plus the estimated replies to its pipelined reads, in bytes. These replies are built in one
 /// step, which delays other clients by about a millisecond.
 const PIPELINED_OUTPUT: usize = 4 << 20;
 /// That limit is at most this fraction of [`FrontendSettings::unsent_limit`].
 const PIPELINES_IN_UNSENT: usize = 8;
-/// Maximum number of requests that are read from a connection behind its long reply.
+/// Maximum number of requests that are read from a connection behind a long reply, or one that waits for memory.
 const MAX_BEHIND_LONG_REPLY: usize = 8;
 
 /// Bytes that the requests behind a [delayed](super::refusals) one may take before their connection is paused.
@@ -83,14 +86,15 @@ pub(super) struct ConnectionFlow {
     /// Set by a pause, cleared by [`take_was_paused`](Self::take_was_paused).
     was_paused: bool,
     is_runnable: bool,
-    is_in_capacity_queue: bool,
-    is_in_large_queue: bool,
-    is_in_output_queue: bool,
     /// Set while deferred requests wait only because the client does not read its output.
-    waits_for_output: bool,
-    /// Bytes of output that [`FlowControl::unsent`] counts for this connection.
-    unsent: usize,
-    input: InputShare,
+    waits_for_own_output: bool,
+    /// Set while the connection is in the queue of [`FlowControl::output`].
+    waits_for_output_budget: bool,
+    input: PartialInput,
+    requests: Permit,
+    output: Permit,
+    /// An upper bound for the bytes of watch events in the output: replies are assumed to be sent first.
+    events: usize,
 }
 
 impl ConnectionFlow {
@@ -126,7 +130,15 @@ impl ConnectionFlow {
 
     /// Length of the output at the last [`FlowControl::count_unsent`].
     pub(super) fn counted_output(&self) -> usize {
-        self.unsent
+        self.output.bytes()
+    }
+
+    pub(super) fn waits_for_output_budget(&self) -> bool {
+        self.waits_for_output_budget
+    }
+
+    pub(super) fn deferred_bytes(&self) -> usize {
+        self.deferred.iter().map(Deferred::bytes).sum()
     }
 
     fn held_bytes(&self) -> usize {
@@ -143,18 +155,17 @@ impl ConnectionFlow {
     /// connections share.
     fn is_backed_up(&self) -> bool {
         self.deferred.len() > MAX_BEHIND_LONG_REPLY
-            && matches!(self.deferred[0].kind, DeferredKind::LongReply(_))
+            && (self.waits_for_output_budget || matches!(self.deferred[0].kind, DeferredKind::LongReply(_)))
     }
 }
 
-/// The totals and wait queues of a frontend.
+/// The budgets and totals of a frontend.
 ///
 /// # Invariants
 ///
-/// * `outstanding`, `held_bytes`, `parked`, `estimates`, `unsent` and the totals of `input` equal the sums over all connections.
+/// * The budgets and the other totals equal the sums over all connections.
 /// * `paused` contains exactly the paused connections, each at its `paused_at`.
-/// * An existing connection is in a wait queue, once, exactly if its flag for that queue is set. Entries of removed
-///   connections are dropped lazily.
+/// * The wait queues contain no removed connection.
 /// * An open connection that is paused for [`Pause::Capacity`] or [`Pause::Input`] is in the matching queue.
 /// * A connection with `is_runnable` is in `runnable`.
 /// * The writes in flight on a connection have consecutive sequence numbers.
@@ -167,26 +178,27 @@ pub(super) struct FlowControl {
     reported: usize,
     /// The part of the global limit that they left unused at the time.
     spare: usize,
-    /// Bytes that the outstanding requests hold.
-    held_bytes: usize,
+    /// Reservations for requests that are arriving.
+    input: Budget,
+    /// Bytes buffered by connections without a reservation.
+    unreserved_input: usize,
+    /// The outstanding requests. Connections wait for their number as well as their bytes. One that resumes for another reason
+    /// keeps its position until it reaches the front.
+    requests: Budget,
     /// The part of them that is delayed. It may stay for minutes, and so must not use up the limits of other connections.
     parked: Held,
     estimates: Estimates,
-    /// Bytes of unsent output.
-    unsent: usize,
+    /// Unsent output.
+    output: Budget,
+    /// The part of it that is watch events.
+    events: usize,
     /// Connections that are not read from, unordered.
     paused: Vec<ConnId>,
-    /// Connections that wait for the frontend to hold fewer requests, oldest first. A connection that closes or resumes for
-    /// another reason stays here until it reaches the front.
-    capacity_queue: VecDeque<ConnToken>,
-    /// Those of them that have nothing outstanding, and so wait only for the memory of a large request. They resume before all
-    /// others, which would otherwise keep the frontend at its limit for ever.
-    large_queue: VecDeque<ConnToken>,
-    /// Connections that wait for the total of unsent output to fall, oldest first.
-    output_queue: VecDeque<ConnToken>,
+    /// The connections that wait for `requests` and have nothing outstanding, and so wait only for the memory of a large request.
+    /// They resume before all others, which would otherwise keep the frontend at its limit for ever.
+    large_queue: WaitQueue,
     /// Connections whose deferred requests or buffered input may be ready to be served.
     runnable: Vec<ConnId>,
-    input: InputBudget,
     /// The outstanding requests and the load, by client.
     pub(super) accounts: Accounts,
 }
@@ -198,28 +210,23 @@ impl FlowControl {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.held_bytes
-    }
-
-    pub(super) fn unsent(&self) -> usize {
-        self.unsent
+        self.requests.used()
     }
 
     pub(super) fn push_in_flight(&mut self, connection: &mut Connection, write: InFlight) {
-        let in_flight = &mut connection.flow.in_flight;
         debug_assert!(
-            in_flight.back().is_none_or(|last| last.sequence.next() == write.sequence),
+            connection.flow.in_flight.back().is_none_or(|last| last.sequence.next() == write.sequence),
             "sequence numbers are consecutive"
         );
-        self.charge(&mut connection.holder, write.bytes);
-        in_flight.push_back(write);
+        self.charge(connection, write.bytes);
+        connection.flow.in_flight.push_back(write);
     }
 
     /// Removes the oldest write. After the last one, the reads behind it become the first unserved deferred requests.
     pub(super) fn pop_in_flight(&mut self, connection: &mut Connection) -> Option<InFlight> {
+        let write = connection.flow.in_flight.pop_front()?;
+        self.release(connection, 1, write.bytes);
         let flow = &mut connection.flow;
-        let write = flow.in_flight.pop_front()?;
-        self.release(&mut connection.holder, 1, write.bytes);
         debug_assert!(
             flow.pipelined.front().is_none_or(|read| read.after >= write.sequence),
             "invariant 7b: the reads before a write are served before it is answered"
@@ -235,7 +242,7 @@ impl FlowControl {
     }
 
     pub(super) fn push_pipelined(&mut self, connection: &mut Connection, read: PipelinedRead) {
-        self.charge(&mut connection.holder, read.request.bytes());
+        self.charge(connection, read.request.bytes());
         self.estimates.add(read.estimate);
         connection.flow.estimates.add(read.estimate);
         connection.flow.pipelined.push_back(read);
@@ -243,7 +250,7 @@ impl FlowControl {
 
     pub(super) fn pop_pipelined(&mut self, connection: &mut Connection) -> Option<PipelinedRead> {
         let read = connection.flow.pipelined.pop_front()?;
-        self.release(&mut connection.holder, 1, read.request.bytes());
+        self.release(connection, 1, read.request.bytes());
         self.estimates.subtract(read.estimate);
         connection.flow.estimates.subtract(read.estimate);
         Some(read)
@@ -260,14 +267,14 @@ impl FlowControl {
 
     /// Queues a pipelined read that has been served by reserving the next position in the output.
     pub(super) fn push_reserved(&mut self, connection: &mut Connection, request: Deferred) {
-        self.charge(&mut connection.holder, request.bytes());
+        self.charge(connection, request.bytes());
         connection.flow.deferred.insert(connection.output.reserved(), request);
         connection.output.hold_back();
     }
 
     /// Queues a request that has just arrived.
     pub(super) fn push_deferred(&mut self, connection: &mut Connection, request: Deferred) {
-        self.charge(&mut connection.holder, request.bytes());
+        self.charge(connection, request.bytes());
         if connection.refusals.is_delayed() {
             let Held { requests, bytes } = connection.flow.parked;
             self.set_parked(
@@ -306,22 +313,18 @@ impl FlowControl {
 
     /// The bytes that count against the shared limit.
     fn shared_bytes(&self, settings: &FrontendSettings) -> usize {
-        self.held_bytes.saturating_sub(self.parked.bytes.min(settings.held_limit))
+        self.requests.used().saturating_sub(self.parked.bytes.min(settings.held_limit))
     }
 
     /// Queues a request that was next to be served and has to wait after all.
     pub(super) fn push_deferred_front(&mut self, connection: &mut Connection, request: Deferred) {
-        self.charge(&mut connection.holder, request.bytes());
+        self.charge(connection, request.bytes());
         connection.flow.deferred.push_front(request);
     }
 
     pub(super) fn pop_deferred(&mut self, connection: &mut Connection) -> Option<Deferred> {
         self.set_parked(&mut connection.flow, Held::default());
-        connection
-            .flow
-            .deferred
-            .pop_front()
-            .inspect(|request| self.release(&mut connection.holder, 1, request.bytes()))
+        connection.flow.deferred.pop_front().inspect(|request| self.release(connection, 1, request.bytes()))
     }
 
     /// Stores the result of the snapshot read at the front of the queue. Returns `false` if no such read is pending.
@@ -333,18 +336,10 @@ impl FlowControl {
         let front = connection.flow.deferred.front_mut();
         let Some(Deferred { kind: DeferredKind::Snapshot(slot @ None), .. }) = front else { return false };
         let bytes = result.as_ref().map_or(0, Vec::len);
-        self.held_bytes += bytes;
-        self.accounts.hold(&mut connection.holder, Held { requests: 0, bytes });
         *slot = Some(result);
+        self.requests.grow(&mut connection.flow.requests, bytes);
+        self.accounts.hold(&mut connection.holder, Held { requests: 0, bytes });
         true
-    }
-
-    /// Updates the total of unsent output. Call this whenever a connection's output has changed.
-    pub(super) fn count_unsent(&mut self, connection: &mut Connection) {
-        let unsent = connection.output.len();
-        debug_assert!(connection.flow.unsent <= self.unsent);
-        self.unsent = self.unsent - connection.flow.unsent + unsent;
-        connection.flow.unsent = unsent;
     }
 
     /// Removes a connection from the table and releases everything that is counted for it.
@@ -352,40 +347,32 @@ impl FlowControl {
         self.unpause(connections, id);
         self.release_input(&mut connections[id]);
         let mut connection = connections.remove(id);
-        self.release(&mut connection.holder, connection.flow.outstanding(), connection.flow.held_bytes());
+        let (requests, bytes) = (connection.flow.outstanding(), connection.flow.requests.bytes());
+        self.release(&mut connection, requests, bytes);
         self.set_parked(&mut connection.flow, Held::default());
         self.accounts.close(&mut connection.holder);
         connection.flow.pipelined.iter().for_each(|read| self.estimates.subtract(read.estimate));
-        self.unsent -= connection.flow.unsent;
-        for queue in
-            [&mut self.capacity_queue, &mut self.large_queue, &mut self.output_queue, &mut self.input.queue]
-        {
-            if queue.len() > 2 * connections.len() + QUEUE_SLACK {
-                queue.retain(|&token| connections.is_current(token));
-            }
-        }
+        self.output.release(&mut connection.flow.output);
+        self.events -= connection.flow.events;
+        self.stop_waiting(&mut connection);
         connection
     }
 
-    fn charge(&mut self, holder: &mut Holder, bytes: usize) {
-        self.accounts.hold(holder, Held { requests: 1, bytes });
+    fn charge(&mut self, connection: &mut Connection, bytes: usize) {
+        self.accounts.hold(&mut connection.holder, Held { requests: 1, bytes });
         self.outstanding += 1;
-        self.held_bytes += bytes;
+        self.requests.grow(&mut connection.flow.requests, bytes);
     }
 
-    fn release(&mut self, holder: &mut Holder, requests: usize, bytes: usize) {
-        debug_assert!(
-            requests <= self.outstanding && bytes <= self.held_bytes,
-            "released more than was charged"
-        );
-        self.accounts.release(holder, Held { requests, bytes });
+    fn release(&mut self, connection: &mut Connection, requests: usize, bytes: usize) {
+        self.accounts.release(&mut connection.holder, Held { requests, bytes });
         self.outstanding -= requests;
-        self.held_bytes -= bytes;
+        self.requests.shrink(&mut connection.flow.requests, bytes);
     }
 }
 
-/// Limits. `long_replies` is the number of long replies in progress. These wait only for each other, so they do not count
-/// against [`FrontendSettings::outstanding_limit`].
+/// Limits. `long_replies` is the number of long replies in progress. Like the reads that wait for the output budget, these
+/// wait only for each other, so they do not count against [`FrontendSettings::outstanding_limit`].
 impl FlowControl {
     /// Exchanges the counts of outstanding requests with the other frontends. A session is served by one frontend, and
     /// would otherwise be limited to that frontend's share however idle the others are.
@@ -405,10 +392,8 @@ impl FlowControl {
     ) -> Option<Pause> {
         if connection.is_at_pre_session_limit() {
             Some(Pause::Session)
-        } else if connection.output.len() > OUTPUT_HIGH_WATER || connection.flow.is_backed_up() {
+        } else if self.is_output_full(connection, settings) || connection.flow.is_backed_up() {
             Some(Pause::Output)
-        } else if self.is_over_output_limit(settings) {
-            Some(Pause::SharedOutput)
         } else if connection.refusals.is_delayed() {
             (connection.flow.bytes_behind_delayed() > MAX_BEHIND_DELAYED).then_some(Pause::Share)
         } else if connection.flow.outstanding() > 0
@@ -454,7 +439,7 @@ impl FlowControl {
         settings: &FrontendSettings,
     ) -> bool {
         let own = connection.output.len() + connection.flow.estimates.reply_bytes + reply_bytes;
-        let all = self.unsent + self.estimates.reply_bytes + reply_bytes;
+        let all = self.output.used() + self.estimates.reply_bytes + reply_bytes;
         own <= pipelined_output_limit(settings) && all <= settings.unsent_limit / 2
     }
 
@@ -465,8 +450,13 @@ impl FlowControl {
             && !self.is_over_output_limit(settings)
     }
 
-    pub(super) fn is_over_output_limit(&self, settings: &FrontendSettings) -> bool {
-        self.unsent > settings.unsent_limit
+    /// Whether any connection but `holder` waits because requests hold too many bytes.
+    pub(super) fn is_request_memory_wanted(
+        &self,
+        holder: Option<ConnToken>,
+        settings: &FrontendSettings,
+    ) -> bool {
+        self.requests.waiting.has_other_than(holder) && self.shared_bytes(settings) >= held_limit(settings)
     }
 
     /// Whether the first connection of some wait queue can resume.
@@ -476,11 +466,10 @@ impl FlowControl {
         settings: &FrontendSettings,
         long_replies: usize,
     ) -> bool {
-        !self.is_over_output_limit(settings)
-            && (!self.output_queue.is_empty()
-                || (!self.capacity_queue.is_empty() && self.has_capacity(settings, long_replies))
-                || (!self.large_queue.is_empty() && self.fits_large_request(settings))
-                || self.can_grant_input(connections, settings))
+        (!self.output.waiting.is_empty() && !self.is_over_output_limit(settings))
+            || (!self.requests.waiting.is_empty() && self.has_capacity(settings, long_replies))
+            || (!self.large_queue.is_empty() && self.fits_large_request(settings))
+            || self.can_grant_input(connections, settings)
     }
 
     fn fits_large_request(&self, settings: &FrontendSettings) -> bool {
@@ -488,7 +477,8 @@ impl FlowControl {
     }
 
     fn has_capacity(&self, settings: &FrontendSettings, long_replies: usize) -> bool {
-        let outstanding = self.outstanding.saturating_sub(long_replies + self.parked.requests);
+        let exempt = long_replies + self.output.waiting.len() + self.parked.requests;
+        let outstanding = self.outstanding.saturating_sub(exempt);
         outstanding < settings.outstanding_limit.max(self.spare)
             && self.shared_bytes(settings) < held_limit(settings)
     }
@@ -527,12 +517,11 @@ impl FlowControl {
             self.paused.push(token.id);
         }
         if why == Pause::Capacity && flow.outstanding() == 0 {
-            enqueue_once(&mut self.large_queue, &mut flow.is_in_large_queue, *token);
+            self.large_queue.push(*token);
         }
         match why {
-            Pause::Capacity => enqueue_once(&mut self.capacity_queue, &mut flow.is_in_capacity_queue, *token),
-            Pause::Input => enqueue_once(&mut self.input.queue, &mut flow.input.is_queued, *token),
-            Pause::SharedOutput => self.wait_for_shared_output(connection),
+            Pause::Capacity => self.requests.waiting.push(*token),
+            Pause::Input => self.input.waiting.push(*token),
             Pause::Output
             | Pause::Session
             | Pause::LongRequest
@@ -542,10 +531,10 @@ impl FlowControl {
         }
     }
 
-    /// Ends a pause. The timeout of the connection's input reservation restarts.
+    /// Ends a pause. Its duration does not count as a stall of the client.
     pub(super) fn resume(&mut self, connections: &mut Connections, id: ConnId, now: MonoTime) {
         self.unpause(connections, id);
-        connections[id].flow.input.restart_timeout(now);
+        connections[id].flow.input.progress.at = now;
     }
 
     fn unpause(&mut self, connections: &mut Connections, id: ConnId) {
@@ -560,34 +549,13 @@ impl FlowControl {
         }
     }
 
-    /// Empties the queue of connections that wait for capacity, at shutdown.
-    pub(super) fn clear_capacity_queue(&mut self, connections: &mut Connections) {
-        for token in self.capacity_queue.drain(..) {
-            if let Some(connection) = connections.by_token_mut(token) {
-                connection.flow.is_in_capacity_queue = false;
-            }
+    /// Takes a closing connection out of all wait queues.
+    pub(super) fn stop_waiting(&mut self, connection: &mut Connection) {
+        let FlowControl { input, requests, output, large_queue, .. } = self;
+        for queue in [&mut input.waiting, &mut requests.waiting, &mut output.waiting, large_queue] {
+            queue.remove(connection.token);
         }
-    }
-
-    /// Makes a connection runnable once the total of unsent output is within its limit.
-    pub(super) fn wait_for_shared_output(&mut self, connection: &mut Connection) {
-        enqueue_once(&mut self.output_queue, &mut connection.flow.is_in_output_queue, connection.token);
-    }
-
-    /// Makes a connection runnable once its own output is within [`OUTPUT_HIGH_WATER`].
-    pub(super) fn wait_for_own_output(&mut self, connection: &mut Connection) {
-        connection.flow.waits_for_output = true;
-    }
-
-    /// Accounts for output that was written to the socket, and wakes the connection if it waited for that.
-    pub(super) fn output_written(&mut self, connection: &mut Connection) {
-        if connection.output.len() <= OUTPUT_HIGH_WATER {
-            let waits = std::mem::take(&mut connection.flow.waits_for_output);
-            if waits || connection.flow.paused == Some(Pause::Output) {
-                self.make_runnable(connection);
-            }
-        }
-        self.count_unsent(connection);
+        connection.flow.waits_for_output_budget = false;
     }
 
     pub(super) fn make_runnable(&mut self, connection: &mut Connection) {
@@ -601,8 +569,8 @@ impl FlowControl {
         !self.runnable.is_empty()
     }
 
-    /// Dequeues the next connection that can make progress. Large requests are first, then runnable connections, then those
-    /// that wait for the output limit, for an input reservation, and for request capacity.
+    /// Dequeues the next connection that can make progress. Large requests are first, then reads that wait for the output budget,
+    /// then runnable connections, then those that wait for an input reservation, and for request capacity.
     pub(super) fn next_ready(
         &mut self,
         connections: &mut Connections,
@@ -612,41 +580,33 @@ impl FlowControl {
     ) -> Option<Ready> {
         loop {
             if !self.large_queue.is_empty() && self.fits_large_request(settings) {
-                let token = self.large_queue.pop_front()?;
-                let Some(connection) = connections.by_token_mut(token) else { continue };
-                connection.flow.is_in_large_queue = false;
-                if waits_for(connection, Pause::Capacity) {
-                    return Some(Ready::Input(token.id));
+                let id = self.large_queue.pop()?.id;
+                if waits_for(&connections[id], Pause::Capacity) {
+                    return Some(Ready::Input(id));
                 }
                 continue;
+            }
+            // A client that has just read its output is runnable, and would take the memory that it has freed.
+            if !self.output.waiting.is_empty() && !self.is_over_output_limit(settings) {
+                let id = self.output.waiting.pop()?.id;
+                connections[id].flow.waits_for_output_budget = false;
+                return Some(Ready::Deferred(id));
             }
             if let Some(id) = self.runnable.pop() {
                 let Some(connection) = connections.get_mut(id) else { continue };
                 connection.flow.is_runnable = false;
                 return Some(Ready::Deferred(id));
             }
-            if !self.is_over_output_limit(settings)
-                && let Some(token) = self.output_queue.pop_front()
-            {
-                if let Some(connection) = connections.by_token_mut(token) {
-                    connection.flow.is_in_output_queue = false;
-                    self.make_runnable(connection);
-                }
-                continue;
-            }
             if self.can_grant_input(connections, settings) {
                 let Some(id) = self.grant_input(connections, settings, now) else { continue };
                 return Some(Ready::Input(id));
             }
-            let token = *self.capacity_queue.front()?;
-            let waits = connections.by_token(token).is_some_and(|first| waits_for(first, Pause::Capacity));
+            let token = self.requests.waiting.first()?;
+            let waits = waits_for(&connections[token.id], Pause::Capacity);
             if waits && !self.has_capacity(settings, long_replies) {
                 return None;
             }
-            self.capacity_queue.pop_front();
-            if let Some(connection) = connections.by_token_mut(token) {
-                connection.flow.is_in_capacity_queue = false;
-            }
+            self.requests.waiting.remove(token);
             if waits {
                 return Some(Ready::Input(token.id));
             }
@@ -659,12 +619,6 @@ fn waits_for(connection: &Connection, why: Pause) -> bool {
     connection.end.is_none() && connection.flow.paused == Some(why)
 }
 
-fn enqueue_once(queue: &mut VecDeque<ConnToken>, is_queued: &mut bool, token: ConnToken) {
-    if !std::mem::replace(is_queued, true) {
-        queue.push_back(token);
-    }
-}
-
 /// Checks.
 impl FlowControl {
     /// Asserts the invariants. Takes time linear in the number of connections, requests and queue entries.
@@ -674,29 +628,27 @@ impl FlowControl {
         debug_assert_eq!(self.outstanding, sum(&ConnectionFlow::outstanding));
         debug_assert_eq!(self.parked.requests, sum(&|flow| flow.parked.requests));
         debug_assert_eq!(self.parked.bytes, sum(&|flow| flow.parked.bytes));
-        debug_assert_eq!(self.held_bytes, sum(&ConnectionFlow::held_bytes));
+        debug_assert_eq!(self.requests.used(), sum(&ConnectionFlow::held_bytes));
         debug_assert_eq!(self.estimates.reply_bytes, sum(&|flow| flow.estimates.reply_bytes));
         debug_assert_eq!(self.estimates.watching, sum(&|flow| flow.estimates.watching));
-        debug_assert_eq!(self.unsent, sum(&|flow| flow.unsent));
-        debug_assert_eq!(self.input.reserved, sum(&|flow| flow.input.reserved()));
-        debug_assert_eq!(self.input.unreserved, sum(&|flow| flow.input.unreserved));
+        debug_assert_eq!(self.output.used(), sum(&ConnectionFlow::counted_output));
+        debug_assert_eq!(self.output.waiting.len(), sum(&|flow| usize::from(flow.waits_for_output_budget)));
+        debug_assert_eq!(self.events, sum(&|flow| flow.events));
+        debug_assert_eq!(self.input.used(), sum(&ConnectionFlow::reserved_input));
+        debug_assert_eq!(self.unreserved_input, sum(&|flow| flow.input.unreserved));
         debug_assert_eq!(self.paused.len(), sum(&|flow| usize::from(flow.paused.is_some())));
         debug_assert!(self.runnable.len() >= sum(&|flow| usize::from(flow.is_runnable)));
-        let check_queue = |queue: &VecDeque<ConnToken>, is_queued: fn(&ConnectionFlow) -> bool| {
-            let members = || queue.iter().filter_map(|&token| connections.by_token(token));
-            debug_assert!(members().all(|member| is_queued(&member.flow)));
-            debug_assert_eq!(members().count(), sum(&|flow| usize::from(is_queued(flow))));
-        };
-        check_queue(&self.capacity_queue, |flow| flow.is_in_capacity_queue);
-        check_queue(&self.output_queue, |flow| flow.is_in_output_queue);
-        check_queue(&self.input.queue, |flow| flow.input.is_queued);
         for connection in connections.iter() {
             let flow = &connection.flow;
             debug_assert!(flow.paused.is_none() || self.paused[flow.paused_at] == connection.token.id);
             debug_assert!(flow.pipelined.is_empty() || !flow.in_flight.is_empty());
             debug_assert!(!flow.pipelined.is_empty() || flow.estimates == Estimates::default());
-            debug_assert!(flow.is_in_capacity_queue || !waits_for(connection, Pause::Capacity));
-            debug_assert!(flow.input.is_queued || !waits_for(connection, Pause::Input));
+            debug_assert!(
+                !waits_for(connection, Pause::Capacity) || self.requests.waiting.contains(connection.token)
+            );
+            debug_assert!(
+                !waits_for(connection, Pause::Input) || self.input.waiting.contains(connection.token)
+            );
         }
     }
 
@@ -708,13 +660,14 @@ impl FlowControl {
             spare: _,
             // A part of the outstanding requests.
             parked: _,
-            held_bytes,
+            requests,
             estimates,
-            unsent,
+            output,
+            // A part of the output.
+            events: _,
             paused,
-            capacity_queue,
             large_queue,
-            output_queue,
+            unreserved_input,
             runnable,
             input,
             accounts,
@@ -722,16 +675,16 @@ impl FlowControl {
         let buffered = connections.iter().map(Connection::buffered).sum();
         [
             ("paused connections", paused.len()),
-            ("connections in the capacity queue", capacity_queue.len() + large_queue.len()),
-            ("connections in the output queue", output_queue.len()),
-            ("bytes of output", *unsent),
+            ("connections in the capacity queue", requests.waiting.len() + large_queue.len()),
+            ("connections in the output queue", output.waiting.len()),
+            ("bytes of output", output.used()),
             ("requests", *outstanding),
             ("clients with requests", accounts.busy_groups()),
-            ("bytes of requests", *held_bytes),
+            ("bytes of requests", requests.used()),
             ("estimates of pipelined reads", estimates.reply_bytes + estimates.watching),
-            ("bytes reserved for unfinished requests", input.reserved),
-            ("bytes counted for released input", input.unreserved.saturating_sub(buffered)),
-            ("connections in the input queue", input.queue.len()),
+            ("bytes reserved for unfinished requests", input.used()),
+            ("bytes counted for released input", unreserved_input.saturating_sub(buffered)),
+            ("connections in the input queue", input.waiting.len()),
             ("runnable connections", runnable.len()),
         ]
     }

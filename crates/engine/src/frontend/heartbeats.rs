@@ -198,7 +198,7 @@ impl Heartbeats {
         for &id in paused {
             let connection = &connections[id];
             let timeout = Millis::from(connection.timeout_ms);
-            let blocked = connection.output.blocked_since.map_or(Millis::ZERO, |since| now.since(since));
+            let blocked = connection.output.blocked_since().map_or(Millis::ZERO, |since| now.since(since));
             if connection.has_replicated_session() && blocked < timeout {
                 touches.push((connection.session, heard_through));
                 // Nor must the session be reported as silent.

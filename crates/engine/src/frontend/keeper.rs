@@ -46,6 +46,9 @@ impl Frontend {
             return self.submit_keeper_write(cx, op, body);
         }
         let kind = || DeferredKind::Keeper(op, body.into());
+        if self.wait_for_output_budget(cx, (op.code(), body), kind) {
+            return;
+        }
         if let Some(pin) = self.connections[cx.id].replay_pin() {
             return self.serve_replayed_read(cx, &pin, kind());
         }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use ostler_fairness::{FairQueue, Size, Ticket};
 use ostler_tree::{Pin, State, View};
 use ostler_types::threshold::scaled;
-use ostler_types::time::{Millis, MonoTime};
+use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode, Xid};
 use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, Reads, ReplyForm, reply_head};
 use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
@@ -312,8 +312,15 @@ impl Frontend {
         let LongReplies { queued, active, is_blocked, .. } = &self.long_replies;
         !queued.is_empty()
             && !is_blocked
-            && !self.flow.is_over_output_limit(&self.settings)
+            && !self.long_replies_wait_for_output()
             && active.iter().filter(|active| self.is_active(active)).count() < MAX_ACTIVE_REPLIES
+    }
+
+    /// Whether queued replies cannot start for lack of memory. They have passed the queue of the output budget already, and get a
+    /// margin because the reads still in that queue keep the budget exhausted.
+    pub(super) fn long_replies_wait_for_output(&self) -> bool {
+        let limit = self.settings.unsent_limit;
+        !self.long_replies.queued.is_empty() && self.flow.unsent() > limit.saturating_add(limit / 8)
     }
 
     /// Whether a reply needs a step. The output limit does not stop it, because the unsent output may be held back
@@ -332,35 +339,6 @@ impl Frontend {
         active
             .iter()
             .position(|reply| self.is_active(reply) && (may_buffer || !matches!(reply.stage, Stage::Waiting)))
-    }
-
-    /// Closes connections that have read nothing of a long reply for a session timeout. A client that only sends pings
-    /// would otherwise keep its pin and its reservation forever.
-    pub(super) fn close_stalled_readers(&mut self, now: MonoTime) {
-        if !self.heartbeats.is_report_due(now) {
-            return;
-        }
-        // A socket is reported writable only when much of its buffer is free. Attempt a write to detect the progress of
-        // a slow client.
-        let tokens = self.long_replies.active.iter().map(|active| active.request.connection);
-        let is_blocked = |token: &ConnToken| {
-            self.connections.is_open(*token) && self.connections[token.id].output.blocked_since.is_some()
-        };
-        tokens.filter(is_blocked).collect::<Vec<_>>().into_iter().for_each(|token| self.flush(token.id));
-        let is_stalled = |token: &ConnToken| {
-            self.connections.is_open(*token) && {
-                let Connection { output, timeout_ms, .. } = &self.connections[token.id];
-                output.blocked_since.is_some_and(|since| now.since(since) > Millis::from(*timeout_ms))
-            }
-        };
-        let stalled: Vec<_> = self
-            .long_replies
-            .active
-            .iter()
-            .map(|active| active.request.connection)
-            .filter(is_stalled)
-            .collect();
-        stalled.into_iter().for_each(|token| self.close(token.id, ConnectionEnd::NotReading));
     }
 
     /// Starts the next queued reply if possible, and builds one part of one reply.

@@ -9,8 +9,8 @@
 //! 3. Every request waits for a reconfig in flight, whose reply comes later than the replies to writes that are applied after
 //!    it (invariant 15).
 //! 4. A `sync`, or a read on a linearizable connection, then waits for a barrier.
-//! 5. A request that was next and cannot complete returns to the front of the deferred queue: for a barrier, a partially
-//!    applied command, a snapshot file, a long reply, the end of a [refusal](super::refusals), or a tenant's
+//! 5. A request that was next and cannot complete returns to the front of the deferred queue: for the output budget, a barrier,
+//!    a partially applied command, a snapshot file, a long reply, the end of a [refusal](super::refusals), or a tenant's
 //!    [rate](super::write_rate).
 
 use ostler_tree::State;
@@ -21,7 +21,6 @@ use ostler_wire::proxy::PROXY_XID;
 
 use super::Frontend;
 use super::connection::{Connection, Deferred, DeferredKind, Pause};
-use super::flow_control::OUTPUT_HIGH_WATER;
 use super::request::{RequestContext, is_read};
 use crate::ConnId;
 
@@ -44,6 +43,7 @@ impl Connection {
             DeferredKind::Snapshot(None) | DeferredKind::LongReply(_) => return true,
         };
         self.must_wait_for_writes(is_answered_locally)
+            || self.flow.waits_for_output_budget()
             || self.barrier.is_waiting()
             || self.refusals.is_delayed()
     }
@@ -127,6 +127,24 @@ impl Frontend {
         must_wait
     }
 
+    /// Defers the read that is being served if the output budget is exhausted and its reply may be large (rule 5). Returns whether
+    /// it was deferred.
+    #[inline]
+    pub(super) fn wait_for_output_budget(
+        &mut self,
+        cx: RequestContext<'_>,
+        (code, body): (i32, &[u8]),
+        kind: impl FnOnce() -> DeferredKind,
+    ) -> bool {
+        let must_wait =
+            self.flow.is_over_output_limit(&self.settings) && !self.has_small_reply(code, body, cx.view);
+        if must_wait {
+            self.defer_at_front(cx, kind());
+            self.flow.wait_for_output_budget(&mut self.connections[cx.id]);
+        }
+        must_wait
+    }
+
     pub(super) fn needs_barrier(&self, id: ConnId, is_sync: bool) -> bool {
         (is_sync || self.connections[id].is_linearizable) && !self.settings.lease.is_alone()
     }
@@ -166,19 +184,13 @@ impl Frontend {
             }
             // A deferred read takes little memory, but its reply may take a lot. So replies are produced only as fast as the
             // client reads them.
-            if connection.output.len() > OUTPUT_HIGH_WATER {
+            if self.flow.is_output_full(connection, &self.settings) {
                 return self.flow.wait_for_own_output(connection);
             }
             let Some(first) = connection.flow.deferred().front() else { break };
-            if self.flow.is_over_output_limit(&self.settings) {
-                return self.flow.wait_for_shared_output(connection);
-            }
             if estimate.is_none() && connection.must_keep_waiting(&first.kind) {
                 // Other pauses may be over. A pause for capacity is not: other connections have waited longer.
-                if matches!(
-                    connection.flow.paused(),
-                    Some(Pause::Output | Pause::SharedOutput | Pause::Share | Pause::Lease)
-                ) {
+                if matches!(connection.flow.paused(), Some(Pause::Output | Pause::Share | Pause::Lease)) {
                     self.resume_input(id, state, now);
                 }
                 return;

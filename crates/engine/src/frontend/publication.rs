@@ -7,11 +7,11 @@ use ostler_types::{ErrorCode, EventType, Perms, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::proxy::{Notice, WatchModes};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
+use super::Frontend;
 use super::connection::{ConnectionEnd, InFlight, Pause, Phase};
 use super::refusals::{ErrorCodes, LIMIT_REACHED};
 use super::request::{RequestContext, is_read};
 use super::set_watches::CATCH_UP_ZXID;
-use super::{Frontend, OUTPUT_LIMIT};
 use crate::command::CommandBuffer;
 use crate::inbox::Published;
 use crate::reply::{encode_result, to_restore_result};
@@ -163,6 +163,7 @@ impl Frontend {
         now: MonoTime,
     ) {
         self.count_watch(id, path);
+        let connections = self.connections.len();
         let Some(connection) = self.connections.get_mut(id).filter(|connection| connection.end.is_none())
         else {
             return;
@@ -177,23 +178,14 @@ impl Frontend {
         event::encode(connection.output.bytes(), zxid, event, path);
         connection.stats.sent += 1;
         self.stats.sent.add(1);
-        self.stats
-            .record_frame(connection.output.len().saturating_sub(connection.flow.counted_output()), now);
-        if self.has_too_many_events(id) {
-            self.close(id, ConnectionEnd::NotReading);
-        } else {
+        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
+        self.stats.record_frame(bytes, now);
+        if self.flow.admit_event(connection, bytes, (&self.settings, connections)) {
             self.flush(id);
+        } else {
+            // The client restores its watches when it reconnects.
+            self.close(id, ConnectionEnd::NotReading);
         }
-    }
-
-    /// Whether a connection must be closed because of its backlog of events. Unlike replies, events cannot be delayed.
-    /// So when the total output outgrows the memory, a connection with more than its share is closed. The client
-    /// restores its watches when it reconnects.
-    fn has_too_many_events(&self, id: ConnId) -> bool {
-        let (own, limit) = (self.connections[id].output.len(), self.settings.unsent_limit);
-        own > OUTPUT_LIMIT
-            || self.flow.unsent().saturating_sub(limit) as u64 > self.settings.admission.headroom() / 4
-                && own > limit / self.connections.len()
     }
 
     /// Returns the open connection whose oldest write in flight is this one. There is none if the write is from an older

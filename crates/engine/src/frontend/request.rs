@@ -228,7 +228,7 @@ impl Frontend {
             let start = &rest[frame::LENGTH_BYTES..];
             match self.clear_request(id, start, Some(state), now) {
                 Clearance::Serve
-                    if let ControlFlow::Break(taken) = self.begin_long_request(id, header.xid, len, now) =>
+                    if let ControlFlow::Break(taken) = self.begin_long_request(id, header.xid, len) =>
                 {
                     return taken;
                 }
@@ -309,6 +309,7 @@ impl Frontend {
             Kind::Close if self.wait_for_reads(cx, op, body) => {}
             Kind::Close => self.submit_close(cx),
             Kind::Write => self.submit_write(cx, op, body),
+            Kind::Read if self.wait_for_output_budget(cx, (op.code(), body), waiting) => {}
             Kind::Read
                 if let Some(pin) = self.connections[id].replay_pin()
                     && !Request::path_of(op, body).is_some_and(|path| super::records::is_record(&path)) =>

@@ -87,7 +87,8 @@ fn partial_requests_stay_in_their_sockets_and_stalled_ones_are_evicted() {
     world.settle();
     assert_eq!(stalled.map(|peer| world.unread(peer) > 800_000), [false, true, true, true]);
     world.must(small, &create("/a", 0));
-    world.advance(Millis(5_000));
+    // The first has stalled already, and each of the others gets 2 s.
+    world.advance(Millis(6_500));
     assert_eq!(stalled.map(|peer| world.closed(peer)), [Some(ConnectionEnd::Throttled); 4]);
     assert_eq!(world.frames(large).iter().map(|frame| frame.err).collect::<Vec<_>>(), [0]);
 }

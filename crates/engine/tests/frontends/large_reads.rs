@@ -181,22 +181,23 @@ fn a_long_request_with_too_many_watches_or_without_its_end_is_refused() {
 }
 
 #[test]
-fn a_client_that_stalls_in_a_long_request_or_reply_is_closed_after_its_session_timeout() {
-    let (mut world, _) = with_children(4, 500_000);
-    let [sender, reader] = [(); 2].map(|()| world.connect(0, 2_000).peer);
-    world.send(sender, &[3_000_000, 1, MULTI_READ].map(i32::to_be_bytes).concat());
-    world.takes(reader, 0);
-    world.ask_raw(reader, 5, MULTI_READ, &items(&each_child(4)));
-    for _ in 0..5 {
-        assert_eq!([world.closed(sender), world.closed(reader)], [None; 2]);
-        world.send(sender, &[0]);
-        world.ask(reader, Xid::PING.0, &Request::Ping);
-        world.advance(Millis(450));
+fn a_client_that_stalls_in_a_long_reply_is_closed_when_its_memory_is_needed() {
+    for is_tree_waiting in [true, false] {
+        let (mut world, other) = with_children(1, 1_000_000);
+        let reader = world.connect(0, 40_000).peer;
+        world.takes(reader, 0);
+        world.ask_raw(reader, 5, MULTI_READ, &long_request(3_000_000));
+        world.advance(Millis(3_000));
+        assert_eq!(world.closed(reader), None);
+        if is_tree_waiting {
+            world.set_memory(false);
+        } else {
+            world.ask_raw(other, 1, MULTI_READ, &long_request(2_000_000));
+        }
+        world.advance(Millis(300));
+        assert_eq!(world.closed(reader), Some(ConnectionEnd::NotReading));
+        assert_eq!(world.frames(other).len(), usize::from(!is_tree_waiting));
     }
-    world.send(sender, &[0]);
-    world.settle();
-    assert_eq!(world.closed(sender), Some(ConnectionEnd::ReadTooLarge));
-    assert_eq!(world.closed(reader), Some(ConnectionEnd::NotReading));
 }
 
 #[test]

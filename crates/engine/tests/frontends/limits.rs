@@ -311,30 +311,6 @@ fn a_client_that_takes_nothing_expires_although_it_is_not_read_from() {
 }
 
 #[test]
-fn clients_that_take_nothing_are_closed_before_all_their_output_fills_the_memory() {
-    let limit = 4 << 20;
-    let options =
-        Options { frontends: 1, outstanding_limit: 100_000, unsent_limit: limit, ..Options::default() };
-    let mut world = World::with(&options);
-    let good = world.connect(0, 10_000);
-    world.must(good.peer, &create_with("/a", &[b'x'; 300_000], 0));
-    let bad: Vec<_> = (0..50).map(|_| world.connect(0, 40_000)).collect();
-    for (i, s) in bad.iter().enumerate() {
-        world.takes(s.peer, 0);
-        // The first client requests little and must not be closed.
-        world.ask(s.peer, 1, &get(if i == 0 { "/" } else { "/a" }, false));
-        world.ask(s.peer, 2, &get(if i == 0 { "/" } else { "/a" }, false));
-        world.settle();
-        let unsent: usize = bad.iter().map(|s| world.unsent(s.peer)).sum();
-        assert!(unsent <= limit, "{unsent} bytes are kept after client {i}");
-        world.must(good.peer, &get("/a", false));
-    }
-    assert_eq!(world.closed(bad[0].peer), None);
-    let closed = bad.iter().filter(|s| world.closed(s.peer) == Some(ConnectionEnd::NotReading)).count();
-    assert!((40..49).contains(&closed), "{closed} are closed");
-}
-
-#[test]
 fn many_large_replies_are_built_sequentially_without_disconnects() {
     for waiting in [false, true] {
         let options =

@@ -7,6 +7,7 @@ mod causes;
 mod counters;
 mod denied;
 mod disconnects;
+mod eviction;
 mod exactly_once;
 mod fairness;
 mod in_doubt;

@@ -13,10 +13,12 @@ use ostler_wire::{OpCode, RequestHeader, frame};
 use super::outline::Outline;
 use super::{ReadRequest, recovers_from_errors};
 use crate::ConnId;
-use crate::frontend::connection::{ConnectionEnd, DeferredKind, Pause};
-use crate::frontend::flow_control::STALLED_MS;
+use crate::frontend::connection::{Connection, ConnectionEnd, DeferredKind, Pause};
 use crate::frontend::request::RequestContext;
 use crate::frontend::{Frontend, FrontendSettings};
+
+/// A request counts as waiting for this long after it was last polled. That spans several checks of every other frontend.
+const WANTED_MS: Millis = Millis(1_000);
 
 /// The memory for long reads, shared by all frontends of a server.
 #[derive(Debug)]
@@ -43,6 +45,11 @@ impl ReadMemory {
 
     pub(super) fn pinned_limit(&self) -> usize {
         self.pinned_limit
+    }
+
+    /// Whether a request on some frontend waits for memory.
+    pub(in crate::frontend) fn is_wanted(&self, now: MonoTime) -> bool {
+        now < MonoTime(self.wanted_until.load(Ordering::Relaxed))
     }
 
     fn has_capacity(&self, bytes: usize) -> bool {
@@ -73,11 +80,17 @@ impl Drop for Reservation {
 #[derive(Debug)]
 pub(in crate::frontend) struct LongRequest {
     xid: Xid,
-    started_at: MonoTime,
     outline: Outline,
     body: Vec<u8>,
     /// Memory for the whole body.
     reservation: Reservation,
+}
+
+impl LongRequest {
+    /// The bytes of the body so far.
+    pub(in crate::frontend) fn arrived(&self) -> usize {
+        self.body.len()
+    }
 }
 
 impl FrontendSettings {
@@ -96,7 +109,6 @@ impl Frontend {
         id: ConnId,
         xid: Xid,
         len: usize,
-        now: MonoTime,
     ) -> ControlFlow<Option<usize>> {
         const HEAD: usize = frame::LENGTH_BYTES + RequestHeader::BYTES;
         if len > self.settings.max_read_frame() {
@@ -121,8 +133,7 @@ impl Frontend {
         let outline = Outline::new(OpCode::MultiRead.code(), connection.is_keeper);
         // The reservation bounds this allocation. A vector that grows step by step would exceed it.
         let body = Vec::with_capacity(bytes);
-        connection.arriving_read =
-            Some(Box::new(LongRequest { xid, started_at: now, outline, body, reservation }));
+        connection.arriving_read = Some(Box::new(LongRequest { xid, outline, body, reservation }));
         ControlFlow::Break(Some(HEAD))
     }
 
@@ -135,12 +146,7 @@ impl Frontend {
         now: MonoTime,
     ) -> Option<usize> {
         let mut request = self.connections[id].arriving_read.take()?;
-        let LongRequest { xid, started_at, outline, body, reservation } = &mut *request;
-        // Other connections may wait for the reservation.
-        if now.since(*started_at) > Millis::from(self.connections[id].timeout_ms) {
-            self.close(id, ConnectionEnd::ReadTooLarge);
-            return Some(rest.len());
-        }
+        let LongRequest { xid, outline, body, reservation } = &mut *request;
         let taken = rest.len().min(reservation.bytes - body.len());
         body.extend_from_slice(&rest[..taken]);
         // Validate incrementally to spread the work. A persistent error is reported when the request is served.
@@ -190,25 +196,20 @@ impl Frontend {
                 self.run_ready(&state, now);
             } else if !self.long_replies.arriving.contains(&(token, bytes)) {
                 self.long_replies.arriving.push((token, bytes));
-                self.settings.read_memory.wanted_until.store((now + STALLED_MS).get(), Ordering::Relaxed);
+                self.settings.read_memory.wanted_until.store((now + WANTED_MS).get(), Ordering::Relaxed);
             }
         }
     }
 
-    /// Closes connections that have stalled in the middle of a long request while another request waits for that
-    /// memory.
-    pub(in crate::frontend) fn evict_stalled_long_requests(&mut self, now: MonoTime) {
-        if !self.heartbeats.is_report_due(now)
-            || now >= MonoTime(self.settings.read_memory.wanted_until.load(Ordering::Relaxed))
-        {
-            return;
-        }
-        for id in self.connection_ids() {
-            let connection = &self.connections[id];
-            let is_silent = now.since(connection.activity.last_heard()) >= STALLED_MS;
-            if connection.arriving_read.is_some() && connection.flow.paused().is_none() && is_silent {
-                self.close(id, ConnectionEnd::Throttled);
-            }
-        }
+    /// Returns the part of [`ReadMemory`] that is freed only if a connection's client sends or reads.
+    pub(in crate::frontend) fn long_request_bytes(&self, connection: &Connection) -> usize {
+        let deferred = connection.flow.deferred().iter().filter_map(|deferred| match &deferred.kind {
+            DeferredKind::LongRead(request) => Some(request),
+            _ => None,
+        });
+        let unserved = connection.arriving_read.iter().chain(deferred).map(|request| &request.reservation);
+        let requests = self.long_replies.active.iter().map(|reply| &reply.request);
+        let answering = requests.filter(|request| request.connection == connection.token);
+        unserved.chain(answering.flat_map(|request| &request.reservation)).map(|held| held.bytes).sum()
     }
 }

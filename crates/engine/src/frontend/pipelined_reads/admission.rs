@@ -11,6 +11,7 @@ use ostler_wire::{OpCode, Request};
 use crate::ConnId;
 use crate::frontend::Frontend;
 use crate::frontend::connection::{DeferredKind, ReadEstimate};
+use crate::frontend::flow_control::ALLOWANCE;
 use crate::frontend::keeper::znodes;
 use crate::frontend::records::is_record;
 
@@ -48,6 +49,38 @@ impl Frontend {
         estimate
             .filter(|estimate| self.flow.can_pipeline(connection, estimate.reply_bytes, &self.settings))
             .filter(|estimate| self.turns().may_pipeline(estimate.cost, self.flow.pipelined_cost(connection)))
+    }
+
+    /// Whether the reply to a read is certain to be about as small as a connection's allowance.
+    #[cold]
+    pub(in crate::frontend) fn has_small_reply(&self, code: i32, body: &[u8], view: View<'_>) -> bool {
+        use OpCode::*;
+        match OpCode::from_code(code) {
+            Some(GetAcl | GetEphemerals | WhoAmI) => return false,
+            // The events that a setWatches fires are proportional to its length.
+            Some(
+                Sync | CheckWatches | RemoveWatches | AddWatch | GetAllChildrenNumber | SetWatches
+                | SetWatches2,
+            ) => {
+                return body.len() <= ALLOWANCE;
+            }
+            _ => {}
+        }
+        let take = |left: usize, bytes: usize| left.checked_sub(bytes);
+        let mut reads = (Reads { code, body, limits: self.settings.limits }).iter();
+        let left = reads.try_fold(ALLOWANCE, |left, read| {
+            let read = read.ok()?;
+            let left = take(left, RESULT_BYTES).filter(|_| !is_record(read.path()))?;
+            match (&read, view.lookup(read.path())) {
+                (Read::Exists { .. }, _) | (_, None) => Some(left),
+                (Read::GetData { .. }, Some(znode)) => take(left, view.data(znode).map_or(0, <[u8]>::len)),
+                (Read::List(list), Some(znode)) if !list.with_stats && !list.with_data => {
+                    view.child_names(znode).map(|name| size_of::<i32>() + name.len()).try_fold(left, take)
+                }
+                (Read::List(_) | Read::ListRecursive { .. }, Some(_)) => None,
+            }
+        });
+        left.is_some()
     }
 
     /// Returns `None` unless the request depends on nothing but znodes and the connection's watches. A pin does not cover the

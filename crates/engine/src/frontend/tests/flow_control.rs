@@ -84,13 +84,18 @@ fn far_past_the_limit_of_bytes_only_small_requests_are_taken() {
     assert_eq!(left(&frontend, "bytes of requests"), None);
 }
 
-/// The first client's unsent output exceeds the shared limit, so the second client's ping waits.
+/// A read whose reply may be large.
+fn get_acl() -> Request<'static> {
+    Request::GetAcl { path: "/".into() }
+}
+
+/// The first client's unsent output exceeds the budget, so the second client's read waits.
 fn with_too_much_unsent() -> (Frontend, ConnId, ConnId) {
     let (mut frontend, _, [slow, other]) = with_sessions();
     frontend.settings.unsent_limit = 50;
     send(&mut frontend, slow, &get("/", false), START);
-    send(&mut frontend, other, &Request::Ping, START);
-    assert_eq!((take_output(&mut frontend, other), frontend.wants_read(other)), (0, false));
+    send(&mut frontend, other, &get_acl(), START);
+    assert_eq!(take_output(&mut frontend, other), 0);
     (frontend, slow, other)
 }
 
@@ -98,78 +103,62 @@ fn with_too_much_unsent() -> (Frontend, ConnId, ConnId) {
 fn connections_resume_when_a_large_backlog_is_read_or_dropped() {
     for is_taken in [true, false] {
         let (mut frontend, slow, other) = with_too_much_unsent();
+        frontend.settings.unsent_limit = 0;
+        frontend.receive(other, &encoded(&get("/", false)).repeat(20), START);
+        assert!(!frontend.wants_read(other));
         if is_taken {
             answers(&mut frontend, slow);
         } else {
             end(&mut frontend, slow, START);
         }
         assert!(resumed(&mut frontend).contains(&other));
-        assert_eq!(answers(&mut frontend, other).len(), 1);
-    }
-}
-
-#[test]
-fn a_connection_is_in_the_output_queue_once_per_wait() {
-    let (mut frontend, inbox, [slow, other]) = with_sessions();
-    frontend.settings.unsent_limit = 100;
-    for _ in 0..2 {
-        send(&mut frontend, other, &sync(), START);
-        let ticket = ordering::barrier(&mut frontend, START).unwrap();
-        ordering::pile_up(&mut frontend, slow, 101);
-        send(&mut frontend, other, &Request::Ping, START);
-        publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
-        assert_eq!(left(&frontend, "connections in the output queue"), Some(1));
-        take_output(&mut frontend, slow);
-        frontend.output_progress(slow, START);
-        assert_eq!(answers(&mut frontend, other).len(), 2);
-        assert_eq!(left(&frontend, "paused connections"), None);
+        assert_eq!(answers(&mut frontend, other).len(), 21);
     }
 }
 
 #[test]
 fn connections_that_give_up_waiting_are_forgotten_and_the_others_are_not() {
-    let (mut frontend, slow, other) = with_too_much_unsent();
-    let crowd: Vec<_> = (0..1_201).map(|_| open(&mut frontend)).collect();
-    for &id in &crowd {
-        frontend.receive(id, &[0], START);
+    let (mut frontend, _, [slow, gone, other]) = with_sessions();
+    frontend.settings.unsent_limit = 50;
+    send(&mut frontend, slow, &get("/", false), START);
+    for id in [gone, other, other] {
+        send(&mut frontend, id, &get_acl(), START);
     }
-    let waiting = |frontend: &Frontend| left(frontend, "connections in the output queue").unwrap();
-    assert_eq!(waiting(&frontend), 2 + crowd.len());
-    for id in crowd {
-        end(&mut frontend, id, START);
-    }
-    assert!(waiting(&frontend) < 1_100, "{}", waiting(&frontend));
+    assert_eq!(left(&frontend, "connections in the output queue"), Some(2));
+    end(&mut frontend, gone, START);
+    assert_eq!(left(&frontend, "connections in the output queue"), Some(1));
     answers(&mut frontend, slow);
-    assert_eq!(answers(&mut frontend, other).len(), 1);
+    assert_eq!([(); 2].map(|()| answers(&mut frontend, other).len()), [1, 1]);
 }
 
 #[test]
-fn past_the_limit_of_output_clients_that_do_not_read_are_closed_until_an_eighth_is_free() {
-    let (mut frontend, _, ids) = with_sessions::<9>();
-    send(&mut frontend, ids[0], &Request::Ping, START);
-    frontend.settings.unsent_limit = 8 * take_output(&mut frontend, ids[0]);
-    let closed = ids.map(|id| {
-        send(&mut frontend, id, &Request::Ping, START);
-        frontend.output_progress(id, START);
-        ids.iter().filter(|&&id| frontend.end_of(id) == Some(ConnectionEnd::NotReading)).count()
-    });
-    assert_eq!(closed, [0, 0, 0, 0, 0, 0, 0, 0, 2]);
+fn a_holder_is_closed_only_after_a_write_has_confirmed_its_stall() {
+    for has_read in [true, false] {
+        let (mut frontend, slow, _) = with_too_much_unsent();
+        frontend.output_progress(slow, START);
+        frontend.take_effects();
+        let now = START + Millis(2_000);
+        frontend.settings.lease.renew(now);
+        frontend.tick(now);
+        assert!(matches!(frontend.take_effects()[..], [Effect::Flush(id)] if id == slow));
+        assert_eq!(frontend.end_of(slow), None);
+        frontend.output(slow).unwrap().advance(has_read.into());
+        frontend.output_progress(slow, now);
+        frontend.tick(now);
+        assert_eq!(frontend.end_of(slow), (!has_read).then_some(ConnectionEnd::NotReading));
+    }
 }
 
 #[test]
-fn past_the_limit_of_output_the_last_answers_of_a_closing_connection_are_dropped() {
-    let (mut frontend, _, id) = with_session();
-    send(&mut frontend, id, &Request::Ping, START);
+fn the_last_answers_of_a_stalled_closing_connection_are_dropped_when_others_wait() {
+    let (mut frontend, slow, other) = with_too_much_unsent();
     frontend.begin_shutdown();
-    frontend.take_effects();
-    frontend.settings.unsent_limit = 10;
-    frontend.output_progress(id, START);
-    assert!(frontend.is_finished(id));
-    assert_eq!(
-        (frontend.end_of(id), left(&frontend, "bytes of output")),
-        (Some(ConnectionEnd::Shutdown), None)
-    );
-    assert!(matches!(frontend.take_effects()[..], [Effect::Flush(_)]));
+    let now = START + Millis(2_000);
+    frontend.settings.lease.renew(now);
+    [START, now].into_iter().for_each(|at| frontend.output_progress(slow, at));
+    frontend.tick(now);
+    assert_eq!((frontend.is_finished(slow), frontend.end_of(slow)), (true, Some(ConnectionEnd::Shutdown)));
+    assert_eq!(answers(&mut frontend, other).len(), 1);
 }
 
 #[test]

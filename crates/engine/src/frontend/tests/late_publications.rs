@@ -11,8 +11,8 @@ use super::{
     LEASE_END_MS, S, START, answers, ask_session, connect, end, frontend, publish, send, sync, take_output,
     with_session,
 };
-use crate::frontend::flow_control::OUTPUT_HIGH_WATER;
-use crate::frontend::{ConnectionEnd, Effect, OUTPUT_LIMIT};
+use crate::frontend::flow_control::{MAX_EVENT_BYTES, OUTPUT_HIGH_WATER};
+use crate::frontend::{ConnectionEnd, Effect, Frontend};
 use crate::inbox::{Publication, Published};
 
 fn reply(generation: u64, sequence: u64) -> Published {
@@ -101,14 +101,17 @@ fn a_session_that_expires_behind_unread_output_has_that_as_the_end_of_its_connec
 }
 
 #[test]
-fn a_watcher_is_closed_by_the_event_that_passes_the_limit_of_its_output() {
+fn a_watcher_is_closed_by_the_event_that_passes_the_limit_of_its_events() {
     const EVENT_BYTES: usize = 34;
     for (room, expected) in [(EVENT_BYTES, None), (EVENT_BYTES - 1, Some(ConnectionEnd::NotReading))] {
         let (mut frontend, inbox, id) = with_session();
         send(&mut frontend, id, &Request::Exists { path: "/a".into(), watch: true }, START);
         answers(&mut frontend, id);
         frontend.take_effects();
-        pile_up(&mut frontend, id, OUTPUT_LIMIT - room);
+        // Replies do not count.
+        pile_up(&mut frontend, id, MAX_EVENT_BYTES + 1_000);
+        let Frontend { flow, connections, settings, .. } = &mut frontend;
+        assert!(flow.admit_event(&mut connections[id], MAX_EVENT_BYTES - room, (settings, 1)));
         let acl = open_acl().into();
         let change = Change { event: EventType::NodeCreated, path: "/a".into(), zxid: Zxid(6), acl };
         publish(&mut frontend, &inbox, 6, Published::Changed(Arc::new(change)), START);

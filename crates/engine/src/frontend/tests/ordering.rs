@@ -10,7 +10,7 @@ use super::{
     LEASE_END_MS, START, answers, connect, encoded, end, publish, send, sync, take_output, with_session,
 };
 use crate::ConnId;
-use crate::frontend::flow_control::OUTPUT_HIGH_WATER;
+use crate::frontend::flow_control::{ALLOWANCE, OUTPUT_HIGH_WATER};
 use crate::frontend::{ConnectionEnd, Effect, Frontend};
 use crate::inbox::{Inbox, Publication, Published};
 
@@ -102,7 +102,7 @@ fn a_client_can_switch_back_to_local_reads_without_barriers() {
 
 #[test]
 fn deferred_requests_are_served_only_within_the_output_limits() {
-    for (unsent_limit, most) in [(1_000, 1_000), (usize::MAX, OUTPUT_HIGH_WATER)] {
+    for (unsent_limit, most) in [(1_000, ALLOWANCE), (usize::MAX, OUTPUT_HIGH_WATER)] {
         for (unsent, left) in [(most, 0), (most + 1, 1)] {
             let (mut frontend, inbox, id) = with_session();
             frontend.settings.unsent_limit = unsent_limit;

@@ -46,10 +46,12 @@ fn a_rejected_write_is_answered_in_order_and_audited() {
 #[test]
 fn the_time_that_a_handshake_has_waited_is_no_silence_of_its_client() {
     let (mut frontend, _) = frontend();
-    frontend.settings.unsent_limit = 0;
-    let [slow, waiting] = [(); 2].map(|()| ask_read_only(&mut frontend));
-    assert_eq!(take_output(&mut frontend, waiting), 0);
-    end(&mut frontend, slow, NOW + Millis(5_000));
+    frontend.settings.read_only_mode = true;
+    let waiting = open(&mut frontend);
+    ordering::pile_up(&mut frontend, waiting, 2 << 20);
+    frontend.receive(waiting, &connect_request(SessionId::NONE, Zxid::ZERO, Some(true)), NOW);
+    assert_eq!(take_output(&mut frontend, waiting), 2 << 20);
+    frontend.output_progress(waiting, NOW + Millis(5_000));
     assert!(take_output(&mut frontend, waiting) > 0);
     frontend.output_progress(waiting, NOW + Millis(5_000));
     frontend.tick(NOW + Millis(11_000));

@@ -220,10 +220,11 @@ fn a_heartbeat_is_not_recorded_as_late_if_its_connection_was_not_read_from() {
     for was_read in [true, false] {
         let (mut frontend, _, id) = with_session();
         frontend.settings.lease.set_alone(true, START);
-        frontend.settings.unsent_limit = if was_read { 1_000 } else { 0 };
+        super::ordering::pile_up(&mut frontend, id, if was_read { 0 } else { 2 << 20 });
         send(&mut frontend, id, &Request::Ping, START);
         assert_eq!(frontend.wants_read(id), was_read);
-        answers(&mut frontend, id);
+        super::take_output(&mut frontend, id);
+        frontend.output_progress(id, START);
         send(&mut frontend, id, &Request::Ping, START + Millis(4_000));
         assert_eq!(record(&frontend)["late_heartbeats"].is_object(), was_read);
     }

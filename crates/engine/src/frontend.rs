@@ -353,6 +353,22 @@ impl Frontend {
         self.run_ready(&state, now);
     }
 
+    /// Like [`receive`](Self::receive), for a TLS connection. `undecrypted` is the length of the incomplete record that the server
+    /// still holds. It counts like any other part of a request.
+    pub fn receive_decrypted(&mut self, id: ConnId, plaintext: &[u8], undecrypted: usize, now: MonoTime) {
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        let has_changed = self.flow.set_undecrypted(connection, undecrypted);
+        if !plaintext.is_empty() {
+            self.receive(id, plaintext, now);
+        }
+        if has_changed {
+            self.flow.count_input(&mut self.connections[id], &self.settings, now);
+            if self.can_resume() {
+                self.resume(now);
+            }
+        }
+    }
+
     /// Processes pending publications from the replica.
     pub fn process_inbox(&mut self, now: MonoTime) {
         if self.inbox.is_waiting() {

@@ -71,8 +71,8 @@ impl TlsStream {
         &self.connection
     }
 
-    /// Reads the socket once and appends the plaintext of complete records to `plain`. `scratch` must be larger than a
-    /// record.
+    /// Reads the socket once and appends the plaintext of complete records to `plain`. `scratch` must be larger than
+    /// the [incomplete record](Self::undecrypted); the rest of it limits the read.
     pub fn read(
         &mut self,
         socket: &mut impl Read,
@@ -140,6 +140,11 @@ impl TlsStream {
         {
             encode(data, &mut self.ciphertext);
         }
+    }
+
+    /// Returns the length of the incomplete record that is kept for the next read.
+    pub(crate) fn undecrypted(&self) -> usize {
+        self.received.len()
     }
 
     /// Returns whether the peer has sent `close_notify`.

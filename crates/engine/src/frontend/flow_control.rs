@@ -672,7 +672,7 @@ impl FlowControl {
             input,
             accounts,
         } = self;
-        let buffered = connections.iter().map(Connection::buffered).sum();
+        let buffered = connections.iter().map(Connection::held_input).sum();
         [
             ("paused connections", paused.len()),
             ("connections in the capacity queue", requests.waiting.len() + large_queue.len()),

@@ -7,7 +7,7 @@
 use ostler_types::time::MonoTime;
 
 use super::budget::Permit;
-use super::{ALLOWANCE, ConnectionFlow, FlowControl, LARGE_REQUEST, LARGE_REQUEST_FACTOR, waits_for};
+use super::{ALLOWANCE, ConnectionFlow, FlowControl, LARGE_REQUEST_FACTOR, waits_for};
 use crate::ConnId;
 use crate::frontend::FrontendSettings;
 use crate::frontend::connection::{Connection, Pause, Phase};
@@ -24,6 +24,8 @@ pub(super) struct PartialInput {
     pub(super) reservation: Permit,
     /// The buffered bytes, while there is no reservation.
     pub(super) unreserved: usize,
+    /// The bytes of an incomplete TLS record, which the server holds.
+    undecrypted: usize,
     pub(super) progress: Progress,
 }
 
@@ -53,17 +55,24 @@ impl Connection {
         self.input.len() + self.transport.as_ref().map_or(0, |transport| transport.kept())
     }
 
-    /// Returns the bytes that must be reserved before more input is read.
-    fn required_reservation(&self, max_frame: usize) -> usize {
-        if self.buffered() <= LARGE_REQUEST || !matches!(self.phase, Phase::Established) {
+    /// All input that the server holds for this connection.
+    pub(super) fn held_input(&self) -> usize {
+        self.buffered() + self.flow.input.undecrypted
+    }
+
+    /// Returns the bytes that must be reserved before more input is read. An incomplete record does not tell the length of its
+    /// request, so it needs a large reservation, and counts only if `counts_record`.
+    fn required_reservation(&self, max_frame: usize, counts_record: bool) -> usize {
+        let held = if counts_record { self.held_input() } else { self.buffered() };
+        if held < ALLOWANCE || !matches!(self.phase, Phase::Established) {
             return 0;
         }
         match self.input.first_chunk() {
             // A frame longer than `max_frame` is not buffered here.
             Some(length) if self.arriving_watches.is_none() && self.arriving_read.is_none() => {
-                self.buffered().max(max_frame.min(u32::from_be_bytes(*length) as usize))
+                held.max(max_frame.min(u32::from_be_bytes(*length) as usize))
             }
-            // The buffer holds a path of a long setWatches, or a compressed block.
+            // The buffer holds a path of a long setWatches, a compressed block or a record.
             _ => max_frame,
         }
     }
@@ -71,7 +80,7 @@ impl Connection {
     /// Records progress if a request was completed or [`ALLOWANCE`] bytes have arrived. With less, a client could hold its
     /// reservation for days.
     fn note_input_progress(&mut self, is_new: bool, now: MonoTime) {
-        let bytes = self.buffered() + self.arriving_read.as_ref().map_or(0, |request| request.arrived());
+        let bytes = self.held_input() + self.arriving_read.as_ref().map_or(0, |request| request.arrived());
         let (progress, received) = (&mut self.flow.input.progress, self.stats.received);
         if is_new || progress.received != received || bytes.abs_diff(progress.bytes) >= ALLOWANCE {
             *progress = Progress { received, bytes, at: now };
@@ -98,8 +107,22 @@ impl FlowControl {
         id: ConnId,
         settings: &FrontendSettings,
     ) -> usize {
-        let is_reserved = || connections.get(id).is_some_and(|c| c.flow.reserved_input() > 0);
-        if self.unreserved_input < settings.held_limit || is_reserved() { usize::MAX } else { LARGE_REQUEST }
+        let Some(connection) = connections.get(id).filter(|_| self.is_input_rationed(settings)) else {
+            return usize::MAX;
+        };
+        // The start of the next request is not covered by the reservation.
+        let reserved = if connection.buffered() > 0 { connection.flow.reserved_input() } else { 0 };
+        reserved.saturating_sub(connection.held_input()).max(ALLOWANCE)
+    }
+
+    /// Whether input without a reservation has taken its share of the memory, and is limited to [`ALLOWANCE`] for each read.
+    fn is_input_rationed(&self, settings: &FrontendSettings) -> bool {
+        self.unreserved_input >= settings.held_limit
+    }
+
+    /// Records the length of a connection's incomplete TLS record. Returns whether it has changed.
+    pub(in crate::frontend) fn set_undecrypted(&mut self, connection: &mut Connection, bytes: usize) -> bool {
+        std::mem::replace(&mut connection.flow.input.undecrypted, bytes) != bytes
     }
 
     /// Accounts for a connection's buffered input, and pauses the connection if it needs a reservation that is not
@@ -113,9 +136,11 @@ impl FlowControl {
         if connection.end.is_some() {
             return;
         }
-        let required = connection.required_reservation(settings.max_frame);
         let is_kept = connection.flow.reserved_input() > 0
             && connection.flow.input.progress.received == connection.stats.received;
+        // The grant itself may have ended the rationing, which would start again without the reservation.
+        let counts_record = is_kept || self.is_input_rationed(settings);
+        let required = connection.required_reservation(settings.max_frame, counts_record);
         self.release_input(connection);
         if required > 0 && (is_kept || self.may_reserve(connection, required, settings)) {
             self.input.resize(&mut connection.flow.input.reservation, required);
@@ -127,7 +152,7 @@ impl FlowControl {
         if connection.arriving_read.is_some() {
             connection.note_input_progress(false, now);
         }
-        connection.flow.input.unreserved = connection.buffered();
+        connection.flow.input.unreserved = connection.held_input();
         self.unreserved_input += connection.flow.input.unreserved;
     }
 
@@ -154,9 +179,10 @@ impl FlowControl {
         self.input.waiting.first().is_some_and(|token| {
             let first = &connections[token.id];
             !waits_for(first, Pause::Input)
-                || self
-                    .input
-                    .fits(first.required_reservation(settings.max_frame), reservation_limit(settings))
+                || self.input.fits(
+                    first.required_reservation(settings.max_frame, self.is_input_rationed(settings)),
+                    reservation_limit(settings),
+                )
         })
     }
 
@@ -171,7 +197,7 @@ impl FlowControl {
         if !waits_for(connection, Pause::Input) {
             return None;
         }
-        let required = connection.required_reservation(settings.max_frame);
+        let required = connection.required_reservation(settings.max_frame, self.is_input_rationed(settings));
         self.release_input(connection);
         self.input.resize(&mut connection.flow.input.reservation, required);
         connection.note_input_progress(true, now);

@@ -84,6 +84,38 @@ fn far_past_the_limit_of_bytes_only_small_requests_are_taken() {
     assert_eq!(left(&frontend, "bytes of requests"), None);
 }
 
+#[test]
+fn an_incomplete_tls_record_takes_the_same_memory_as_plaintext() {
+    let (mut frontend, _, [early, reserved, waiting]) = with_sessions();
+    frontend.settings.held_limit = 10_000;
+    frontend.receive_decrypted(early, &[], 16_000, START);
+    assert_eq!(frontend.read_limit(reserved), 4_096);
+    for id in [reserved, waiting] {
+        frontend.receive_decrypted(id, &[], 4_096, START);
+    }
+    assert_eq!([reserved, waiting].map(|id| frontend.wants_read(id)), [true, false]);
+
+    let frame = encoded(&set(&[0; 30_000]));
+    frontend.receive_decrypted(reserved, &frame[..16_384], 0, START);
+    assert!(frontend.read_limit(reserved).abs_diff(frame.len() - 16_384) <= 4, "the rest of the request");
+    assert!(!frontend.wants_read(waiting));
+    frontend.receive_decrypted(reserved, &frame[16_384..], 0, START);
+    assert_eq!((outstanding(&frontend), resumed(&mut frontend)), (vec![0, 1, 0], vec![waiting]));
+}
+
+#[test]
+fn a_tls_record_keeps_a_reservation_whose_grant_ends_the_rationing() {
+    let (mut frontend, _, [early, reserved, waiting]) = with_sessions();
+    frontend.settings.held_limit = 10_000;
+    frontend.receive_decrypted(early, &[], 8_000, START);
+    frontend.receive(reserved, &encoded(&set(&[0; 30_000]))[..5_000], START);
+    [4_096, 8_192].into_iter().for_each(|bytes| frontend.receive_decrypted(waiting, &[], bytes, START));
+    assert!(!frontend.wants_read(waiting));
+    end(&mut frontend, reserved, START);
+    assert_eq!(resumed(&mut frontend), [waiting]);
+    assert_eq!(left(&frontend, "bytes reserved for unfinished requests"), Some(frontend.settings.max_frame));
+}
+
 /// A read whose reply may be large.
 fn get_acl() -> Request<'static> {
     Request::GetAcl { path: "/".into() }

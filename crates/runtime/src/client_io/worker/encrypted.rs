@@ -45,13 +45,14 @@ impl Worker {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         let Some(encryption) = &mut socket.encryption else { return };
         let mut plaintext = std::mem::take(&mut self.plaintext);
-        let reading = encryption.read(&mut socket.stream, scratch, &mut plaintext);
+        let most = self.frontend.read_limit(id).saturating_add(encryption.undecrypted()).min(scratch.len());
+        let reading = encryption.read(&mut socket.stream, &mut scratch[..most], &mut plaintext);
         let must_write = encryption.has_unsent();
         if !plaintext.is_empty() {
             socket.reads.note(now, self.iteration);
             self.sole_client.note(id);
-            self.frontend.receive(id, &plaintext, now);
         }
+        self.frontend.receive_decrypted(id, &plaintext, encryption.undecrypted(), now);
         plaintext.clear();
         plaintext.shrink_to(MAX_IDLE_PLAINTEXT);
         self.plaintext = plaintext;

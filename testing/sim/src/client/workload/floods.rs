@@ -106,18 +106,12 @@ impl World {
         }
         self.promises.fairness.begin(Bounds::of(&self.options, has_usual_queues));
         let is_slow = self.options.is_tight || self.options.scenario.commit_us() > 0;
-        // At its limit on unsent bytes, a server closes clients whose window is full, even if they read.
-        let window = self.window;
-        if self.options.is_tight {
-            self.window = usize::MAX;
-        }
         self.start_flood(if is_slow { BRIEF_WORK } else { WORK });
         while self.failure.is_none() && self.promises.fairness.has_backlog() {
             self.run_until(self.now + POLL_US);
             let result = self.promises.fairness.look(self.now);
             self.check(result);
         }
-        self.window = window;
         self.promises.fairness.end();
     }
 

@@ -7,17 +7,12 @@ use super::plan::{Plan, System};
 /// Returns the known cause of a finding.
 pub fn cause(plan: &Plan, finding: &Finding) -> Option<&'static str> {
     let proxied = finding.system == System::Proxied;
-    let limited = plan.memory_mib.is_some();
     let interrupted = [Fault::Down, Fault::Pause, Fault::Outage].into_iter().any(|fault| plan.has(fault));
     let all_disks_slow = plan.conditions.iter().any(|c| {
         c.on == Target::All
             && matches!(c.fault, Fault::SlowDisk(_) | Fault::DecayingDisk(_) | Fault::StalledDisk)
     });
     Some(match &finding.measure {
-        Measure::Disconnects if limited && plan.has_readers() => {
-            "under a memory limit, clients that wait for large replies are closed as not reading"
-        }
-        Measure::Memory if plan.tls => "TLS buffers are not counted against the memory limit",
         Measure::Disconnects if proxied && interrupted && !plan.loads.is_empty() => {
             "the proxy cannot move a session with large requests or replies in flight"
         }

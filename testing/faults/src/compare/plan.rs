@@ -141,10 +141,6 @@ impl Plan {
         self.conditions.iter().map(of).max().unwrap_or_default()
     }
 
-    pub fn has_readers(&self) -> bool {
-        self.loads.iter().any(|load| matches!(load.kind, Kind::Readers { .. }))
-    }
-
     pub fn has_bulk_writes(&self) -> bool {
         self.loads.iter().any(|load| !matches!(load.kind, Kind::Readers { .. }))
     }

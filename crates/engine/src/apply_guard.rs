@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn a_waiting_frontend_reads_at_the_next_pause() {
         let (state, inboxes) = (Arc::new(RwLock::new(State::new())), [Arc::<Inbox>::default()]);
-        let reader = &ostler_fairness::Reader::new(state.clone(), inboxes[0].turnstile.clone());
+        let reader = &crate::turnstile::Reader::new(state.clone(), inboxes[0].turnstile.clone());
         std::thread::scope(|scope| {
             let (mut guard, inbox) = (ApplyGuard::new(&state, &inboxes, None), &inboxes[0]);
             for is_watching in [true, false].repeat(20) {

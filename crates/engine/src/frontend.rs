@@ -218,7 +218,7 @@ pub enum Effect {
 pub struct Frontend {
     id: FrontendId,
     settings: FrontendSettings,
-    state: Arc<ostler_fairness::Reader<State>>,
+    state: Arc<crate::turnstile::Reader<State>>,
     inbox: Arc<Inbox>,
     stats: Arc<FrontendStats>,
     connections: Connections,
@@ -274,7 +274,7 @@ impl Frontend {
         Frontend {
             id,
             settings,
-            state: Arc::new(ostler_fairness::Reader::new(state, inbox.turnstile.clone())),
+            state: Arc::new(crate::turnstile::Reader::new(state, inbox.turnstile.clone())),
             inbox,
             stats,
             connections: Connections::default(),

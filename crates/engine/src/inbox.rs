@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ostler_fairness::Turnstile;
 use ostler_tree::{Change, EndCause, PackedChanges, Pin, Verdict};
 use ostler_types::{Generation, SessionId, WriteId, Zxid};
 use parking_lot::Mutex;
 
 use crate::ConnToken;
 use crate::frontend::Disconnect;
+use crate::turnstile::Turnstile;
 
 /// One event. The changes of a command precede its reply.
 #[derive(Debug)]

@@ -5,7 +5,6 @@
 //! * [`Accounts`] divides a frontend's limits on outstanding requests, and reports the load to the [`LoadTable`].
 //! * [`FanOut`] predicts the watch events of a write.
 //! * [`Meters`] counts the use of each tenant against its limits. [`Backlog`] and [`MemoryShares`] decide when its writes are refused.
-//! * A [`Turnstile`] lets a frontend read between the steps of a long command.
 
 mod accounts;
 mod backlog;
@@ -19,7 +18,6 @@ mod meters;
 mod queue;
 mod run;
 mod turns;
-mod turnstile;
 mod waits;
 
 use hashbrown::HashMap;
@@ -36,7 +34,6 @@ pub use meters::{Membership, Meters, UsageReport};
 pub use queue::{FairQueue, Size, Ticket};
 pub use run::{Run, Tickets};
 pub use turns::{Turn, Turns};
-pub use turnstile::{Reader, Turnstile};
 pub use waits::{HeldBack, Waited};
 
 type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ostler_fairness::{Backlog, Membership, MemoryShares, Meters, Reader};
+use ostler_fairness::{Backlog, Membership, MemoryShares, Meters};
 use ostler_tree::{State, Tenant, Tenants};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Perms, WatcherKind};
@@ -22,6 +22,7 @@ use super::shares::Clearance;
 use super::size_limits::NearLimits;
 use super::{Admission, Frontend};
 use crate::ConnId;
+use crate::turnstile::Reader;
 
 /// After a change, the tenants are not fetched again for one millisecond per this many. Each fetch makes apply copy them.
 const TENANTS_PER_MS: usize = 50;

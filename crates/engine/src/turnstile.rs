@@ -9,7 +9,7 @@ use parking_lot::{RwLock, RwLockReadGuard};
 
 /// See the module documentation. It affects only the order of access; the lock alone protects the data.
 #[derive(Debug, Default)]
-pub struct Turnstile {
+pub(crate) struct Turnstile {
     closed: Mutex<()>,
     /// Held by the reader until it has the lock.
     waiting: Mutex<()>,
@@ -17,18 +17,18 @@ pub struct Turnstile {
 
 /// A reader's handle of a lock. It offers no way to wait for the lock other than through the turnstile.
 #[derive(Debug)]
-pub struct Reader<T> {
+pub(crate) struct Reader<T> {
     lock: Arc<RwLock<T>>,
     turnstile: Arc<Turnstile>,
 }
 
 impl<T> Reader<T> {
-    pub fn new(lock: Arc<RwLock<T>>, turnstile: Arc<Turnstile>) -> Self {
+    pub(crate) fn new(lock: Arc<RwLock<T>>, turnstile: Arc<Turnstile>) -> Self {
         Reader { lock, turnstile }
     }
 
     #[inline]
-    pub fn read(&self) -> RwLockReadGuard<'_, T> {
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, T> {
         self.lock.try_read().unwrap_or_else(|| {
             let _waiting = self.turnstile.waiting.lock();
             drop(self.turnstile.closed.lock());
@@ -37,23 +37,23 @@ impl<T> Reader<T> {
     }
 
     /// Never waits, and succeeds if the caller already holds the lock.
-    pub fn try_read_recursive(&self) -> Option<RwLockReadGuard<'_, T>> {
+    pub(crate) fn try_read_recursive(&self) -> Option<RwLockReadGuard<'_, T>> {
         self.lock.try_read_recursive()
     }
 }
 
 impl Turnstile {
     /// Makes a reader that finds the lock taken sleep until the result is dropped.
-    pub fn close(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn close(&self) -> MutexGuard<'_, ()> {
         self.closed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn has_reader(&self) -> bool {
+    pub(crate) fn has_reader(&self) -> bool {
         matches!(self.waiting.try_lock(), Err(TryLockError::WouldBlock))
     }
 
     /// Returns when a waiting reader has the lock. The caller must have released the lock and opened the turnstile.
-    pub fn let_pass(&self) {
+    pub(crate) fn let_pass(&self) {
         drop(self.waiting.lock());
     }
 }

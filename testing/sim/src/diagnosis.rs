@@ -69,7 +69,6 @@ impl World {
         let machine = &self.servers[server];
         // An fsync outlasts the fault during which it began.
         let is_slow = machine.has_slow_disk(self.now.saturating_sub(SLOWEST_US));
-        // The entries of a catch-up exceed a small backlog on any disk.
         let may_be_full = is_slow || self.is_catching_up(server);
         machine.may_fail || machine.bounds.backlog_bytes.is_some() && may_be_full
     }

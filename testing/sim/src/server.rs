@@ -98,7 +98,7 @@ pub(crate) struct Server {
     pub(crate) may_fail: bool,
     /// The server is too short of memory to grow the tree until this time.
     pub(crate) short_until: Micros,
-    /// The last time at which the server was far behind another.
+    /// The last time at which the server or its disk was far behind.
     pub(crate) lagged_at: Option<Micros>,
     /// Set if the disk may be corrupt, or lack entries that this server has acknowledged.
     pub(crate) is_suspect: bool,

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::path::Path;
 
 use ostler_engine::{
-    ConnId, ConnectionEnd, CoreEffect, CoreError, CoreNotice, Effect, PEER_VERSION, Persist,
+    ConnId, ConnectionEnd, CoreEffect, CoreError, CoreNotice, Effect, PEER_VERSION, Persist, SpaceElsewhere,
 };
 use ostler_node::{CoreSchedule, DurableRounds};
 use ostler_replication::LogReadOutcome;
@@ -627,20 +627,28 @@ impl World {
         }
     }
 
-    /// Records whether a server is so far behind another that it can have no lease.
+    /// Records whether a server is so far behind another, or its disk behind its log, that it can have no lease.
     pub(crate) fn observe_lag(&mut self, server: usize) {
         const ENTRIES: u64 = 100;
         let applied = |server: &Server| Some(server.process.as_ref()?.core.applied().0);
         let newest = self.servers.iter().filter_map(applied).max();
-        if applied(&self.servers[server]).zip(newest).is_some_and(|(own, newest)| own + ENTRIES < newest) {
+        let machine = &self.servers[server];
+        // Under load, a healthy disk may not keep up with a backlog limit of a few entries.
+        let is_disk_behind = machine.bounds.backlog_bytes.is_some()
+            && machine
+                .process
+                .as_ref()
+                .is_some_and(|it| it.core.space_elsewhere() == SpaceElsewhere::Confirmed);
+        if is_disk_behind || applied(machine).zip(newest).is_some_and(|(own, newest)| own + ENTRIES < newest)
+        {
             self.servers[server].lagged_at = Some(self.now);
         }
     }
 
     /// Whether a server may lack a lease because of its lag. After a long fault that may last for seconds.
     pub(crate) fn is_catching_up(&self, server: usize) -> bool {
-        /// Time for the last entries, for the end of the draining that a full backlog causes, and for a report and its acknowledgement.
-        const RENEWAL_US: Micros = 600_000;
+        /// Time for the last entries, and for a report and its acknowledgement.
+        const RENEWAL_US: Micros = 300_000;
         self.servers[server].lagged_at.is_some_and(|at| self.now < at + RENEWAL_US)
     }
 

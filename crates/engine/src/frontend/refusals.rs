@@ -190,6 +190,12 @@ impl Frontend {
         is_delayed
     }
 
+    /// Defers the write that is being served until those in flight, and the reads behind them, are answered.
+    pub(super) fn defer_behind_writes(&mut self, cx: RequestContext<'_>, request: DeferredKind) {
+        self.connections[cx.id].refusals.awaits_writes = true;
+        self.defer_at_front(cx, request);
+    }
+
     pub(super) fn delay_until(
         &mut self,
         cx: RequestContext<'_>,

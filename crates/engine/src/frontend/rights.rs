@@ -29,12 +29,13 @@ impl Rights<'_> {
         self.access(path, wanted) == Access::Permitted
     }
 
-    /// Whether an operation of a write lacks its permission, so that the whole write fails or does nothing.
-    pub(super) fn denies(self, write: WriteRequest<'_>) -> bool {
-        let (mut must_fail, mut has_permitted, mut has_missing) = (false, false, false);
+    /// Returns the paths of the operations that the client is permitted. There are none if the whole write fails for lack of a permission.
+    pub(super) fn permitted_paths<'r>(self, write: WriteRequest<'r>) -> Vec<&'r str> {
+        let (mut must_fail, mut is_empty, mut permitted) = (false, true, Vec::new());
         // These znodes may be created again with other ACLs.
         let mut removed = BTreeSet::new();
         write.for_each(|step| {
+            is_empty = false;
             let path = step.path();
             let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
             let (znode, wanted, needs_znode) = match step {
@@ -46,18 +47,37 @@ impl Rights<'_> {
                 Step::TryDelete { .. } | Step::DeleteSubtree { .. } => (parent, Perms::DELETE, false),
                 Step::Check { needs_znode, .. } => (path, Perms::READ, needs_znode),
             };
+            let is_replaced = |path| enclosing_subtree(&removed, path).is_some();
             match self.access(znode, wanted) {
-                access if access == Access::Permitted || enclosing_subtree(&removed, znode).is_some() => {
-                    has_permitted = true;
+                Access::Permitted if !is_replaced(path) && self.is_out_of_reach(path, wanted) => {}
+                access if access == Access::Permitted || is_replaced(znode) => {
+                    permitted.push(path);
                     if wanted == Perms::DELETE {
                         removed.insert(path);
                     }
                 }
-                Access::Missing if !needs_znode => has_missing = true,
+                Access::Missing if !needs_znode => {}
                 _ => must_fail = true,
             }
         });
-        must_fail || has_missing && !has_permitted
+        match (must_fail, is_empty) {
+            (true, _) => Vec::new(),
+            (false, true) => vec![""],
+            (false, false) => permitted,
+        }
+    }
+
+    /// Whether a create or delete that the parent permits can have no effect on a znode of others. The parent of a tenant's subtree
+    /// is often open to all.
+    fn is_out_of_reach(self, path: &str, wanted: Perms) -> bool {
+        let lacks = |znode, perms| !self.state.is_allowed(&znode, perms, self.auth);
+        match wanted {
+            Perms::CREATE => self.state.lookup(path).is_some_and(|it| lacks(it, Perms::ALL)),
+            Perms::DELETE => {
+                self.state.lookup(path).is_some_and(|it| it.children().len() > 0 && lacks(it, Perms::DELETE))
+            }
+            _ => false,
+        }
     }
 
     fn access(self, path: &str, wanted: Perms) -> Access {

@@ -278,14 +278,12 @@ impl Frontend {
     ) -> Charges {
         let (connection, limits) = (&self.connections[id], self.settings.limits);
         let rights = Rights { state, auth: &connection.auth };
-        let of_write = |write: WriteRequest<'_>| (!rights.denies(write)).then(|| self.charges(id, write));
+        let of_write = |write: WriteRequest<'_>| self.permitted_write_charges(id, write, state);
         let keeper_op = if op == OpCode::Multi { Some(KeeperOp::Multi) } else { KeeperOp::from_code(code) };
         let charges = if let Some(op) = keeper_op.filter(|op| op.is_write()) {
-            Writes::decode(op, body, limits).ok().and_then(|writes| of_write(WriteRequest::Keeper(&writes)))
+            Writes::decode(op, body, limits).ok().map(|writes| of_write(WriteRequest::Keeper(&writes)))
         } else if is_write(op) {
-            Request::decode(op, body, limits)
-                .ok()
-                .and_then(|request| of_write(WriteRequest::ZooKeeper(&request)))
+            Request::decode(op, body, limits).ok().map(|request| of_write(WriteRequest::ZooKeeper(&request)))
         } else {
             let path = String::from_utf8_lossy(first_path(op.code(), body));
             let wanted = if op == OpCode::GetAcl { Perms::READ | Perms::ADMIN } else { Perms::READ };
@@ -296,6 +294,22 @@ impl Frontend {
             })
         };
         charges.unwrap_or_default()
+    }
+
+    /// Like [`charges`](Self::charges), for the operations that the client is permitted.
+    pub(super) fn permitted_write_charges(
+        &self,
+        id: ConnId,
+        write: WriteRequest<'_>,
+        state: &State,
+    ) -> Charges {
+        let (Connection { tenancy, auth, .. }, mut charges) = (&self.connections[id], Charges::new());
+        if let Some(tenancy) = tenancy {
+            for path in (Rights { state, auth }).permitted_paths(write) {
+                tenancy.charge(&mut charges, path, &self.tenants.tenants);
+            }
+        }
+        charges
     }
 
     /// Returns the tenants of a write.

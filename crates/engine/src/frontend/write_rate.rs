@@ -14,7 +14,6 @@ use super::connection::DeferredKind;
 use super::growth::WriteRequest;
 use super::refusals::{Delay, RETRY_MS};
 use super::request::RequestContext;
-use super::rights::Rights;
 use super::tenants::Charges;
 use crate::ConnId;
 
@@ -50,20 +49,20 @@ impl Frontend {
         if let Some(verdict) = refusals.metered.take() {
             return verdict;
         }
-        let charges = self.charges(cx.id, write);
-        if charges.is_empty() {
+        let requested = self.charges(cx.id, write);
+        if requested.is_empty() {
             return Metered::Granted;
         }
-        let connection = &self.connections[cx.id];
-        if (Rights { state: cx.state, auth: &connection.auth }).denies(write) {
-            if connection.flow.in_flight().is_empty() || !has_rate(&charges) {
-                return Metered::Granted;
-            }
-            // An earlier write may grant the permission, which would let this one past the rate.
-            self.connections[cx.id].refusals.awaits_writes = true;
-            self.defer_at_front(cx, request());
+        let charges = self.permitted_write_charges(cx.id, write, cx.state);
+        // An earlier write may grant the permission, which would let this one past the rate.
+        if operations(&charges) < operations(&requested)
+            && has_rate(&requested)
+            && !self.connections[cx.id].flow.in_flight().is_empty()
+        {
+            self.defer_behind_writes(cx, request());
             return Metered::Deferred;
         }
+        let connection = &self.connections[cx.id];
         let is_pipelined = connection.flow.outstanding() > 0 || cx.received < cx.now;
         let backlog = connection.backlog().filter(|it| is_pipelined || it.is_overdue());
         let backlog = Backlog::of_write(backlog, connection.timeout_ms.into(), cx.received, cx.now);
@@ -151,6 +150,10 @@ impl Frontend {
             Some(at.max(tenancy.membership(&tenant.name, meters).reserve(*operations, rate, latest, now)?))
         })
     }
+}
+
+fn operations(charges: &Charges) -> u64 {
+    charges.values().map(|(_, operations)| operations).sum()
 }
 
 fn has_rate(charges: &Charges) -> bool {

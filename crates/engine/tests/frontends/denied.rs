@@ -54,10 +54,18 @@ fn checks(path: &'static str) -> Vec<WriteOp<'static>> {
 }
 
 fn denied_writes() -> Vec<Request<'static>> {
-    let multis = [sets("/a"), sets("/a/missing"), [checks("/a/2"), sets("/a/2")].concat()];
+    let removal = vec![WriteOp::Delete { path: "/a".into(), version: -1 }];
+    let multis = [
+        sets("/a"),
+        sets("/a/missing"),
+        [checks("/a/2"), sets("/a/2")].concat(),
+        [removal, sets("/a/1")].concat(),
+    ];
+    // The root permits these.
+    let futile = [create("/a", 0), delete("/a")];
     let single =
         [set("/a/2", b""), create("/a/new", 0), create("/a/x/y", 0), delete("/a/3"), set_acl("/a", None)];
-    multis.map(Request::Multi).into_iter().chain(single).collect()
+    multis.map(Request::Multi).into_iter().chain(single).chain(futile).collect()
 }
 
 fn is_rate_free(world: &mut World) -> bool {
@@ -94,6 +102,18 @@ fn denied_writes_do_not_use_the_rate() {
         assert_eq!(world.frames(peer).len(), writes.len());
         assert!(is_rate_free(&mut world));
     }
+}
+
+#[test]
+fn a_permitted_operation_elsewhere_does_not_make_the_others_count() {
+    let mut world = world(Tenant { max_writes_per_second: Some(1), ..tenant() });
+    let peer = stranger(&mut world);
+    let absent = || AnyWrite::Keeper(Write::CheckNotExists { path: "/a/missing".into(), version: -1 });
+    let writes = checks("/b").into_iter().flat_map(|check| [AnyWrite::ZooKeeper(check), absent()]);
+    let mut body = Vec::new();
+    Writes::Multi(writes.collect()).encode_body(&mut body);
+    assert_eq!(world.call_raw(peer, OpCode::Multi.code(), &body).err, 0);
+    assert!(is_rate_free(&mut world));
 }
 
 #[test]

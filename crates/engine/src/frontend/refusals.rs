@@ -45,7 +45,7 @@ pub(super) struct Refusals {
     delay: Delay,
     /// The verdict on the first deferred write, if it has been metered.
     pub(super) metered: Option<Metered>,
-    /// Whether that write is metered only after the writes in flight.
+    /// Whether that write is served only after the writes in flight.
     pub(super) awaits_writes: bool,
     /// Set if that write was refused for lack of disk space: whether it only deletes.
     lacks_log: Option<bool>,
@@ -79,6 +79,12 @@ impl Refusals {
     /// Whether the refusal of the request that is being served has been counted already.
     pub(super) fn is_retry(&self) -> bool {
         matches!(self.delay, Delay::Retry)
+    }
+
+    /// Ends the wait of the write that is being served. Returns its verdict if it has been metered.
+    pub(super) fn resume_write(&mut self) -> Option<Metered> {
+        self.awaits_writes = false;
+        self.metered.take()
     }
 
     pub(super) fn end_retry(&mut self) {
@@ -154,14 +160,11 @@ impl Frontend {
         error: ErrorCode,
         request: impl FnOnce() -> DeferredKind,
     ) -> bool {
-        let connection = &self.connections[cx.id];
-        let is_hidden = connection.must_hide(error);
-        let is_brief = error == RESOURCES_EXHAUSTED && self.settings.admission.awaits_space_reports();
-        // Later writes have already overtaken a pipelined read.
-        if !is_hidden && !is_brief || cx.view.is_pinned() {
+        if !self.may_delay(cx, error) {
             return false;
         }
-        if is_hidden && !connection.refusals.is_retry() {
+        let connection = &self.connections[cx.id];
+        if connection.must_hide(error) && !connection.refusals.is_retry() {
             self.report_delay(cx.id, connection.tenant().filter(|_| error == LIMIT_REACHED).cloned());
         }
         let refusals = &mut self.connections[cx.id].refusals;
@@ -174,6 +177,12 @@ impl Frontend {
         true
     }
 
+    fn may_delay(&self, cx: RequestContext<'_>, error: ErrorCode) -> bool {
+        let is_brief = error == RESOURCES_EXHAUSTED && self.settings.admission.awaits_space_reports();
+        // Later writes have already overtaken a pipelined read.
+        (is_brief || self.connections[cx.id].must_hide(error)) && !cx.view.is_pinned()
+    }
+
     /// Like [`delay`](Self::delay), for a write that has been metered.
     pub(super) fn delay_write(
         &mut self,
@@ -181,6 +190,12 @@ impl Frontend {
         (error, only_deletes): (ErrorCode, bool),
         request: impl FnOnce() -> DeferredKind,
     ) -> bool {
+        // The reads ahead of a write must not share its delay.
+        if !self.connections[cx.id].flow.pipelined().is_empty() && self.may_delay(cx, error) {
+            self.connections[cx.id].refusals.metered = Some(Metered::Granted);
+            self.defer_behind_writes(cx, request());
+            return true;
+        }
         let is_delayed = self.delay(cx, error, request);
         if is_delayed {
             let lacks_log = (!self.has_log_space(only_deletes)).then_some(only_deletes);

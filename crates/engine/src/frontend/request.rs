@@ -351,7 +351,10 @@ impl Frontend {
         }
         let write = decoded.as_ref().ok().map(WriteRequest::ZooKeeper);
         let waiting = || DeferredKind::Request(op, body.into());
-        let metered = write.map(|write| self.meter_write(cx, (write, body.len()), waiting));
+        let metered = match write {
+            Some(write) => Some(self.meter_write(cx, (write, body.len()), waiting)),
+            None => self.connections[id].refusals.resume_write(),
+        };
         if metered == Some(Metered::Deferred) {
             return;
         }

@@ -44,9 +44,7 @@ impl Frontend {
         (write, bytes): (WriteRequest<'_>, usize),
         request: impl FnOnce() -> DeferredKind,
     ) -> Metered {
-        let refusals = &mut self.connections[cx.id].refusals;
-        refusals.awaits_writes = false;
-        if let Some(verdict) = refusals.metered.take() {
+        if let Some(verdict) = self.connections[cx.id].refusals.resume_write() {
             return verdict;
         }
         let requested = self.charges(cx.id, write);
@@ -59,6 +57,14 @@ impl Frontend {
             && has_rate(&requested)
             && !self.connections[cx.id].flow.in_flight().is_empty()
         {
+            self.defer_behind_writes(cx, request());
+            return Metered::Deferred;
+        }
+        // The reads ahead of a write must not share its delay.
+        if !self.connections[cx.id].flow.pipelined().is_empty() {
+            if self.reserve(cx.id, &charges, cx.now, cx.now).is_some() {
+                return Metered::Granted;
+            }
             self.defer_behind_writes(cx, request());
             return Metered::Deferred;
         }

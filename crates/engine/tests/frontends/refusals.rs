@@ -112,6 +112,26 @@ fn a_stock_clients_backlog_proceeds_at_the_rate_of_its_tenant() {
 }
 
 #[test]
+fn a_read_between_two_writes_does_not_share_the_delay_of_the_second() {
+    let lack_of_space = |world: &mut World| world.leave_room_for_deletes();
+    let rate = |world: &mut World| add(world, Tenant { max_writes_per_second: Some(1), ..tenant() });
+    for impose in [lack_of_space, rate] {
+        let mut world = world();
+        impose(&mut world);
+        let peer = world.connect(0, TIMEOUT_MS).peer;
+        let deletes = ["/a/1", "/a/2", "/a/3"].map(|path| WriteOp::Delete { path: path.into(), version: -1 });
+        world.ask(peer, 1, &Request::Multi(deletes.into()));
+        world.ask(peer, 2, &get("/a", false));
+        world.ask(peer, 3, &create("/a/x", 0));
+        world.advance(Millis(100));
+        assert_eq!(answers(&mut world, peer), [(1, 0), (2, 0)]);
+        world.set_room(true);
+        world.advance(Millis(3_000));
+        assert_eq!(answers(&mut world, peer), [(3, 0)]);
+    }
+}
+
+#[test]
 fn after_ten_timeouts_a_stock_client_loses_its_connection_and_keeps_its_session() {
     let mut world = world();
     let session = world.connect(0, TIMEOUT_MS);

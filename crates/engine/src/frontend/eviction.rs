@@ -120,7 +120,9 @@ impl Connection {
         };
         // The client is not responsible for a pause.
         let is_read = self.flow.paused().is_none() && self.end.is_none();
-        (is_sending && is_read && now.since(self.flow.last_input_progress()) >= STALL_MS)
-            .then_some(ConnectionEnd::Throttled)
+        // A trickle would hold its reservation for hours. ZooKeeper expires the session of a request that takes this long.
+        let is_trickling = now.since(self.flow.input_began()) >= Millis::from(self.timeout_ms);
+        let is_silent = now.since(self.flow.last_input_progress()) >= STALL_MS;
+        (is_sending && is_read && (is_silent || is_trickling)).then_some(ConnectionEnd::Throttled)
     }
 }

@@ -534,7 +534,7 @@ impl FlowControl {
     /// Ends a pause. Its duration does not count as a stall of the client.
     pub(super) fn resume(&mut self, connections: &mut Connections, id: ConnId, now: MonoTime) {
         self.unpause(connections, id);
-        connections[id].flow.input.progress.at = now;
+        connections[id].flow.input.progress.restart(now);
     }
 
     fn unpause(&mut self, connections: &mut Connections, id: ConnId) {

@@ -136,7 +136,7 @@ fn a_slow_sender_keeps_its_reservation_unless_it_only_trickles() {
     for (step, expected) in [(5_000, None), (1, Some(ConnectionEnd::Throttled))] {
         let (mut world, waiting) = with_znode(MB, UNSENT_LIMIT);
         world.room.headroom.store(0, Relaxed);
-        let (slow, mut frame) = (world.connect(0, 2_000).peer, Vec::new());
+        let (slow, mut frame) = (world.connect(0, 6_000).peer, Vec::new());
         set("/a", &vec![b'y'; MB]).encode(Xid(1), &mut frame);
         world.send(slow, &frame[..100_000]);
         world.settle();

@@ -247,3 +247,19 @@ fn a_client_that_stalls_inside_a_long_request_is_evicted() {
     assert_eq!(world.closed(stalled), Some(ConnectionEnd::Throttled));
     assert_eq!(world.frames(waiting).len(), 1);
 }
+
+#[test]
+fn a_trickle_keeps_the_memory_that_others_need_for_one_session_timeout() {
+    let (mut world, _) = with_children(1, 10);
+    let (slow, waiting) = (world.connect(0, 6_000).peer, world.connect(1, 40_000).peer);
+    world.send(slow, &[4 << 20, 1, MULTI_READ].map(i32::to_be_bytes).concat());
+    world.settle();
+    world.ask_raw(waiting, 1, MULTI_READ, &items(&vec![data(&format!("/{}", "x".repeat(1_000))); 1_100]));
+    for _ in 0..6 {
+        assert_eq!(world.closed(slow), None);
+        world.send(slow, &[0; 8 << 10]);
+        world.advance(Millis(1_100));
+    }
+    assert_eq!(world.closed(slow), Some(ConnectionEnd::Throttled));
+    assert_eq!(world.frames(waiting).len(), 1);
+}

@@ -36,7 +36,15 @@ pub(super) struct Progress {
     received: u64,
     bytes: usize,
     /// Also the time of the grant, or of the end of the latest pause.
-    pub(super) at: MonoTime,
+    at: MonoTime,
+    /// The start of the request, or one of those times.
+    began: MonoTime,
+}
+
+impl Progress {
+    pub(super) fn restart(&mut self, now: MonoTime) {
+        (self.at, self.began) = (now, now);
+    }
 }
 
 impl ConnectionFlow {
@@ -47,6 +55,11 @@ impl ConnectionFlow {
     /// Meaningful only while the connection has a reservation or receives a long request.
     pub(in crate::frontend) fn last_input_progress(&self) -> MonoTime {
         self.input.progress.at
+    }
+
+    /// Like [`last_input_progress`](Self::last_input_progress), for the start of the request.
+    pub(in crate::frontend) fn input_began(&self) -> MonoTime {
+        self.input.progress.began
     }
 }
 
@@ -77,13 +90,14 @@ impl Connection {
         }
     }
 
-    /// Records progress if a request was completed or [`ALLOWANCE`] bytes have arrived. With less, a client could hold its
-    /// reservation for days.
+    /// Records progress if a request was completed or [`ALLOWANCE`] bytes have arrived.
     fn note_input_progress(&mut self, is_new: bool, now: MonoTime) {
         let bytes = self.held_input() + self.arriving_read.as_ref().map_or(0, |request| request.arrived());
         let (progress, received) = (&mut self.flow.input.progress, self.stats.received);
-        if is_new || progress.received != received || bytes.abs_diff(progress.bytes) >= ALLOWANCE {
-            *progress = Progress { received, bytes, at: now };
+        if is_new || progress.received != received {
+            *progress = Progress { received, bytes, at: now, began: now };
+        } else if bytes.abs_diff(progress.bytes) >= ALLOWANCE {
+            (progress.bytes, progress.at) = (bytes, now);
         }
     }
 }

@@ -168,11 +168,7 @@ impl ServerHandle {
     }
 
     pub(crate) fn digests(&self) -> Vec<DigestReport> {
-        let state = self.state.read();
-        state
-            .tree_digest_history()
-            .map(|entry| DigestReport { zxid: entry.zxid, digest: entry.digest as i64 })
-            .collect()
+        self.state.digests()
     }
 
     pub(crate) fn dump(&self) -> DumpReport {
@@ -216,9 +212,7 @@ impl ServerHandle {
 
     /// Returns the data of `/zookeeper/config`.
     pub(crate) fn membership(&self) -> String {
-        let state = self.state.read();
-        let data = state.lookup("/zookeeper/config").and_then(|znode| znode.data());
-        String::from_utf8_lossy(data.unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&self.state.data("/zookeeper/config").unwrap_or_default()).into_owned()
     }
 
     pub(crate) fn data_sizes(&self) -> DataSizes {

@@ -12,6 +12,8 @@ use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
 use ostler_types::{LogIndex, SessionId, Zxid};
 use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
 
+use crate::four_letter::DigestReport;
+
 /// Interval between checks for the end of a long command: the time of about ten of its steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -48,18 +50,22 @@ impl StateReader {
     /// Locks the state, after waiting for the end of a long command. That can take seconds, so asynchronous tasks must
     /// not call this.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.wait(None).expect("there is no deadline")
+        self.read_until(None).expect("there is no deadline")
     }
 
     /// Like [`read`](Self::read), but gives up at `deadline`.
-    pub(crate) fn read_until(&self, deadline: Instant) -> Option<RwLockReadGuard<'_, State>> {
-        self.wait(Some(deadline))
+    pub(crate) fn read_until(&self, deadline: Option<Instant>) -> Option<RwLockReadGuard<'_, State>> {
+        self.wait(State::is_settled, deadline)
     }
 
-    fn wait(&self, deadline: Option<Instant>) -> Option<RwLockReadGuard<'_, State>> {
+    fn wait(
+        &self,
+        is_ready: impl Fn(&State) -> bool,
+        deadline: Option<Instant>,
+    ) -> Option<RwLockReadGuard<'_, State>> {
         loop {
             let state = self.0.read();
-            if state.is_settled() {
+            if is_ready(&state) {
                 return Some(state);
             }
             drop(state);
@@ -68,6 +74,19 @@ impl StateReader {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Returns the data of a znode. Waits only for a command that has changed it.
+    pub(crate) fn data(&self, path: &str) -> Option<Vec<u8>> {
+        let state = self.wait(|state| state.is_settled_at(path), None)?;
+        state.lookup(path)?.data().map(<[u8]>::to_vec)
+    }
+
+    /// Does not wait: a digest is recorded when its transaction completes.
+    pub(crate) fn digests(&self) -> Vec<DigestReport> {
+        let state = self.0.read();
+        let digests = state.tree_digest_history();
+        digests.map(|entry| DigestReport { zxid: entry.zxid, digest: entry.digest as i64 }).collect()
     }
 
     /// Pins the current znodes. Waits as [`read`](Self::read) does.

@@ -1,6 +1,7 @@
 //! Metrics of the load by tenant and by top-level znode. Metrics are public, so they have no client addresses.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use ostler_diagnosis::load::{Limits, Usage};
 use ostler_fairness::{Load, LoadTable, Totals};
@@ -50,19 +51,22 @@ impl Metrics {
         &self.sources.lease.sharing().load
     }
 
-    /// Returns the use and limits of up to `count` tenants: those named in `first` that still exist, then others.
+    /// Returns the use and limits of up to `count` tenants: those named in `first` that still exist, then others. Returns `None` if a
+    /// long command lasts until `deadline`.
     pub(crate) fn tenant_limits<'a>(
         &self,
         first: impl Iterator<Item = &'a str>,
         count: usize,
-    ) -> Vec<(String, Limits)> {
+        deadline: Option<Instant>,
+    ) -> Option<Vec<(String, Limits)>> {
         if self.sources.state.summary().totals.tenants == 0 {
-            return Vec::new();
+            return Some(Vec::new());
         }
-        let (tenants, mut seen) = (self.sources.state.read().tenants().clone(), BTreeSet::new());
+        let (tenants, mut seen) =
+            (self.sources.state.read_until(deadline)?.tenants().clone(), BTreeSet::new());
         let all = first.filter_map(|name| tenants.get(name)).chain(tenants.iter());
         let chosen = all.filter(|tenant| seen.insert(tenant.name.clone())).take(count);
-        chosen.map(|tenant| (tenant.name.to_string(), self.limits_of(tenant))).collect()
+        chosen.map(|tenant| Some((tenant.name.to_string(), self.limits_of(tenant, deadline)?))).collect()
     }
 
     /// Returns the rows for Prometheus. `mntr` omits them, because it has no labels.
@@ -75,7 +79,9 @@ impl Metrics {
                 Metric { name: names[index], help, value: Value::Counters(counters.collect()) }
             }));
         }
-        let limits = self.tenant_limits(tenants.named().map(|(name, _)| name), Totals::MAX_NAMES);
+        let names = tenants.named().map(|(name, _)| name);
+        let limits =
+            self.tenant_limits.get(|deadline| self.tenant_limits(names, Totals::MAX_NAMES, deadline));
         let mut gauge = |name, help, of: &dyn Fn(&Limits) -> Option<u64>| {
             let gauges = limits.iter().filter_map(|(key, limits)| Some((key.clone(), of(limits)?.into())));
             rows.push(Metric { name, help, value: Value::Gauges(gauges.collect()) });
@@ -88,18 +94,18 @@ impl Metrics {
         rows
     }
 
-    fn limits_of(&self, tenant: &Tenant) -> Limits {
+    fn limits_of(&self, tenant: &Tenant, deadline: Option<Instant>) -> Option<Limits> {
         let used = self.sources.lease.sharing().tenant_use(&tenant.name, clock::now());
-        let state = self.sources.state.read();
+        let state = self.sources.state.read_until(deadline)?;
         let ((znodes, bytes), quota) = (state.tenant_size(tenant), state.size_limits(&tenant.subtree));
-        Limits {
+        Some(Limits {
             weight: tenant.weight,
             sessions: Usage { used: used.sessions, limit: tenant.max_sessions },
             watches: Usage { used: used.watches, limit: tenant.max_watches },
             writes_per_s: Usage { used: used.writes_per_second, limit: tenant.max_writes_per_second },
             znodes: Usage { used: znodes, limit: quota.znodes },
             bytes: Usage { used: bytes, limit: quota.bytes },
-        }
+        })
     }
 }
 

@@ -1,18 +1,15 @@
 //! The limits and usage of quotas, added up by top-level znode.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ostler_runtime::stats::top_level;
 use ostler_tree::Quota;
-use parking_lot::Mutex;
 
 use crate::state_reader::StateReader;
 
 /// Number of quotas read per acquisition of the state lock.
 const QUOTAS_PER_LOCK: usize = 256;
-/// The longest wait for long commands. `mntr` shares its thread with the words that probes use.
-const MAX_WAIT: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Default)]
 pub(super) struct QuotaSums {
@@ -22,26 +19,9 @@ pub(super) struct QuotaSums {
     pub(super) has_plain_quota: BTreeSet<String>,
 }
 
-/// The last sums that could be read.
-#[derive(Default)]
-pub(super) struct LatestQuotaSums(Mutex<QuotaSums>);
-
-impl LatestQuotaSums {
-    /// Returns the current sums, or the previous ones during a long command.
-    pub(super) fn get(&self, state: &StateReader) -> QuotaSums {
-        let current = QuotaSums::read(state);
-        let mut latest = self.0.lock();
-        if let Some(current) = current {
-            *latest = current;
-        }
-        latest.clone()
-    }
-}
-
 impl QuotaSums {
-    fn read(reader: &StateReader) -> Option<QuotaSums> {
+    pub(super) fn read(reader: &StateReader, deadline: Option<Instant>) -> Option<QuotaSums> {
         let (mut found, mut after) = (QuotaSums::default(), String::new());
-        let deadline = Instant::now() + MAX_WAIT;
         while reader.summary().totals.has_quotas {
             let state = reader.read_until(deadline)?;
             let mut last = None;

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use ostler_datadir::lost_data::SetAside;
 use ostler_diagnosis::health::Notes;
+use ostler_diagnosis::load::Limits;
 use ostler_engine::{CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Namespaces, Recorder};
 use ostler_fairness::Totals;
 use ostler_platform::clock;
@@ -23,8 +24,9 @@ use ostler_types::LogIndex;
 use ostler_types::time::MonoTime;
 use parking_lot::Mutex;
 
+use super::latest::Latest;
 use super::process::{self, file_descriptors};
-use super::quota_sums::{LatestQuotaSums, QuotaSums};
+use super::quota_sums::QuotaSums;
 use crate::four_letter::{ServerReport, Summary, VERSION};
 use crate::state_reader::{StateReader, StateSummary};
 
@@ -62,7 +64,7 @@ pub struct Sources {
 }
 
 /// All metrics of the server, readable at any time from any thread. Reading does not wait for replies from other
-/// threads. Only the metrics of tenants wait for the end of a long command.
+/// threads, nor for the end of a long command.
 pub struct Metrics {
     pub(super) sources: Sources,
     /// The server's start time, on the monotonic clock and in Unix time.
@@ -76,7 +78,8 @@ pub struct Metrics {
     startup_snapshot: Series,
     /// Traffic that has been collected from the frontends.
     pub(super) namespaces: Mutex<Namespaces>,
-    quota_sums: LatestQuotaSums,
+    quota_sums: Latest<QuotaSums>,
+    pub(super) tenant_limits: Latest<Vec<(String, Limits)>>,
 }
 
 const NOT_YET: MonoTime = MonoTime::MAX;
@@ -86,7 +89,7 @@ impl Metrics {
     pub fn new(sources: Sources, started: MonoTime) -> Metrics {
         let started_unix_ms = clock::wall_ms() - clock::now().since(started).get() as i64;
         let serving_since = AtomicU64::new(NOT_YET.get());
-        let (startup, startup_snapshot, namespaces, quota_sums) = Default::default();
+        let (startup, startup_snapshot, namespaces, quota_sums, tenant_limits) = Default::default();
         Metrics {
             sources,
             started,
@@ -96,6 +99,7 @@ impl Metrics {
             startup_snapshot,
             namespaces,
             quota_sums,
+            tenant_limits,
         }
     }
 
@@ -554,7 +558,8 @@ impl Metrics {
     /// Returns ZooKeeper's quota metrics: sums over the quotas below each top-level znode. As in ZooKeeper, -1 (no
     /// limit) is added like any other value.
     fn quotas(&self) -> impl Iterator<Item = Metric> + use<> {
-        let QuotaSums { mut sums, has_plain_quota } = self.quota_sums.get(&self.sources.state);
+        let QuotaSums { mut sums, has_plain_quota } =
+            self.quota_sums.get(|deadline| QuotaSums::read(&self.sources.state, deadline));
         let of_tenants = sums.keys().filter(|top| !has_plain_quota.contains(*top));
         let omitted: BTreeSet<String> = of_tenants.skip(Totals::MAX_NAMES).cloned().collect();
         sums.retain(|top, _| !omitted.contains(top));

@@ -98,13 +98,17 @@ fn no_response_shows_half_of_a_recursive_delete() {
 }
 
 #[test]
-fn mntr_has_the_previous_usage_of_quotas_during_a_recursive_delete() {
-    let world = &World::new("4lw.commands.whitelist=mntr");
-    let usage = || {
+fn four_letter_words_show_the_previous_state_during_a_recursive_delete() {
+    let world = &World::new("4lw.commands.whitelist=mntr,conf,hash");
+    let word = |word: &str| {
         let (mut stream, mut text) = (TcpStream::connect(world.server.address()).unwrap(), String::new());
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.write_all(b"mntr").unwrap();
+        stream.write_all(word.as_bytes()).unwrap();
         stream.read_to_string(&mut text).unwrap();
+        text
+    };
+    let usage = || {
+        let text = word("mntr");
         let line = text.lines().find(|line| line.contains("quota_count_usage")).expect("there is a quota");
         line.split_once('\t').unwrap().1.parse::<usize>().unwrap()
     };
@@ -113,8 +117,9 @@ fn mntr_has_the_previous_usage_of_quotas_during_a_recursive_delete() {
     let delete = fill(&mut state.write());
     assert_eq!(usage(), CHILDREN + 1);
 
-    let mut applier =
-        Applier { guard: Some(state.write()), midway: Some(|| assert_eq!(usage(), CHILDREN + 1)) };
+    let before = ["conf", "hash"].map(word);
+    let midway = || assert_eq!((usage(), ["conf", "hash"].map(word)), (CHILDREN + 1, before));
+    let mut applier = Applier { guard: Some(state.write()), midway: Some(midway) };
     incremental_apply::apply(&mut applier, &delete, &mut Vec::new());
     assert!(applier.midway.is_none(), "the delete did not pause");
     drop(applier);

@@ -30,6 +30,8 @@ struct Connection {
     gap: Option<(Micros, Micros)>,
     /// The end of the last silence that the server may have reported.
     resumed: Option<Micros>,
+    /// Set if the connection was closed before the server had read the bytes that ended that silence.
+    ended_unread: bool,
     /// The last time at which the server could not send, or had long left input unread.
     congested_until: Option<Micros>,
     client: usize,
@@ -118,6 +120,7 @@ impl Diagnosis {
             last_arrival: now,
             gap: None,
             resumed: None,
+            ended_unread: false,
             congested_until: None,
             client,
             client_closed: None,
@@ -159,6 +162,8 @@ impl Diagnosis {
     pub fn client_closed(&mut self, socket: usize, has_unread_input: bool, now: Micros) {
         if let Some(connection) = self.connections.get_mut(&socket) {
             connection.client_closed.get_or_insert(now);
+            connection.ended_unread |=
+                has_unread_input && connection.resumed == Some(connection.last_arrival);
             if has_unread_input && now - connection.last_arrival > SHARING_US {
                 connection.congested_until = connection.congested_until.max(Some(now));
             }
@@ -249,6 +254,7 @@ impl Diagnosis {
             };
             // The server died before it could tell the others that the silence had ended.
             let is_unwithdrawn = last.resumed.zip(died).is_some_and(|(at, died)| died < at + SHARING_US);
+            let is_unwithdrawn = is_unwithdrawn || last.ended_unread;
             of_client = vec![
                 (Cause::ClientSilent, silence >= timeout * 9 / 20 || was_congested || is_unwithdrawn),
                 (Cause::ClientGone, last.client_closed.is_some() && !was_overdue && !has_given_up),

@@ -6,8 +6,6 @@
 //! events from other threads wait in the channel for the next iteration.
 
 mod handover;
-#[cfg(test)]
-mod model;
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};

@@ -1,6 +1,6 @@
 //! Passes a task between the threads that may run it, so that no event and no deadline is left unattended.
 //!
-//! The primitives come from the parent module, so that `model` can check this file with loom's.
+//! The primitives come from the parent module, so that `testing/model/handover` can check this file with loom's.
 
 use std::sync::OnceLock;
 

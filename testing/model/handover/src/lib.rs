@@ -1,13 +1,14 @@
 //! Checks [`Handover`] with loom, which runs every interleaving with up to two preemptions. A lost wake-up shows as a deadlock.
 
+#![cfg(test)]
+
 use loom::sync::Arc;
 use loom::thread;
 
 use self::handover::Handover;
 use self::sync::{AtomicU64, NEVER, Ordering};
 
-#[allow(clippy::duplicate_mod, reason = "the same source is compiled with loom's primitives")]
-#[path = "handover.rs"]
+#[path = "../../../../crates/runtime/src/combiner/handover.rs"]
 mod handover;
 
 mod sync {

@@ -161,8 +161,12 @@ fn a_rejected_reply_and_a_contested_session_are_named() {
 
         let mut rivals = vec![connect(&ensemble, 1, LONG, None).await];
         let session = rivals[0].session().clone();
-        for _ in 0..4 {
+        for times in 1..=4 {
             rivals.push(connect(&ensemble, 1, LONG, Some(session.clone())).await);
+            // A close counts only if its connection is still among the three in the record.
+            wait_for("the close", || {
+                explain(&ensemble, 1, session.id)["life"]["notes"]["displaced"]["times"] == times
+            });
         }
         assert!(diagnosis(&session, "contested").contains("SESSION_MOVED"));
     });

@@ -34,6 +34,9 @@ const CASES: &[Case] = &[
         prepare: || asked(get_data(), 100, REPLY_HEADER + 4 + VALUE.len() + STAT),
     },
     Case { name: "100 setData at once", prepare: || asked(set_data(), 100, REPLY_HEADER + STAT) },
+    Case { name: "exists with a watch", prepare: || asked(exists(), 1, REPLY_HEADER + STAT) },
+    Case { name: "getChildren of 100", prepare: listed },
+    Case { name: "create and delete", prepare: created_and_deleted },
     Case { name: "ping", prepare: || asked(Request::Ping, 1, REPLY_HEADER) },
     // Exceeds "ping" by the cost of the flight recorder, which is updated four times per session timeout.
     Case { name: "ping that is recorded", prepare: recorded_ping },
@@ -54,6 +57,22 @@ fn get_data() -> Request<'static> {
     Request::GetData { path: PATH.into(), watch: false }
 }
 
+fn exists() -> Request<'static> {
+    Request::Exists { path: PATH.into(), watch: true }
+}
+
+fn create(path: &str) -> Request<'_> {
+    let open = AclEntry { perms: Perms::ALL, scheme: Some("world".into()), id: Some("anyone".into()) };
+    let (form, acl) = (CreateForm::Create, Some(vec![open]));
+    Request::Create(Create { form, path: path.into(), data: Some(&VALUE), acl, flags: 0 })
+}
+
+fn encoded(request: &Request<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    request.encode(Xid(1), &mut bytes);
+    bytes
+}
+
 fn set_data() -> Request<'static> {
     Request::SetData { path: PATH.into(), data: Some(&VALUE), version: -1 }
 }
@@ -66,6 +85,25 @@ fn asked(request: Request<'static>, times: usize, reply_bytes: usize) -> Box<dyn
         request.encode(if matches!(request, Request::Ping) { Xid::PING } else { Xid(1) }, &mut bytes);
     }
     Box::new(move || assert_eq!(server.serve(black_box(&bytes)), times * reply_bytes))
+}
+
+fn listed() -> Box<dyn FnMut()> {
+    let mut server = Server::new();
+    for number in 0..100 {
+        server.serve(&encoded(&create(&format!("{PATH}/lock-{number:010}"))));
+    }
+    let bytes = encoded(&Request::GetChildren { path: PATH.into(), watch: false });
+    Box::new(move || assert_eq!(server.serve(black_box(&bytes)), REPLY_HEADER + 4 + 100 * (4 + 15)))
+}
+
+fn created_and_deleted() -> Box<dyn FnMut()> {
+    let (mut server, path) = (Server::new(), "/znode-0042/child");
+    let (create, delete) =
+        (encoded(&create(path)), encoded(&Request::Delete { path: path.into(), version: -1 }));
+    Box::new(move || {
+        assert_eq!(server.serve(black_box(&create)), REPLY_HEADER + 4 + path.len());
+        assert_eq!(server.serve(black_box(&delete)), REPLY_HEADER);
+    })
 }
 
 /// A ping after more than a quarter of the session timeout, each time.
@@ -166,20 +204,9 @@ impl Server {
         }
         .encode(&mut bytes);
         assert_eq!(server.serve(&bytes), 41, "a session");
-        let open = AclEntry { perms: Perms::ALL, scheme: Some("world".into()), id: Some("anyone".into()) };
-        let create = Create {
-            form: CreateForm::Create,
-            path: PATH.into(),
-            data: Some(&VALUE),
-            acl: Some(vec![open]),
-            flags: 0,
-        };
-        bytes.clear();
-        Request::Create(create).encode(Xid(1), &mut bytes);
-        assert_eq!(server.serve(&bytes), REPLY_HEADER + 4 + PATH.len(), "a znode");
+        assert_eq!(server.serve(&encoded(&create(PATH))), REPLY_HEADER + 4 + PATH.len(), "a znode");
         // Warm up: a busy server samples few requests for its path statistics, but a new one samples all.
-        bytes.clear();
-        get_data().encode(Xid(1), &mut bytes);
+        let bytes = encoded(&get_data());
         for _ in 0..50_000 {
             server.serve(&bytes);
         }
@@ -189,6 +216,7 @@ impl Server {
     /// Feeds in bytes and runs until they are answered. Returns the number of output bytes.
     fn serve(&mut self, bytes: &[u8]) -> usize {
         self.frontend.receive(self.connection, bytes, self.now);
+        self.frontend.tick(self.now);
         let mut sent = self.send();
         while let Some(requests) = self.frontend.take_requests(self.now, self.now) {
             self.core.receive(requests, self.now);

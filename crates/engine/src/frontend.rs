@@ -7,8 +7,14 @@
 //! * [`Barriers`] tracks the connections that wait for the state to advance.
 //! * [`Heartbeats`] collects client activity for the core.
 //!
-//! [`request`] dispatches requests, [`ordering`] decides when each is served, and [`publication`] turns applied writes into
-//! replies and watch events. [`pipelined_reads`] serves reads after later writes have been applied. [`proxied`] and [`replay`]
+//! A request passes through these modules:
+//!
+//! 1. [`input`] takes it from the connection's [`decoder`].
+//! 2. [`ordering`] decides when it is served, and keeps it in the [`request_queue`] until then.
+//! 3. [`read`] answers it, or [`write`](mod@write) admits it to the log.
+//! 4. [`publication`] turns applied writes into replies and watch events.
+//!
+//! [`pipelined_reads`] serves reads after later writes have been applied. [`proxied`] and [`replay`]
 //! continue a session that has moved from another server. [`shares`] and [`tenants`] keep clients from slowing each other.
 //! [`refusals`] decides what a client sees when a resource is exhausted, and [`eviction`] which connections are closed to free memory.
 
@@ -16,10 +22,10 @@ mod acl_entries;
 mod assessment;
 mod audit;
 mod barriers;
-mod blocked_reads;
 mod ceiling;
 mod connection;
 mod connections;
+mod decoder;
 mod disconnects;
 mod eviction;
 mod flow_control;
@@ -27,6 +33,7 @@ mod growth;
 mod handshake;
 mod heartbeats;
 mod histogram;
+mod input;
 mod keeper;
 mod latency;
 #[cfg(any(test, feature = "simulation"))]
@@ -35,6 +42,7 @@ mod leases;
 mod login;
 mod long_reply;
 mod namespaces;
+mod operation;
 mod ordering;
 mod path_stats;
 mod pipelined_reads;
@@ -46,6 +54,7 @@ mod records;
 mod refusals;
 mod replay;
 mod request;
+mod request_queue;
 mod rights;
 mod set_watches;
 mod shares;
@@ -53,7 +62,9 @@ mod size_limits;
 mod snapshots;
 mod stats;
 mod tenants;
+mod write;
 mod write_rate;
+mod write_request;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -62,7 +73,7 @@ use ostler_recorder::Recorder;
 use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ServerId, SessionId, Zxid};
-use ostler_wire::{Limits, RequestHeader, frame};
+use ostler_wire::Limits;
 
 use crate::audit::Audit;
 use crate::auth::AuthSettings;
@@ -88,7 +99,7 @@ pub use namespaces::{Namespaces, Traffic};
 use path_stats::PathSampler;
 pub use path_stats::PathStats;
 pub use proxied::{Authenticator, Mac, ProxySupport};
-use shares::Clearance;
+use request_queue::RequestQueue;
 pub use snapshots::{SnapshotName, SnapshotRead};
 pub use stats::{ConnectionInfo, FrontendStats, Gauge, WatchInfo};
 
@@ -249,6 +260,8 @@ pub struct Frontend {
 
     /// All events up to this zxid are in the outputs of their connections.
     published: Zxid,
+    /// Whether Keeper's writes may enter the log. The feature level never falls, so this needs no lock once it is set.
+    has_keeper_writes: bool,
     replays: replay::Replays,
     proxy_support: Arc<ProxySupport>,
     /// This frontend's part of the session count in `proxy_support`.
@@ -298,6 +311,7 @@ impl Frontend {
             lease_checks: leases::LeaseChecks::default(),
             long_replies: long_reply::LongReplies::default(),
             published: Zxid::ZERO,
+            has_keeper_writes: false,
             replays: replay::Replays::default(),
             proxy_support: Arc::default(),
             counted_sessions: 0,
@@ -327,46 +341,6 @@ impl Frontend {
     /// identities.
     pub fn identify(&mut self, id: ConnId, identities: Vec<AuthId>) -> bool {
         identities.is_empty() || self.connections[id].add_identities(identities)
-    }
-
-    /// Processes bytes that were read from a connection's socket.
-    pub fn receive(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) {
-        self.settings.lease.sharing().fan_out.refresh(&mut self.shares.fan_out);
-        if let Some(connection) = self.connections.get_mut(id).filter(|it| it.flow.paused().is_none()) {
-            connection.record_socket_read(bytes);
-        }
-        if self.receive_translated(id, bytes, now) {
-            return;
-        }
-        let taken = if self.lease_holds(id, now) { self.take_fast_path_writes(id, bytes, now) } else { 0 };
-        let mut bytes = &bytes[taken..];
-        if taken > 0 && bytes.is_empty() && !self.flow.has_runnable() {
-            return;
-        }
-        if taken == 0 && self.lease_holds(id, now) && self.take_long_write(id, bytes, now) {
-            bytes = &[];
-        }
-        let state = self.state.clone();
-        let state = state.read();
-        self.drain_inbox(&state, now);
-        self.feed(id, bytes, &state, now);
-        self.run_ready(&state, now);
-    }
-
-    /// Like [`receive`](Self::receive), for a TLS connection. `undecrypted` is the length of the incomplete record that the server
-    /// still holds. It counts like any other part of a request.
-    pub fn receive_decrypted(&mut self, id: ConnId, plaintext: &[u8], undecrypted: usize, now: MonoTime) {
-        let Some(connection) = self.connections.get_mut(id) else { return };
-        let has_changed = self.flow.set_undecrypted(connection, undecrypted);
-        if !plaintext.is_empty() {
-            self.receive(id, plaintext, now);
-        }
-        if has_changed {
-            self.flow.count_input(&mut self.connections[id], &self.settings, now);
-            if self.can_resume() {
-                self.resume(now);
-            }
-        }
     }
 
     /// Processes pending publications from the replica.
@@ -438,7 +412,7 @@ impl Frontend {
             touches,
             detached,
             heard_through: self.heartbeats.reported_through(),
-            barrier: self.barriers.take_request(&mut self.connections, ordering::can_share_barrier),
+            barrier: self.request_barrier(),
             installs: self.installs,
         })
     }
@@ -510,9 +484,7 @@ impl Frontend {
             connection.output.block(now);
         }
         self.flow.output_written(connection, &self.settings);
-        if self.flow.has_runnable() || self.can_resume() {
-            self.resume(now);
-        }
+        self.resume_if_ready(now);
     }
 
     /// Whether the server should read from this connection now.
@@ -573,9 +545,7 @@ impl Frontend {
         self.watching_changed();
         self.stats.connections.set(self.connections.len() as u64);
         self.stats.outstanding.set(self.flow.outstanding() as u64);
-        if self.can_resume() {
-            self.resume(now);
-        }
+        self.resume_if_ready(now);
         Some(ClosedConnection {
             peer: connection.peer,
             session: (connection.session != SessionId::NONE).then_some(connection.session),
@@ -652,7 +622,7 @@ impl Frontend {
     /// Takes no more requests from a connection, and closes it with `end` once the outstanding ones are answered.
     fn stop_reading(&mut self, id: ConnId, end: ConnectionEnd) {
         self.pause(id, Pause::Closing(end));
-        self.connections[id].input = Vec::new();
+        self.connections[id].decoder.take_buffer();
         self.flow.release_input(&mut self.connections[id]);
         self.close_if_stopped(id);
     }
@@ -660,7 +630,7 @@ impl Frontend {
     /// Closes a connection that is no longer read and has no outstanding requests.
     fn close_if_stopped(&mut self, id: ConnId) {
         let connection = &self.connections[id];
-        if let (Some(Pause::Closing(end)), 0) = (connection.flow.paused(), connection.flow.outstanding()) {
+        if let (Some(Pause::Closing(end)), 0) = (connection.flow.paused(), connection.queue().len()) {
             self.close(id, end);
         }
     }
@@ -694,7 +664,7 @@ impl Frontend {
             connection.report_closing(end, self.published);
             self.heartbeats.connection_ended(connection);
             connection.end = Some(end);
-            connection.input = Vec::new();
+            connection.decoder.take_buffer();
             connection.send_rejection(end);
             if end == ConnectionEnd::NotReading {
                 connection.output.discard();
@@ -728,135 +698,9 @@ impl Frontend {
         self.stats.watches.set(self.watches.count() as u64);
     }
 
-    /// Splits received bytes into frames and handles them until the connection is paused.
-    fn feed(&mut self, id: ConnId, bytes: &[u8], state: &State, now: MonoTime) {
-        if !self.connections.contains(id) {
-            return;
-        }
-        if !bytes.is_empty() {
-            self.stats.bytes_received.add(bytes.len() as u64);
-            self.record_heartbeat(id, now);
-        }
-        if !bytes.is_empty() || !self.connections[id].input.is_empty() {
-            self.require_lease(id, now);
-        }
-        let Some(connection) = self.connections.get_mut(id) else { return };
-        // A connection that is about to wait for its turn would hold the buffer meanwhile.
-        if self.shares.turns.may_read(connection.token.serial, &connection.turn) {
-            connection
-                .output
-                .reserve_for_replies(connection.input.len() + bytes.len(), &mut self.buffer_pool);
-        }
-        // Complete frames are handled in place; only the remainder is copied.
-        let mut kept = std::mem::take(&mut connection.input);
-        let available = if kept.is_empty() {
-            bytes
-        } else {
-            kept.extend_from_slice(bytes);
-            &kept
-        };
-        let mut at = 0;
-        while let Some(connection) = self.connections.get_mut(id) {
-            if connection.end.is_some() {
-                return;
-            }
-            if let Some(left) = connection.discard(available.len() - at) {
-                at = available.len() - left;
-            }
-            if connection.flow.paused().is_some() || connection.discarding() {
-                break;
-            }
-            let rest = &available[at..];
-            if let Some(why) = self.pause_reason_for(id, rest) {
-                self.pause(id, why);
-                break;
-            }
-            match self.take_frame(id, rest, state, now) {
-                Some(used) => at += used,
-                None => break,
-            }
-        }
-        let Some(connection) = self.connections.get_mut(id) else { return };
-        if connection.end.is_some() {
-            return;
-        }
-        if at < available.len() {
-            if kept.is_empty() {
-                connection.input = bytes[at..].to_vec();
-            } else {
-                if at > 0 {
-                    kept = kept[at..].to_vec();
-                }
-                connection.input = kept;
-            }
-        }
-        if connection.is_at_pre_session_limit() {
-            self.flow.pause(connection, Pause::Session);
-        }
-        self.flow.count_input(connection, &self.settings, now);
-    }
-
-    /// Handles the frame at the front of `rest`. Returns its length, or `None` if it is incomplete.
-    fn take_frame(&mut self, id: ConnId, rest: &[u8], state: &State, now: MonoTime) -> Option<usize> {
-        match &self.connections[id].phase {
-            Phase::Fresh => self.take_first_frame(id, rest, state, now),
-            // Requests that follow the ConnectRequest wait for its response.
-            Phase::Connecting(_) | Phase::Checking(_) => None,
-            // Input that follows a four-letter word is discarded.
-            Phase::Text => (!rest.is_empty()).then_some(rest.len()),
-            Phase::Established => self.take_request(id, rest, state, now),
-        }
-    }
-
-    fn take_request(&mut self, id: ConnId, rest: &[u8], state: &State, now: MonoTime) -> Option<usize> {
-        if self.connections[id].arriving_watches.is_some() {
-            return self.take_watches(id, rest, state, now);
-        }
-        if self.connections[id].arriving_read.is_some() {
-            return self.take_long_request(id, rest, state, now);
-        }
-        if self.refuse_unauthenticated(id, rest, now) {
-            return Some(rest.len());
-        }
-        if let Some((header, body_len)) = self.long_set_watches(rest) {
-            if self.clear_request(id, &rest[frame::LENGTH_BYTES..][..RequestHeader::BYTES], Some(state), now)
-                == Clearance::Wait
-            {
-                return None;
-            }
-            return self.begin_set_watches(id, header, body_len, state, now);
-        }
-        match frame::scan(rest, self.settings.max_frame) {
-            frame::Scan::NeedMore(_) => None,
-            frame::Scan::Frame(range) => {
-                if self.flow.is_too_large_now(&self.connections[id], range.len(), &self.settings) {
-                    self.pause(id, Pause::Capacity);
-                    return None;
-                }
-                let (end, payload) = (range.end, &rest[range]);
-                match self.clear_request(id, payload, Some(state), now) {
-                    Clearance::Serve => self.handle_request(id, payload, state, now),
-                    Clearance::Refuse(op, error) => self.refuse_uncleared(id, payload, (op, error), now),
-                    Clearance::Wait => return None,
-                }
-                Some(end)
-            }
-            frame::Scan::Negative(_) => {
-                self.close(id, ConnectionEnd::BadFrame);
-                Some(rest.len())
-            }
-            frame::Scan::TooLong { len } => self.take_oversized(id, rest, len, state, now),
-        }
-    }
-
-    /// Returns the reason why a connection cannot take another request now.
-    fn pause_reason(&self, id: ConnId) -> Option<Pause> {
-        self.flow.pause_reason(&self.connections[id], &self.settings, self.long_replies.len())
-    }
-
-    /// The same for the request at the start of `input`. A ping needs no capacity.
-    fn pause_reason_for(&self, id: ConnId, input: &[u8]) -> Option<Pause> {
-        self.pause_reason(id).filter(|&why| why != Pause::Capacity || !request::is_ping(input))
+    #[inline]
+    fn update_queue<T>(&mut self, id: ConnId, change: impl FnOnce(&mut RequestQueue) -> T) -> T {
+        self.flow.update_queue(&mut self.connections[id], change)
     }
 
     fn pause(&mut self, id: ConnId, why: Pause) {
@@ -867,9 +711,12 @@ impl Frontend {
         self.flow.make_runnable(&mut self.connections[id]);
     }
 
-    /// Whether a waiting connection can resume.
-    fn can_resume(&self) -> bool {
-        self.flow.can_resume(&self.connections, &self.settings, self.long_replies.len())
+    /// Serves the connections that are runnable, or whose wait for a budget is over.
+    #[inline]
+    fn resume_if_ready(&mut self, now: MonoTime) {
+        if self.flow.has_ready(&self.connections, &self.settings, self.long_replies.len()) {
+            self.resume(now);
+        }
     }
 
     /// Drains the inbox and serves the requests that this unblocks.
@@ -892,26 +739,6 @@ impl Frontend {
             }
         }
         self.stats.outstanding.set(self.flow.outstanding() as u64);
-    }
-
-    /// Processes a connection's buffered input and resumes reading, unless the connection must stay paused.
-    fn resume_input(&mut self, id: ConnId, state: &State, now: MonoTime) {
-        let connection = &self.connections[id];
-        if connection.end.is_some() || matches!(connection.flow.paused(), Some(Pause::Closing(_))) {
-            return;
-        }
-        let was_paused = connection.flow.paused().is_some();
-        if was_paused {
-            if let Some(why) = self.pause_reason_for(id, &connection.input) {
-                return self.pause(id, why);
-            }
-            self.flow.resume(&mut self.connections, id, now);
-        }
-        self.feed(id, &[], state, now);
-        self.feed_translated(id, state, now);
-        if was_paused && self.wants_read(id) {
-            self.effects.push(Effect::Resume(id));
-        }
     }
 }
 

@@ -65,11 +65,7 @@ impl<'o> ReplyWriter<'o> {
 
     /// ACL and Stat: getACL.
     pub fn acl_and_stat(&mut self, acl: &[Acl], stat: &Stat) {
-        self.writer().vector(acl, |writer, entry| {
-            writer.int(entry.perms.0);
-            writer.string(&entry.id.scheme);
-            writer.string(&entry.id.id);
-        });
+        write_acl(&mut self.writer(), acl);
         self.stat(stat);
     }
 
@@ -207,6 +203,14 @@ impl Response {
 
 /// Bytes of a Stat: 6 longs and 5 ints.
 const STAT_BYTES: usize = 68;
+
+pub(crate) fn write_acl(writer: &mut Writer<'_>, acl: &[Acl]) {
+    writer.vector(acl, |writer, entry| {
+        writer.int(entry.perms.0);
+        writer.string(&entry.id.scheme);
+        writer.string(&entry.id.id);
+    });
+}
 
 pub(crate) fn write_stat(writer: &mut Writer<'_>, stat: &Stat) {
     let mut bytes = [0; STAT_BYTES];

@@ -4,32 +4,29 @@
 //! removes the scheme from such an entry. The state machine then rejects the ACL, with the right precedence among the
 //! request's other errors.
 
-use ostler_wire::keeper::Writes;
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, Create, Request};
 
+use super::write_request::WriteRequest;
 use crate::auth::AuthSettings;
 
 /// Removes the scheme from entries that must be rejected. Returns whether there were any.
-pub(super) fn invalidate_acls(request: &mut Request<'_>, auth: &AuthSettings) -> bool {
-    match request {
-        Request::Create(Create { acl, .. }) | Request::SetAcl { acl, .. } => {
+#[inline]
+pub(super) fn invalidate_acls(write: &mut WriteRequest<'_>, auth: &AuthSettings) -> bool {
+    match write {
+        WriteRequest::ZooKeeper(Request::Create(Create { acl, .. }) | Request::SetAcl { acl, .. }) => {
             invalidate_entries(acl.iter_mut().flatten(), auth)
         }
-        Request::Multi(operations) => {
+        WriteRequest::ZooKeeper(Request::Multi(operations)) => {
             let acls = operations.iter_mut().filter_map(|operation| match operation {
                 WriteOp::Create(Create { acl, .. }) => acl.as_mut(),
                 _ => None,
             });
             invalidate_entries(acls.flatten(), auth)
         }
-        _ => false,
+        WriteRequest::Keeper(_, writes) => invalidate_entries(writes.acls_mut().flatten(), auth),
+        WriteRequest::ZooKeeper(_) | WriteRequest::NullPath(_) => false,
     }
-}
-
-/// Like `invalidate_acls`, for a Keeper request.
-pub(super) fn invalidate_keeper_acls(writes: &mut Writes<'_>, auth: &AuthSettings) -> bool {
-    invalidate_entries(writes.acls_mut().flatten(), auth)
 }
 
 fn invalidate_entries<'e, 'a: 'e>(
@@ -77,11 +74,12 @@ mod tests {
         let list = entries.map(|(scheme, id, _)| Acl::new(Perms::READ, scheme, id));
         for digest_enabled in [true, false] {
             let acl = Some(list.iter().map(AclEntry::from).collect());
-            let mut request = Request::SetAcl { path: "/a".into(), acl, version: -1 };
+            let mut request =
+                WriteRequest::ZooKeeper(Request::SetAcl { path: "/a".into(), acl, version: -1 });
             let auth =
                 AuthSettings { digest_enabled, names_enabled: digest_enabled, ..AuthSettings::default() };
             assert!(invalidate_acls(&mut request, &auth));
-            let Request::SetAcl { acl: Some(acl), .. } = request else { panic!() };
+            let WriteRequest::ZooKeeper(Request::SetAcl { acl: Some(acl), .. }) = request else { panic!() };
             for (entry, (scheme, id, is_refused)) in acl.iter().zip(entries) {
                 let is_refused =
                     is_refused || ["digest", "x509", "sasl"].contains(&scheme) && !digest_enabled;

@@ -7,31 +7,36 @@ use ostler_types::{AuthId, ErrorCode, SessionId};
 use ostler_wire::{OpCode, Request};
 
 use super::Frontend;
+use super::operation::{Kind, Operation};
+use super::request::ClientRequest;
 use crate::ConnId;
 use crate::audit::{AuditEntry, AuditResult, AuditedAct, failure};
 
 impl Frontend {
-    /// Audits a rejected write. `request` is `None` if the request cannot be decoded.
-    pub(super) fn audit_refused(
-        &self,
-        id: ConnId,
-        op: OpCode,
-        request: Option<&Request<'_>>,
-        error: ErrorCode,
-    ) {
-        if let Some(log) = &self.settings.audit {
+    /// Audits a refused request if it is a write that changes znodes.
+    pub(super) fn audit_refused(&self, id: ConnId, request: &ClientRequest<'_>, error: ErrorCode) {
+        let op = request.operation.nearest();
+        if let Some(log) = self.settings.audit.as_ref().filter(|_| Kind::of(op) == Kind::Write) {
             let (session, identities) = self.audited(id);
-            let acts = vec![AuditedAct::refused(op, request)];
+            let acts = vec![AuditedAct::refused(op, self.decode_audited(request).as_ref())];
             log.record(AuditEntry { session, identities, acts, result: failure(error) });
         }
     }
 
     /// Audits the super user killing a session or closing its connection, by deleting a virtual znode.
-    pub(super) fn audit_kill(&self, id: ConnId, request: &Request<'_>) {
+    pub(super) fn audit_kill(&self, id: ConnId, request: &ClientRequest<'_>) {
         if let Some(log) = &self.settings.audit {
             let (session, identities) = self.audited(id);
-            let acts = AuditedAct::all_of(request);
+            let acts = self.decode_audited(request).iter().flat_map(AuditedAct::all_of).collect();
             log.record(AuditEntry { session, identities, acts, result: AuditResult::Invoked });
+        }
+    }
+
+    fn decode_audited<'r>(&self, request: &'r ClientRequest<'_>) -> Option<Request<'r>> {
+        match request.operation {
+            // The entry for a multi names no operations.
+            Operation::ZooKeeper(OpCode::Multi) | Operation::Keeper(_) | Operation::Unknown(_) => None,
+            Operation::ZooKeeper(op) => Request::decode(op, &request.body, self.settings.limits).ok(),
         }
     }
 

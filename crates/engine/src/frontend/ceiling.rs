@@ -1,12 +1,11 @@
 //! Memory ceilings for watches and sessions. Clients can create any number of both without making the tree larger.
 
 use ostler_tree::State;
-use ostler_types::{ErrorCode, WatcherKind};
-use ostler_wire::Request;
+use ostler_types::WatcherKind;
 
 use super::Frontend;
 use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
-use super::request::RequestContext;
+use super::request::{RequestContext, Stop};
 use crate::ConnId;
 
 /// Memory of a session on one server, bytes: its row, its deadline, its record and the copies made to save them.
@@ -63,27 +62,13 @@ impl Frontend {
         self.settings.admission.headroom() < self.watches.bytes() as u64 / 2 + RESTORED_WATCHES
     }
 
-    /// Returns the error for a request that sets a single watch beyond its tenant's limit, or for which there is no memory. Other
-    /// requests without memory close the connection in [`watch`](Self::watch).
-    #[inline]
-    pub(super) fn watch_refusal(
-        &mut self,
-        cx: RequestContext<'_>,
-        request: &Request<'_>,
-    ) -> Option<ErrorCode> {
-        match request {
-            Request::Exists { path, watch: true }
-            | Request::GetData { path, watch: true }
-            | Request::GetChildren { path, watch: true }
-            | Request::GetChildren2 { path, watch: true }
-            | Request::AddWatch { path, .. } => {
-                if self.exceeds_watch_limit(cx.id, path, &mut 0, cx.now) {
-                    return Some(LIMIT_REACHED);
-                }
-                (!self.admits_watch(cx.id, path)).then_some(RESOURCES_EXHAUSTED)
-            }
-            _ => None,
+    /// Refuses a request that sets a single watch beyond its tenant's limit, or for which there is no memory. Other requests
+    /// without memory close the connection in [`watch`](Self::watch).
+    pub(super) fn check_watch(&mut self, cx: &RequestContext<'_>, path: &str) -> Result<(), Stop> {
+        if self.exceeds_watch_limit(cx.id, path, &mut 0, cx.now) {
+            return Err(Stop::Refuse(LIMIT_REACHED));
         }
+        if self.admits_watch(cx.id, path) { Ok(()) } else { Err(Stop::Refuse(RESOURCES_EXHAUSTED)) }
     }
 }
 

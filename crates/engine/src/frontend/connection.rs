@@ -8,19 +8,19 @@ use std::sync::Arc;
 use ostler_fairness::{Holder, Turn};
 use ostler_recorder::Recorder;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{AuthId, ErrorCode, Generation, Sequence, SessionId, WriteId, Xid, Zxid};
-use ostler_wire::keeper::{KeeperOp, Transport};
-use ostler_wire::{OpCode, Request, RequestHeader, frame, in_doubt};
+use ostler_types::{AuthId, Generation, Sequence, SessionId, WriteId, Xid, Zxid};
+use ostler_wire::keeper::Transport;
+use ostler_wire::{OpCode, in_doubt};
 
 use super::MAX_PRE_SESSION_BYTES;
-use super::barriers::ConnectionBarrier;
+use super::decoder::Decoder;
 use super::flow_control::ConnectionFlow;
 use super::heartbeats::Activity;
 use super::login::Login;
-use super::long_reply::LongRequest;
 use super::proxied::Resumable;
 use super::refusals::Refusals;
-use super::set_watches::ArrivingWatches;
+use super::request::ClientRequest;
+use super::request_queue::RequestQueue;
 use super::stats::ConnectionStats;
 use super::tenants::Tenancy;
 pub use ostler_recorder::ConnectionEnd;
@@ -123,91 +123,6 @@ pub(super) enum Pause {
     Lease,
     /// The connection closes for this reason once its requests are answered. It never resumes.
     Closing(ConnectionEnd),
-}
-
-/// A write with a sequence number that awaits its result from the log.
-#[derive(Debug)]
-pub(super) struct InFlight {
-    pub(super) xid: Xid,
-    pub(super) op: OpCode,
-    pub(super) sequence: Sequence,
-    pub(super) received: MonoTime,
-    pub(super) bytes: usize,
-}
-
-/// A read that waits for writes in flight without delaying later writes.
-#[derive(Debug)]
-pub(super) struct PipelinedRead {
-    pub(super) request: Deferred,
-    /// The sequence number of the write that precedes it.
-    pub(super) after: Sequence,
-    pub(super) estimate: ReadEstimate,
-}
-
-/// The expected effects of a read.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ReadEstimate {
-    pub(super) reply_bytes: usize,
-    /// The [cost](ostler_fairness::cost) of the data and names in the reply.
-    pub(super) cost: u64,
-    pub(super) may_watch: bool,
-}
-
-/// A request that cannot be served yet. See [`ordering`](super::ordering) for the rules.
-#[derive(Debug)]
-pub(super) struct Deferred {
-    pub(super) xid: Xid,
-    pub(super) received: MonoTime,
-    pub(super) kind: DeferredKind,
-}
-
-impl Deferred {
-    pub(super) fn is_sync(&self) -> bool {
-        matches!(self.kind, DeferredKind::Request(OpCode::Sync, _))
-    }
-
-    /// Bytes held in memory.
-    pub(super) fn bytes(&self) -> usize {
-        match &self.kind {
-            DeferredKind::Request(_, body)
-            | DeferredKind::Keeper(_, body)
-            | DeferredKind::AfterReads(_, body) => body.len(),
-            DeferredKind::LongReply(bytes) => *bytes,
-            DeferredKind::Snapshot(Some(Ok(bytes))) => bytes.len(),
-            DeferredKind::Refused(..)
-            | DeferredKind::Unknown
-            | DeferredKind::Snapshot(_)
-            | DeferredKind::LongRead(_) => 0,
-        }
-    }
-}
-
-#[derive(Debug)]
-pub(super) enum DeferredKind {
-    Request(OpCode, Box<[u8]>),
-    /// A write that must not be submitted ahead of pipelined reads.
-    AfterReads(OpCode, Box<[u8]>),
-    /// Already rejected. The reply keeps its position in the order.
-    Refused(OpCode, ErrorCode),
-    /// An unknown operation, answered with zxid -1.
-    Unknown,
-    /// A snapshot read, with its result once the server has provided it.
-    Snapshot(Option<Result<Vec<u8>, ErrorCode>>),
-    /// A multiRead beyond `jute.maxbuffer`. Its memory is accounted for in [`ReadMemory`](crate::ReadMemory).
-    LongRead(Box<LongRequest>),
-    /// A ClickHouse Keeper request.
-    Keeper(KeeperOp, Box<[u8]>),
-    /// A request whose long reply is in `Frontend::long_replies`, with the bytes that it adds to the budget for requests.
-    LongReply(usize),
-}
-
-impl DeferredKind {
-    /// The entry for a request that has been decoded already.
-    pub(super) fn of(request: &Request<'_>) -> DeferredKind {
-        let mut encoded = Vec::new();
-        request.encode(Xid(0), &mut encoded);
-        DeferredKind::Request(request.op(), encoded[frame::LENGTH_BYTES + RequestHeader::BYTES..].into())
-    }
 }
 
 /// The output buffer of a connection.
@@ -335,13 +250,17 @@ impl Output {
         }
     }
 
-    /// Takes a spare buffer for the replies to `request_bytes` of input, to avoid repeated reallocation.
-    pub(super) fn reserve_for_replies(&mut self, request_bytes: usize, buffer_pool: &mut BufferPool) {
-        if request_bytes > KEPT_OUTPUT_BYTES
+    /// Whether the replies to `request_bytes` of input would make the buffer grow repeatedly.
+    #[inline]
+    pub(super) fn needs_buffer(&self, request_bytes: usize) -> bool {
+        request_bytes > KEPT_OUTPUT_BYTES
             && self.bytes.is_empty()
             && self.bytes.capacity() <= KEPT_OUTPUT_BYTES
-            && let Some(spare) = buffer_pool.buffers.pop()
-        {
+    }
+
+    /// Replaces the buffer, which must be empty, by a spare one.
+    pub(super) fn take_buffer(&mut self, buffer_pool: &mut BufferPool) {
+        if let Some(spare) = buffer_pool.buffers.pop() {
             buffer_pool.bytes -= spare.capacity();
             self.bytes = spare;
         }
@@ -368,12 +287,6 @@ pub(super) struct BufferPool {
     bytes: usize,
 }
 
-/// The rest of an oversized frame, which is discarded.
-#[derive(Debug)]
-struct Discard {
-    left: usize,
-}
-
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) token: ConnToken,
@@ -394,7 +307,6 @@ pub(super) struct Connection {
     pub(super) tenancy: Option<Box<Tenancy>>,
     /// The frontend's version of the tenants when the session was created, or 0 if that was on another connection.
     pub(super) tenants_at_creation: u64,
-    pub(super) barrier: ConnectionBarrier,
     pub(super) activity: Activity,
     /// The zxid of the latest reply to a write.
     #[cfg(debug_assertions)]
@@ -422,10 +334,7 @@ pub(super) struct Connection {
     pub(super) names_sent: u8,
     /// The wire encoding that the client negotiated in Keeper's handshake, if any.
     pub(super) transport: Option<Box<Transport>>,
-    pub(super) input: Vec<u8>,
-    discard: Option<Discard>,
-    pub(super) arriving_watches: Option<Box<ArrivingWatches>>,
-    pub(super) arriving_read: Option<Box<LongRequest>>,
+    pub(super) decoder: Decoder,
     pub(super) output: Output,
     /// Set from an [`Effect::Flush`](super::Effect::Flush) until the server has tried to write.
     pub(super) is_in_flush: bool,
@@ -456,7 +365,6 @@ impl Connection {
             refusals: Refusals::default(),
             tenancy: None,
             tenants_at_creation: 0,
-            barrier: ConnectionBarrier::default(),
             activity: Activity::new(now),
             #[cfg(debug_assertions)]
             last_write_zxid: Zxid::ZERO,
@@ -471,10 +379,7 @@ impl Connection {
             introduction: None,
             names_sent: 0,
             transport: None,
-            input: Vec::new(),
-            discard: None,
-            arriving_watches: None,
-            arriving_read: None,
+            decoder: Decoder::default(),
             output: Output::default(),
             is_in_flush: false,
             oversized: 0,
@@ -492,7 +397,7 @@ impl Connection {
     /// Whether the client has sent [`MAX_PRE_SESSION_BYTES`] or more before its session is established.
     pub(super) fn is_at_pre_session_limit(&self) -> bool {
         matches!(self.phase, Phase::Connecting(_) | Phase::Checking(_))
-            && self.input.len() >= MAX_PRE_SESSION_BYTES
+            && self.decoder.buffer().len() >= MAX_PRE_SESSION_BYTES
     }
 
     /// Passes the counts of rejected requests to the flight recorder.
@@ -502,19 +407,29 @@ impl Connection {
         }
     }
 
+    /// Like [`record_refused`](Self::record_refused), after one of the counts has risen to `count`. There may be thousands of refusals
+    /// per second, so a count is recorded only when it doubles, and when the connection closes.
+    pub(super) fn record_refusal(&self, count: u32, recorder: &Recorder) {
+        if count.is_power_of_two() {
+            self.record_refused(recorder);
+        }
+    }
+
+    #[inline]
+    pub(super) fn queue(&self) -> &RequestQueue {
+        self.flow.queue()
+    }
+
     /// Whether a setWatches is among the deferred requests.
     pub(super) fn awaits_watches(&self) -> bool {
-        let is_match = |op: OpCode| matches!(op, OpCode::SetWatches | OpCode::SetWatches2);
-        self.flow
-            .deferred()
-            .iter()
-            .any(|deferred| matches!(deferred.kind, DeferredKind::Request(op, _) if is_match(op)))
+        let is_match =
+            |request: &ClientRequest<'_>| request.reads_data() && request.operation.is_set_watches();
+        self.queue().blocked_len() > 0 && self.queue().blocked().any(is_match)
     }
 
     /// The first pipelined read, if the connection is open and the writes before that read are answered.
-    pub(super) fn due_read(&self) -> Option<&Deferred> {
-        let (read, write) = (self.flow.pipelined().front()?, self.flow.in_flight().front()?);
-        (self.end.is_none() && read.after < write.sequence).then_some(&read.request)
+    pub(super) fn due_read(&self) -> Option<&ClientRequest<'static>> {
+        self.queue().due_read().filter(|_| self.end.is_none())
     }
 
     /// The id of the newest write or close.
@@ -531,25 +446,6 @@ impl Connection {
             any_id: false,
             introduction: None,
         }
-    }
-
-    pub(super) fn start_discarding(&mut self, bytes: usize) {
-        self.discard = Some(Discard { left: bytes });
-    }
-
-    /// Discards the rest of an oversized frame. Returns how many of the `available` bytes are left.
-    pub(super) fn discard(&mut self, available: usize) -> Option<usize> {
-        let discard = self.discard.as_mut()?;
-        let thrown = discard.left.min(available);
-        discard.left -= thrown;
-        if discard.left == 0 {
-            self.discard = None;
-        }
-        Some(available - thrown)
-    }
-
-    pub(super) fn discarding(&self) -> bool {
-        self.discard.is_some()
     }
 
     /// Adds identities. Returns `false` if they exceed the size limit: every write carries all of them into the log.
@@ -607,10 +503,9 @@ mod tests {
             buffer_pool.bytes
         );
         // The reply to a ping is small.
-        busy[0].reserve_for_replies(12, &mut buffer_pool);
-        assert_eq!(busy[0].bytes().capacity(), 0);
+        assert!(!busy[0].needs_buffer(12) && busy[0].needs_buffer(1_000));
         for output in &mut busy {
-            output.reserve_for_replies(1_000, &mut buffer_pool);
+            output.take_buffer(&mut buffer_pool);
             assert_eq!(buffer_pool.bytes, buffer_pool.buffers.iter().map(Vec::capacity).sum::<usize>());
             assert!(output.unsent().is_empty());
         }

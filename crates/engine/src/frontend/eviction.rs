@@ -1,5 +1,5 @@
 //! The rule by which a connection is closed to free memory: it holds some of a [`Resource`], others wait for that resource, and
-//! its client has made no progress for [`STALL_MS`].
+//! its client has made no progress for [`STALL_MS`], or has taken a whole session timeout to send one request.
 
 use std::cmp::Reverse;
 
@@ -8,6 +8,7 @@ use ostler_types::time::{Millis, MonoTime};
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd};
 use super::flow_control::ALLOWANCE;
+use super::request::ClientRequest;
 use crate::ConnToken;
 
 /// A client has stalled if, for this long, its socket has accepted no output, or it has sent less than [`ALLOWANCE`] of an
@@ -72,9 +73,7 @@ impl Frontend {
                 self.connections[token.id].output.discard();
                 self.flush(token.id);
             }
-            if self.can_resume() {
-                self.resume(now);
-            }
+            self.resume_if_ready(now);
         }
     }
 
@@ -96,7 +95,9 @@ impl Frontend {
         match resource {
             Resource::Input => connection.flow.reserved_input(),
             Resource::LongRequests => self.long_request_bytes(connection),
-            Resource::Requests => beyond(ALLOWANCE, connection.flow.deferred_bytes()),
+            Resource::Requests => {
+                beyond(ALLOWANCE, connection.queue().blocked().map(ClientRequest::held_bytes).sum())
+            }
             Resource::Output => {
                 let share = self.settings.unsent_limit / self.connections.len();
                 beyond(ALLOWANCE.min(share), connection.flow.counted_output())
@@ -115,7 +116,7 @@ impl Connection {
         }
         let is_sending = match resource {
             Resource::Input => true,
-            Resource::LongRequests => self.arriving_read.is_some(),
+            Resource::LongRequests => self.decoder.long_request().is_some(),
             Resource::Requests | Resource::Output | Resource::OldVersions => false,
         };
         // The client is not responsible for a pause.

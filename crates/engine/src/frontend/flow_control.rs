@@ -1,22 +1,20 @@
 //! Flow control: accounts for the requests and bytes that a frontend holds, pauses connections at the limits, and decides
 //! in which order they resume.
 //!
-//! The request queues and flags of a connection ([`ConnectionFlow`]) are private to this module. They change only through
+//! The request queue and flags of a connection ([`ConnectionFlow`]) are private to this module. They change only through
 //! [`FlowControl`], which updates the totals in the same step.
 
 mod budget;
 mod input;
 mod output;
 
-use std::collections::VecDeque;
-
 use ostler_fairness::{Accounts, Held};
-use ostler_types::ErrorCode;
 use ostler_types::time::MonoTime;
 
 use super::FrontendSettings;
-use super::connection::{Connection, Deferred, DeferredKind, InFlight, Pause, PipelinedRead, ReadEstimate};
+use super::connection::{Connection, Pause};
 use super::connections::Connections;
+use super::request_queue::{Entry, ReadEstimate, RequestQueue, Wait};
 use crate::{ConnId, ConnToken};
 
 use budget::{Budget, Permit, WaitQueue};
@@ -48,38 +46,10 @@ const MAX_BEHIND_LONG_REPLY: usize = 8;
 /// Bytes that the requests behind a [delayed](super::refusals) one may take before their connection is paused.
 const MAX_BEHIND_DELAYED: usize = 256 << 10;
 
-/// Sums over the estimates of pipelined reads.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Estimates {
-    reply_bytes: usize,
-    cost: u64,
-    /// Number of reads that may set a watch.
-    watching: usize,
-}
-
-impl Estimates {
-    fn add(&mut self, estimate: ReadEstimate) {
-        self.reply_bytes += estimate.reply_bytes;
-        self.cost += estimate.cost;
-        self.watching += usize::from(estimate.may_watch);
-    }
-
-    fn subtract(&mut self, estimate: ReadEstimate) {
-        self.reply_bytes -= estimate.reply_bytes;
-        self.cost -= estimate.cost;
-        self.watching -= usize::from(estimate.may_watch);
-    }
-}
-
 /// The flow control state of one connection.
 #[derive(Debug, Default)]
 pub(super) struct ConnectionFlow {
-    in_flight: VecDeque<InFlight>,
-    pipelined: VecDeque<PipelinedRead>,
-    estimates: Estimates,
-    deferred: VecDeque<Deferred>,
-    /// The deferred requests, while they are delayed.
-    parked: Held,
+    queue: RequestQueue,
     paused: Option<Pause>,
     /// Index in [`FlowControl::paused`], while paused.
     paused_at: usize,
@@ -88,8 +58,6 @@ pub(super) struct ConnectionFlow {
     is_runnable: bool,
     /// Set while deferred requests wait only because the client does not read its output.
     waits_for_own_output: bool,
-    /// Set while the connection is in the queue of [`FlowControl::output`].
-    waits_for_output_budget: bool,
     input: PartialInput,
     requests: Permit,
     output: Permit,
@@ -98,25 +66,9 @@ pub(super) struct ConnectionFlow {
 }
 
 impl ConnectionFlow {
-    /// Writes that await their result from the log, oldest first.
-    pub(super) fn in_flight(&self) -> &VecDeque<InFlight> {
-        &self.in_flight
-    }
-
-    /// Reads between and behind the writes in flight, oldest first.
-    pub(super) fn pipelined(&self) -> &VecDeque<PipelinedRead> {
-        &self.pipelined
-    }
-
-    /// First the reads whose replies have a reserved position in the output. Then the requests that have not been served yet,
-    /// oldest first, which arrived after all those in flight or pipelined.
-    pub(super) fn deferred(&self) -> &VecDeque<Deferred> {
-        &self.deferred
-    }
-
-    /// Number of unanswered requests.
-    pub(super) fn outstanding(&self) -> usize {
-        self.in_flight.len() + self.pipelined.len() + self.deferred.len()
+    #[inline]
+    pub(super) fn queue(&self) -> &RequestQueue {
+        &self.queue
     }
 
     pub(super) fn paused(&self) -> Option<Pause> {
@@ -133,29 +85,17 @@ impl ConnectionFlow {
         self.output.bytes()
     }
 
-    pub(super) fn waits_for_output_budget(&self) -> bool {
-        self.waits_for_output_budget
-    }
-
-    pub(super) fn deferred_bytes(&self) -> usize {
-        self.deferred.iter().map(Deferred::bytes).sum()
-    }
-
-    fn held_bytes(&self) -> usize {
-        let waiting = self.pipelined.iter().map(|read| &read.request).chain(&self.deferred);
-        self.in_flight.iter().map(|write| write.bytes).chain(waiting.map(Deferred::bytes)).sum()
-    }
-
     fn bytes_behind_delayed(&self) -> usize {
-        let first = self.deferred.front().map_or(0, Deferred::bytes);
-        self.parked.bytes.saturating_sub(first) + self.parked.requests * size_of::<Deferred>()
+        let Held { requests, bytes } = self.queue.parked();
+        let first = self.queue.first_blocked().map_or(0, |first| first.request.held_bytes());
+        bytes.saturating_sub(first) + requests * size_of::<Entry>()
     }
 
     /// Whether further requests must stay in the socket until a long reply is sent. They would use up the limit that all
     /// connections share.
     fn is_backed_up(&self) -> bool {
-        self.deferred.len() > MAX_BEHIND_LONG_REPLY
-            && (self.waits_for_output_budget || matches!(self.deferred[0].kind, DeferredKind::LongReply(_)))
+        self.queue.blocked_len() > MAX_BEHIND_LONG_REPLY
+            && (self.queue.waits_for(Wait::OutputBudget) || self.queue.waits_for(Wait::LongReply))
     }
 }
 
@@ -168,8 +108,6 @@ impl ConnectionFlow {
 /// * The wait queues contain no removed connection.
 /// * An open connection that is paused for [`Pause::Capacity`] or [`Pause::Input`] is in the matching queue.
 /// * A connection with `is_runnable` is in `runnable`.
-/// * The writes in flight on a connection have consecutive sequence numbers.
-/// * A connection has pipelined reads only while it has writes in flight.
 #[derive(Debug, Default)]
 pub(super) struct FlowControl {
     /// Number of requests that are in flight, pipelined or deferred.
@@ -187,7 +125,7 @@ pub(super) struct FlowControl {
     requests: Budget,
     /// The part of them that is delayed. It may stay for minutes, and so must not use up the limits of other connections.
     parked: Held,
-    estimates: Estimates,
+    estimates: ReadEstimate,
     /// Unsent output.
     output: Budget,
     /// The part of it that is watch events.
@@ -213,92 +151,41 @@ impl FlowControl {
         self.requests.used()
     }
 
-    pub(super) fn push_in_flight(&mut self, connection: &mut Connection, write: InFlight) {
-        debug_assert!(
-            connection.flow.in_flight.back().is_none_or(|last| last.sequence.next() == write.sequence),
-            "sequence numbers are consecutive"
-        );
-        self.charge(connection, write.bytes);
-        connection.flow.in_flight.push_back(write);
-    }
-
-    /// Removes the oldest write. After the last one, the reads behind it become the first unserved deferred requests.
-    pub(super) fn pop_in_flight(&mut self, connection: &mut Connection) -> Option<InFlight> {
-        let write = connection.flow.in_flight.pop_front()?;
-        self.release(connection, 1, write.bytes);
-        let flow = &mut connection.flow;
-        debug_assert!(
-            flow.pipelined.front().is_none_or(|read| read.after >= write.sequence),
-            "invariant 7b: the reads before a write are served before it is answered"
-        );
-        if flow.in_flight.is_empty() {
-            while let Some(read) = flow.pipelined.pop_back() {
-                self.estimates.subtract(read.estimate);
-                flow.estimates.subtract(read.estimate);
-                flow.deferred.insert(connection.output.reserved(), read.request);
-            }
+    /// Changes a connection's queue, and the totals with it. A change either adds requests or removes them.
+    #[inline]
+    pub(super) fn update_queue<T>(
+        &mut self,
+        Connection { flow, holder, .. }: &mut Connection,
+        change: impl FnOnce(&mut RequestQueue) -> T,
+    ) -> T {
+        let queue = &mut flow.queue;
+        let (held, parked, estimates) = (queue.held(), queue.parked(), queue.estimates());
+        let result = change(queue);
+        self.estimates.replace(estimates, queue.estimates());
+        if queue.parked() != parked {
+            self.parked.requests = self.parked.requests + queue.parked().requests - parked.requests;
+            self.parked.bytes = self.parked.bytes + queue.parked().bytes - parked.bytes;
         }
-        Some(write)
-    }
-
-    pub(super) fn push_pipelined(&mut self, connection: &mut Connection, read: PipelinedRead) {
-        self.charge(connection, read.request.bytes());
-        self.estimates.add(read.estimate);
-        connection.flow.estimates.add(read.estimate);
-        connection.flow.pipelined.push_back(read);
-    }
-
-    pub(super) fn pop_pipelined(&mut self, connection: &mut Connection) -> Option<PipelinedRead> {
-        let read = connection.flow.pipelined.pop_front()?;
-        self.release(connection, 1, read.request.bytes());
-        self.estimates.subtract(read.estimate);
-        connection.flow.estimates.subtract(read.estimate);
-        Some(read)
+        let Held { requests, bytes } = queue.held();
+        let difference =
+            Held { requests: requests.abs_diff(held.requests), bytes: bytes.abs_diff(held.bytes) };
+        if requests > held.requests {
+            self.accounts.hold(holder, difference);
+        } else {
+            self.accounts.release(holder, difference);
+        }
+        self.outstanding = self.outstanding + requests - held.requests;
+        self.requests.resize(&mut flow.requests, bytes);
+        result
     }
 
     /// The cost of a connection's pipelined reads, and of all.
     pub(super) fn pipelined_cost(&self, connection: &Connection) -> (u64, u64) {
-        (connection.flow.estimates.cost, self.estimates.cost)
+        (connection.queue().estimates().cost.into(), self.estimates.cost.into())
     }
 
     pub(super) fn has_watching_reads(&self) -> bool {
         self.estimates.watching > 0
-    }
-
-    /// Queues a pipelined read that has been served by reserving the next position in the output.
-    pub(super) fn push_reserved(&mut self, connection: &mut Connection, request: Deferred) {
-        self.charge(connection, request.bytes());
-        connection.flow.deferred.insert(connection.output.reserved(), request);
-        connection.output.hold_back();
-    }
-
-    /// Queues a request that has just arrived.
-    pub(super) fn push_deferred(&mut self, connection: &mut Connection, request: Deferred) {
-        self.charge(connection, request.bytes());
-        if connection.refusals.is_delayed() {
-            let Held { requests, bytes } = connection.flow.parked;
-            self.set_parked(
-                &mut connection.flow,
-                Held { requests: requests + 1, bytes: bytes + request.bytes() },
-            );
-        }
-        connection.flow.deferred.push_back(request);
-    }
-
-    /// Exempts the deferred requests from the shared limits, until one of them is served.
-    pub(super) fn park(&mut self, Connection { flow, holder, .. }: &mut Connection) {
-        // The deferred queue may stay long for minutes, while the other two drain.
-        let ahead = flow.pipelined.iter().map(|read| read.request.bytes());
-        let bytes =
-            holder.bytes() - flow.in_flight.iter().map(|write| write.bytes).chain(ahead).sum::<usize>();
-        debug_assert_eq!(holder.bytes(), flow.held_bytes());
-        self.set_parked(flow, Held { requests: flow.deferred.len(), bytes });
-    }
-
-    fn set_parked(&mut self, flow: &mut ConnectionFlow, new: Held) {
-        let old = std::mem::replace(&mut flow.parked, new);
-        self.parked.requests = self.parked.requests - old.requests + new.requests;
-        self.parked.bytes = self.parked.bytes - old.bytes + new.bytes;
     }
 
     /// Whether a request of `bytes` can be delayed without taking memory that other connections need.
@@ -308,7 +195,7 @@ impl FlowControl {
 
     /// Whether delayed requests take more memory than they may, and those of this connection are large.
     pub(super) fn has_parked_too_much(&self, flow: &ConnectionFlow, settings: &FrontendSettings) -> bool {
-        self.parked.bytes > settings.held_limit && flow.parked.bytes > LARGE_REQUEST
+        self.parked.bytes > settings.held_limit && flow.queue.parked().bytes > LARGE_REQUEST
     }
 
     /// The bytes that count against the shared limit.
@@ -316,58 +203,17 @@ impl FlowControl {
         self.requests.used().saturating_sub(self.parked.bytes.min(settings.held_limit))
     }
 
-    /// Queues a request that was next to be served and has to wait after all.
-    pub(super) fn push_deferred_front(&mut self, connection: &mut Connection, request: Deferred) {
-        self.charge(connection, request.bytes());
-        connection.flow.deferred.push_front(request);
-    }
-
-    pub(super) fn pop_deferred(&mut self, connection: &mut Connection) -> Option<Deferred> {
-        self.set_parked(&mut connection.flow, Held::default());
-        connection.flow.deferred.pop_front().inspect(|request| self.release(connection, 1, request.bytes()))
-    }
-
-    /// Stores the result of the snapshot read at the front of the queue. Returns `false` if no such read is pending.
-    pub(super) fn complete_snapshot_read(
-        &mut self,
-        connection: &mut Connection,
-        result: Result<Vec<u8>, ErrorCode>,
-    ) -> bool {
-        let front = connection.flow.deferred.front_mut();
-        let Some(Deferred { kind: DeferredKind::Snapshot(slot @ None), .. }) = front else { return false };
-        let bytes = result.as_ref().map_or(0, Vec::len);
-        *slot = Some(result);
-        self.requests.grow(&mut connection.flow.requests, bytes);
-        self.accounts.hold(&mut connection.holder, Held { requests: 0, bytes });
-        true
-    }
-
     /// Removes a connection from the table and releases everything that is counted for it.
     pub(super) fn remove(&mut self, connections: &mut Connections, id: ConnId) -> Connection {
         self.unpause(connections, id);
         self.release_input(&mut connections[id]);
         let mut connection = connections.remove(id);
-        let (requests, bytes) = (connection.flow.outstanding(), connection.flow.requests.bytes());
-        self.release(&mut connection, requests, bytes);
-        self.set_parked(&mut connection.flow, Held::default());
+        self.update_queue(&mut connection, |queue| *queue = RequestQueue::default());
         self.accounts.close(&mut connection.holder);
-        connection.flow.pipelined.iter().for_each(|read| self.estimates.subtract(read.estimate));
         self.output.release(&mut connection.flow.output);
         self.events -= connection.flow.events;
         self.stop_waiting(&mut connection);
         connection
-    }
-
-    fn charge(&mut self, connection: &mut Connection, bytes: usize) {
-        self.accounts.hold(&mut connection.holder, Held { requests: 1, bytes });
-        self.outstanding += 1;
-        self.requests.grow(&mut connection.flow.requests, bytes);
-    }
-
-    fn release(&mut self, connection: &mut Connection, requests: usize, bytes: usize) {
-        self.accounts.release(&mut connection.holder, Held { requests, bytes });
-        self.outstanding -= requests;
-        self.requests.shrink(&mut connection.flow.requests, bytes);
     }
 }
 
@@ -396,7 +242,7 @@ impl FlowControl {
             Some(Pause::Output)
         } else if connection.refusals.is_delayed() {
             (connection.flow.bytes_behind_delayed() > MAX_BEHIND_DELAYED).then_some(Pause::Share)
-        } else if connection.flow.outstanding() > 0
+        } else if !connection.queue().is_empty()
             && !self.has_capacity(settings, long_replies)
             && !self.is_within_share(connection, 0, settings)
         {
@@ -438,7 +284,7 @@ impl FlowControl {
         reply_bytes: usize,
         settings: &FrontendSettings,
     ) -> bool {
-        let own = connection.output.len() + connection.flow.estimates.reply_bytes + reply_bytes;
+        let own = connection.output.len() + connection.queue().estimates().reply_bytes + reply_bytes;
         let all = self.output.used() + self.estimates.reply_bytes + reply_bytes;
         own <= pipelined_output_limit(settings) && all <= settings.unsent_limit / 2
     }
@@ -459,14 +305,16 @@ impl FlowControl {
         self.requests.waiting.has_other_than(holder) && self.shared_bytes(settings) >= held_limit(settings)
     }
 
-    /// Whether the first connection of some wait queue can resume.
-    pub(super) fn can_resume(
+    /// Whether a connection is runnable, or the first of some wait queue can resume.
+    #[inline]
+    pub(super) fn has_ready(
         &self,
         connections: &Connections,
         settings: &FrontendSettings,
         long_replies: usize,
     ) -> bool {
-        (!self.output.waiting.is_empty() && !self.is_over_output_limit(settings))
+        !self.runnable.is_empty()
+            || (!self.output.waiting.is_empty() && !self.is_over_output_limit(settings))
             || (!self.requests.waiting.is_empty() && self.has_capacity(settings, long_replies))
             || (!self.large_queue.is_empty() && self.fits_large_request(settings))
             || self.can_grant_input(connections, settings)
@@ -516,7 +364,7 @@ impl FlowControl {
             flow.paused_at = self.paused.len();
             self.paused.push(token.id);
         }
-        if why == Pause::Capacity && flow.outstanding() == 0 {
+        if why == Pause::Capacity && flow.queue.is_empty() {
             self.large_queue.push(*token);
         }
         match why {
@@ -555,7 +403,7 @@ impl FlowControl {
         for queue in [&mut input.waiting, &mut requests.waiting, &mut output.waiting, large_queue] {
             queue.remove(connection.token);
         }
-        connection.flow.waits_for_output_budget = false;
+        connection.flow.queue.wake(Wait::OutputBudget);
     }
 
     pub(super) fn make_runnable(&mut self, connection: &mut Connection) {
@@ -563,10 +411,6 @@ impl FlowControl {
             connection.flow.is_runnable = true;
             self.runnable.push(connection.token.id);
         }
-    }
-
-    pub(super) fn has_runnable(&self) -> bool {
-        !self.runnable.is_empty()
     }
 
     /// Dequeues the next connection that can make progress. Large requests are first, then reads that wait for the output budget,
@@ -589,7 +433,7 @@ impl FlowControl {
             // A client that has just read its output is runnable, and would take the memory that it has freed.
             if !self.output.waiting.is_empty() && !self.is_over_output_limit(settings) {
                 let id = self.output.waiting.pop()?.id;
-                connections[id].flow.waits_for_output_budget = false;
+                connections[id].flow.queue.wake(Wait::OutputBudget);
                 return Some(Ready::Deferred(id));
             }
             if let Some(id) = self.runnable.pop() {
@@ -625,14 +469,20 @@ impl FlowControl {
     pub(super) fn check_invariants(&self, connections: &Connections) {
         let sum =
             |of: &dyn Fn(&ConnectionFlow) -> usize| connections.iter().map(|c| of(&c.flow)).sum::<usize>();
-        debug_assert_eq!(self.outstanding, sum(&ConnectionFlow::outstanding));
-        debug_assert_eq!(self.parked.requests, sum(&|flow| flow.parked.requests));
-        debug_assert_eq!(self.parked.bytes, sum(&|flow| flow.parked.bytes));
-        debug_assert_eq!(self.requests.used(), sum(&ConnectionFlow::held_bytes));
-        debug_assert_eq!(self.estimates.reply_bytes, sum(&|flow| flow.estimates.reply_bytes));
-        debug_assert_eq!(self.estimates.watching, sum(&|flow| flow.estimates.watching));
+        debug_assert_eq!(self.outstanding, sum(&|flow| flow.queue.len()));
+        debug_assert_eq!(self.parked.requests, sum(&|flow| flow.queue.parked().requests));
+        debug_assert_eq!(self.parked.bytes, sum(&|flow| flow.queue.parked().bytes));
+        debug_assert_eq!(self.requests.used(), sum(&|flow| flow.queue.held().bytes));
+        debug_assert_eq!(self.estimates.reply_bytes, sum(&|flow| flow.queue.estimates().reply_bytes));
+        debug_assert_eq!(
+            self.estimates.watching as usize,
+            sum(&|flow| flow.queue.estimates().watching as usize)
+        );
         debug_assert_eq!(self.output.used(), sum(&ConnectionFlow::counted_output));
-        debug_assert_eq!(self.output.waiting.len(), sum(&|flow| usize::from(flow.waits_for_output_budget)));
+        debug_assert_eq!(
+            self.output.waiting.len(),
+            sum(&|flow| flow.queue.waits_for(Wait::OutputBudget).into())
+        );
         debug_assert_eq!(self.events, sum(&|flow| flow.events));
         debug_assert_eq!(self.input.used(), sum(&ConnectionFlow::reserved_input));
         debug_assert_eq!(self.unreserved_input, sum(&|flow| flow.input.unreserved));
@@ -641,8 +491,8 @@ impl FlowControl {
         for connection in connections.iter() {
             let flow = &connection.flow;
             debug_assert!(flow.paused.is_none() || self.paused[flow.paused_at] == connection.token.id);
-            debug_assert!(flow.pipelined.is_empty() || !flow.in_flight.is_empty());
-            debug_assert!(!flow.pipelined.is_empty() || flow.estimates == Estimates::default());
+            flow.queue.check_invariants();
+            debug_assert_eq!(connection.holder.bytes(), flow.queue.held().bytes);
             debug_assert!(
                 !waits_for(connection, Pause::Capacity) || self.requests.waiting.contains(connection.token)
             );
@@ -681,7 +531,7 @@ impl FlowControl {
             ("requests", *outstanding),
             ("clients with requests", accounts.busy_groups()),
             ("bytes of requests", requests.used()),
-            ("estimates of pipelined reads", estimates.reply_bytes + estimates.watching),
+            ("estimates of pipelined reads", estimates.reply_bytes + estimates.watching as usize),
             ("bytes reserved for unfinished requests", input.used()),
             ("bytes counted for released input", unreserved_input.saturating_sub(buffered)),
             ("connections in the input queue", input.waiting.len()),

@@ -1,18 +1,16 @@
 //! Estimates the memory that a write needs before it enters the log. Once it is committed, every server must apply it,
 //! and again at each restart.
 //!
-//! [`WriteRequest::for_each`] reduces every request to [`Step`]s. Its matches have no wildcard, so a new operation does not compile until
-//! it is classified. Freed memory is credited only where the request fails as a whole unless it frees that memory.
+//! Freed memory is credited only where the request fails as a whole unless it frees that memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_fairness::FanOut;
 use ostler_tree::{MAX_UNDOABLE_REMOVALS, State, enclosing_subtree, footprint};
 use ostler_types::{AuthId, CreateMode, Perms};
-use ostler_wire::keeper::{AnyWrite, Write, Writes};
-use ostler_wire::multi::WriteOp;
-use ostler_wire::{AclEntry, Create, Request};
+use ostler_wire::{AclEntry, Create};
 
+use super::write_request::{Step, WriteRequest};
 use crate::operation::to_acl;
 
 /// Quotas may be set while memory is short, because they stop an application from growing further.
@@ -27,13 +25,6 @@ const REMOVAL_BYTES: u64 = 500;
 const COPIES: u64 = 4;
 /// Maximum number of znodes that are visited to estimate the work of the recursive deletes of one request.
 const ESTIMATED_REMOVALS: u64 = 4_096;
-
-/// A write in either protocol.
-#[derive(Clone, Copy)]
-pub(super) enum WriteRequest<'r> {
-    ZooKeeper(&'r Request<'r>),
-    Keeper(&'r Writes<'r>),
-}
 
 /// Upper bounds for the memory of a write, in bytes, and an estimate of its work.
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,138 +41,22 @@ pub(super) struct Cost {
     pub(super) events: u64,
 }
 
-/// The effect of one operation on memory.
-pub(super) enum Step<'r> {
-    Create(&'r Create<'r>),
-    SetData {
-        path: &'r str,
-        data: Option<&'r [u8]>,
-    },
-    SetAcl {
-        path: &'r str,
-        acl: Option<&'r [AclEntry<'r>]>,
-    },
-    /// Fails unless it deletes the znode.
-    Delete {
-        path: &'r str,
-    },
-    /// May succeed without deleting anything.
-    TryDelete {
-        path: &'r str,
-    },
-    /// Deletes a subtree of at most `limit` znodes. May succeed without deleting anything.
-    DeleteSubtree {
-        path: &'r str,
-        limit: u32,
-    },
-    Check {
-        path: &'r str,
-        needs_znode: bool,
-    },
-}
-
-impl<'r> Step<'r> {
-    fn of(write: &'r WriteOp<'r>) -> Step<'r> {
-        match write {
-            WriteOp::Create(create) => Step::Create(create),
-            WriteOp::Delete { path, .. } => Step::Delete { path },
-            WriteOp::SetData { path, data, .. } => Step::SetData { path, data: *data },
-            WriteOp::Check { path, .. } => Step::Check { path, needs_znode: true },
-        }
-    }
-
-    pub(super) fn path(&self) -> &'r str {
-        match *self {
-            Step::Create(create) => &create.path,
-            Step::SetData { path, .. }
-            | Step::SetAcl { path, .. }
-            | Step::Delete { path }
-            | Step::TryDelete { path }
-            | Step::DeleteSubtree { path, .. }
-            | Step::Check { path, .. } => path,
-        }
-    }
-
-    fn of_keeper(write: &'r Write<'r>) -> Step<'r> {
-        match write {
-            Write::CreateIfNotExists(create) => Step::Create(create),
-            Write::RemoveRecursive { path, limit } => Step::DeleteSubtree { path, limit: *limit },
-            Write::TryRemove { path, .. } => Step::TryDelete { path },
-            Write::CheckNotExists { path, .. } => Step::Check { path, needs_znode: false },
-            Write::CheckStat { path, .. } => Step::Check { path, needs_znode: true },
-        }
-    }
-}
-
-impl<'r> WriteRequest<'r> {
-    pub(super) fn for_each(self, mut visit: impl FnMut(Step<'r>)) {
-        match self {
-            WriteRequest::Keeper(Writes::One(write)) => visit(Step::of_keeper(write)),
-            WriteRequest::Keeper(Writes::Multi(writes)) => writes.iter().for_each(|write| match write {
-                AnyWrite::ZooKeeper(write) => visit(Step::of(write)),
-                AnyWrite::Keeper(write) => visit(Step::of_keeper(write)),
-            }),
-            WriteRequest::ZooKeeper(request) => match request {
-                Request::Create(create) => visit(Step::Create(create)),
-                Request::Delete { path, .. } => visit(Step::Delete { path }),
-                Request::SetData { path, data, .. } => visit(Step::SetData { path, data: *data }),
-                Request::SetAcl { path, acl, .. } => visit(Step::SetAcl { path, acl: acl.as_deref() }),
-                Request::Multi(writes) => writes.iter().map(Step::of).for_each(visit),
-                // A reconfig replaces one list of at most 254 members, and is needed to replace a server with too
-                // little memory.
-                Request::Reconfig { .. } => {}
-                // Closing a session only deletes.
-                Request::CloseSession => {}
-                // These never enter the log as writes.
-                Request::Exists { .. }
-                | Request::GetData { .. }
-                | Request::GetAcl { .. }
-                | Request::GetChildren { .. }
-                | Request::GetChildren2 { .. }
-                | Request::GetEphemerals { .. }
-                | Request::GetAllChildrenNumber { .. }
-                | Request::MultiRead(_)
-                | Request::Sync { .. }
-                | Request::Ping
-                | Request::Check
-                | Request::CheckWatches { .. }
-                | Request::RemoveWatches { .. }
-                | Request::AddWatch { .. }
-                | Request::SetWatches(_)
-                | Request::SetWatches2 { .. }
-                | Request::Auth { .. }
-                | Request::Sasl { .. }
-                | Request::WhoAmI
-                | Request::DeleteContainer
-                | Request::CreateSession => {}
-            },
-        }
-    }
-
-    /// Returns the cost for a client with the identities `auth`. Without the state, a recursive delete is charged its
-    /// limit.
-    pub(super) fn cost(self, auth: &[AuthId], state: Option<&State>) -> Cost {
-        let mut cost = Cost::default();
-        let (mut removable, mut last_removal) = (MAX_UNDOABLE_REMOVALS, None);
+impl WriteRequest<'_> {
+    /// Returns the cost for a client with the identities `auth`, without the [removals](Self::add_removals) of recursive deletes.
+    #[inline]
+    pub(super) fn cost(&self, auth: &[AuthId], fan_out: &FanOut) -> Cost {
+        let mut cost = Cost { events: self.events(fan_out), ..Cost::default() };
         self.for_each(|step| {
-            // A recursive delete needs undo records only if another operation follows it.
-            if let Some((path, limit)) = last_removal.take() {
-                let most = removable.min(limit);
-                let znodes = state.map_or(most, |state| state.subtree_size(path, most as usize) as u32);
-                removable -= znodes;
-                cost.transient += u64::from(znodes) * REMOVAL_BYTES;
-            }
             let (znode, data, acl) = match step {
                 Step::Create(Create { path, data, acl, .. }) => {
                     (footprint::ZNODE + path.len() as u64, taken(*data) as u64, acl.as_deref())
                 }
                 Step::SetData { data, .. } => (0, taken(data) as u64, None),
                 Step::SetAcl { acl, .. } => (0, 0, acl),
-                Step::DeleteSubtree { path, limit } => {
-                    last_removal = Some((path, limit));
-                    (0, 0, None)
-                }
-                Step::Delete { .. } | Step::TryDelete { .. } | Step::Check { .. } => (0, 0, None),
+                Step::Delete { .. }
+                | Step::TryDelete { .. }
+                | Step::DeleteSubtree { .. }
+                | Step::Check { .. } => (0, 0, None),
             };
             let acl = acl.map_or(0, |entries| of_acl(entries, auth));
             cost.znodes += 1;
@@ -194,7 +69,7 @@ impl<'r> WriteRequest<'r> {
 
     /// Estimates the watch events, without those for the descendants in a recursive delete.
     #[inline]
-    pub(super) fn events(self, fan_out: &FanOut) -> u64 {
+    fn events(&self, fan_out: &FanOut) -> u64 {
         let mut events = 0;
         if !fan_out.is_empty() {
             self.for_each(|step| {
@@ -211,12 +86,19 @@ impl<'r> WriteRequest<'r> {
         events
     }
 
-    /// Adds an estimate of the znodes that recursive deletes remove, and of their events. If `may_appear` is set, writes in flight may
+    /// Adds an estimate of the znodes that recursive deletes remove, and of their memory and events. If `may_appear` is set, writes in flight may
     /// still create a missing subtree.
-    pub(super) fn add_removals(self, cost: &mut Cost, state: &State, fan_out: &FanOut, may_appear: bool) {
-        let mut znodes = 0;
+    pub(super) fn add_removals(&self, cost: &mut Cost, state: &State, fan_out: &FanOut, may_appear: bool) {
+        let (mut znodes, mut removable, mut last_removal) = (0, MAX_UNDOABLE_REMOVALS, None);
         self.for_each(|step| {
+            // A recursive delete needs undo records only if another operation follows it.
+            if let Some((path, limit)) = last_removal.take() {
+                let undoable = state.subtree_size(path, removable.min(limit) as usize) as u32;
+                removable -= undoable;
+                cost.transient += u64::from(undoable) * REMOVAL_BYTES;
+            }
             if let Step::DeleteSubtree { path, limit } = step {
+                last_removal = Some((path, limit));
                 let most = ESTIMATED_REMOVALS.saturating_sub(znodes).min(limit.into());
                 let children = state.lookup(path).map(|top| top.children().len() as u64);
                 let removed = match children {
@@ -231,37 +113,10 @@ impl<'r> WriteRequest<'r> {
         cost.znodes += znodes;
     }
 
-    /// Visits the path of each operation, or the empty path if there is none.
-    pub(super) fn for_each_path(self, mut visit: impl FnMut(&'r str)) {
-        let mut is_empty = true;
-        self.for_each(|step| {
-            is_empty = false;
-            visit(step.path());
-        });
-        if is_empty {
-            visit("");
-        }
-    }
-
-    /// Returns the first result of `find` for the paths at which the write stores something.
-    pub(super) fn find_stored<T>(self, mut find: impl FnMut(&str) -> Option<T>) -> Option<T> {
-        let mut found = None;
-        self.for_each(|step| match step {
-            _ if found.is_some() => {}
-            Step::Create(create) => found = find(&create.path),
-            Step::SetData { path, .. } | Step::SetAcl { path, .. } => found = find(path),
-            Step::Delete { .. }
-            | Step::TryDelete { .. }
-            | Step::DeleteSubtree { .. }
-            | Step::Check { .. } => {}
-        });
-        found
-    }
-
     /// Reports the change in znodes and in bytes of data by each operation. Stops at the first that lacks its permission or its
     /// znode, so that the client gets that error.
     pub(super) fn for_each_size_change(
-        self,
+        &self,
         auth: &[AuthId],
         state: &State,
         mut visit: impl FnMut(&str, i64, i64),
@@ -313,7 +168,7 @@ impl<'r> WriteRequest<'r> {
     }
 
     /// Whether the write may make the tree larger. This expands ACLs, so check the [cost](Self::cost) first.
-    pub(super) fn grows(self, auth: &[AuthId], state: &State) -> bool {
+    pub(super) fn grows(&self, auth: &[AuthId], state: &State) -> bool {
         let mut growth = Growth {
             state,
             auth,

@@ -98,9 +98,9 @@ impl Frontend {
     /// four-letter word: `nc` closes its side at the end of its input, and then reads.
     pub fn input_ended(&mut self, id: ConnId) -> bool {
         let Some(connection) = self.connections.get_mut(id) else { return false };
-        if matches!(connection.phase, Phase::Fresh) && is_four_letter_word(&connection.input) {
+        if matches!(connection.phase, Phase::Fresh) && is_four_letter_word(connection.decoder.buffer()) {
             // No argument will follow.
-            let word = std::mem::take(&mut connection.input);
+            let word = connection.decoder.take_buffer();
             self.take_four_letter_word(id, word);
         }
         matches!(self.connections[id].phase, Phase::Text)
@@ -110,10 +110,9 @@ impl Frontend {
         let Ok(request) = ConnectRequest::decode(payload) else {
             return self.close(id, ConnectionEnd::BadHandshake);
         };
-        self.stats.received.add(1);
+        self.count_received(id);
         self.stats.connect_requests.add(1);
         let connection = &mut self.connections[id];
-        connection.stats.received += 1;
         connection.refusals.wants_exact_errors =
             self.settings.admission.sends_exact_errors() || is_ostler_client(&request);
         let token = connection.token;
@@ -183,8 +182,7 @@ impl Frontend {
         {
             // Another server may have just created the session, offered a secret, or shown the client a later state.
             self.connections[id].phase = Phase::Checking(Box::new(checking));
-            self.barriers.add(token);
-            return self.stats.barriers.set(self.barriers.len() as u64);
+            return self.add_barrier(token);
         }
         self.validate_reconnect(id, checking, state);
     }
@@ -347,7 +345,7 @@ impl Frontend {
             if connecting.attach { &self.stats.sessions_attached } else { &self.stats.sessions_created };
         opened.add(1);
         // Requests that the client pipelined after its ConnectRequest can be served now.
-        if !self.connections[id].input.is_empty()
+        if !self.connections[id].decoder.buffer().is_empty()
             || self.connections[id].flow.paused().is_some()
             || self.connections[id].transport.is_some()
         {

@@ -5,7 +5,7 @@ use ostler_types::time::MonoTime;
 use ostler_wire::OpCode;
 
 use super::Frontend;
-use super::request::is_write;
+use super::operation::Kind;
 use crate::ConnToken;
 
 /// The replies that have not been timed yet.
@@ -23,7 +23,7 @@ struct Origin {
 impl UntimedReplies {
     #[inline]
     pub(super) fn push(&mut self, connection: ConnToken, op: OpCode, received: MonoTime) {
-        let is_logged = is_write(op) || matches!(op, OpCode::CreateSession | OpCode::CloseSession);
+        let is_logged = matches!(Kind::of(op), Kind::Write | Kind::Close) || op == OpCode::CreateSession;
         let origin = Origin { connection, received, is_logged };
         match self.0.last_mut() {
             Some((last, count)) if *last == origin => *count += 1,

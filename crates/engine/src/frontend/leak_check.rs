@@ -39,6 +39,7 @@ impl Frontend {
             lease_checks: _,
             long_replies,
             published: _,
+            has_keeper_writes: _,
             replays,
             proxy_support: _,
             counted_sessions: _,
@@ -66,12 +67,8 @@ impl Frontend {
             ("overdue disconnects", disconnects.iter().filter(|(_, deadline)| *deadline < now).count()),
             ("long replies", long_replies.len()),
             ("replays", count(|connection| connection.replay().is_some()) + usize::from(replays.is_paused)),
-            ("connections with a partial long read", count(|connection| connection.arriving_read.is_some())),
-            ("connections with unread requests", count(|connection| !connection.input.is_empty())),
-            (
-                "connections with a partial setWatches",
-                count(|connection| connection.arriving_watches.is_some()),
-            ),
+            ("connections with a streamed request", count(|connection| connection.decoder.is_streaming())),
+            ("connections with unread requests", count(|connection| !connection.decoder.buffer().is_empty())),
             (
                 "connections that wait for their session",
                 count(|connection| matches!(connection.phase, Phase::Connecting(_) | Phase::Checking(_))),

@@ -64,9 +64,7 @@ impl Frontend {
                 LeaseState::Valid | LeaseState::Suspended => {}
             }
         }
-        if self.flow.has_runnable() {
-            self.resume(now);
-        }
+        self.resume_if_ready(now);
     }
 
     fn lease_state(&self, id: ConnId, now: MonoTime) -> LeaseState {

@@ -1,4 +1,4 @@
-//! SASL authentication: an exchange of tokens that gives the connection a user. This module also rejects
+//! Authentication by `addauth`, and by SASL: an exchange of tokens that gives the connection a user. This module also rejects
 //! unauthenticated clients if the settings require authentication.
 
 use std::fmt;
@@ -9,8 +9,12 @@ use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
 use ostler_wire::keeper::FEATURE_FLAGS;
 use ostler_wire::{OpCode, ReplyWriter, Request, RequestHeader, frame};
 
+use super::request::ClientRequest;
 use super::{ConnectionEnd, Effect, Frontend};
 use crate::{ConnId, ConnToken};
+
+/// The `addauth` scheme that selects the read consistency. It grants no identity.
+const OWN_SCHEME: &str = "ostler";
 
 /// The SASL state of a connection.
 #[derive(Debug)]
@@ -56,6 +60,55 @@ impl LoginStep {
 }
 
 impl Frontend {
+    /// Handles `addauth` or a SASL token.
+    pub(super) fn authenticate(&mut self, id: ConnId, request: &ClientRequest<'_>, now: MonoTime) {
+        let (xid, op) = (request.xid, request.operation.nearest());
+        let (scheme, text) = match Request::decode(op, &request.body, self.settings.limits) {
+            Ok(Request::Auth { scheme, auth }) => (scheme.unwrap_or_default(), auth.unwrap_or_default()),
+            Ok(Request::Sasl { token }) => return self.take_login(id, xid, token.unwrap_or_default(), now),
+            Ok(_) | Err(_) => return self.close(id, ConnectionEnd::BadFrame),
+        };
+        let is_accepted = if scheme == OWN_SCHEME {
+            self.take_own_auth(id, text)
+        } else {
+            let ids = self.settings.auth.authenticate(&scheme, text, self.connections[id].peer.ip());
+            ids.is_some_and(|ids| self.add_identities(id, ids))
+        };
+        let error = (!is_accepted).then_some(ErrorCode::AuthFailed);
+        ReplyWriter::begin(self.connections[id].output.bytes(), xid, Zxid(0), error);
+        self.answered(id, op, xid, Zxid(0), now, now);
+        if !is_accepted {
+            if scheme != OWN_SCHEME {
+                self.audit_login(id, format_args!("addauth {scheme:?} is refused"));
+            }
+            self.stats.auth_failed.add(1);
+            self.close(id, ConnectionEnd::AuthFailed);
+        }
+    }
+
+    /// Handles `addauth ostler reads=linearizable` and `reads=local`, which select this connection's read consistency
+    /// and grant no identity. Returns whether the text is valid.
+    fn take_own_auth(&mut self, id: ConnId, text: &[u8]) -> bool {
+        let is_linearizable = match text {
+            b"reads=linearizable" => true,
+            b"reads=local" => false,
+            _ => return false,
+        };
+        self.connections[id].is_linearizable = is_linearizable;
+        true
+    }
+
+    /// Adds authenticated identities. Returns `false` if they exceed the size limit.
+    fn add_identities(&mut self, id: ConnId, ids: Vec<AuthId>) -> bool {
+        let connection = &mut self.connections[id];
+        let (before, added) = (connection.auth.len(), connection.add_identities(ids));
+        if connection.auth.len() > before && connection.has_replicated_session() {
+            let (session, generation) = (connection.session, connection.generation);
+            self.settings.recorder.identified(session, generation, &connection.auth);
+        }
+        added
+    }
+
     /// Handles the next SASL token of a client. A connection can log in once; later tokens fail.
     pub(super) fn take_login(&mut self, id: ConnId, xid: Xid, token: &[u8], now: MonoTime) {
         let Some(sasl) = &self.settings.auth.sasl else {
@@ -128,12 +181,10 @@ impl Frontend {
         required.is_empty() || self.connections[id].auth.iter().any(is_required)
     }
 
-    /// Rejects the request at the start of `rest` and closes the connection, unless the client is
-    /// [authenticated](Self::is_known) or the request is part of a login. Returns whether the request was rejected.
+    /// Rejects the request at the start of `rest` of a client that is not [authenticated](Self::is_authenticated), and closes the
+    /// connection, unless the request is part of a login. Returns whether the request was rejected.
+    #[cold]
     pub(super) fn refuse_unauthenticated(&mut self, id: ConnId, rest: &[u8], now: MonoTime) -> bool {
-        if self.is_authenticated(id) {
-            return false;
-        }
         let header = rest.get(frame::LENGTH_BYTES..).and_then(|rest| RequestHeader::decode(rest).ok());
         let Some((RequestHeader { xid, op }, body)) = header else { return false };
         let op = OpCode::from_code(op);

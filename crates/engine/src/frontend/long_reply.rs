@@ -1,6 +1,6 @@
-//! Reads whose reply can be long: multiRead, Keeper's lists, and getChildren of a znode with many children.
+//! Reads that do not finish in their first step: multiReads, lists and counts of many znodes.
 //!
-//! A short reply is built at once. For a long reply the state is [pinned](ostler_tree::Pin), the watches are set, and
+//! For such a *long reply* the state is [pinned](ostler_tree::Pin), the watches are set, and
 //! the reply reserves its position in the connection's output: later events and pings are held back behind it. The
 //! reply is then built in parts, one per iteration of the I/O thread's loop, so that other clients are not delayed.
 //! Concurrent writes do not affect it. A pipelined read that finds the output full takes the same path, whatever the length
@@ -18,26 +18,26 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ostler_fairness::{FairQueue, Size, Ticket};
-use ostler_tree::{Pin, State, View};
+use ostler_tree::{Pin, State};
 use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
-use ostler_types::{AuthId, ErrorCode, Xid};
-use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, Reads, ReplyForm, reply_head};
-use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
+use ostler_types::{AuthId, ErrorCode};
+use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, reply_head};
+use ostler_wire::{ReplyWriter, first_path};
 
 use super::Frontend;
-use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind};
-use super::read::read_acl;
-use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
-use super::request::RequestContext;
-use crate::{ConnId, ConnToken};
+use super::connection::{Connection, ConnectionEnd};
+use super::refusals::RESOURCES_EXHAUSTED;
+use super::request::{ClientRequest, RequestContext};
+use super::request_queue::Wait;
+use crate::ConnToken;
 
-use encoder::{Encoder, Part};
+use encoder::Part;
+pub(super) use encoder::ReadCursor;
 pub(super) use long_request::LongRequest;
 pub use long_request::ReadMemory;
-use long_request::Reservation;
-use outline::Outline;
-use source::Source;
+pub(super) use outline::{Outline, Query, is_settled};
+pub(super) use source::{Source, watch_modes};
 
 /// The server's value for [`FrontendSettings::children_at_once`](crate::FrontendSettings::children_at_once). At about
 /// 70 ns per name, dominated by cache misses, a step delays other clients by less than half a millisecond.
@@ -53,7 +53,7 @@ const MAX_ACTIVE_REPLIES: usize = 4;
 /// Old versions of znodes may take this fraction of the spare memory, if that is more than their fixed limit.
 const PINNED_IN_HEADROOM: u64 = 4;
 
-/// The long replies of a frontend. Their requests are at the front of their connections' deferred queues.
+/// The long replies of a frontend. Their requests are at the front of their connections' queues.
 #[derive(Default)]
 pub(super) struct LongReplies {
     /// Replies that have not started, at most one for each connection. Their cost is unknown, so all count the same.
@@ -75,11 +75,8 @@ impl LongReplies {
 /// A validated request.
 pub(super) struct ReadRequest {
     connection: ConnToken,
-    op: OpCode,
+    request: ClientRequest<'static>,
     outline: Outline,
-    body: Vec<u8>,
-    /// The memory reserved for a body that exceeds `jute.maxbuffer`.
-    reservation: Option<Reservation>,
 }
 
 /// A reply in progress, with its pinned state and its position in the output.
@@ -89,7 +86,7 @@ struct ActiveReply {
     /// The identities at the time of the pin.
     auth: Arc<[AuthId]>,
     /// Positioned after the bytes that are buffered or sent.
-    encoder: Encoder,
+    cursor: ReadCursor,
     stage: Stage,
     /// The later replies of the same connection.
     following: VecDeque<ActiveReply>,
@@ -100,8 +97,8 @@ enum Stage {
     Waiting,
     /// The frame so far, with a placeholder for its head.
     Buffering(Vec<u8>),
-    /// A second encoder runs ahead to the end. `bytes` includes the buffer.
-    Measuring { buffer: Vec<u8>, ahead: Encoder, bytes: usize },
+    /// A second cursor runs ahead to the end. `bytes` includes the buffer.
+    Measuring { buffer: Vec<u8>, ahead: ReadCursor, bytes: usize },
     /// The head is in the output.
     Sending { bytes: usize },
 }
@@ -134,61 +131,23 @@ enum Failure {
 }
 
 impl Frontend {
-    /// Whether a request is for a list of children that is too long for one step.
-    pub(super) fn is_long_list(&self, request: &Request<'_>, view: View<'_>) -> bool {
-        let (Request::GetChildren { path, .. } | Request::GetChildren2 { path, .. }) = request else {
-            return false;
+    /// Queues the reply to the read that is being served. One from a pin gets its position in the output at once.
+    pub(super) fn begin_long_reply(&mut self, cx: &RequestContext<'_>, request: ClientRequest<'_>) {
+        self.update_queue(cx.id, |queue| {
+            queue.begin_reply(request.released(request.held_bytes()), Wait::LongReply)
+        });
+        let outline = Outline::of(&request, &self.settings).expect("the first step has checked the request");
+        let &Connection { token: connection, ref holder, ref output, .. } = &self.connections[cx.id];
+        let request = ReadRequest { connection, request: request.into_owned(), outline };
+        let Some(pin) = cx.pin else {
+            return self.long_replies.queued.push(
+                Ticket::new(connection.serial, holder.class(), 1),
+                Size::Short,
+                request,
+            );
         };
-        view.lookup(path).is_some_and(|znode| {
-            let names = view.child_names(znode);
-            names.len() > self.settings.children_at_once || names.map(str::len).sum::<usize>() > PART_BYTES.1
-        })
-    }
-
-    /// Serves a request that is next in order and whose barrier has passed. `waiting` builds its queue entry if it is
-    /// blocked.
-    pub(super) fn serve_reads(
-        &mut self,
-        cx: RequestContext<'_>,
-        (op, code, is_keepers): (OpCode, i32, bool),
-        body: &[u8],
-        waiting: impl FnOnce() -> DeferredKind,
-    ) {
-        let RequestContext { id, state, .. } = cx;
-        let mut outline = Outline::new(code, is_keepers);
-        if !self.check_outline(cx, op, &mut outline, body) {
-            return;
-        }
-        if !outline::is_settled(Reads { code, body, limits: self.settings.limits }, state) {
-            return self.block_read(cx, waiting());
-        }
-        if !self.reply_at_once(cx, (op, is_keepers), &outline, body) {
-            let connection = self.connections[id].token;
-            self.enqueue(cx, ReadRequest { connection, op, outline, body: body.to_vec(), reservation: None });
-        }
-    }
-
-    /// Serves a pipelined read. If its reply cannot be added to the output now, it gets a reserved position there.
-    pub(super) fn serve_pinned_reads(
-        &mut self,
-        cx: RequestContext<'_>,
-        pin: &Pin,
-        (op, code, is_keepers): (OpCode, i32, bool),
-        body: &[u8],
-    ) {
-        let RequestContext { id, xid, received, .. } = cx;
-        let mut outline = Outline::new(code, is_keepers);
-        let is_answered = op != OpCode::GetAcl
-            && (!self.check_outline(cx, op, &mut outline, body)
-                || self.can_reply_at_once(id) && self.reply_at_once(cx, (op, is_keepers), &outline, body));
-        if is_answered {
-            return;
-        }
-        let (connection, kind) = (self.connections[id].token, DeferredKind::LongReply(body.len()));
-        let request = ReadRequest { connection, op, outline, body: body.into(), reservation: None };
-        let reply = self.begin_long_reply(request, pin.clone(), Stage::Waiting, cx.state);
-        let is_first = self.connections[id].output.reserved() == 0;
-        self.flow.push_reserved(&mut self.connections[id], Deferred { xid, received, kind });
+        let is_first = output.reserved() == 0;
+        let reply = self.activate(request, pin.clone(), Stage::Waiting, cx.state, cx.now);
         let active = &mut self.long_replies.active;
         if is_first {
             active.push_back(reply);
@@ -197,110 +156,9 @@ impl Frontend {
             first.expect("a reserved position has a reply").following.push_back(reply);
         }
         // The reply starts when the output is sent, which may now contain notices of its watches.
-        if self.connections[id].is_proxied() {
-            self.flush(id);
+        if self.connections[cx.id].is_proxied() {
+            self.flush(cx.id);
         }
-    }
-
-    /// Completes the outline of a request, or rejects the request. Returns whether it is valid.
-    fn check_outline(
-        &mut self,
-        cx: RequestContext<'_>,
-        op: OpCode,
-        outline: &mut Outline,
-        body: &[u8],
-    ) -> bool {
-        let RequestContext { id, .. } = cx;
-        let error = if outline.extend(body, self.settings.limits, self.settings.max_frame).is_err() {
-            ErrorCode::MarshallingError
-        } else {
-            self.connections[id].is_keeper |= outline.form == ReplyForm::Keeper;
-            let (reads, mut new) = (Reads { code: outline.code, body, limits: self.settings.limits }, 0);
-            let mut watching = outline.watching.iter().filter_map(|&offset| reads.at(offset).ok().flatten());
-            // All watches are set in one step, so they have the limit of any other request.
-            if outline.watch_bytes > self.settings.max_frame {
-                ErrorCode::BadArguments
-            } else if self.tenants.applies_to(&self.connections[id])
-                && watching.any(|(read, _)| self.exceeds_watch_limit(id, read.path(), &mut new, cx.now))
-            {
-                self.count_refusal(id);
-                if self.delay(cx, LIMIT_REACHED, || DeferredKind::Request(op, body.into())) {
-                    return false;
-                }
-                LIMIT_REACHED
-            } else {
-                return true;
-            }
-        };
-        self.answer_refused(cx, &DeferredKind::Refused(op, error));
-        false
-    }
-
-    /// Answers a request if its reply fits in one part. Returns whether it fit.
-    fn reply_at_once(
-        &mut self,
-        cx: RequestContext<'_>,
-        (op, is_keepers): (OpCode, bool),
-        outline: &Outline,
-        body: &[u8],
-    ) -> bool {
-        // ZooKeeper's single reads get here only if they are known to be long.
-        if outline.form == ReplyForm::Single && !is_keepers {
-            return false;
-        }
-        let RequestContext { id, xid, state, view, .. } = cx;
-        let (bytes, settings) = (self.part_bytes(), &self.settings);
-        let connection = &mut self.connections[id];
-        let source = Source::new(view, state, settings, &connection.auth, outline, body);
-        let out = connection.output.bytes();
-        let start = out.len();
-        out.extend_from_slice(&[0; REPLY_HEAD_BYTES]);
-        // A list also visits the parent.
-        let mut part = Part::new(out, outline.form, bytes, settings.children_at_once + 1);
-        match Encoder::default().advance(&source, &mut part) {
-            Ok(true) => {
-                let head = reply_head(xid, view.zxid(), out.len() - start);
-                out[start..][..REPLY_HEAD_BYTES].copy_from_slice(&head);
-            }
-            Ok(false) => {
-                out.truncate(start);
-                return false;
-            }
-            Err(error) => {
-                out.truncate(start);
-                connection.reply_error(xid, view.zxid(), error);
-            }
-        }
-        self.set_read_watches(id, outline, body, view, state);
-        self.answered_locally(cx, op);
-        true
-    }
-
-    /// Sets the watches of a request. The connection must have the events up to `view`, and no later ones.
-    fn set_read_watches(
-        &mut self,
-        id: ConnId,
-        outline: &Outline,
-        body: &[u8],
-        view: View<'_>,
-        state: &State,
-    ) {
-        if outline.watching.is_empty() {
-            return;
-        }
-        let auth = &self.connections[id].auth;
-        let watches =
-            Source::new(view, state, &self.settings, auth, outline, body).watches(&outline.watching);
-        for (read, modes) in watches {
-            self.watch(id, read.path(), modes);
-        }
-    }
-
-    fn enqueue(&mut self, cx: RequestContext<'_>, request: ReadRequest) {
-        let held = if request.reservation.is_some() { 0 } else { request.body.len() };
-        self.defer_at_front(cx, DeferredKind::LongReply(held));
-        let (stream, class) = (request.connection.serial, self.connections[cx.id].holder.class());
-        self.long_replies.queued.push(Ticket::new(stream, class, 1), Size::Short, request);
     }
 
     /// Whether a long reply can start or continue now.
@@ -348,7 +206,7 @@ impl Frontend {
         // Events for changes that a reply shows must be in the output before it.
         self.drain_inbox(&state, now);
         if self.can_start_long_reply() {
-            self.start_long_reply(&state);
+            self.start_long_reply(&state, now);
         }
         let mut next = self.next_active().and_then(|next| self.long_replies.active.remove(next));
         while let Some(active) = next.filter(|active| self.connections.is_open(active.request.connection)) {
@@ -362,41 +220,35 @@ impl Frontend {
         self.run_ready(&state, now);
     }
 
-    fn start_long_reply(&mut self, state: &State) {
-        let limits = self.settings.limits;
-        let is_settled = |request: &ReadRequest| match request.reservation {
-            // Looking up all its paths in one step would take too long.
-            Some(_) => state.is_settled(),
-            None => {
-                outline::is_settled(Reads { code: request.outline.code, body: &request.body, limits }, state)
-            }
-        };
+    fn start_long_reply(&mut self, state: &State, now: MonoTime) {
+        let is_settled = |it: &ReadRequest| is_settled(&it.request, self.settings.limits, state);
         let Some(request) = self.long_replies.queued.pop_if(Size::Short, is_settled) else {
             self.long_replies.is_blocked = true;
             return;
         };
-        if !self.connections.is_open(request.connection) {
-            return;
+        if self.connections.is_open(request.connection) {
+            let reply = self.activate(request, state.pin(), Stage::buffering(), state, now);
+            self.long_replies.active.push_back(reply);
         }
-        let id = request.connection.id;
-        let reply = self.begin_long_reply(request, state.pin(), Stage::buffering(), state);
-        self.connections[id].output.hold_back();
-        self.long_replies.active.push_back(reply);
     }
 
-    /// Sets the watches of a request, and keeps its pin for as long as the client takes to read the reply.
-    fn begin_long_reply(
+    /// Sets the watches of a request and reserves its position in the output. The pin is kept for as long as the client takes to
+    /// read the reply.
+    fn activate(
         &mut self,
         request: ReadRequest,
         pin: Pin,
         stage: Stage,
         state: &State,
+        now: MonoTime,
     ) -> ActiveReply {
         let (id, view) = (request.connection.id, state.view_at(&pin).expect("the pin is in use"));
-        self.set_read_watches(id, &request.outline, &request.body, view, state);
+        let cx = RequestContext { view, ..RequestContext::new(id, &request.request, state, now) };
+        self.set_read_watches(&cx, &request.request, &request.outline);
         pin.set_limit(self.pinned_limit());
+        self.connections[id].output.hold_back();
         let auth = self.connections[id].auth.clone();
-        ActiveReply { request, pin, auth, encoder: Encoder::default(), stage, following: VecDeque::new() }
+        ActiveReply { request, pin, auth, cursor: ReadCursor::default(), stage, following: VecDeque::new() }
     }
 
     /// Builds one part of a reply. If that completes it, returns the next reply of the connection.
@@ -410,16 +262,16 @@ impl Frontend {
         if self.close_if_lease_ended(id, now) {
             return None;
         }
-        let &Deferred { xid, received, .. } = self.connections[id].flow.deferred().front()?;
+        let ClientRequest { xid, operation, received, .. } = active.request.request;
         let was_sending = matches!(active.stage, Stage::Sending { .. });
-        let progress = self.build_part(&mut active, xid, state);
+        let progress = self.build_part(&mut active, state, now);
         // A client may reject the reply as soon as it has read the length.
         if !was_sending
             && let (Ok(Progress::Done { bytes }), _) | (_, Stage::Sending { bytes }) =
                 (&progress, &active.stage)
         {
-            let ReadRequest { op, body, .. } = &active.request;
-            self.note_large_reply(id, *op, first_path(op.code(), body), *bytes, now);
+            let path = first_path(operation.code(), &active.request.request.body);
+            self.note_large_reply(id, operation.nearest(), path, *bytes, now);
         }
         let is_sending = matches!(active.stage, Stage::Sending { .. });
         let connection = &mut self.connections[id];
@@ -437,26 +289,32 @@ impl Frontend {
                 return None;
             }
             Err(Failure::Read(error) | Failure::Limit(error)) => {
+                debug_assert!(!connection.must_hide(error), "a stock client never gets a refusal");
                 let code = connection.error_code(error);
                 ReplyWriter::begin_with_code(connection.output.front(), xid, zxid, code);
                 REPLY_HEAD_BYTES
             }
         };
         connection.output.release();
-        let request = self.flow.pop_deferred(connection);
-        debug_assert!(matches!(request, Some(Deferred { kind: DeferredKind::LongReply(_), .. })));
-        self.answered_with(id, (active.request.op, bytes), xid, zxid, received, now);
+        self.update_queue(id, |queue| queue.end_reply(Wait::LongReply)).expect("the request is in its queue");
+        self.charge_visits(id, &active.cursor, now);
+        self.answered_with(id, (operation.nearest(), bytes), xid, zxid, received, now);
         self.make_runnable(id);
         let next = active.following.pop_front()?;
         Some(ActiveReply { following: active.following, ..next })
     }
 
-    fn build_part(&mut self, active: &mut ActiveReply, xid: Xid, state: &State) -> Result<Progress, Failure> {
+    fn build_part(
+        &mut self,
+        active: &mut ActiveReply,
+        state: &State,
+        now: MonoTime,
+    ) -> Result<Progress, Failure> {
         let ActiveReply {
-            request: ReadRequest { connection, op, outline, body, .. },
+            request: ReadRequest { connection, request, outline },
             pin,
             auth,
-            encoder,
+            cursor,
             stage,
             ..
         } = active;
@@ -465,29 +323,21 @@ impl Frontend {
         let buffer_bytes = if has_capacity { scaled(settings.unsent_limit / BUFFERS_IN_UNSENT) } else { 0 };
         let view = state.view_at(pin).ok_or(Failure::Limit(RESOURCES_EXHAUSTED))?;
         let output = &mut self.connections[connection.id].output;
-        // An ACL is no longer than the request that set it, so it needs no parts.
-        if *op == OpCode::GetAcl
-            && let Ok(Request::GetAcl { path }) = Request::decode(*op, body, settings.limits)
-        {
-            let (acl, stat) = read_acl(&view, &path, auth).map_err(Failure::Read)?;
-            let start = output.front().len();
-            ReplyWriter::begin(output.front(), xid, view.zxid(), None).acl_and_stat(&acl, &stat);
-            return Ok(Progress::Done { bytes: output.front().len() - start });
-        }
         if matches!(stage, Stage::Waiting) {
             *stage = Stage::buffering();
         }
-        let source = Source::new(view, state, settings, auth, outline, body);
+        let cx = RequestContext { view, ..RequestContext::new(connection.id, request, state, now) };
+        let source = Source::new(&cx, settings, auth, request, outline.form);
         let (form, visits) = (outline.form, settings.children_at_once);
         let mut send = |mut buffer: Vec<u8>, bytes: usize| {
-            buffer[..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(xid, view.zxid(), bytes));
+            buffer[..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(cx.xid, view.zxid(), bytes));
             output.append_front(buffer);
         };
         match stage {
             Stage::Waiting => unreachable!("the stage was replaced above"),
             Stage::Buffering(buffer) => {
                 let mut part = Part::new(buffer, form, part_bytes, visits);
-                let is_done = encoder.advance(&source, &mut part).map_err(Failure::Read)?;
+                let is_done = cursor.advance(&source, &mut part).map_err(Failure::Read)?;
                 let bytes = buffer.len();
                 if is_done {
                     send(std::mem::take(buffer), bytes);
@@ -495,7 +345,7 @@ impl Frontend {
                 }
                 if bytes + part_bytes > buffer_bytes {
                     *stage =
-                        Stage::Measuring { buffer: std::mem::take(buffer), ahead: encoder.clone(), bytes };
+                        Stage::Measuring { buffer: std::mem::take(buffer), ahead: cursor.clone(), bytes };
                 }
             }
             Stage::Measuring { buffer, ahead, bytes } => {
@@ -513,7 +363,7 @@ impl Frontend {
             }
             Stage::Sending { bytes } => {
                 let mut part = Part::new(output.front(), form, part_bytes, visits);
-                if encoder.advance(&source, &mut part).expect("the same reads were measured without an error")
+                if cursor.advance(&source, &mut part).expect("the same reads were measured without an error")
                 {
                     return Ok(Progress::Done { bytes: *bytes });
                 }

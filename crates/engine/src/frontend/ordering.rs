@@ -1,172 +1,109 @@
-//! The order in which the requests of one connection are served.
+//! Decides when each request of a connection is served.
 //!
-//! Replies are sent in request order; only pings and authentication bypass it. A connection has three queues: the writes in
-//! flight, the [pipelined reads](super::pipelined_reads) between them, and behind both the deferred requests. The rules are:
+//! Replies are sent in request order; only pings and authentication bypass it. A request that cannot be served at once enters the
+//! connection's [queue](super::request_queue). The rules are:
 //!
-//! 1. A request waits behind deferred requests.
-//! 2. A read, or a rejection, waits for the earlier writes in flight. So a session reads its own writes. The read is pipelined
-//!    if a pinned state can serve it and the output has capacity for its reply. Otherwise it is deferred.
+//! 1. A request waits behind deferred requests and long replies.
+//! 2. A read, or a refusal, waits for the earlier writes in flight. So a session reads its own writes. The read is
+//!    [pipelined](super::pipelined_reads) if a pinned state can serve it and the output has capacity for its reply. Otherwise it
+//!    is deferred.
 //! 3. Every request waits for a reconfig in flight, whose reply comes later than the replies to writes that are applied after
 //!    it (invariant 15).
-//! 4. A `sync`, or a read on a linearizable connection, then waits for a barrier.
-//! 5. A request that was next and cannot complete returns to the front of the deferred queue: for the output budget, a barrier,
-//!    a partially applied command, a snapshot file, a long reply, the end of a [refusal](super::refusals), or a tenant's
-//!    [rate](super::write_rate).
+//! 4. The request that is next is tried as a [read](super::read) or a [write](super::write). If that ends with a [`Stop`],
+//!    [`Frontend::hold`] returns it to the front of the queue.
 
-use ostler_tree::State;
-use ostler_types::Xid;
+use ostler_tree::{Pin, State};
 use ostler_types::time::MonoTime;
-use ostler_wire::OpCode;
-use ostler_wire::proxy::PROXY_XID;
+use ostler_types::{ErrorCode, Xid, Zxid};
+use ostler_wire::{OpCode, ReplyWriter};
 
 use super::Frontend;
-use super::connection::{Connection, Deferred, DeferredKind, Pause};
-use super::request::{RequestContext, is_read};
-use crate::ConnId;
+use super::connection::{Connection, ConnectionEnd, Pause};
+use super::operation::Kind;
+use super::request::{ClientRequest, Progress, RequestContext, Stop};
+use super::request_queue::{Entry, RequestQueue, Wait};
+use crate::{ConnId, ConnToken};
+
+/// The zxid in replies to unsupported operations.
+const NO_ZXID: Zxid = Zxid(-1);
 
 impl Connection {
-    /// Whether a request that has just arrived must be deferred (rules 1 to 3).
-    pub(super) fn must_defer(&self, is_read: bool) -> bool {
-        !self.flow.deferred().is_empty() || self.must_wait_for_writes(is_read) || self.refusals.is_delayed()
+    /// Whether a request that has just arrived must wait (rules 1 to 3).
+    #[inline]
+    pub(super) fn must_defer(&self, request: &ClientRequest<'_>) -> bool {
+        self.has_earlier(matches!(request.kind(), Kind::Write | Kind::Close))
     }
 
-    /// Whether the first deferred request must keep waiting (rules 2 to 5).
-    fn must_keep_waiting(&self, first: &DeferredKind) -> bool {
-        let is_answered_locally = match first {
-            DeferredKind::Request(op, _) => is_read(*op),
-            DeferredKind::Keeper(op, _) => !op.is_write(),
-            DeferredKind::Refused(..)
-            | DeferredKind::Unknown
-            | DeferredKind::AfterReads(..)
-            | DeferredKind::Snapshot(Some(_))
-            | DeferredKind::LongRead(_) => true,
-            DeferredKind::Snapshot(None) | DeferredKind::LongReply(_) => return true,
-        };
-        self.must_wait_for_writes(is_answered_locally)
-            || self.flow.waits_for_output_budget()
-            || self.barrier.is_waiting()
-            || self.refusals.is_delayed()
+    /// The same for any write, or for any other request.
+    #[inline]
+    pub(super) fn has_earlier(&self, is_logged: bool) -> bool {
+        self.queue().blocked_len() > 0 || self.must_wait_for_writes(is_logged) || self.refusals.is_delayed()
+    }
+
+    /// Whether the first blocked request must keep waiting.
+    fn must_keep_waiting(&self, Entry { request, wait }: &Entry) -> bool {
+        self.refusals.is_delayed()
+            || match wait {
+                Wait::Order => self.must_wait_for_writes(matches!(request.kind(), Kind::Write | Kind::Close)),
+                Wait::EarlierReplies => self.queue().has_writes(),
+                _ => true,
+            }
     }
 
     /// Rules 2 and 3.
-    fn must_wait_for_writes(&self, is_answered_locally: bool) -> bool {
-        self.flow.in_flight().back().is_some_and(|newest| {
-            is_answered_locally || newest.op == OpCode::Reconfig || self.refusals.awaits_writes
-        })
-    }
-}
-
-/// Whether a deferred request is a read that can use the barrier of an earlier read. A `sync` needs its own.
-pub(super) fn can_share_barrier(kind: &DeferredKind) -> bool {
-    match kind {
-        DeferredKind::Request(op, _) => is_read(*op) && *op != OpCode::Sync,
-        DeferredKind::Keeper(op, _) => !op.is_write(),
-        DeferredKind::LongRead(_) => true,
-        DeferredKind::Refused(..)
-        | DeferredKind::Unknown
-        | DeferredKind::AfterReads(..)
-        | DeferredKind::Snapshot(_)
-        | DeferredKind::LongReply(_) => false,
+    #[inline]
+    fn must_wait_for_writes(&self, is_logged: bool) -> bool {
+        self.queue().newest_write().is_some_and(|newest| !is_logged || newest == OpCode::Reconfig)
     }
 }
 
 impl Frontend {
-    /// Queues a request that has just arrived.
-    pub(super) fn defer(&mut self, id: ConnId, xid: Xid, kind: DeferredKind, now: MonoTime) {
-        self.flow.push_deferred(&mut self.connections[id], Deferred { xid, received: now, kind });
-    }
-
-    /// Queues a request that has just arrived, as a pipelined read if possible (rule 2).
-    pub(super) fn pipeline_or_defer(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
-        let RequestContext { id, xid, received, view, .. } = cx;
-        if self.connections[id].flow.deferred().is_empty()
-            && let Some(estimate) = self.admit_pipelined(id, &kind, view)
-        {
-            self.pipeline_read(id, Deferred { xid, received, kind }, estimate);
-        } else {
-            self.defer(id, xid, kind, received);
-        }
-    }
-
-    /// Returns the request that is being served to the front of the queue (rule 5).
-    pub(super) fn defer_at_front(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
-        let deferred = Deferred { xid: cx.xid, received: cx.received, kind };
-        self.flow.push_deferred_front(&mut self.connections[cx.id], deferred);
-    }
-
-    /// Rejects a request that has just arrived. The reply keeps its position in the order.
-    pub(super) fn refuse_received(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
-        if self.connections[cx.id].flow.deferred().is_empty() {
-            self.refuse(cx, kind);
-        } else {
-            self.defer(cx.id, cx.xid, kind, cx.now);
-        }
-    }
-
-    /// Rejects the request that is being served, after the replies to the writes in flight (rule 2).
-    pub(super) fn refuse(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
-        if self.connections[cx.id].must_wait_for_writes(true) {
-            self.charge_refusal(cx.id, cx.now);
-            self.defer_at_front(cx, kind);
-        } else {
-            self.answer_refused(cx, &kind);
-        }
-    }
-
-    /// Defers the write that is being served if reads are pipelined. Returns whether it was deferred.
-    pub(super) fn wait_for_reads(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) -> bool {
-        !self.connections[cx.id].flow.pipelined().is_empty() && self.wait_for_writes(cx, op, body)
-    }
-
-    /// Defers the write that is being served until all earlier requests are answered. Returns whether it was deferred.
-    pub(super) fn wait_for_writes(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) -> bool {
-        let must_wait = self.connections[cx.id].must_wait_for_writes(true);
-        if must_wait {
-            self.defer_at_front(cx, DeferredKind::AfterReads(op, body.into()));
-        }
-        must_wait
-    }
-
-    /// Defers the read that is being served if the output budget is exhausted and its reply may be large (rule 5). Returns whether
-    /// it was deferred.
+    /// Serves or queues a request that has just arrived.
     #[inline]
-    pub(super) fn wait_for_output_budget(
-        &mut self,
-        cx: RequestContext<'_>,
-        (code, body): (i32, &[u8]),
-        kind: impl FnOnce() -> DeferredKind,
-    ) -> bool {
-        let must_wait =
-            self.flow.is_over_output_limit(&self.settings) && !self.has_small_reply(code, body, cx.view);
-        if must_wait {
-            self.defer_at_front(cx, kind());
-            self.flow.wait_for_output_budget(&mut self.connections[cx.id]);
+    pub(super) fn accept(&mut self, id: ConnId, request: ClientRequest<'_>, state: &State, now: MonoTime) {
+        let connection = &mut self.connections[id];
+        debug_assert!(connection.end.is_none(), "a closing connection takes no requests");
+        connection.is_keeper |= request.operation.is_keeper();
+        match request.kind() {
+            Kind::Ping => self.answer_ping(id, state, now),
+            Kind::Auth => self.authenticate(id, &request, now),
+            Kind::Unsupported => self.refuse_on_arrival(id, &request, ErrorCode::Unimplemented, state, now),
+            _ if connection.lacks_quorum_for(request.operation) => {
+                self.refuse_on_arrival(id, &request, ErrorCode::NotReadOnly, state, now);
+            }
+            _ if !connection.must_defer(&request) => {
+                self.serve(&RequestContext::new(id, &request, state, now), request)
+            }
+            _ if connection.queue().blocked_len() > 0 => self.defer(id, request),
+            _ => match self.admit_pipelined(id, &request, state.view()) {
+                Some(estimate) => self.pipeline_read(id, request, estimate),
+                None => self.defer(id, request),
+            },
         }
-        must_wait
     }
 
-    pub(super) fn needs_barrier(&self, id: ConnId, is_sync: bool) -> bool {
-        (is_sync || self.connections[id].is_linearizable) && !self.settings.lease.is_alone()
+    /// Refuses a request that has just arrived. The reply keeps its position in the order.
+    #[cold]
+    pub(super) fn refuse_on_arrival(
+        &mut self,
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        error: ErrorCode,
+        state: &State,
+        now: MonoTime,
+    ) {
+        self.audit_refused(id, request, error);
+        if self.connections[id].has_earlier(false) {
+            self.charge_refusal(id, now);
+            self.defer(id, request.refused(error));
+        } else {
+            self.answer_refused(&RequestContext::new(id, request, state, now), request, error);
+        }
     }
 
-    /// Defers the read that is being served if it needs a barrier (rule 4). Returns whether it was deferred.
-    pub(super) fn wait_for_barrier(
-        &mut self,
-        cx: RequestContext<'_>,
-        is_sync: bool,
-        kind: impl FnOnce() -> DeferredKind,
-    ) -> bool {
-        let connection = &mut self.connections[cx.id];
-        debug_assert!(connection.flow.in_flight().is_empty(), "a read is served after the writes before it");
-        // The steps of a proxy's replay follow its attach, and are no reads of the client.
-        let is_replay_step = cx.xid == PROXY_XID && connection.is_proxied();
-        if connection.barrier.use_passed(is_sync) || is_replay_step || !self.needs_barrier(cx.id, is_sync) {
-            return false;
-        }
-        self.barriers.add_for_read(&mut self.connections[cx.id]);
-        self.stats.barriers.set(self.barriers.len() as u64);
-        self.defer_at_front(cx, kind());
-        true
+    fn defer(&mut self, id: ConnId, request: ClientRequest<'_>) {
+        let is_delayed = self.connections[id].refusals.is_delayed();
+        self.update_queue(id, |queue| queue.defer(request, is_delayed));
     }
 
     /// Serves a connection's deferred requests, up to the first that has to wait.
@@ -176,71 +113,185 @@ impl Frontend {
         }
         self.serve_due_reads_early(id, state, now);
         loop {
-            let first = self.connections[id].flow.deferred().front();
-            let estimate = first.and_then(|first| self.admit_pipelined(id, &first.kind, state.view()));
-            let connection = &mut self.connections[id];
+            let connection = &self.connections[id];
             if connection.end.is_some() {
                 return;
             }
             // A deferred read takes little memory, but its reply may take a lot. So replies are produced only as fast as the
             // client reads them.
             if self.flow.is_output_full(connection, &self.settings) {
-                return self.flow.wait_for_own_output(connection);
+                return self.flow.wait_for_own_output(&mut self.connections[id]);
             }
-            let Some(first) = connection.flow.deferred().front() else { break };
-            if estimate.is_none() && connection.must_keep_waiting(&first.kind) {
+            let Some(first) = connection.queue().first_blocked() else { break };
+            let may_pipeline = first.wait == Wait::Order;
+            let estimate =
+                may_pipeline.then(|| self.admit_pipelined(id, &first.request, state.view())).flatten();
+            if estimate.is_none() && connection.must_keep_waiting(first) {
                 // Other pauses may be over. A pause for capacity is not: other connections have waited longer.
                 if matches!(connection.flow.paused(), Some(Pause::Output | Pause::Share | Pause::Lease)) {
                     self.resume_input(id, state, now);
                 }
                 return;
             }
-            let needs_turn = can_share_barrier(&first.kind) || connection.turn.follows_refusal();
+            let needs_turn = first.request.reads_data() || connection.turn.follows_refusal();
             if estimate.is_none() && needs_turn && self.wait_for_turn(id, now) {
                 return;
             }
-            let request = self.flow.pop_deferred(&mut self.connections[id]).expect("checked above");
+            let request = self.update_queue(id, RequestQueue::pop_deferred).expect("checked above");
             if let Some(estimate) = estimate {
                 self.pipeline_read(id, request, estimate);
             } else {
-                self.connections[id].turn.resume_request(request.bytes());
-                let Deferred { xid, received, kind } = request;
-                self.serve_deferred(
-                    RequestContext { received, ..RequestContext::new(id, xid, state, now) },
-                    kind,
-                );
+                self.connections[id].turn.resume_request(request.held_bytes());
+                self.serve(&RequestContext::new(id, &request, state, now), request);
                 self.connections[id].refusals.end_retry();
             }
         }
         self.close_if_stopped(id);
         // A connection that waits for capacity keeps its position in the queue, unless it has no outstanding requests or
         // is within its share.
-        let connection @ Connection { flow, .. } = &self.connections[id];
-        if flow.paused() != Some(Pause::Capacity)
-            || flow.outstanding() == 0
+        let connection = &self.connections[id];
+        if connection.flow.paused() != Some(Pause::Capacity)
+            || connection.queue().is_empty()
             || self.flow.is_within_share(connection, 0, &self.settings)
         {
             self.resume_input(id, state, now);
         }
     }
 
-    fn serve_deferred(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
-        let with_entry = RequestContext { has_entry: true, ..cx };
-        match kind {
-            DeferredKind::Request(op, ref body) | DeferredKind::AfterReads(op, ref body) => {
-                self.serve(with_entry, op, body);
-                self.park_if_delayed(cx, kind);
+    /// Tries the request that is next in order.
+    #[inline]
+    fn serve(&mut self, cx: &RequestContext<'_>, request: ClientRequest<'_>) {
+        let outcome = match (request.progress, request.operation.kind()) {
+            (Progress::Refused(error), _) => return self.answer_refused(cx, &request, error),
+            (_, Kind::Write) => self.submit_write(cx.id, &request, Some(cx.state), cx.now),
+            (_, Kind::Close) => self.serve_close(cx, &request),
+            _ => match self.admit_read(cx, &request) {
+                Ok(Some(pin)) => return self.serve_pinned(cx, request, &pin, ConnectionEnd::ReadTooLarge),
+                Ok(None) => self.serve_read(cx, &request),
+                Err(stop) => Err(stop),
+            },
+        };
+        if let Err(stop) = outcome {
+            self.hold(cx, request, stop);
+        }
+    }
+
+    /// Serves a read from an earlier state. If that is no longer kept, closes the connection with `end`.
+    pub(super) fn serve_pinned(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: ClientRequest<'_>,
+        pin: &Pin,
+        end: ConnectionEnd,
+    ) {
+        let Some(view) = cx.state.view_at(pin) else { return self.close(cx.id, end) };
+        let cx = &RequestContext { view, pin: Some(pin), ..*cx };
+        if let Err(stop) = self.serve_read(cx, &request) {
+            self.hold(cx, request, stop);
+        }
+    }
+
+    /// Answers or queues a request whose attempt has stopped.
+    #[cold]
+    fn hold(&mut self, cx: &RequestContext<'_>, mut request: ClientRequest<'_>, stop: Stop) {
+        let (id, queue) = (cx.id, self.connections[cx.id].queue());
+        let wait = match stop {
+            Stop::LongReply => return self.begin_long_reply(cx, request),
+            Stop::Snapshot(read) => return self.fetch_snapshot(id, &request, read),
+            Stop::NeedsState => unreachable!("the attempt had the state"),
+            Stop::Wait(wait) => wait,
+            Stop::Refuse(error) if self.may_delay(cx, error) => {
+                if request.kind() == Kind::Write {
+                    request.progress = Progress::WithinRate;
+                }
+                // The reads ahead of a write must not share its delay.
+                if queue.has_pipelined() {
+                    Wait::EarlierReplies
+                } else {
+                    self.record_refusal(id, &request, error);
+                    self.delay(cx, error);
+                    Wait::Order
+                }
             }
-            DeferredKind::Keeper(op, ref body) => {
-                self.serve_keeper(with_entry, op, body);
-                self.park_if_delayed(cx, kind);
+            Stop::Refuse(error) => {
+                let is_next = cx.pin.is_some() || !queue.has_writes();
+                self.record_refusal(id, &request, error);
+                self.audit_refused(id, &request, error);
+                if is_next {
+                    return self.answer_refused(cx, &request, error);
+                }
+                self.charge_refusal(id, cx.now);
+                request = request.refused(error);
+                Wait::Order
             }
-            DeferredKind::LongRead(request) => self.serve_long_request(cx, request),
-            DeferredKind::Refused(..) | DeferredKind::Unknown => self.answer_refused(cx, &kind),
-            DeferredKind::Snapshot(Some(answer)) => self.reply_with_snapshot(cx, &answer),
-            DeferredKind::Snapshot(None) | DeferredKind::LongReply(_) => {
-                unreachable!("these requests keep waiting")
+        };
+        debug_assert!(cx.pin.is_none(), "a read from an earlier state cannot wait");
+        let (token, is_delayed) = (self.connections[id].token, self.connections[id].refusals.is_delayed());
+        match wait {
+            Wait::Barrier => {
+                request.progress = Progress::HasBarrier;
+                self.add_barrier(token);
+            }
+            Wait::Command => self.barriers.block(token),
+            Wait::OutputBudget => self.flow.wait_for_output_budget(token),
+            _ => {}
+        }
+        self.update_queue(id, |queue| queue.put_back(request, wait, is_delayed));
+    }
+
+    pub(super) fn add_barrier(&mut self, token: ConnToken) {
+        self.barriers.add(token);
+        self.stats.barriers.set(self.barriers.len() as u64);
+    }
+
+    /// Returns the newest barrier if it has not been requested from the core yet. It covers all reads that have arrived so far.
+    pub(super) fn request_barrier(&mut self) -> Option<u64> {
+        let (number, tokens) = self.barriers.take_request()?;
+        for token in tokens {
+            if let Some(connection) = self.connections.by_token_mut(token) {
+                self.flow.update_queue(connection, RequestQueue::share_barrier);
             }
         }
+        Some(number)
+    }
+
+    /// Lets a connection continue, and ends the wait of its next request if that is for `wait`.
+    pub(super) fn wake(&mut self, token: ConnToken, wait: Wait) {
+        if let Some(connection) = self.connections.by_token_mut(token) {
+            self.flow.update_queue(connection, |queue| queue.wake(wait));
+            self.flow.make_runnable(connection);
+        }
+    }
+
+    /// Wakes the connections that waited for a partially applied command.
+    pub(super) fn wake_blocked_reads(&mut self) {
+        self.long_replies.is_blocked = false;
+        for token in self.barriers.take_blocked() {
+            self.wake(token, Wait::Command);
+        }
+    }
+
+    fn answer_refused(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>, error: ErrorCode) {
+        let &RequestContext { id, xid, received, view, now, .. } = cx;
+        debug_assert!(
+            view.is_pinned() || !self.connections[id].queue().has_writes(),
+            "replies are sent in request order"
+        );
+        let is_unsupported =
+            request.operation.kind() == Kind::Unsupported && error == ErrorCode::Unimplemented;
+        let zxid = if is_unsupported { NO_ZXID } else { view.zxid() };
+        self.charge_refusal(id, now);
+        self.connections[id].reply_error(xid, zxid, error);
+        self.answered(id, request.operation.nearest(), xid, zxid, received, now);
+    }
+
+    fn answer_ping(&mut self, id: ConnId, state: &State, now: MonoTime) {
+        let connection = &mut self.connections[id];
+        // The inbox is drained, so this connection has all events up to the state's zxid. The exception is events that its
+        // watches have missed while a setWatches is deferred, or that a replay has yet to send.
+        let is_behind = connection.awaits_watches() || connection.replay().is_some();
+        let zxid = if is_behind { Zxid::ZERO } else { state.last_zxid() };
+        ReplyWriter::begin(connection.output.bytes(), Xid::PING, zxid, None);
+        self.answered(id, OpCode::Ping, Xid::PING, zxid, now, now);
     }
 }

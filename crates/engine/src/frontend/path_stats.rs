@@ -16,7 +16,7 @@ use ostler_wire::{Limits, OpCode, Request};
 use serde::{Deserialize, Serialize};
 
 use super::namespaces::{Namespaces, Traffic};
-use super::request::is_write;
+use super::operation::Kind;
 use super::stats::FrontendStats;
 use crate::ConnId;
 
@@ -128,7 +128,7 @@ impl PathSampler {
         self.has_traffic = true;
         // The paths of a multi share its size.
         let share = weight / f64::from(paths.len() as u32);
-        let is_write = is_write(op);
+        let is_write = Kind::of(op) == Kind::Write;
         let count = |traffic: &mut Traffic| {
             if is_write {
                 traffic.writes += weight;

@@ -103,7 +103,7 @@ impl Connection {
     pub(super) fn report_progress(&mut self, published: Zxid) {
         let Some(resumable) = &mut self.resumable else { return };
         // A partially received setWatches is neither restored nor absent.
-        if self.arriving_watches.is_none()
+        if !self.decoder.is_restoring_watches()
             && self.end.is_none()
             && std::mem::take(&mut resumable.owes_progress)
         {

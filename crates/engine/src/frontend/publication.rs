@@ -8,9 +8,12 @@ use ostler_wire::proxy::{Notice, WatchModes};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
 use super::Frontend;
-use super::connection::{ConnectionEnd, InFlight, Pause, Phase};
+use super::connection::{ConnectionEnd, Pause, Phase};
+use super::keeper::znodes::has_writes;
+use super::operation::Kind;
 use super::refusals::{ErrorCodes, LIMIT_REACHED};
-use super::request::{RequestContext, is_read};
+use super::request::ClientRequest;
+use super::request_queue::{RequestQueue, Wait};
 use super::set_watches::CATCH_UP_ZXID;
 use crate::command::CommandBuffer;
 use crate::inbox::Published;
@@ -27,6 +30,7 @@ impl Frontend {
             }
         }
         self.published = state.last_zxid();
+        self.has_keeper_writes = has_writes(state);
         self.tenants.refresh(state, &*self.settings.admission, now);
     }
 
@@ -107,8 +111,7 @@ impl Frontend {
             Phase::Checking(checking) => self.validate_reconnect(token.id, *checking, state),
             phase => {
                 connection.phase = phase;
-                connection.barrier.set_passed();
-                self.make_runnable(token.id);
+                self.wake(token, Wait::Barrier);
             }
         }
     }
@@ -174,7 +177,7 @@ impl Frontend {
         if !may_read {
             return;
         }
-        let zxid = if connection.arriving_watches.is_some() { CATCH_UP_ZXID } else { zxid };
+        let zxid = if connection.decoder.is_restoring_watches() { CATCH_UP_ZXID } else { zxid };
         event::encode(connection.output.bytes(), zxid, event, path);
         connection.stats.sent += 1;
         self.stats.sent.add(1);
@@ -195,7 +198,7 @@ impl Frontend {
         let connection = &self.connections[id];
         let is_awaited = connection.generation == write.generation
             && connection.end.is_none()
-            && connection.flow.in_flight().front().is_some_and(|front| front.sequence == write.sequence);
+            && connection.queue().oldest_write().is_some_and(|(sequence, _)| sequence == write.sequence);
         is_awaited.then_some(id)
     }
 
@@ -210,7 +213,9 @@ impl Frontend {
             // now.
             Verdict::Void(_) => return self.close(id, ConnectionEnd::Moved),
         };
-        let InFlight { xid, op, received, .. } = self.flow.pop_in_flight(connection).expect("checked above");
+        let ClientRequest { xid, operation, received, .. } =
+            self.flow.update_queue(connection, RequestQueue::pop_write).expect("checked above");
+        let op = operation.nearest();
         #[cfg(debug_assertions)]
         {
             let previous = std::mem::replace(&mut connection.last_write_zxid, zxid);
@@ -234,11 +239,11 @@ impl Frontend {
             _ if is_refused && connection.must_hide_outcome(LIMIT_REACHED, state) => {
                 connection.reply_error(xid, zxid, LIMIT_REACHED);
             }
-            _ if is_refused && connection.is_stock() => {
-                encode_result(connection.output.bytes(), xid, zxid, &result, code);
-            }
             Ok(_) => encode_result(connection.output.bytes(), xid, zxid, &result, code),
-            Err(error) => connection.reply_error(xid, zxid, *error),
+            &Err(error) => {
+                let code = connection.error_code(error);
+                ReplyWriter::begin_with_code(connection.output.bytes(), xid, zxid, code);
+            }
         }
         if is_refused {
             self.count_refusal(id);
@@ -249,8 +254,8 @@ impl Frontend {
             && self.flow.is_within_share(connection, 0, &self.settings);
         if may_resume || connection.due_read().is_some() {
             self.make_runnable(id);
-        } else if connection.flow.in_flight().is_empty() {
-            if !connection.flow.deferred().is_empty()
+        } else if !connection.queue().has_writes() {
+            if !connection.queue().is_empty()
                 || matches!(connection.flow.paused(), Some(Pause::Capacity | Pause::LongRequest))
             {
                 self.make_runnable(id);
@@ -272,12 +277,11 @@ impl Frontend {
         let connection = &mut self.connections[id];
         // A closing connection gets no more events, so it must not see a later state.
         if connection.end.is_none()
-            && let Some(front) = connection.flow.in_flight().front()
-            && closed_by == Some(WriteId { sequence: front.sequence, ..connection.newest_write() })
+            && let Some((sequence, &ClientRequest { xid, received, .. })) = connection.queue().oldest_write()
+            && closed_by == Some(WriteId { sequence, ..connection.newest_write() })
         {
-            let (xid, op, received) = (front.xid, front.op, front.received);
             ReplyWriter::begin(connection.output.bytes(), xid, zxid, None);
-            self.answered(id, op, xid, zxid, received, now);
+            self.answered(id, OpCode::CloseSession, xid, zxid, received, now);
         }
         // The client's heartbeats may have been stuck in the socket, which was paused because the client read no
         // output.
@@ -306,11 +310,6 @@ impl Frontend {
         self.answered_with(id, (op, bytes), xid, zxid, received, now);
     }
 
-    /// Like [`answered`](Self::answered), for a reply that carries the zxid of the state that was read.
-    pub(super) fn answered_locally(&mut self, cx: RequestContext<'_>, op: OpCode) {
-        self.answered(cx.id, op, cx.xid, cx.view.zxid(), cx.received, cx.now);
-    }
-
     /// Like [`answered`](Self::answered), for a reply of known length that may be partly sent already.
     pub(super) fn answered_with(
         &mut self,
@@ -324,7 +323,7 @@ impl Frontend {
         if self.connections[id].refusals.has_failed {
             return self.close(id, ConnectionEnd::Throttled);
         }
-        if is_read(op) {
+        if Kind::of(op) == Kind::Read {
             self.charge_reply(id, op, bytes, now);
         }
         self.stats.sent.add(1);

@@ -1,101 +1,146 @@
 //! Serves reads from this server's tree. The caller holds the state's read lock, so the read, its watch and the
 //! position of its reply in the output are consistent.
+//!
+//! Every read of znodes is a [`ReadCursor`]. Nearly all finish in their first step, here, without a pin or an allocation. The others
+//! start again as [long replies](super::long_reply). While a command is [applied incrementally](ostler_tree::long), the reads that
+//! it affects wait for its end.
 
 use ostler_fairness::cost;
 use ostler_recorder::display_name;
-use ostler_tree::{View, ZnodeKey};
-use ostler_types::{Acl, AuthId, ErrorCode, Perms, Stat};
-use ostler_wire::proxy::Notice;
-use ostler_wire::{ReplyWriter, Request};
+use ostler_tree::Pin;
+use ostler_types::ErrorCode;
+use ostler_watches::Modes;
+use ostler_wire::keeper::{Read, ReplyForm};
+use ostler_wire::proxy::{Notice, PROXY_XID};
+use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 
-use super::connection::DeferredKind;
-use super::records::{VirtualZnode, is_record, record_read};
-use super::refusals::RESOURCES_EXHAUSTED;
-use super::request::RequestContext;
+use super::assessment::JAVA_REPLY_BYTES;
+use super::long_reply::{Outline, Query, ReadCursor, Source, is_settled, watch_modes};
+use super::operation::Operation;
+use super::records::is_record;
+use super::refusals::LIMIT_REACHED;
+use super::request::{ClientRequest, Progress, RequestContext, Stop};
+use super::request_queue::Wait;
 use super::set_watches::CATCH_UP_ZXID;
 use super::{ConnectionEnd, Frontend};
 use crate::ConnId;
-use ostler_watches::Modes;
+
+const UNDECODABLE: Stop = Stop::Refuse(ErrorCode::MarshallingError);
 
 impl Frontend {
-    pub(super) fn serve_read(&mut self, cx: RequestContext<'_>, request: &Request<'_>) {
-        let RequestContext { id, xid, state, view, .. } = cx;
-        if let Some(error) = self.watch_refusal(cx, request) {
-            if error != RESOURCES_EXHAUSTED {
-                self.count_refusal(id);
-            }
-            if self.delay(cx, error, || DeferredKind::of(request)) {
-                return;
-            }
-            self.connections[id].reply_error(xid, view.zxid(), error);
-            return self.answered_locally(cx, request.op());
+    /// Decides whether the read that is next in order may be served now. Returns the pin of its connection's replay, if it must be
+    /// served from that. Like a pipelined read, it then needs no barrier.
+    #[inline]
+    pub(super) fn admit_read(
+        &self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+    ) -> Result<Option<Pin>, Stop> {
+        let connection = &self.connections[cx.id];
+        debug_assert!(!connection.queue().has_writes(), "a read is served after the writes before it");
+        if self.flow.is_over_output_limit(&self.settings) && !self.has_small_reply(request, cx.view) {
+            return Err(Stop::Wait(Wait::OutputBudget));
         }
-        let read = match self.try_read(&cx, request) {
-            // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
-            Err(ErrorCode::NoNode) if let Some(target) = record_read(request) => {
-                if let (Request::GetData { .. }, (VirtualZnode::Replay(step), false)) = (request, target) {
-                    return self.serve_replay(cx, step);
-                }
-                if target.0 == VirtualZnode::Changes && self.replays.must_pause() {
-                    return self.block_request(cx, request);
-                }
-                if let Some(read) = self.snapshot_read(id, request, target) {
-                    return self.fetch_snapshot(cx, read);
-                }
-                self.read_records(cx, request, target)
+        let names_record = || match request.operation {
+            Operation::ZooKeeper(op) => {
+                Request::path_of(op, &request.body).is_some_and(|path| is_record(&path))
             }
-            Err(ErrorCode::NoNode) => self.read_keeper_znode(&cx, request),
-            read => read,
+            Operation::Keeper(_) | Operation::Unknown(_) => false,
         };
-        match read {
-            Ok(()) => self.recognise_keeper(id, request, state),
-            Err(error) => self.connections[id].reply_error(xid, view.zxid(), error),
+        if let Some(pin) = connection.replay_pin().filter(|_| !names_record()) {
+            return Ok(Some(pin));
         }
-        let connection = &self.connections[id];
-        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
-        if bytes > super::assessment::JAVA_REPLY_BYTES {
-            let path = match request {
-                Request::GetData { path, .. } | Request::GetAcl { path } => path,
-                _ => "",
-            };
-            self.note_large_reply(id, request.op(), path.as_bytes(), bytes, cx.now);
+        // The steps of a proxy's replay follow its attach, and are no reads of the client.
+        if self.needs_barrier(cx.id, request) && !(cx.xid == PROXY_XID && connection.is_proxied()) {
+            return Err(Stop::Wait(Wait::Barrier));
         }
-        self.answered_with(id, (request.op(), bytes), xid, view.zxid(), cx.received, cx.now);
+        Ok(None)
     }
 
-    /// Appends the complete reply to the output, or nothing on error.
-    fn try_read(&mut self, cx: &RequestContext<'_>, request: &Request<'_>) -> Result<(), ErrorCode> {
-        let (id, view) = (cx.id, &cx.view);
-        match request {
-            Request::Exists { path, watch } => {
-                let stat = self.exists(id, path, *watch, view)?;
-                self.begin_reply(cx).stat(&stat);
+    #[inline]
+    pub(super) fn needs_barrier(&self, id: ConnId, read: &ClientRequest<'_>) -> bool {
+        (read.operation.is(OpCode::Sync) || self.connections[id].is_linearizable)
+            && read.progress != Progress::HasBarrier
+            && !self.settings.lease.is_alone()
+    }
+
+    /// Serves a read from the view of `cx`.
+    #[inline]
+    pub(super) fn serve_read(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+    ) -> Result<(), Stop> {
+        use OpCode::{Exists, GetAcl, GetAllChildrenNumber, GetChildren, GetChildren2, GetData, MultiRead};
+        match request.operation.nearest() {
+            Exists | GetData | GetChildren | GetChildren2 | GetAcl | GetAllChildrenNumber => {
+                self.read_one(cx, request)
             }
-            Request::GetData { path, watch } => {
-                let znode = self.readable(id, path, view)?;
-                self.watch_if(*watch, id, path, Modes::DATA);
-                self.begin_reply(cx).data_and_stat(view.data(znode), &view.stat(znode));
-            }
-            Request::GetChildren { path, watch } => {
-                let znode = self.readable(id, path, view)?;
-                self.watch_if(*watch, id, path, Modes::CHILD);
-                self.begin_reply(cx).strings(view.child_names(znode));
-            }
-            Request::GetChildren2 { path, watch } => {
-                let znode = self.readable(id, path, view)?;
-                self.watch_if(*watch, id, path, Modes::CHILD);
-                self.begin_reply(cx).children_and_stat(view.child_names(znode), &view.stat(znode));
-            }
-            Request::GetAllChildrenNumber { path } => {
-                self.readable(id, path, view)?;
-                let count = cx.state.all_descendants_count(path).ok_or(ErrorCode::NoNode)?;
-                self.charge_read(id, if path == "/" { 0 } else { cost::of_visits(count) }, cx.now);
-                self.begin_reply(cx).int(i32::try_from(count).unwrap_or(i32::MAX));
-            }
-            Request::GetAcl { path } => {
-                let (acl, stat) = read_acl(view, path, &self.connections[id].auth)?;
-                self.begin_reply(cx).acl_and_stat(&acl, &stat);
-            }
+            MultiRead => self.read_many(cx, request),
+            _ => self.read_session(cx, request),
+        }
+    }
+
+    fn read_one(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>) -> Result<(), Stop> {
+        let Ok(query) = Query::decode(request.reads(self.settings.limits)) else { return Err(UNDECODABLE) };
+        self.require_settled(cx, || query.is_settled(cx.state))?;
+        let watching = query.as_read().filter(|read| read.wants_watch());
+        if let Some(read) = watching {
+            self.check_watch(cx, read.path())?;
+        }
+        // The other replies are no longer than a Stat.
+        if cx.pin.is_some() && !matches!(query, Query::Read(Read::Exists { .. }) | Query::Descendants(_)) {
+            self.require_output(cx)?;
+        }
+        let result = self.reply_at_once(cx, request, ReplyForm::Single, Some(&query))?;
+        // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
+        if result == Err(ErrorCode::NoNode) && is_record(query.path()) && !request.operation.is_keeper() {
+            return self.serve_record(cx, request);
+        }
+        if let Some((read, modes)) = watching.and_then(|read| Some((read, watch_modes(read, result)?))) {
+            self.watch(cx.id, read.path(), modes);
+        }
+        if let (Query::Read(Read::GetData { path, .. }), Ok(())) = (&query, result) {
+            self.recognise_keeper(cx.id, path, cx.state);
+        }
+        self.answer_read(cx, request, result);
+        Ok(())
+    }
+
+    fn read_many(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>) -> Result<(), Stop> {
+        let Ok(outline) = Outline::of(request, &self.settings) else { return Err(UNDECODABLE) };
+        self.connections[cx.id].is_keeper |= outline.form == ReplyForm::Keeper;
+        // All watches are set in one step, so they have the limit of any other request.
+        if outline.watch_bytes > self.settings.max_frame {
+            return Err(Stop::Refuse(ErrorCode::BadArguments));
+        }
+        let (reads, mut new) = (request.reads(self.settings.limits), 0);
+        let mut watching = outline.watching.iter().filter_map(|&offset| reads.at(offset).ok().flatten());
+        if self.tenants.applies_to(&self.connections[cx.id])
+            && watching.any(|(read, _)| self.exceeds_watch_limit(cx.id, read.path(), &mut new, cx.now))
+        {
+            return Err(Stop::Refuse(LIMIT_REACHED));
+        }
+        self.require_settled(cx, || is_settled(request, self.settings.limits, cx.state))?;
+        self.require_output(cx)?;
+        let result = self.reply_at_once(cx, request, outline.form, None)?;
+        self.set_read_watches(cx, request, &outline);
+        self.answer_read(cx, request, result);
+        Ok(())
+    }
+
+    /// Serves a request for the state of the session or its connection.
+    fn read_session(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>) -> Result<(), Stop> {
+        let (id, op) = (cx.id, request.operation.nearest());
+        let Ok(decoded) = Request::decode(op, &request.body, self.settings.limits) else {
+            return Err(UNDECODABLE);
+        };
+        // The other requests read many znodes, or set watches, which would get only some of a command's events.
+        self.require_settled(cx, || {
+            matches!(op, OpCode::Sync | OpCode::WhoAmI | OpCode::CheckWatches | OpCode::RemoveWatches)
+        })?;
+        let mut result = Ok(());
+        match &decoded {
             Request::GetEphemerals { prefix } => {
                 let prefix = prefix.as_deref().unwrap_or_default();
                 // Java's `trim`: control characters too, but none beyond ASCII.
@@ -111,15 +156,89 @@ impl Frontend {
                 self.begin_reply(cx).who_am_i(shown);
             }
             // The barrier has passed already. The reply is the path, a string, which may be null: the same bytes as a buffer.
-            Request::Sync { path } => {
-                self.begin_reply(cx).token(path.as_deref().map(str::as_bytes));
+            Request::Sync { path } => self.begin_reply(cx).token(path.as_deref().map(str::as_bytes)),
+            Request::AddWatch { path, mode } => {
+                self.check_watch(cx, path)?;
+                if is_record(path) {
+                    return self.serve_record(cx, request);
+                }
+                self.watch(id, path, (*mode).into());
+                // The body is an ErrorResponse with code 0.
+                self.begin_reply(cx).int(0);
             }
-            _ => self.change_watches(cx, request)?,
+            _ => result = self.change_watches(cx, &decoded),
         }
+        self.answer_read(cx, request, result);
         Ok(())
     }
 
-    /// Serves a request that only concerns the connection's watches.
+    /// Waits for a partially applied command, unless the read `is_unaffected`. A pin is never within a command.
+    #[inline]
+    fn require_settled(
+        &self,
+        cx: &RequestContext<'_>,
+        is_unaffected: impl FnOnce() -> bool,
+    ) -> Result<(), Stop> {
+        let is_settled = cx.state.is_settled() || cx.pin.is_some() || is_unaffected();
+        if is_settled { Ok(()) } else { Err(Stop::Wait(Wait::Command)) }
+    }
+
+    /// Makes a read from a pin a long reply if the output has no capacity for it. This happens only if the estimates were wrong, or
+    /// if other connections have filled the output since.
+    fn require_output(&self, cx: &RequestContext<'_>) -> Result<(), Stop> {
+        if cx.pin.is_none() || self.can_reply_at_once(cx.id) { Ok(()) } else { Err(Stop::LongReply) }
+    }
+
+    /// Appends the reply to the output if it fits in one part, or returns the error of a single read. `query` is that read, decoded.
+    #[inline]
+    fn reply_at_once(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+        form: ReplyForm,
+        query: Option<&Query<'_>>,
+    ) -> Result<Result<(), ErrorCode>, Stop> {
+        let (bytes, connection) = (self.part_bytes(), &mut self.connections[cx.id]);
+        let source = Source::new(cx, &self.settings, &connection.auth, request, form);
+        let mut cursor = ReadCursor::default();
+        let result = cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), bytes);
+        self.charge_visits(cx.id, &cursor, cx.now);
+        if result == Ok(false) { Err(Stop::LongReply) } else { Ok(result.map(drop)) }
+    }
+
+    /// Completes a read whose reply is in the output, or whose error is not yet.
+    #[inline]
+    pub(super) fn answer_read(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+        result: Result<(), ErrorCode>,
+    ) {
+        let (connection, op) = (&mut self.connections[cx.id], request.operation.nearest());
+        if let Err(error) = result {
+            connection.reply_error(cx.xid, cx.view.zxid(), error);
+        }
+        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
+        if bytes > JAVA_REPLY_BYTES {
+            self.note_large_reply(cx.id, op, first_path(op.code(), &request.body), bytes, cx.now);
+        }
+        self.answered_with(cx.id, (op, bytes), cx.xid, cx.view.zxid(), cx.received, cx.now);
+    }
+
+    /// Sets the watches of a request. The connection must have the events up to the view of `cx`, and no later ones.
+    pub(super) fn set_read_watches(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+        outline: &Outline,
+    ) {
+        let source = Source::new(cx, &self.settings, &self.connections[cx.id].auth, request, outline.form);
+        for (read, modes) in source.watches(&outline.watching) {
+            self.watch(cx.id, read.path(), modes);
+        }
+    }
+
+    /// Serves a request that only concerns the connection's watches. Appends the reply to the output, or nothing on error.
     fn change_watches(&mut self, cx: &RequestContext<'_>, request: &Request<'_>) -> Result<(), ErrorCode> {
         let &RequestContext { id, xid, state, .. } = cx;
         match request {
@@ -128,13 +247,6 @@ impl Frontend {
                 self.set_watches(id, one_shot, state);
                 persistent.iter().for_each(|path| self.watch(id, path, Modes::PERSISTENT));
                 persistent_recursive.iter().for_each(|path| self.watch(id, path, Modes::RECURSIVE));
-            }
-            Request::AddWatch { path, .. } if is_record(path) => return Err(ErrorCode::NoNode),
-            Request::AddWatch { path, mode } => {
-                self.watch(id, path, (*mode).into());
-                // The body is an ErrorResponse with code 0.
-                self.begin_reply(cx).int(0);
-                return Ok(());
             }
             Request::CheckWatches { path, kind } => {
                 if !self.watches.holds(id, path, *kind) {
@@ -169,26 +281,6 @@ impl Frontend {
         ReplyWriter::begin(output, cx.xid, cx.view.zxid(), None)
     }
 
-    fn exists(&mut self, id: ConnId, path: &str, watch: bool, view: &View<'_>) -> Result<Stat, ErrorCode> {
-        if path.contains('\0') {
-            return Err(ErrorCode::BadArguments);
-        }
-        let znode = self.readable(id, path, view);
-        // A missing znode is watched for its creation. Virtual znodes are never watched.
-        self.watch_if(watch && znode != Err(ErrorCode::NoAuth) && !is_record(path), id, path, Modes::DATA);
-        znode.map(|znode| view.stat(znode))
-    }
-
-    fn readable(&self, id: ConnId, path: &str, view: &View<'_>) -> Result<ZnodeKey, ErrorCode> {
-        lookup(view, path, Perms::READ, &self.connections[id].auth)
-    }
-
-    pub(super) fn watch_if(&mut self, is_wanted: bool, id: ConnId, path: &str, modes: Modes) {
-        if is_wanted {
-            self.watch(id, path, modes);
-        }
-    }
-
     /// Sets a watch. If there is no memory for it, closes the connection, so that the client does not wait for an event
     /// that never fires.
     pub(super) fn watch(&mut self, id: ConnId, path: &str, modes: Modes) {
@@ -204,16 +296,4 @@ impl Frontend {
         }
         self.watching_changed();
     }
-}
-
-/// Returns the znode at `path` if `auth` has one of the permissions `wanted` on it.
-fn lookup(view: &View<'_>, path: &str, wanted: Perms, auth: &[AuthId]) -> Result<ZnodeKey, ErrorCode> {
-    let znode = view.lookup(path).ok_or(ErrorCode::NoNode)?;
-    if view.allows(znode, wanted, auth) { Ok(znode) } else { Err(ErrorCode::NoAuth) }
-}
-
-/// Returns the result of getACL.
-pub(super) fn read_acl(view: &View<'_>, path: &str, auth: &[AuthId]) -> Result<(Vec<Acl>, Stat), ErrorCode> {
-    let znode = lookup(view, path, Perms::READ | Perms::ADMIN, auth)?;
-    Ok((view.acl_shown_to(znode, auth), view.stat(znode)))
 }

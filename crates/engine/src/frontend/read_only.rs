@@ -8,13 +8,14 @@
 
 use ostler_tree::{EndCause, State};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{ErrorCode, SessionId, Xid};
+use ostler_types::{SessionId, Xid};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyWriter};
 
 use super::Frontend;
-use super::connection::{ConnectionEnd, DeferredKind, Phase};
+use super::connection::{Connection, ConnectionEnd, Phase};
 use super::handshake::is_ostler_client;
-use super::request::{RequestContext, is_write};
+use super::operation::{Kind, Operation};
+use super::request::RequestContext;
 use crate::{ConnId, ConnToken};
 
 /// This bit marks the ids of read-only sessions. Other ids have a server's slot, from 1, in the top byte.
@@ -30,6 +31,18 @@ pub(super) struct ReadOnly {
 /// Whether the id belongs to a read-only session of any server.
 pub(super) fn is_read_only_id(session: SessionId) -> bool {
     (session.0 >> 55) & 0x1ff == 1
+}
+
+impl Connection {
+    /// Whether the connection is read-only, and the operation needs other servers.
+    #[inline]
+    pub(super) fn lacks_quorum_for(&self, operation: Operation) -> bool {
+        self.is_read_only
+            && match operation.kind() {
+                Kind::Close => !is_read_only_id(self.session),
+                kind => kind == Kind::Write || operation.is(OpCode::Sync) || self.is_linearizable,
+            }
+    }
 }
 
 impl Frontend {
@@ -100,34 +113,12 @@ impl Frontend {
         )
     }
 
-    /// Rejects a request of a read-only session if it needs other servers. Returns whether the request was rejected.
-    pub(super) fn refuse_read_only(
-        &mut self,
-        cx: RequestContext<'_>,
-        op: OpCode,
-        needs_others: bool,
-    ) -> bool {
-        let RequestContext { id, .. } = cx;
-        let connection = &self.connections[id];
-        if !connection.is_read_only {
-            return false;
-        }
-        if !needs_others && (!connection.is_linearizable || op == OpCode::CloseSession) {
-            return false;
-        }
-        if is_write(op) {
-            self.audit_refused(id, op, None, ErrorCode::NotReadOnly);
-        }
-        self.refuse_received(cx, DeferredKind::Refused(op, ErrorCode::NotReadOnly));
-        true
-    }
-
     /// Closes a read-only session at the client's request.
-    pub(super) fn end_read_only(&mut self, cx: RequestContext<'_>) {
-        let RequestContext { id, xid, state, .. } = cx;
+    pub(super) fn end_read_only(&mut self, cx: &RequestContext<'_>) {
+        let &RequestContext { id, xid, received, state, now, .. } = cx;
         let zxid = state.last_zxid();
         ReplyWriter::begin(self.connections[id].output.bytes(), xid, zxid, None);
-        self.answered_locally(cx, OpCode::CloseSession);
+        self.answered(id, OpCode::CloseSession, xid, zxid, received, now);
         self.close(id, ConnectionEnd::SessionEnded(EndCause::Closed));
     }
 

@@ -6,13 +6,14 @@ use ostler_recorder::{ChangeQueryError, Part, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid};
 use ostler_wire::changes::{self, ChangeQuery};
-use ostler_wire::multi::WriteOp;
 use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, proxy, put_back};
 
 use super::connection::Connection;
-use super::request::RequestContext;
+use super::request::{ClientRequest, RequestContext, Stop};
+use super::request_queue::Wait;
 use super::snapshots::SnapshotRead;
+use super::write_request::WriteRequest;
 use super::{Disconnect, Frontend};
 use crate::ConnId;
 
@@ -88,7 +89,7 @@ pub(super) fn is_record(path: &str) -> bool {
 
 /// Returns the virtual znode that a request reads, if any, and whether the request needs something unsupported: a watch
 /// or a count.
-pub(super) fn record_read(request: &Request<'_>) -> Option<(VirtualZnode, bool)> {
+fn record_read(request: &Request<'_>) -> Option<(VirtualZnode, bool)> {
     let (path, wants_more) = match request {
         Request::Exists { path, watch }
         | Request::GetData { path, watch }
@@ -99,23 +100,6 @@ pub(super) fn record_read(request: &Request<'_>) -> Option<(VirtualZnode, bool)>
         _ => return None,
     };
     if is_record(path) { virtual_znode(path).map(|virtual_znode| (virtual_znode, wants_more)) } else { None }
-}
-
-/// Whether a write would touch the subtree.
-pub(super) fn touches(request: &Request<'_>) -> bool {
-    match request {
-        Request::Create(create) => is_record(&create.path),
-        Request::Delete { path, .. } | Request::SetData { path, .. } | Request::SetAcl { path, .. } => {
-            is_record(path)
-        }
-        Request::Multi(ops) => ops.iter().any(|op| match op {
-            WriteOp::Create(create) => is_record(&create.path),
-            WriteOp::Delete { path, .. } | WriteOp::SetData { path, .. } | WriteOp::Check { path, .. } => {
-                is_record(path)
-            }
-        }),
-        _ => false,
-    }
 }
 
 /// The action that a write to the subtree requests.
@@ -146,24 +130,33 @@ impl Frontend {
         self.settings.auth.is_admin(&self.connections[id].auth)
     }
 
-    /// Returns the snapshot read that a request names, if the client is the super user. Snapshots contain all data,
-    /// regardless of ACLs.
-    pub(super) fn snapshot_read(
-        &self,
-        id: ConnId,
-        request: &Request<'_>,
-        target: (VirtualZnode, bool),
-    ) -> Option<SnapshotRead> {
-        match (request, target) {
-            (Request::GetData { .. }, (VirtualZnode::Snapshot(read), false)) => {
-                self.connections[id].is_super().then_some(read)
+    /// Serves a read whose path is in the subtree.
+    #[cold]
+    pub(super) fn serve_record(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+    ) -> Result<(), Stop> {
+        let decoded = Request::decode(request.operation.nearest(), &request.body, self.settings.limits);
+        let decoded = decoded.expect("the request has been decoded before");
+        let target = record_read(&decoded).expect("the path is in the subtree");
+        let is_get = matches!(decoded, Request::GetData { watch: false, .. });
+        match target.0 {
+            VirtualZnode::Replay(step) if is_get => return self.serve_replay(*cx, step),
+            VirtualZnode::Changes if self.replays.must_pause() => return Err(Stop::Wait(Wait::Command)),
+            // Snapshots contain all data, regardless of ACLs.
+            VirtualZnode::Snapshot(read) if is_get && self.connections[cx.id].is_super() => {
+                return Err(Stop::Snapshot(read));
             }
-            _ => None,
+            _ => {}
         }
+        let result = self.read_records(*cx, &decoded, target);
+        self.answer_read(cx, request, result);
+        Ok(())
     }
 
-    /// Serves a read of the subtree. Appends the complete reply to the output, or nothing on error.
-    pub(super) fn read_records(
+    /// Appends the complete reply to the output, or nothing on error.
+    fn read_records(
         &mut self,
         cx: RequestContext<'_>,
         request: &Request<'_>,
@@ -285,31 +278,28 @@ impl Frontend {
         Ok(())
     }
 
-    /// Validates a write to the subtree, and returns its action or error. Returns `None` for a write outside the
-    /// subtree.
+    /// Validates a write to the subtree, and returns its action.
+    #[cold]
     pub(super) fn validate_records_write(
         &self,
         id: ConnId,
-        request: &Request<'_>,
+        write: &WriteRequest<'_>,
         state: &State,
-    ) -> Option<Result<RecordsWrite, ErrorCode>> {
-        if !touches(request) {
-            return None;
-        }
+    ) -> Result<RecordsWrite, ErrorCode> {
         let connection = &self.connections[id];
         if !connection.is_super() {
-            return Some(Err(ErrorCode::NoAuth));
+            return Err(ErrorCode::NoAuth);
         }
-        let path = match request {
-            Request::Delete { path, .. } => path,
-            Request::SetData { path, data: Some(_), .. }
+        let path = match write {
+            WriteRequest::ZooKeeper(Request::Delete { path, .. }) => path,
+            WriteRequest::ZooKeeper(Request::SetData { path, data: Some(_), .. })
                 if path == put_back::PATH && can_restore_subtree(state) =>
             {
-                return Some(Ok(RecordsWrite::RestoreSubtree));
+                return Ok(RecordsWrite::RestoreSubtree);
             }
-            _ => return Some(Err(ErrorCode::Unimplemented)),
+            _ => return Err(ErrorCode::Unimplemented),
         };
-        Some(match virtual_znode(path) {
+        match virtual_znode(path) {
             Some(VirtualZnode::Session(session)) if state.session(session).is_some() => {
                 Ok(RecordsWrite::Kill(session))
             }
@@ -325,7 +315,7 @@ impl Frontend {
                 Err(ErrorCode::NoNode)
             }
             _ => Err(ErrorCode::Unimplemented),
-        })
+        }
     }
 
     /// Submits the end of `victim`. A no-op write of the operator's own session must follow. When that write is
@@ -341,10 +331,21 @@ impl Frontend {
         });
     }
 
-    /// Submits the no-op write that answers the delete of a virtual znode.
-    pub(super) fn push_virtual_delete(&mut self, id: ConnId, xid: Xid) {
-        let write = self.connections[id].numbered_write(xid, OpCode::Delete);
+    /// Appends the command for a write to the subtree. A delete is answered by a no-op write.
+    pub(super) fn push_records_write(
+        &mut self,
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        action: RecordsWrite,
+    ) {
+        let write = self.connections[id].numbered_write(request.xid, request.operation.nearest());
+        match action {
+            RecordsWrite::RestoreSubtree => return self.commands.push_restore_subtree(&write, &request.body),
+            RecordsWrite::Disconnect(disconnect) => self.commands.disconnects.push(disconnect),
+            RecordsWrite::Kill(_) => {}
+        }
         self.commands.push_write(&write, OpCode::Multi, &EMPTY_MULTI);
+        self.audit_kill(id, request);
     }
 }
 

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use ostler_tree::{State, Tenant};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Xid, Zxid};
-use ostler_wire::{OpCode, ReplyWriter, Request, keeper};
+use ostler_wire::{ReplyWriter, keeper};
 
 use super::Frontend;
-use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind, Pause};
-use super::request::{RequestContext, only_deletes};
-use super::write_rate::{Metered, RateWait};
+use super::connection::{Connection, ConnectionEnd, Pause};
+use super::operation::Kind;
+use super::request::{ClientRequest, RequestContext};
+use super::write_rate::RateWait;
 use crate::ConnId;
 
 /// The refusal for lack of disk space or memory. The request was not executed and may be retried.
@@ -43,14 +44,6 @@ pub(super) struct Refusals {
     /// Set by the handshake.
     pub(super) wants_exact_errors: bool,
     delay: Delay,
-    /// The verdict on the first deferred write, if it has been metered.
-    pub(super) metered: Option<Metered>,
-    /// Whether that write is served only after the writes in flight.
-    pub(super) awaits_writes: bool,
-    /// Set if that write was refused for lack of disk space: whether it only deletes.
-    lacks_log: Option<bool>,
-    /// Number of deferred requests, from the first, that are known not to be deletes.
-    without_delete: usize,
     /// Set when a refusal costs the client its connection.
     pub(super) has_failed: bool,
 }
@@ -79,12 +72,6 @@ impl Refusals {
     /// Whether the refusal of the request that is being served has been counted already.
     pub(super) fn is_retry(&self) -> bool {
         matches!(self.delay, Delay::Retry)
-    }
-
-    /// Ends the wait of the write that is being served. Returns its verdict if it has been metered.
-    pub(super) fn resume_write(&mut self) -> Option<Metered> {
-        self.awaits_writes = false;
-        self.metered.take()
     }
 
     pub(super) fn end_retry(&mut self) {
@@ -117,6 +104,10 @@ impl Connection {
         self.error_codes() == ErrorCodes::Stock
     }
 
+    fn deferred_close(&self) -> Option<&ClientRequest<'static>> {
+        self.queue().blocked().next_back().filter(|last| last.kind() == Kind::Close)
+    }
+
     /// Whether this error must reach the client as the loss of its connection.
     pub(super) fn must_hide(&self, error: ErrorCode) -> bool {
         is_refusal(error) && self.is_stock()
@@ -129,7 +120,6 @@ impl Connection {
 
     /// Returns the code of an error in the header of a reply to this client.
     pub(super) fn error_code(&self, error: ErrorCode) -> i32 {
-        debug_assert!(!self.must_hide(error), "a stock client never gets a refusal");
         match self.error_codes() {
             ErrorCodes::All | ErrorCodes::Stock => error.code(),
             // ClickHouse ends its session if a header reports a lack of memory.
@@ -152,83 +142,39 @@ impl Connection {
 }
 
 impl Frontend {
-    /// Delays the request that is being served instead of answering it with `error`. Returns `false` if the caller must answer.
-    /// `request` builds the queue entry.
-    pub(super) fn delay(
-        &mut self,
-        cx: RequestContext<'_>,
-        error: ErrorCode,
-        request: impl FnOnce() -> DeferredKind,
-    ) -> bool {
-        if !self.may_delay(cx, error) {
-            return false;
-        }
+    /// Whether the request that is being served is delayed instead of being answered with `error`.
+    pub(super) fn may_delay(&self, cx: &RequestContext<'_>, error: ErrorCode) -> bool {
+        let is_brief = error == RESOURCES_EXHAUSTED && self.settings.admission.awaits_space_reports();
+        (is_brief || self.connections[cx.id].must_hide(error)) && cx.pin.is_none()
+    }
+
+    /// Schedules the next attempt of the request that is being served.
+    pub(super) fn delay(&mut self, cx: &RequestContext<'_>, error: ErrorCode) {
         let connection = &self.connections[cx.id];
         if connection.must_hide(error) && !connection.refusals.is_retry() {
             self.report_delay(cx.id, connection.tenant().filter(|_| error == LIMIT_REACHED).cloned());
         }
-        let refusals = &mut self.connections[cx.id].refusals;
-        refusals.lacks_log = None;
-        if !refusals.is_retry() {
-            refusals.without_delete = 0;
-        }
         let retry_at = next_attempt(cx.received, cx.now);
-        self.delay_until(cx, (Delay::Refused { since: cx.received, retry_at }, retry_at), request);
-        true
+        self.delay_until(cx.id, Delay::Refused { since: cx.received, retry_at }, retry_at);
     }
 
-    fn may_delay(&self, cx: RequestContext<'_>, error: ErrorCode) -> bool {
-        let is_brief = error == RESOURCES_EXHAUSTED && self.settings.admission.awaits_space_reports();
-        // Later writes have already overtaken a pipelined read.
-        (is_brief || self.connections[cx.id].must_hide(error)) && !cx.view.is_pinned()
+    pub(super) fn delay_until(&mut self, id: ConnId, delay: Delay, at: MonoTime) {
+        self.connections[id].refusals.delay = delay;
+        self.wake_at(id, at);
     }
 
-    /// Like [`delay`](Self::delay), for a write that has been metered.
-    pub(super) fn delay_write(
-        &mut self,
-        cx: RequestContext<'_>,
-        (error, only_deletes): (ErrorCode, bool),
-        request: impl FnOnce() -> DeferredKind,
-    ) -> bool {
-        // The reads ahead of a write must not share its delay.
-        if !self.connections[cx.id].flow.pipelined().is_empty() && self.may_delay(cx, error) {
-            self.connections[cx.id].refusals.metered = Some(Metered::Granted);
-            self.defer_behind_writes(cx, request());
-            return true;
-        }
-        let is_delayed = self.delay(cx, error, request);
-        if is_delayed {
-            let lacks_log = (!self.has_log_space(only_deletes)).then_some(only_deletes);
-            let refusals = &mut self.connections[cx.id].refusals;
-            (refusals.metered, refusals.lacks_log) = (Some(Metered::Granted), lacks_log);
-        }
-        is_delayed
-    }
-
-    /// Defers the write that is being served until those in flight, and the reads behind them, are answered.
-    pub(super) fn defer_behind_writes(&mut self, cx: RequestContext<'_>, request: DeferredKind) {
-        self.connections[cx.id].refusals.awaits_writes = true;
-        self.defer_at_front(cx, request);
-    }
-
-    pub(super) fn delay_until(
-        &mut self,
-        cx: RequestContext<'_>,
-        (delay, at): (Delay, MonoTime),
-        request: impl FnOnce() -> DeferredKind,
-    ) {
-        self.connections[cx.id].refusals.delay = delay;
-        self.wake_at(cx.id, at);
-        if !cx.has_entry {
-            self.park_if_delayed(cx, request());
-        }
-    }
-
-    /// Returns the request that has just been served to the front of the queue, if it was delayed.
-    pub(super) fn park_if_delayed(&mut self, cx: RequestContext<'_>, request: DeferredKind) {
-        if self.connections[cx.id].refusals.is_delayed() {
-            self.defer_at_front(cx, request);
-            self.flow.park(&mut self.connections[cx.id]);
+    /// Counts a request that is refused or delayed for lack of a resource, once for all its attempts.
+    pub(super) fn record_refusal(&mut self, id: ConnId, request: &ClientRequest<'_>, error: ErrorCode) {
+        let connection = &mut self.connections[id];
+        if error == LIMIT_REACHED {
+            self.count_refusal(id);
+        } else if error == RESOURCES_EXHAUSTED
+            && request.kind() == Kind::Write
+            && !connection.refusals.is_retry()
+        {
+            self.stats.refused_full.add(1);
+            connection.throttled = connection.throttled.saturating_add(1);
+            connection.record_refusal(connection.throttled, &self.settings.recorder);
         }
     }
 
@@ -264,17 +210,19 @@ impl Frontend {
         }
         if let Some(Pause::Closing(end)) = connection.flow.paused()
             && connection.is_stock()
-            && connection.flow.in_flight().is_empty()
+            && !connection.queue().has_writes()
         {
             // The client, or its proxy, repeats them on another server.
             return self.close(id, end);
         }
         let is_stock = connection.is_stock();
-        if is_stock && (self.must_give_up(connection, now) || self.has_overdue_delete(id, now)) {
+        if is_stock && (self.must_give_up(connection, now) || self.has_overdue_delete(connection, now)) {
             return self.give_up(id, now);
         }
         // Other shortages depend on the state, so only an attempt shows whether they last.
-        let lacks_log = self.connections[id].refusals.lacks_log.is_some_and(|it| !self.has_log_space(it));
+        let lacks_log = connection.queue().blocked().next().is_some_and(|first| {
+            first.kind() == Kind::Write && !self.has_log_space(|| first.only_deletes(self.settings.limits))
+        });
         self.connections[id].refusals.delay = match std::mem::take(&mut self.connections[id].refusals.delay) {
             Delay::Refused { since, retry_at } if retry_at <= now && is_stock && lacks_log => {
                 let retry_at = next_attempt(since, now);
@@ -299,11 +247,11 @@ impl Frontend {
     }
 
     fn must_give_up(&self, connection: &Connection, now: MonoTime) -> bool {
-        let (timeout, deferred) = (Millis::from(connection.timeout_ms), connection.flow.deferred());
+        let timeout = Millis::from(connection.timeout_ms);
         // A socket that is not read keeps its session alive, even if the client has died.
         let is_unread =
             connection.flow.paused().is_some() && now.since(connection.activity.last_heard()) > timeout;
-        let is_closing = deferred.back().is_some_and(is_close);
+        let is_closing = connection.deferred_close().is_some();
         is_unread
             || self.flow.has_parked_too_much(&connection.flow, &self.settings)
             || match connection.refusals.delay {
@@ -314,39 +262,21 @@ impl Frontend {
     }
 
     /// Whether a delete has waited behind a refused request for a timeout. It may be the remedy, and after a reconnect it can come first.
-    fn has_overdue_delete(&mut self, id: ConnId, now: MonoTime) -> bool {
-        let Connection { refusals, flow, timeout_ms, .. } = &self.connections[id];
-        if !matches!(refusals.delay, Delay::Refused { .. }) {
-            return false;
-        }
-        let mut checked = refusals.without_delete;
-        let is_overdue = |request: &&Deferred| now.since(request.received) >= Millis::from(*timeout_ms);
-        let is_found = flow.deferred().iter().skip(checked).take_while(is_overdue).any(|request| {
-            checked += 1;
-            self.is_delete(request)
-        });
-        self.connections[id].refusals.without_delete = checked;
-        is_found
+    fn has_overdue_delete(&self, connection: &Connection, now: MonoTime) -> bool {
+        let is_overdue =
+            |request: &&ClientRequest<'_>| now.since(request.received) >= Millis::from(connection.timeout_ms);
+        let mut overdue = connection.queue().blocked().take_while(is_overdue);
+        matches!(connection.refusals.delay, Delay::Refused { .. })
+            && overdue.any(|request| request.only_deletes(self.settings.limits))
     }
 
     /// Closes the connection. If the client has asked to close its session, that is done without a reply.
     fn give_up(&mut self, id: ConnId, now: MonoTime) {
-        if let Some(xid) =
-            self.connections[id].flow.deferred().back().filter(|it| is_close(it)).map(|it| it.xid)
-        {
+        if let Some(close) = self.connections[id].deferred_close().map(|close| close.released(0)) {
             let state = self.state.clone();
-            self.submit_close(RequestContext::new(id, xid, &state.read(), now));
+            self.submit_close(id, &close, &state.read(), now);
         }
         self.connections[id].refusals.has_failed = true;
         self.close(id, ConnectionEnd::Throttled);
     }
-
-    fn is_delete(&self, request: &Deferred) -> bool {
-        matches!(&request.kind, DeferredKind::Request(op @ (OpCode::Delete | OpCode::Multi), body)
-            if Request::decode(*op, body, self.settings.limits).is_ok_and(|request| only_deletes(&request)))
-    }
-}
-
-fn is_close(request: &Deferred) -> bool {
-    matches!(request.kind, DeferredKind::Request(OpCode::CloseSession, _))
 }

@@ -9,12 +9,13 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Stat, Zxid};
 use ostler_wire::proxy::PROXY_XID;
 use ostler_wire::replay::ReplayStep;
-use ostler_wire::{OpCode, ReplyWriter, Request, jute};
+use ostler_wire::{OpCode, ReplyWriter, jute};
 
 use super::Frontend;
-use super::connection::{Connection, ConnectionEnd, DeferredKind};
+use super::connection::{Connection, ConnectionEnd};
 use super::flow_control::OUTPUT_HIGH_WATER;
-use super::request::RequestContext;
+use super::request::{RequestContext, Stop};
+use super::request_queue::Wait;
 use crate::ConnId;
 
 /// Number of changes that a frontend replays in one iteration, which takes about a millisecond. A transaction is never split.
@@ -73,24 +74,17 @@ impl Connection {
 
 impl Frontend {
     /// Serves one step, or defers it if it needs more than this iteration.
-    pub(super) fn serve_replay(&mut self, cx: RequestContext<'_>, step: ReplayStep) {
+    pub(super) fn serve_replay(&mut self, cx: RequestContext<'_>, step: ReplayStep) -> Result<(), Stop> {
         let RequestContext { id, xid, state, .. } = cx;
         match self.try_replay(cx, step) {
             Ok(true) => {}
-            Ok(false) if self.connections[id].end.is_some() => return,
-            Ok(false) => {
-                return self
-                    .block_request(cx, &Request::GetData { path: step.to_string().into(), watch: false });
-            }
+            Ok(false) if self.connections[id].end.is_some() => return Ok(()),
+            Ok(false) => return Err(Stop::Wait(Wait::Command)),
             Err(error) => self.connections[id].reply_error(xid, Zxid::ZERO, error),
         }
         let zxid = self.connections[id].replay().map_or(state.last_zxid(), |replay| replay.position);
         self.answered(id, OpCode::GetData, xid, zxid, cx.received, cx.now);
-    }
-
-    /// Defers a read until the next iteration.
-    pub(super) fn block_request(&mut self, cx: RequestContext<'_>, request: &Request<'_>) {
-        self.block_read(cx, DeferredKind::of(request));
+        Ok(())
     }
 
     /// Returns whether the step is complete and its reply is in the output.
@@ -219,8 +213,7 @@ impl Frontend {
         if known.is_some_and(|error| connection.must_hide_outcome(error, cx.state)) {
             return Err(ErrorCode::NoNode);
         }
-        let code =
-            known.filter(|_| !connection.is_stock()).map_or(error, |error| connection.error_code(error));
+        let code = known.map_or(error, |error| connection.error_code(error));
         // A failed multi has its codes in the body, which is recorded as ZooKeeper's clients expect it.
         if !body.is_empty() && code != error {
             return Err(ErrorCode::NoNode);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use ostler_tree::{State, enclosing_subtree};
 use ostler_types::{AuthId, Perms};
 
-use super::growth::{Step, WriteRequest};
+use super::write_request::{Step, WriteRequest};
 
 /// The permissions of one client in the current state.
 #[derive(Clone, Copy)]
@@ -30,7 +30,7 @@ impl Rights<'_> {
     }
 
     /// Returns the paths of the operations that the client is permitted. There are none if the whole write fails for lack of a permission.
-    pub(super) fn permitted_paths<'r>(self, write: WriteRequest<'r>) -> Vec<&'r str> {
+    pub(super) fn permitted_paths<'r>(self, write: &'r WriteRequest<'_>) -> Vec<&'r str> {
         let (mut must_fail, mut is_empty, mut permitted) = (false, true, Vec::new());
         // These znodes may be created again with other ACLs.
         let mut removed = BTreeSet::new();

@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 
 use ostler_fairness::{FanOut, HeldBack, MAX_WATCHED_PATHS, Ticket, Turns, Waited, WatchedPath, cost};
 use ostler_tree::State;
-use ostler_types::ErrorCode;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_wire::keeper::KeeperOp;
-use ostler_wire::{OpCode, RequestHeader, first_path};
+use ostler_wire::{OpCode, first_path};
 
 use super::Frontend;
 use super::connection::{Connection, Pause};
 use super::growth::Cost;
 use super::heartbeats::REPORT_MS as SAMPLE_MS;
-use super::request::{is_read, is_write};
+use super::long_reply::ReadCursor;
+use super::operation::{Kind, Operation};
 use crate::{ConnId, ConnToken};
 
 /// Interval of the load reports.
@@ -25,7 +24,8 @@ pub(super) enum Clearance {
     Serve,
     /// The request stays in the input, and the connection is paused.
     Wait,
-    Refuse(OpCode, ErrorCode),
+    /// The session has no place in the request's tenant.
+    Refuse,
 }
 
 #[derive(Default)]
@@ -63,20 +63,20 @@ impl Frontend {
     }
 
     /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every request
-    /// passes here, except an oversized one that is discarded. Without `state`, a request that depends on it gets
-    /// [`Clearance::Wait`], and the connection is not paused.
+    /// passes here, a streamed one with the start of its body. Without `state`, a request that depends on it gets
+    /// [`Clearance::Wait`] without a pause.
     #[inline]
     pub(super) fn clear_request(
         &mut self,
         id: ConnId,
-        payload: &[u8],
+        operation: Operation,
+        body: &[u8],
         state: Option<&State>,
         now: MonoTime,
     ) -> Clearance {
-        let Ok((header, body)) = RequestHeader::decode(payload) else { return Clearance::Serve };
-        let (op, writes) = match OpCode::from_code(header.op) {
-            Some(op) if is_read(op) || is_write(op) => (op, is_write(op)),
-            None if let Some(op) = KeeperOp::from_code(header.op) => (op.nearest(), op.is_write()),
+        let writes = match operation.kind() {
+            Kind::Read => false,
+            Kind::Write => true,
             _ => return self.clear_control(id, cost::of_control(body.len()), now),
         };
         if self.connections[id].turn.follows_refusal() && self.pause_for_turn(id, now) {
@@ -84,14 +84,14 @@ impl Frontend {
         }
         self.connections[id].turn.begin_request(body.len());
         if self.tenants.applies_to(&self.connections[id]) {
-            let clearance = self.clear_for_tenant(id, (op, header.op), body, state, now);
+            let clearance = self.clear_for_tenant(id, operation, body, state, now);
             if clearance != Clearance::Serve {
                 return clearance;
             }
         } else {
-            self.select_account(id, first_path(op.code(), body));
+            self.select_account(id, first_path(operation.code(), body));
         }
-        if !writes && !self.connections[id].must_defer(true) && self.pause_for_turn(id, now) {
+        if !writes && !self.connections[id].has_earlier(false) && self.pause_for_turn(id, now) {
             return Clearance::Wait;
         }
         if !writes && cost::of_paths(body.len()) > 0 {
@@ -196,6 +196,14 @@ impl Frontend {
         self.charge_read(id, cost::of_read(bytes, op != OpCode::GetData), now);
     }
 
+    /// Charges a connection for the znodes that a read has counted.
+    #[inline]
+    pub(super) fn charge_visits(&mut self, id: ConnId, cursor: &ReadCursor, now: MonoTime) {
+        if cursor.counted() > 0 {
+            self.charge_read(id, cost::of_visits(cursor.counted()), now);
+        }
+    }
+
     #[inline]
     pub(super) fn charge_read(&mut self, id: ConnId, cost: u64, now: MonoTime) {
         let connection = &mut self.connections[id];
@@ -257,7 +265,7 @@ impl Frontend {
         }
         for Connection { flow, token, holder, .. } in self.connections.iter() {
             let has_writes = matches!(flow.paused(), Some(Pause::Capacity | Pause::Input))
-                || flow.in_flight().front().is_some_and(|write| now >= write.received + SAMPLE_MS);
+                || flow.queue().oldest_write().is_some_and(|(_, write)| now >= write.received + SAMPLE_MS);
             let has_read = reads.is_some_and(|reads| reads.has_stream(token.serial));
             if has_read || has_writes && self.shares.held_back.contains(holder.class()) {
                 self.shares.waits.entry(token.id).or_default().backlog += SAMPLE_MS;

@@ -8,7 +8,7 @@ use ostler_tree::{State, Tenants};
 use ostler_types::AuthId;
 use ostler_types::time::{Millis, MonoTime};
 
-use super::growth::WriteRequest;
+use super::write_request::WriteRequest;
 
 /// A tenant is near a limit if less than an eighth is left, or less than this many znodes or bytes.
 const MARGINS: (u64, u64) = (1_000, 4 << 20);
@@ -45,14 +45,14 @@ impl NearLimits {
     }
 
     #[inline]
-    pub(super) fn concerns(&self, write: WriteRequest<'_>, tenants: &Tenants) -> bool {
+    pub(super) fn concerns(&self, write: &WriteRequest<'_>, tenants: &Tenants) -> bool {
         let near = |path: &str| tenants.of_path(path).filter(|it| self.names.contains(&it.name)).map(drop);
         !self.names.is_empty() && write.find_stored(near).is_some()
     }
 }
 
 /// Whether an operation of a write exceeds a limit of its tenant, together with those before it.
-pub(super) fn would_exceed(write: WriteRequest<'_>, auth: &[AuthId], state: &State) -> bool {
+pub(super) fn would_exceed(write: &WriteRequest<'_>, auth: &[AuthId], state: &State) -> bool {
     let (mut sizes, mut is_exceeded) = (BTreeMap::new(), false);
     write.for_each_size_change(auth, state, |path, znodes, bytes| {
         let Some(tenant) = state.tenants().of_path(path) else { return };

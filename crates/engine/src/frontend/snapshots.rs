@@ -7,10 +7,10 @@ use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, LogIndex, Stat};
 use ostler_wire::{OpCode, ReplyWriter};
 
-use super::connection::DeferredKind;
-use super::request::RequestContext;
+use super::request::ClientRequest;
+use super::request_queue::Wait;
 use super::{Effect, Frontend};
-use crate::ConnToken;
+use crate::{ConnId, ConnToken};
 
 /// Identifies a snapshot file of a server. Two snapshots at the same index are different files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,12 +61,12 @@ impl SnapshotRead {
 
 impl Frontend {
     /// Requests a snapshot read from the server. The connection's later requests wait behind it.
-    pub(super) fn fetch_snapshot(&mut self, cx: RequestContext<'_>, read: SnapshotRead) {
+    pub(super) fn fetch_snapshot(&mut self, id: ConnId, request: &ClientRequest<'_>, read: SnapshotRead) {
         if read == SnapshotRead::New {
-            self.audit_snapshot(cx.id);
+            self.audit_snapshot(id);
         }
-        self.defer_at_front(cx, DeferredKind::Snapshot(None));
-        self.effects.push(Effect::Snapshot(self.connections[cx.id].token, read));
+        self.update_queue(id, |queue| queue.begin_reply(request.released(0), Wait::Snapshot));
+        self.effects.push(Effect::Snapshot(self.connections[id].token, read));
     }
 
     /// Delivers the result of an [`Effect::Snapshot`].
@@ -76,32 +76,27 @@ impl Frontend {
         answer: Result<Vec<u8>, ErrorCode>,
         now: MonoTime,
     ) {
+        let (id, state) = (connection.id, self.state.clone());
+        let state = state.read();
+        self.drain_inbox(&state, now);
         // The client may have disconnected in the meantime.
-        let Some(connection) = self.connections.by_token_mut(connection) else { return };
-        if self.flow.complete_snapshot_read(connection, answer) {
-            self.flow.make_runnable(connection);
-            self.resume(now);
-        }
-    }
-
-    pub(super) fn reply_with_snapshot(
-        &mut self,
-        cx: RequestContext<'_>,
-        answer: &Result<Vec<u8>, ErrorCode>,
-    ) {
-        let RequestContext { id, xid, state, now, .. } = cx;
-        let output = self.connections[id].output.bytes();
-        match answer {
-            Ok(bytes) => {
-                let stat = Stat { data_length: bytes.len() as i32, ..Stat::default() };
-                ReplyWriter::begin(output, xid, state.last_zxid(), None).data_and_stat(Some(bytes), &stat);
+        if self.connections.is_open(connection)
+            && !self.close_if_lease_ended(id, now)
+            && let Some(ClientRequest { xid, .. }) =
+                self.update_queue(id, |queue| queue.end_reply(Wait::Snapshot))
+        {
+            let (output, zxid) = (self.connections[id].output.bytes(), state.last_zxid());
+            let mut reply = ReplyWriter::begin(output, xid, zxid, answer.as_ref().err().copied());
+            if let Ok(bytes) = &answer {
+                reply
+                    .data_and_stat(Some(bytes), &Stat { data_length: bytes.len() as i32, ..Stat::default() });
             }
-            Err(error) => {
-                ReplyWriter::begin(output, xid, state.last_zxid(), Some(*error));
-            }
+            drop(reply);
+            // Disk time does not count as latency.
+            self.answered(id, OpCode::GetData, xid, zxid, now, now);
+            self.make_runnable(id);
         }
-        // Disk time does not count as latency.
-        self.answered(id, OpCode::GetData, xid, state.last_zxid(), now, now);
+        self.run_ready(&state, now);
     }
 }
 

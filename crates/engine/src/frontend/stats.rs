@@ -273,7 +273,7 @@ impl super::Connection {
             peer: self.peer,
             session: self.session,
             timeout_ms: self.timeout_ms,
-            outstanding: self.flow.outstanding(),
+            outstanding: self.queue().len(),
             received: stats.received,
             sent: stats.sent,
             age_ms: now.since(stats.established),

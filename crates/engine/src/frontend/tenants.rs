@@ -9,17 +9,15 @@ use ostler_tree::{State, Tenant, Tenants};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Perms, WatcherKind};
 use ostler_wire::frame::LENGTH_BYTES;
-use ostler_wire::keeper::{KeeperOp, Writes};
-use ostler_wire::{OpCode, Request, first_path};
+use ostler_wire::{OpCode, first_path};
 
 use super::connection::Connection;
 use super::flow_control::LARGE_REQUEST;
-use super::growth::WriteRequest;
-use super::refusals::LIMIT_REACHED;
-use super::request::{is_read, is_write};
+use super::operation::{Kind, Operation};
 use super::rights::Rights;
 use super::shares::Clearance;
 use super::size_limits::NearLimits;
+use super::write_request::WriteRequest;
 use super::{Admission, Frontend};
 use crate::ConnId;
 use crate::turnstile::Reader;
@@ -111,8 +109,9 @@ impl Connection {
     #[inline]
     pub(super) fn record_socket_read(&mut self, bytes: &[u8]) {
         let Some(tenancy) = &mut self.tenancy else { return };
-        let length = self.input.first_chunk().or(bytes.first_chunk()).map_or(0, |it| u32::from_be_bytes(*it));
-        if bytes.len() < LARGE_REQUEST || self.input.len() + bytes.len() == LENGTH_BYTES + length as usize {
+        let input = self.decoder.buffer();
+        let length = input.first_chunk().or(bytes.first_chunk()).map_or(0, |it| u32::from_be_bytes(*it));
+        if bytes.len() < LARGE_REQUEST || input.len() + bytes.len() == LENGTH_BYTES + length as usize {
             tenancy.backlog = None;
         }
     }
@@ -151,7 +150,7 @@ impl TenantView {
 
     /// Whether a write stores something in a tenant that is near a size limit.
     #[inline]
-    pub(super) fn is_near_size_limit(&self, write: WriteRequest<'_>) -> bool {
+    pub(super) fn is_near_size_limit(&self, write: &WriteRequest<'_>) -> bool {
         self.near_limits.concerns(write, &self.tenants)
     }
 
@@ -180,7 +179,7 @@ impl TenantView {
     }
 
     /// While memory is scarce, returns a tenant above its share in which a write stores data.
-    pub(super) fn over_memory_share(&self, write: WriteRequest<'_>, state: &State) -> Option<Arc<str>> {
+    pub(super) fn over_memory_share(&self, write: &WriteRequest<'_>, state: &State) -> Option<Arc<str>> {
         if !self.memory.is_scarce() {
             return None;
         }
@@ -193,11 +192,11 @@ impl TenantView {
 }
 
 impl Frontend {
-    /// The part of [`clear_request`](Self::clear_request) for ensembles with tenants. `code` is the opcode in the request.
+    /// The part of [`clear_request`](Self::clear_request) for ensembles with tenants.
     pub(super) fn clear_for_tenant(
         &mut self,
         id: ConnId,
-        (op, code): (OpCode, i32),
+        operation: Operation,
         body: &[u8],
         state: Option<&State>,
         now: MonoTime,
@@ -205,13 +204,14 @@ impl Frontend {
         if !self.refresh_tenancy(id, state.is_some()) {
             return Clearance::Wait;
         }
-        let path = first_path(op.code(), body);
-        let is_exempt = is_read(op) && op != OpCode::MultiRead && (path.is_empty() || is_system_path(path));
-        let (mut tenant, lacks_place) = self.classify(id, op, body);
+        let path = first_path(operation.code(), body);
+        let is_single_read = operation.kind() == Kind::Read && !operation.is_multi_read();
+        let is_exempt = is_single_read && (path.is_empty() || is_system_path(path));
+        let (mut tenant, lacks_place) = self.classify(id, operation, body);
         let mut charges = Charges::new();
         if lacks_place && !is_exempt {
             let Some(state) = state else { return Clearance::Wait };
-            charges = self.permitted_charges(id, (op, code), body, state);
+            charges = self.permitted_charges(id, operation, body, state);
             tenant = tenant.filter(|_| !charges.is_empty());
         }
         let connection = &mut self.connections[id];
@@ -225,7 +225,7 @@ impl Frontend {
         let has_places = charges
             .values()
             .all(|(tenant, _)| self.join_tenant(id, tenant, now) || self.delay_for_place(id, tenant, now));
-        if has_places { Clearance::Serve } else { Clearance::Refuse(op, LIMIT_REACHED) }
+        if has_places { Clearance::Serve } else { Clearance::Refuse }
     }
 
     /// Follows a change of the tenants or of the connection's identities. Returns `false` if that needs the state's lock.
@@ -251,42 +251,36 @@ impl Frontend {
     }
 
     /// Returns the first tenant of a request, and whether the session has yet to join any of its tenants.
-    fn classify(&self, id: ConnId, op: OpCode, body: &[u8]) -> (Option<Arc<Tenant>>, bool) {
+    fn classify(&self, id: ConnId, operation: Operation, body: &[u8]) -> (Option<Arc<Tenant>>, bool) {
         let Some(tenancy) = &self.connections[id].tenancy else { return (None, false) };
         let TenantView { tenants, limited_since, .. } = &self.tenants;
-        let mut tenant = tenancy.tenant_of(&String::from_utf8_lossy(first_path(op.code(), body)), tenants);
+        let mut tenant =
+            tenancy.tenant_of(&String::from_utf8_lossy(first_path(operation.code(), body)), tenants);
         let mut lacks_place = tenant.is_some_and(|tenant| !tenancy.has_place(tenant));
-        if op == OpCode::Multi
+        if operation.is(OpCode::Multi)
             && (!limited_since.is_empty() || tenant.is_none() && !tenants.is_empty())
-            && let Ok(writes) = Writes::decode(KeeperOp::Multi, body, self.settings.limits)
+            && let Ok(write) = WriteRequest::decode(operation, body, self.settings.limits)
         {
-            for other in writes.paths().filter_map(|path| tenancy.tenant_of(path, tenants)) {
-                lacks_place |= !tenancy.has_place(other);
-                tenant = tenant.or(Some(other));
-            }
+            write.for_each(|step| {
+                if let Some(other) = tenancy.tenant_of(step.path(), tenants) {
+                    lacks_place |= !tenancy.has_place(other);
+                    tenant = tenant.or(Some(other));
+                }
+            });
         }
         (tenant.cloned(), lacks_place)
     }
 
     /// Returns the tenants of a request, or none if the client lacks the permission for it.
-    fn permitted_charges(
-        &self,
-        id: ConnId,
-        (op, code): (OpCode, i32),
-        body: &[u8],
-        state: &State,
-    ) -> Charges {
+    fn permitted_charges(&self, id: ConnId, operation: Operation, body: &[u8], state: &State) -> Charges {
         let (connection, limits) = (&self.connections[id], self.settings.limits);
         let rights = Rights { state, auth: &connection.auth };
-        let of_write = |write: WriteRequest<'_>| self.permitted_write_charges(id, write, state);
-        let keeper_op = if op == OpCode::Multi { Some(KeeperOp::Multi) } else { KeeperOp::from_code(code) };
-        let charges = if let Some(op) = keeper_op.filter(|op| op.is_write()) {
-            Writes::decode(op, body, limits).ok().map(|writes| of_write(WriteRequest::Keeper(&writes)))
-        } else if is_write(op) {
-            Request::decode(op, body, limits).ok().map(|request| of_write(WriteRequest::ZooKeeper(&request)))
+        let charges = if operation.kind() == Kind::Write {
+            let write = WriteRequest::decode(operation, body, limits).ok();
+            write.map(|write| self.permitted_write_charges(id, &write, state))
         } else {
-            let path = String::from_utf8_lossy(first_path(op.code(), body));
-            let wanted = if op == OpCode::GetAcl { Perms::READ | Perms::ADMIN } else { Perms::READ };
+            let path = String::from_utf8_lossy(first_path(operation.code(), body));
+            let wanted = if operation.is(OpCode::GetAcl) { Perms::READ | Perms::ADMIN } else { Perms::READ };
             connection.tenancy.as_ref().filter(|_| rights.permits(&path, wanted)).map(|tenancy| {
                 let mut charges = Charges::new();
                 tenancy.charge(&mut charges, &path, &self.tenants.tenants);
@@ -300,7 +294,7 @@ impl Frontend {
     pub(super) fn permitted_write_charges(
         &self,
         id: ConnId,
-        write: WriteRequest<'_>,
+        write: &WriteRequest<'_>,
         state: &State,
     ) -> Charges {
         let (Connection { tenancy, auth, .. }, mut charges) = (&self.connections[id], Charges::new());
@@ -313,7 +307,7 @@ impl Frontend {
     }
 
     /// Returns the tenants of a write.
-    pub(super) fn charges(&self, id: ConnId, write: WriteRequest<'_>) -> Charges {
+    pub(super) fn charges(&self, id: ConnId, write: &WriteRequest<'_>) -> Charges {
         let mut charges = Charges::new();
         if let Some(tenancy) = &self.connections[id].tenancy {
             write.for_each_path(|path| tenancy.charge(&mut charges, path, &self.tenants.tenants));

@@ -6,111 +6,104 @@
 use std::sync::Arc;
 
 use ostler_fairness::Backlog;
-use ostler_tree::Tenant;
+use ostler_tree::{State, Tenant};
 use ostler_types::time::{Millis, MonoTime};
 
 use super::Frontend;
-use super::connection::DeferredKind;
-use super::growth::WriteRequest;
-use super::refusals::{Delay, RETRY_MS};
-use super::request::RequestContext;
+use super::refusals::{Delay, LIMIT_REACHED, RETRY_MS};
+use super::request::{ClientRequest, Progress, Stop};
+use super::request_queue::Wait;
 use super::tenants::Charges;
+use super::write::require;
+use super::write_request::WriteRequest;
 use crate::ConnId;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Metered {
-    Granted,
-    /// The write is at the front of the deferred queue.
-    Deferred,
-    Refused,
-}
 
 /// The wait of a write that exceeds the rate.
 #[derive(Debug)]
 pub(super) struct RateWait {
     until: MonoTime,
     /// The verdict at that time.
-    then: Metered,
+    then: Progress,
     next_check: MonoTime,
     /// The definitions under which the write was metered.
     tenants: Vec<Arc<Tenant>>,
 }
 
 impl Frontend {
-    /// Charges the write that is being served to its tenants, if the client has the permission for it. `request` builds the queue entry.
+    /// Charges the write that is next in order to the rates of its tenants. If none has a rate, returns the charges instead, which are
+    /// [counted](Self::count_unlimited) once the write is admitted.
+    #[inline]
     pub(super) fn meter_write(
         &mut self,
-        cx: RequestContext<'_>,
-        (write, bytes): (WriteRequest<'_>, usize),
-        request: impl FnOnce() -> DeferredKind,
-    ) -> Metered {
-        if let Some(verdict) = self.connections[cx.id].refusals.resume_write() {
-            return verdict;
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        write: &WriteRequest<'_>,
+        state: Option<&State>,
+        now: MonoTime,
+    ) -> Result<Option<Charges>, Stop> {
+        if self.connections[id].tenancy.is_none() {
+            return Ok(None);
         }
-        let requested = self.charges(cx.id, write);
-        if requested.is_empty() {
-            return Metered::Granted;
+        let requested = self.charges(id, write);
+        match request.progress {
+            _ if !has_rate(&requested) => return Ok(Some(requested)),
+            Progress::WithinRate => return Ok(None),
+            Progress::OverRate => return Err(Stop::Refuse(LIMIT_REACHED)),
+            _ => {}
         }
-        let charges = self.permitted_write_charges(cx.id, write, cx.state);
+        let charges = self.permitted_write_charges(id, write, require(state)?);
         // An earlier write may grant the permission, which would let this one past the rate.
-        if operations(&charges) < operations(&requested)
-            && has_rate(&requested)
-            && !self.connections[cx.id].flow.in_flight().is_empty()
-        {
-            self.defer_behind_writes(cx, request());
-            return Metered::Deferred;
+        if operations(&charges) < operations(&requested) && self.connections[id].queue().has_writes() {
+            return Err(Stop::Wait(Wait::EarlierReplies));
         }
+        self.reserve_rate(id, request, charges, now).map(|()| None)
+    }
+
+    pub(super) fn count_unlimited(&mut self, id: ConnId, charges: &Charges, now: MonoTime) {
+        self.reserve(id, charges, now, now);
+    }
+
+    /// Reserves the rate for a write, and delays the write until the time of its reservation or of its refusal.
+    fn reserve_rate(
+        &mut self,
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        charges: Charges,
+        now: MonoTime,
+    ) -> Result<(), Stop> {
+        let connection = &self.connections[id];
         // The reads ahead of a write must not share its delay.
-        if !self.connections[cx.id].flow.pipelined().is_empty() {
-            if self.reserve(cx.id, &charges, cx.now, cx.now).is_some() {
-                return Metered::Granted;
-            }
-            self.defer_behind_writes(cx, request());
-            return Metered::Deferred;
+        if connection.queue().has_pipelined() {
+            return self.reserve(id, &charges, now, now).map(drop).ok_or(Stop::Wait(Wait::EarlierReplies));
         }
-        let connection = &self.connections[cx.id];
-        let is_pipelined = connection.flow.outstanding() > 0 || cx.received < cx.now;
+        let is_pipelined = !connection.queue().is_empty() || request.received < now;
         let backlog = connection.backlog().filter(|it| is_pipelined || it.is_overdue());
-        let backlog = Backlog::of_write(backlog, connection.timeout_ms.into(), cx.received, cx.now);
+        let backlog = Backlog::of_write(backlog, connection.timeout_ms.into(), request.received, now);
         let latest = if connection.is_stock() {
             // A refusal would cost it its connection. Reservations are made in order, however distant, so no connection starves.
             MonoTime::MAX
-        } else if self.flow.can_park(bytes, &self.settings) {
-            cx.now.max(backlog.deadline)
+        } else if self.flow.can_park(request.body.len(), &self.settings) {
+            now.max(backlog.deadline)
         } else {
-            cx.now
+            now
         };
-        let (until, then) = match self.reserve(cx.id, &charges, latest, cx.now) {
-            Some(at) if at == cx.now => return Metered::Granted,
-            Some(at) => (at, Metered::Granted),
-            None => (latest, Metered::Refused),
+        let (until, then) = match self.reserve(id, &charges, latest, now) {
+            Some(at) if at == now => return Ok(()),
+            Some(at) => (at, Progress::WithinRate),
+            None => (latest, Progress::OverRate),
         };
-        self.connections[cx.id].set_backlog(backlog, until);
-        if then == Metered::Refused {
-            self.count_refusal(cx.id);
+        self.connections[id].set_backlog(backlog, until);
+        if until == now {
+            return Err(Stop::Refuse(LIMIT_REACHED));
         }
-        if until == cx.now {
-            return then;
-        }
-        let next_check = self.begin_rate_interval(cx.id, until, cx.now);
+        let next_check = self.begin_rate_interval(id, until, now);
         let tenants = charges.into_values().map(|(tenant, _)| tenant).collect();
-        let wait = Box::new(RateWait { until, then, next_check, tenants });
-        self.delay_until(cx, (Delay::ForRate(wait), next_check), request);
-        Metered::Deferred
-    }
-
-    /// Counts a write on the fast path. Returns `false` if a rate applies, so that it needs [`meter_write`](Self::meter_write).
-    #[inline]
-    pub(super) fn count_unlimited_write(
-        &mut self,
-        id: ConnId,
-        write: WriteRequest<'_>,
-        now: MonoTime,
-    ) -> bool {
-        self.connections[id].tenancy.is_none() || {
-            let charges = self.charges(id, write);
-            !has_rate(&charges) && self.reserve(id, &charges, now, now).is_some()
-        }
+        self.delay_until(
+            id,
+            Delay::ForRate(Box::new(RateWait { until, then, next_check, tenants })),
+            next_check,
+        );
+        Err(Stop::Wait(Wait::Order))
     }
 
     /// Returns the state that follows a wait for the rate at `now`.
@@ -123,7 +116,7 @@ impl Frontend {
             return Delay::None;
         }
         if now >= wait.until {
-            self.connections[id].refusals.metered = Some(wait.then);
+            self.update_queue(id, |queue| queue.set_progress(wait.then));
             return Delay::None;
         }
         if now >= wait.next_check {

@@ -76,7 +76,12 @@ impl List<'_> {
 }
 
 impl<'a> Read<'a> {
-    fn decode(code: i32, reader: &mut Reader<'a>) -> Result<Self> {
+    /// Decodes the body of a read with this opcode.
+    ///
+    /// # Errors
+    /// [`DecodeError`], also if the operation is none of these reads.
+    #[inline]
+    pub fn decode(code: i32, reader: &mut Reader<'a>) -> Result<Self> {
         Ok(match (OpCode::from_code(code), KeeperOp::from_code(code)) {
             (Some(OpCode::Exists), _) => Read::Exists { path: reader.string()?, watch: reader.boolean()? },
             (Some(OpCode::GetData), _) => Read::GetData { path: reader.string()?, watch: reader.boolean()? },

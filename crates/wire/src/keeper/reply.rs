@@ -1,13 +1,13 @@
 //! Replies to [`Reads`](super::Reads), field by field, so that a long reply can be sent in parts.
 
-use ostler_types::{ErrorCode, Stat, Xid, Zxid};
+use ostler_types::{Acl, ErrorCode, Stat, Xid, Zxid};
 
 use super::{Read, error_code};
 use crate::frame;
 use crate::header::ReplyHeader;
 use crate::jute::Writer;
 use crate::multi::{ResultsWriter, end_results, write_header};
-use crate::response::write_stat;
+use crate::response::{write_acl, write_stat};
 
 /// Bytes of a reply before its body: the length and the header.
 pub const REPLY_HEAD_BYTES: usize = frame::LENGTH_BYTES + ReplyHeader::BYTES;
@@ -73,6 +73,11 @@ impl<'o> ReadsWriter<'o> {
             ReplyForm::Keeper => write_header(&mut self.writer, read.code(), false, error_code(error)),
         }
         Ok(())
+    }
+
+    /// The entries of an ACL.
+    pub fn acl(&mut self, acl: &[Acl]) {
+        write_acl(&mut self.writer, acl);
     }
 
     pub fn stat(&mut self, stat: &Stat) {

@@ -38,14 +38,6 @@ impl Budget {
         permit.0 = bytes;
     }
 
-    pub(super) fn grow(&mut self, permit: &mut Permit, bytes: usize) {
-        self.resize(permit, permit.0 + bytes);
-    }
-
-    pub(super) fn shrink(&mut self, permit: &mut Permit, bytes: usize) {
-        self.resize(permit, permit.0 - bytes);
-    }
-
     pub(super) fn release(&mut self, permit: &mut Permit) {
         self.resize(permit, 0);
     }
@@ -112,9 +104,9 @@ mod tests {
     fn one_request_fits_however_large_and_further_ones_only_within_the_limit() {
         let (mut budget, [mut large, mut small]) = (Budget::default(), <[Permit; 2]>::default());
         assert!(budget.fits(500, 100));
-        budget.grow(&mut large, 500);
+        budget.resize(&mut large, 500);
         assert!(!budget.fits(1, 100));
-        budget.shrink(&mut large, 440);
+        budget.resize(&mut large, 60);
         budget.resize(&mut small, 30);
         assert_eq!((budget.fits(10, 100), budget.fits(11, 100)), (true, false));
         budget.release(&mut large);

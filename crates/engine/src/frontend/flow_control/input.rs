@@ -65,7 +65,7 @@ impl ConnectionFlow {
 
 impl Connection {
     pub(in crate::frontend) fn buffered(&self) -> usize {
-        self.input.len() + self.transport.as_ref().map_or(0, |transport| transport.kept())
+        self.decoder.buffer().len() + self.transport.as_ref().map_or(0, |transport| transport.kept())
     }
 
     /// All input that the server holds for this connection.
@@ -80,9 +80,9 @@ impl Connection {
         if held < ALLOWANCE || !matches!(self.phase, Phase::Established) {
             return 0;
         }
-        match self.input.first_chunk() {
+        match self.decoder.buffer().first_chunk() {
             // A frame longer than `max_frame` is not buffered here.
-            Some(length) if self.arriving_watches.is_none() && self.arriving_read.is_none() => {
+            Some(length) if !self.decoder.is_streaming() => {
                 held.max(max_frame.min(u32::from_be_bytes(*length) as usize))
             }
             // The buffer holds a path of a long setWatches, a compressed block or a record.
@@ -92,7 +92,7 @@ impl Connection {
 
     /// Records progress if a request was completed or [`ALLOWANCE`] bytes have arrived.
     fn note_input_progress(&mut self, is_new: bool, now: MonoTime) {
-        let bytes = self.held_input() + self.arriving_read.as_ref().map_or(0, |request| request.arrived());
+        let bytes = self.held_input() + self.decoder.long_request().map_or(0, |request| request.body().len());
         let (progress, received) = (&mut self.flow.input.progress, self.stats.received);
         if is_new || progress.received != received {
             *progress = Progress { received, bytes, at: now, began: now };
@@ -141,15 +141,21 @@ impl FlowControl {
 
     /// Accounts for a connection's buffered input, and pauses the connection if it needs a reservation that is not
     /// available. Call this after the complete requests have been taken from the buffer.
+    #[inline]
     pub(in crate::frontend) fn count_input(
         &mut self,
         connection: &mut Connection,
         settings: &FrontendSettings,
         now: MonoTime,
     ) {
-        if connection.end.is_some() {
-            return;
+        let PartialInput { reservation, unreserved, .. } = &connection.flow.input;
+        let is_idle = connection.held_input() + reservation.bytes() + unreserved == 0;
+        if connection.end.is_none() && (!is_idle || connection.decoder.is_streaming()) {
+            self.recount_input(connection, settings, now);
         }
+    }
+
+    fn recount_input(&mut self, connection: &mut Connection, settings: &FrontendSettings, now: MonoTime) {
         let is_kept = connection.flow.reserved_input() > 0
             && connection.flow.input.progress.received == connection.stats.received;
         // The grant itself may have ended the rationing, which would start again without the reservation.
@@ -163,7 +169,7 @@ impl FlowControl {
         if required > 0 && connection.flow.paused.is_none() {
             self.pause(connection, Pause::Input);
         }
-        if connection.arriving_read.is_some() {
+        if connection.decoder.long_request().is_some() {
             connection.note_input_progress(false, now);
         }
         connection.flow.input.unreserved = connection.held_input();

@@ -69,10 +69,9 @@ impl FlowControl {
                 || own <= settings.unsent_limit / connections)
     }
 
-    /// Holds a connection's first deferred request back until it is its turn for the budget.
-    pub(in crate::frontend) fn wait_for_output_budget(&mut self, connection: &mut Connection) {
-        connection.flow.waits_for_output_budget = true;
-        self.output.waiting.push(connection.token);
+    /// Queues a connection whose next request waits for the budget.
+    pub(in crate::frontend) fn wait_for_output_budget(&mut self, token: ConnToken) {
+        self.output.waiting.push(token);
     }
 
     /// Makes a connection runnable once its output is no longer [full](Self::is_output_full).

@@ -59,17 +59,9 @@ impl Frontend {
         self.handle_connect(id, request, state, now);
     }
 
-    /// Processes input of a connection with a negotiated transport. Returns `false` if the connection has none.
-    pub(in crate::frontend) fn receive_translated(
-        &mut self,
-        id: ConnId,
-        bytes: &[u8],
-        now: MonoTime,
-    ) -> bool {
-        let connection = self.connections.get_mut(id);
-        let Some(transport) = connection.and_then(|connection| connection.transport.as_mut()) else {
-            return false;
-        };
+    /// Processes input of a connection with a negotiated transport.
+    pub(in crate::frontend) fn receive_translated(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) {
+        let Some(transport) = &mut self.connections[id].transport else { return };
         transport.push(bytes);
         let is_much = transport.kept() >= MAX_PRE_SESSION_BYTES;
         self.record_heartbeat(id, now);
@@ -84,7 +76,6 @@ impl Frontend {
         }
         self.feed_translated(id, &state, now);
         self.run_ready(&state, now);
-        true
     }
 
     /// Decodes and handles the transport's buffered input until the connection is paused.
@@ -96,7 +87,11 @@ impl Frontend {
             && let Some(transport) = &mut connection.transport
         {
             match transport.next_frames() {
-                Ok(Some(frames)) => self.feed(id, &frames, state, now),
+                Ok(Some(frames)) => {
+                    self.stats.bytes_received.add(frames.len() as u64);
+                    let input = connection.decoder.join(&frames);
+                    self.feed(id, input, state, now);
+                }
                 Ok(None) => break,
                 Err(_) => return self.close(id, ConnectionEnd::BadFrame),
             }

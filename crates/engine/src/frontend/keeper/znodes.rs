@@ -2,17 +2,15 @@
 //! appear in no list of children. A real `/keeper` znode hides them.
 
 use ostler_tree::{Settings, State, View};
-use ostler_types::{Acl, ErrorCode, Perms, Stat};
+use ostler_types::Stat;
+use ostler_wire::frame;
 use ostler_wire::keeper::{
     API_VERSION, AVAILABILITY_ZONE, FEATURE_FLAGS, Feature, MAX_REQUEST_SIZE, feature_flags,
 };
-use ostler_wire::{Request, frame};
 
 use crate::ConnId;
 use crate::command::ProgramAnnouncement;
-use crate::frontend::request::RequestContext;
 use crate::frontend::{Frontend, FrontendSettings};
-use ostler_watches::Modes;
 
 /// The parent, which does not exist.
 const ROOT: &str = "/keeper";
@@ -20,7 +18,7 @@ const ROOT: &str = "/keeper";
 const VERSION: &str = "2";
 
 /// Whether every member can apply Keeper's writes, so that they may enter the log.
-pub(super) fn has_writes(state: &State) -> bool {
+pub(in crate::frontend) fn has_writes(state: &State) -> bool {
     state.settings().feature_level >= Settings::KEEPER
 }
 
@@ -82,43 +80,9 @@ pub(in crate::frontend) fn stat_of(data: &[u8]) -> Stat {
 }
 
 impl Frontend {
-    /// Serves a read of a virtual znode. Appends the complete reply to the output, or nothing on error.
-    pub(in crate::frontend) fn read_keeper_znode(
-        &mut self,
-        cx: &RequestContext<'_>,
-        request: &Request<'_>,
-    ) -> Result<(), ErrorCode> {
-        let (Request::Exists { path, .. }
-        | Request::GetData { path, .. }
-        | Request::GetChildren { path, .. }
-        | Request::GetChildren2 { path, .. }
-        | Request::GetAcl { path }) = request
-        else {
-            return Err(ErrorCode::NoNode);
-        };
-        let data = data_at(path, &cx.view, &self.settings, cx.state).ok_or(ErrorCode::NoNode)?;
-        let stat = stat_of(&data);
-        match request {
-            Request::GetData { watch, .. } => {
-                // The watch fires if a real znode is created at this path.
-                self.watch_if(*watch, cx.id, path, Modes::DATA);
-                self.begin_reply(cx).data_and_stat(Some(&data), &stat);
-            }
-            Request::GetChildren { .. } => self.begin_reply(cx).strings([""; 0]),
-            Request::GetChildren2 { .. } => self.begin_reply(cx).children_and_stat([""; 0], &stat),
-            Request::GetAcl { .. } => {
-                let acl = [Acl::new(Perms::READ, "world", "anyone")];
-                self.begin_reply(cx).acl_and_stat(&acl, &stat);
-            }
-            _ => self.begin_reply(cx).stat(&stat),
-        }
-        Ok(())
-    }
-
-    /// Recognizes a Keeper client by a successful read of one of these znodes.
+    /// Recognizes a Keeper client by a successful getData of one of these znodes.
     #[inline]
-    pub(in crate::frontend) fn recognise_keeper(&mut self, id: ConnId, request: &Request<'_>, state: &State) {
-        let Request::GetData { path, .. } = request else { return };
+    pub(in crate::frontend) fn recognise_keeper(&mut self, id: ConnId, path: &str, state: &State) {
         if !path.starts_with(ROOT) {
             return;
         }

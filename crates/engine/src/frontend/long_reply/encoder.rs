@@ -4,9 +4,12 @@
 use std::collections::VecDeque;
 
 use ostler_tree::{Owner, ZnodeKey};
-use ostler_types::ErrorCode;
-use ostler_wire::keeper::{Kinds, List, ListForm, Read, ReadsWriter, ReplyForm};
+use ostler_types::{Acl, ErrorCode, Perms, Xid};
+use ostler_wire::keeper::{
+    Kinds, List, ListForm, REPLY_HEAD_BYTES, Read, ReadsWriter, ReplyForm, reply_head,
+};
 
+use super::outline::Query;
 use super::source::{Source, Target};
 use crate::frontend::keeper::znodes;
 
@@ -23,13 +26,22 @@ pub(super) struct Part<'o> {
     visits: usize,
     /// Bytes of data that were only counted, if the part leaves data out.
     omitted: Option<usize>,
+    /// Set if the part is dropped unless it completes the reply.
+    is_only: bool,
 }
 
 impl<'o> Part<'o> {
     /// Creates a part that appends at most about `bytes` bytes to `out`.
     pub(super) fn new(out: &'o mut Vec<u8>, form: ReplyForm, bytes: usize, visits: usize) -> Self {
         let start = out.len();
-        Part { writer: ReadsWriter::new(out, form), start, end: start + bytes, visits, omitted: None }
+        Part {
+            writer: ReadsWriter::new(out, form),
+            start,
+            end: start.saturating_add(bytes),
+            visits,
+            omitted: None,
+            is_only: false,
+        }
     }
 
     /// Turns this into a part for measuring: znode data is counted but not copied.
@@ -69,10 +81,12 @@ impl<'o> Part<'o> {
 
 /// A position in a reply.
 #[derive(Clone, Default)]
-pub(super) struct Encoder {
+pub(in crate::frontend) struct ReadCursor {
     /// Offset of the current read in the request.
     offset: usize,
     step: Step,
+    /// Number of descendants that getAllChildrenNumber has found.
+    counted: usize,
 }
 
 /// A position in the result of one read.
@@ -85,7 +99,7 @@ enum Step {
         znode: ZnodeKey,
         written: usize,
     },
-    /// Counting a list and checking its ACLs. Nothing of the list is written yet.
+    /// Counting descendants, or counting a list and checking its ACLs. Nothing of the result is written yet.
     Count(Walk),
     /// In one of the vectors of a list. `partial` is a child whose data are written up to an offset.
     Vector {
@@ -105,7 +119,44 @@ enum Vector {
     Data,
 }
 
-impl Encoder {
+impl ReadCursor {
+    pub(in crate::frontend) fn counted(&self) -> usize {
+        self.counted
+    }
+
+    /// Appends the whole reply to `out` if it fits in one part of `bytes`, and otherwise nothing. Returns whether it fit. `query` is
+    /// the decoded request, unless that is a multiRead.
+    ///
+    /// # Errors
+    /// Returns the error of a single read.
+    #[inline]
+    pub(in crate::frontend) fn reply_at_once(
+        &mut self,
+        query: Option<&Query<'_>>,
+        source: &Source<'_, '_>,
+        xid: Xid,
+        out: &mut Vec<u8>,
+        bytes: usize,
+    ) -> Result<bool, ErrorCode> {
+        let start = out.len();
+        out.extend_from_slice(&[0; REPLY_HEAD_BYTES]);
+        // The data of a single getData are sent in one piece. A list also visits the parent.
+        let bytes = if matches!(query, Some(Query::Read(Read::GetData { .. }))) { usize::MAX } else { bytes };
+        let visits = source.settings.children_at_once + 1;
+        let part = &mut Part { is_only: true, ..Part::new(out, source.form, bytes, visits) };
+        let result = match query {
+            Some(query) => self.answer(query, source, part),
+            None => self.advance(source, part),
+        };
+        if result == Ok(true) {
+            let head = reply_head(xid, source.view.zxid(), out.len() - start);
+            out[start..][..REPLY_HEAD_BYTES].copy_from_slice(&head);
+        } else {
+            out.truncate(start);
+        }
+        result
+    }
+
     /// Fills a part. Returns whether the reply is complete.
     ///
     /// # Errors
@@ -115,15 +166,61 @@ impl Encoder {
         source: &Source<'_, '_>,
         part: &mut Part<'_>,
     ) -> Result<bool, ErrorCode> {
+        if source.form == ReplyForm::Single {
+            return self.answer(&Query::decode(source.reads).expect("the request was checked"), source, part);
+        }
         while let Some((read, next)) = source.reads.at(self.offset).expect("the request was checked") {
             match self.encode(&read, source, part) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
                 Err(error) => part.writer.fail(&read, error)?,
             }
-            *self = Encoder { offset: next, step: Step::Start };
+            (self.offset, self.step) = (next, Step::Start);
         }
         part.writer.end();
+        Ok(true)
+    }
+
+    #[inline]
+    fn answer(
+        &mut self,
+        query: &Query<'_>,
+        source: &Source<'_, '_>,
+        part: &mut Part<'_>,
+    ) -> Result<bool, ErrorCode> {
+        match query {
+            Query::Read(read) => self.encode(read, source, part),
+            Query::Acl(path) => write_acl(path, source, part).map(|()| true),
+            Query::Descendants(path) => self.count_descendants(path, source, part),
+        }
+    }
+
+    fn count_descendants(
+        &mut self,
+        path: &str,
+        source: &Source<'_, '_>,
+        part: &mut Part<'_>,
+    ) -> Result<bool, ErrorCode> {
+        if matches!(self.step, Step::Start) {
+            let top = source.lookup(path, Perms::READ)?;
+            // The root's count takes no walk, and so never belongs to a long reply.
+            if matches!(path, "" | "/") {
+                part.writer.length(source.state.all_descendants_count(path));
+                return Ok(true);
+            }
+            self.step = Step::Count(Walk::new(top, source));
+        }
+        while let Step::Count(walk) = &mut self.step
+            && !walk.is_exhausted()
+        {
+            if !part.spend(1) {
+                return Ok(false);
+            }
+            let znode = walk.next_znode(source);
+            walk.descend(znode, source);
+            self.counted += 1;
+        }
+        part.writer.length(Some(self.counted));
         Ok(true)
     }
 
@@ -152,6 +249,10 @@ impl Encoder {
                 }
                 Step::Start if part.spend(1 + read.path().len() / PATH_BYTES_PER_VISIT) => {
                     self.step = start(read, source, part)?;
+                    if part.is_only && matches!(self.step, Step::Vector { count, .. } if count > part.visits)
+                    {
+                        return Ok(false);
+                    }
                 }
                 Step::Count(walk) if walk.is_done(read) => {
                     self.step = begin_list(read, walk.top, walk.listed, source, part);
@@ -179,16 +280,34 @@ impl Encoder {
     }
 }
 
+/// An ACL is no longer than the request that set it, so it needs no parts.
+fn write_acl(path: &str, source: &Source<'_, '_>, part: &mut Part<'_>) -> Result<(), ErrorCode> {
+    let (acl, stat) = match source.lookup(path, Perms::READ | Perms::ADMIN) {
+        Ok(znode) => (source.view.acl_shown_to(znode, source.auth), source.view.stat(znode)),
+        Err(ErrorCode::NoNode) => {
+            (vec![Acl::new(Perms::READ, "world", "anyone")], znodes::stat_of(&source.announcement(path)?))
+        }
+        Err(error) => return Err(error),
+    };
+    part.writer.acl(&acl);
+    part.writer.stat(&stat);
+    Ok(())
+}
+
 fn start(read: &Read<'_>, source: &Source<'_, '_>, part: &mut Part<'_>) -> Result<Step, ErrorCode> {
     let view = &source.view;
     Ok(match (read, source.target(read)?) {
         (_, Target::Announcement(data)) => {
             part.writer.begin(read);
-            if matches!(read, Read::GetData { .. }) {
+            if let Read::GetData { .. } = read {
                 part.writer.length(Some(data.len()));
                 part.writer.bytes(&data);
+            } else if let Read::List(_) = read {
+                part.writer.length(Some(0));
             }
-            part.writer.stat(&znodes::stat_of(&data));
+            if !matches!(read, Read::List(List { form: ListForm::Names, .. })) {
+                part.writer.stat(&znodes::stat_of(&data));
+            }
             Step::Done
         }
         (Read::Exists { .. }, Target::Tree(znode)) => {
@@ -282,14 +401,17 @@ impl Walk {
         Walk { top, parent: top, parent_path: None, next, parents: VecDeque::new(), listed: 0 }
     }
 
+    fn is_exhausted(&self) -> bool {
+        self.next.is_none() && self.parents.is_empty()
+    }
+
     fn is_done(&self, read: &Read<'_>) -> bool {
-        (self.next.is_none() && self.parents.is_empty())
+        self.is_exhausted()
             || matches!(read, Read::ListRecursive { limit, .. } if self.listed >= *limit as usize)
     }
 
-    /// Visits the next znode. Returns it if it is in the list.
-    fn visit(&mut self, read: &Read<'_>, source: &Source<'_, '_>) -> Result<Option<ZnodeKey>, ErrorCode> {
-        let view = &source.view;
+    #[inline]
+    fn next_znode(&mut self, Source { view, .. }: &Source<'_, '_>) -> ZnodeKey {
         if self.next.is_none()
             && let Some(parent) = self.parents.pop_front()
         {
@@ -297,6 +419,17 @@ impl Walk {
         }
         let znode = self.next.expect("a pass ends at the znode where the count of the same view ended");
         self.next = view.next_sibling(znode);
+        znode
+    }
+
+    /// Adds the children of a znode to the walk.
+    fn descend(&mut self, znode: ZnodeKey, source: &Source<'_, '_>) {
+        self.parents.extend(source.view.first_child(znode).map(|_| znode));
+    }
+
+    /// Visits the next znode. Returns it if it is in the list.
+    fn visit(&mut self, read: &Read<'_>, source: &Source<'_, '_>) -> Result<Option<ZnodeKey>, ErrorCode> {
+        let (view, znode) = (&source.view, self.next_znode(source));
         let is_listed = match read {
             Read::List(list) if !list.tells_of_children() => true,
             // Children that the list filters out must be readable too.
@@ -306,7 +439,7 @@ impl Walk {
                 list.kinds == Kinds::All || is_ephemeral == (list.kinds == Kinds::Ephemeral)
             }
             _ if source.may_read(znode) => {
-                self.parents.extend(view.first_child(znode).map(|_| znode));
+                self.descend(znode, source);
                 true
             }
             _ => false,

@@ -1,20 +1,19 @@
 //! A multiRead that is longer than `jute.maxbuffer`. That setting limits log entries, and reads never enter the log.
 //! ClickHouse asks for all rows of a KeeperMap table in one request.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use ostler_tree::State;
-use ostler_types::Xid;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_wire::{OpCode, RequestHeader, frame};
+use ostler_wire::Limits;
 
 use super::outline::Outline;
-use super::{ReadRequest, recovers_from_errors};
+use super::recovers_from_errors;
 use crate::ConnId;
-use crate::frontend::connection::{Connection, ConnectionEnd, DeferredKind, Pause};
-use crate::frontend::request::RequestContext;
+use crate::frontend::connection::{Connection, ConnectionEnd, Pause};
+use crate::frontend::decoder::Head;
+use crate::frontend::input::Halt;
+use crate::frontend::request::Body;
 use crate::frontend::{Frontend, FrontendSettings};
 
 /// A request counts as waiting for this long after it was last polled. That spans several checks of every other frontend.
@@ -65,7 +64,7 @@ impl ReadMemory {
 
 /// The share of one request in [`ReadMemory`], returned on drop.
 #[derive(Debug)]
-pub(super) struct Reservation {
+struct Reservation {
     memory: Arc<ReadMemory>,
     bytes: usize,
 }
@@ -76,20 +75,30 @@ impl Drop for Reservation {
     }
 }
 
-/// A long multiRead that is being received or is deferred.
+/// The body of a long multiRead.
 #[derive(Debug)]
 pub(in crate::frontend) struct LongRequest {
-    xid: Xid,
-    outline: Outline,
+    pub(super) outline: Outline,
+    limits: Limits,
     body: Vec<u8>,
     /// Memory for the whole body.
     reservation: Reservation,
 }
 
 impl LongRequest {
-    /// The bytes of the body so far.
-    pub(in crate::frontend) fn arrived(&self) -> usize {
-        self.body.len()
+    /// The bytes that have arrived.
+    pub(in crate::frontend) fn body(&self) -> &[u8] {
+        &self.body
+    }
+
+    /// Consumes bytes of the body. Returns whether it is complete.
+    pub(in crate::frontend) fn fill(&mut self, input: &mut &[u8]) -> bool {
+        let (taken, rest) = input.split_at(input.len().min(self.reservation.bytes - self.body.len()));
+        *input = rest;
+        self.body.extend_from_slice(taken);
+        // Validate incrementally to spread the work. A persistent error is reported when the request is served.
+        let _ = self.outline.extend(&self.body, self.limits);
+        self.body.len() == self.reservation.bytes
     }
 }
 
@@ -101,84 +110,30 @@ impl FrontendSettings {
 }
 
 impl Frontend {
-    /// Handles the header of a multiRead of `len` bytes that exceeds `jute.maxbuffer`. Returns `Break` with the number
-    /// of bytes consumed, or with `None` if the connection has to wait. Returns `Continue` if the request must be
-    /// rejected like any oversized request.
-    pub(in crate::frontend) fn begin_long_request(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        len: usize,
-    ) -> ControlFlow<Option<usize>> {
-        const HEAD: usize = frame::LENGTH_BYTES + RequestHeader::BYTES;
-        if len > self.settings.max_read_frame() {
-            if recovers_from_errors(&self.connections[id]) {
-                return ControlFlow::Continue(());
-            }
+    /// Whether a multiRead that exceeds `jute.maxbuffer` is handled here, and not refused like any oversized request.
+    pub(in crate::frontend) fn takes_long_request(&self, id: ConnId, head: Head) -> bool {
+        head.frame_len() <= self.settings.max_read_frame() || !recovers_from_errors(&self.connections[id])
+    }
+
+    /// Starts to stream such a request, once there is memory for it.
+    pub(in crate::frontend) fn begin_long_request(&mut self, id: ConnId, head: Head) -> Result<(), Halt> {
+        if head.frame_len() > self.settings.max_read_frame() {
             self.close(id, ConnectionEnd::ReadTooLarge);
-            return ControlFlow::Break(Some(HEAD));
+            return Err(Halt::Wait);
         }
-        let bytes = len - RequestHeader::BYTES;
-        let Some(reservation) = self.settings.read_memory.reserve(bytes) else {
-            let waiting = (self.connections[id].token, bytes);
+        let Some(reservation) = self.settings.read_memory.reserve(head.body_len) else {
+            let waiting = (self.connections[id].token, head.body_len);
             if !self.long_replies.arriving.contains(&waiting) {
                 self.long_replies.arriving.push(waiting);
             }
-            self.pause(id, Pause::LongRequest);
-            return ControlFlow::Break(None);
+            return self.halt(id, Pause::LongRequest);
         };
-        self.stats.received.add(1);
-        let connection = &mut self.connections[id];
-        connection.stats.received += 1;
-        let outline = Outline::new(OpCode::MultiRead.code(), connection.is_keeper);
+        self.count_received(id);
+        let (outline, limits) = (Outline::new(head.operation, &self.settings), self.settings.limits);
         // The reservation bounds this allocation. A vector that grows step by step would exceed it.
-        let body = Vec::with_capacity(bytes);
-        connection.arriving_read = Some(Box::new(LongRequest { xid, outline, body, reservation }));
-        ControlFlow::Break(Some(HEAD))
-    }
-
-    /// Consumes bytes of the request that is being received. Returns their number, or `None` if there are none.
-    pub(in crate::frontend) fn take_long_request(
-        &mut self,
-        id: ConnId,
-        rest: &[u8],
-        state: &State,
-        now: MonoTime,
-    ) -> Option<usize> {
-        let mut request = self.connections[id].arriving_read.take()?;
-        let LongRequest { xid, outline, body, reservation } = &mut *request;
-        let taken = rest.len().min(reservation.bytes - body.len());
-        body.extend_from_slice(&rest[..taken]);
-        // Validate incrementally to spread the work. A persistent error is reported when the request is served.
-        let _ = outline.extend(body, self.settings.limits, self.settings.max_frame);
-        if body.len() < reservation.bytes {
-            self.connections[id].arriving_read = Some(request);
-            return (taken > 0).then_some(taken);
-        }
-        let xid = *xid;
-        if !self.refuse_read_only(RequestContext::new(id, xid, state, now), OpCode::MultiRead, false) {
-            self.defer(id, xid, DeferredKind::LongRead(request), now);
-            self.make_runnable(id);
-        }
-        Some(taken)
-    }
-
-    /// Serves a long multiRead that is next in order.
-    pub(in crate::frontend) fn serve_long_request(
-        &mut self,
-        cx: RequestContext<'_>,
-        request: Box<LongRequest>,
-    ) {
-        let (op, mut request) = (OpCode::MultiRead, Some(request));
-        let waiting = || DeferredKind::LongRead(request.take().expect("the request is taken only once"));
-        self.wait_for_barrier(cx, false, waiting);
-        let Some(LongRequest { mut outline, body, reservation, .. }) = request.map(|request| *request) else {
-            return;
-        };
-        if self.check_outline(cx, op, &mut outline, &body) {
-            let (connection, reservation) = (self.connections[cx.id].token, Some(reservation));
-            self.enqueue(cx, ReadRequest { connection, op, outline, body, reservation });
-        }
+        let body = Vec::with_capacity(head.body_len);
+        self.connections[id].decoder.stream_read(head, LongRequest { outline, limits, body, reservation });
+        Ok(())
     }
 
     /// Resumes the connections whose long requests now fit. This is polled, because other frontends also free the
@@ -203,13 +158,13 @@ impl Frontend {
 
     /// Returns the part of [`ReadMemory`] that is freed only if a connection's client sends or reads.
     pub(in crate::frontend) fn long_request_bytes(&self, connection: &Connection) -> usize {
-        let deferred = connection.flow.deferred().iter().filter_map(|deferred| match &deferred.kind {
-            DeferredKind::LongRead(request) => Some(request),
-            _ => None,
-        });
-        let unserved = connection.arriving_read.iter().chain(deferred).map(|request| &request.reservation);
-        let requests = self.long_replies.active.iter().map(|reply| &reply.request);
-        let answering = requests.filter(|request| request.connection == connection.token);
-        unserved.chain(answering.flat_map(|request| &request.reservation)).map(|held| held.bytes).sum()
+        let active = self.long_replies.active.iter().map(|reply| &reply.request);
+        let answering = active.filter(|it| it.connection == connection.token).map(|it| &it.request);
+        let arrived =
+            connection.queue().blocked().chain(answering).filter_map(|request| match &request.body {
+                Body::Long(request) => Some(&**request),
+                _ => None,
+            });
+        arrived.chain(connection.decoder.long_request()).map(|request| request.reservation.bytes).sum()
     }
 }

@@ -1,37 +1,97 @@
 //! Validates a read request before its reply is built.
 
+use std::borrow::Cow;
+
 use ostler_tree::State;
+use ostler_wire::jute::Reader;
 use ostler_wire::keeper::{List, ListForm, Read, Reads, ReplyForm};
 use ostler_wire::{DecodeError, Limits, OpCode};
 
+use crate::frontend::FrontendSettings;
+use crate::frontend::operation::Operation;
+use crate::frontend::request::{Body, ClientRequest};
+
+/// A read of znodes that is a request of its own.
+pub(in crate::frontend) enum Query<'b> {
+    Read(Read<'b>),
+    Acl(Cow<'b, str>),
+    /// getAllChildrenNumber.
+    Descendants(Cow<'b, str>),
+}
+
+impl<'b> Query<'b> {
+    #[inline]
+    pub(in crate::frontend) fn decode(reads: Reads<'b>) -> Result<Query<'b>, DecodeError> {
+        let reader = &mut Reader::new(reads.body, reads.limits);
+        match OpCode::from_code(reads.code) {
+            Some(OpCode::GetAcl) => reader.string().map(Query::Acl),
+            Some(OpCode::GetAllChildrenNumber) => reader.string().map(Query::Descendants),
+            _ => Read::decode(reads.code, reader).map(Query::Read),
+        }
+    }
+
+    #[inline]
+    pub(in crate::frontend) fn as_read(&self) -> Option<&Read<'b>> {
+        if let Query::Read(read) = self { Some(read) } else { None }
+    }
+
+    pub(in crate::frontend) fn path(&self) -> &str {
+        match self {
+            Query::Read(read) => read.path(),
+            Query::Acl(path) | Query::Descendants(path) => path,
+        }
+    }
+
+    /// Whether a partially applied command affects neither the result nor the events of the watch.
+    pub(in crate::frontend) fn is_settled(&self, state: &State) -> bool {
+        match self {
+            Query::Read(Read::List(list)) if list.tells_of_children() => false,
+            Query::Read(Read::ListRecursive { .. }) | Query::Descendants(_) => false,
+            Query::Read(_) | Query::Acl(_) => state.is_settled_at(self.path()),
+        }
+    }
+}
+
 /// Summary of a request. The reads stay encoded, which takes the least memory.
-#[derive(Debug)]
-pub(super) struct Outline {
+#[derive(Clone, Debug)]
+pub(in crate::frontend) struct Outline {
     /// The opcode.
-    pub(super) code: i32,
-    pub(super) form: ReplyForm,
+    code: i32,
+    pub(in crate::frontend) form: ReplyForm,
     /// Offsets of the reads that ask for a watch.
-    pub(super) watching: Vec<usize>,
+    pub(in crate::frontend) watching: Vec<usize>,
     /// Total encoded length of the reads that set a watch.
-    pub(super) watch_bytes: usize,
+    pub(in crate::frontend) watch_bytes: usize,
+    max_watch_bytes: usize,
     /// Offset of the first read that has not been validated.
     checked: usize,
 }
 
 impl Outline {
-    pub(super) fn new(code: i32, is_keepers: bool) -> Outline {
-        let multi = if is_keepers { ReplyForm::Keeper } else { ReplyForm::ZooKeeper };
-        let form = if code == OpCode::MultiRead.code() { multi } else { ReplyForm::Single };
-        Outline { code, form, watching: Vec::new(), watch_bytes: 0, checked: 0 }
+    pub(super) fn new(operation: Operation, settings: &FrontendSettings) -> Outline {
+        let multi = if operation.is_keeper() { ReplyForm::Keeper } else { ReplyForm::ZooKeeper };
+        let form = if operation.is_multi_read() { multi } else { ReplyForm::Single };
+        let (code, max_watch_bytes) = (operation.code(), settings.max_frame);
+        Outline { code, form, watching: Vec::new(), watch_bytes: 0, max_watch_bytes, checked: 0 }
+    }
+
+    /// Validates a request that has arrived.
+    pub(in crate::frontend) fn of(
+        request: &ClientRequest<'_>,
+        settings: &FrontendSettings,
+    ) -> Result<Outline, DecodeError> {
+        let mut outline = match &request.body {
+            Body::Long(request) => request.outline.clone(),
+            _ => Outline::new(request.operation, settings),
+        };
+        if !matches!(request.operation.nearest(), OpCode::GetAcl | OpCode::GetAllChildrenNumber) {
+            outline.extend(&request.body, settings.limits)?;
+        }
+        Ok(outline)
     }
 
     /// Validates the reads that are new in `body`. After an error, call it again with more of the body.
-    pub(super) fn extend(
-        &mut self,
-        body: &[u8],
-        limits: Limits,
-        max_watch_bytes: usize,
-    ) -> Result<(), DecodeError> {
+    pub(super) fn extend(&mut self, body: &[u8], limits: Limits) -> Result<(), DecodeError> {
         let reads = Reads { code: self.code, body, limits };
         while let Some((read, next)) = reads.at(self.checked)? {
             let is_zookeepers =
@@ -41,7 +101,7 @@ impl Outline {
             }
             if read.wants_watch() {
                 self.watch_bytes += next - self.checked;
-                if self.watch_bytes <= max_watch_bytes {
+                if self.watch_bytes <= self.max_watch_bytes {
                     self.watching.push(self.checked);
                 }
             }
@@ -55,12 +115,13 @@ impl Outline {
     }
 }
 
-/// Whether validated reads reflect only complete commands, and miss no event if they set watches.
-pub(super) fn is_settled(reads: Reads<'_>, state: &State) -> bool {
+/// Whether a validated request reflects only complete commands, and misses no event if it sets watches.
+pub(in crate::frontend) fn is_settled(request: &ClientRequest<'_>, limits: Limits, state: &State) -> bool {
+    // Looking up all paths of a long request in one step would take too long.
     state.is_settled()
-        || reads.iter().map_while(Result::ok).all(|read| match read {
-            Read::Exists { path, .. } | Read::GetData { path, .. } => state.is_settled_at(&path),
-            Read::List(list) => !list.tells_of_children() && state.is_settled_at(&list.path),
-            Read::ListRecursive { .. } => false,
-        })
+        || !matches!(request.body, Body::Long(_))
+            && request
+                .reads(limits)
+                .iter()
+                .all(|read| read.is_ok_and(|read| Query::Read(read).is_settled(state)))
 }

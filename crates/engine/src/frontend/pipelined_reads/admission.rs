@@ -10,10 +10,12 @@ use ostler_wire::{OpCode, Request};
 
 use crate::ConnId;
 use crate::frontend::Frontend;
-use crate::frontend::connection::{DeferredKind, ReadEstimate};
 use crate::frontend::flow_control::ALLOWANCE;
 use crate::frontend::keeper::znodes;
+use crate::frontend::operation::Kind;
 use crate::frontend::records::is_record;
+use crate::frontend::request::{Body, ClientRequest};
+use crate::frontend::request_queue::ReadEstimate;
 
 /// Assumed length of a reply or result without its data and names, in bytes.
 const RESULT_BYTES: usize = 100;
@@ -27,47 +29,42 @@ impl Frontend {
     pub(in crate::frontend) fn admit_pipelined(
         &self,
         id: ConnId,
-        kind: &DeferredKind,
+        request: &ClientRequest<'_>,
         view: View<'_>,
     ) -> Option<ReadEstimate> {
         let connection = &self.connections[id];
-        let newest = connection.flow.in_flight().back()?;
+        let newest = connection.queue().newest_write()?;
         // The old versions for a pin take memory that no limit can reclaim until the read is served.
-        if matches!(newest.op, OpCode::Reconfig | OpCode::CloseSession)
+        if request.kind() != Kind::Read
+            || matches!(request.body, Body::Long(_))
+            || matches!(newest, OpCode::Reconfig | OpCode::CloseSession)
             || !self.settings.admission.growth_allowed()
             || connection.refusals.is_delayed()
         {
             return None;
         }
-        let estimate = match *kind {
-            DeferredKind::Keeper(op, ref body) if !op.is_write() => {
-                self.estimate_reads(op.code(), body, view)
-            }
-            DeferredKind::Request(op, ref body) => self.estimate(op, body, view),
-            _ => None,
-        };
-        estimate
+        self.estimate(request, view)
             .filter(|estimate| self.flow.can_pipeline(connection, estimate.reply_bytes, &self.settings))
-            .filter(|estimate| self.turns().may_pipeline(estimate.cost, self.flow.pipelined_cost(connection)))
+            .filter(|estimate| {
+                self.turns().may_pipeline(estimate.cost.into(), self.flow.pipelined_cost(connection))
+            })
     }
 
     /// Whether the reply to a read is certain to be about as small as a connection's allowance.
     #[cold]
-    pub(in crate::frontend) fn has_small_reply(&self, code: i32, body: &[u8], view: View<'_>) -> bool {
+    pub(in crate::frontend) fn has_small_reply(&self, request: &ClientRequest<'_>, view: View<'_>) -> bool {
         use OpCode::*;
-        match OpCode::from_code(code) {
-            Some(GetAcl | GetEphemerals | WhoAmI) => return false,
+        match request.operation.nearest() {
+            GetAcl | GetEphemerals | WhoAmI => return false,
             // The events that a setWatches fires are proportional to its length.
-            Some(
-                Sync | CheckWatches | RemoveWatches | AddWatch | GetAllChildrenNumber | SetWatches
-                | SetWatches2,
-            ) => {
-                return body.len() <= ALLOWANCE;
+            Sync | CheckWatches | RemoveWatches | AddWatch | GetAllChildrenNumber | SetWatches
+            | SetWatches2 => {
+                return request.body.len() <= ALLOWANCE;
             }
             _ => {}
         }
         let take = |left: usize, bytes: usize| left.checked_sub(bytes);
-        let mut reads = (Reads { code, body, limits: self.settings.limits }).iter();
+        let mut reads = request.reads(self.settings.limits).iter();
         let left = reads.try_fold(ALLOWANCE, |left, read| {
             let read = read.ok()?;
             let left = take(left, RESULT_BYTES).filter(|_| !is_record(read.path()))?;
@@ -85,7 +82,8 @@ impl Frontend {
 
     /// Returns `None` unless the request depends on nothing but znodes and the connection's watches. A pin does not cover the
     /// counts and indexes that the other reads use.
-    fn estimate(&self, op: OpCode, body: &[u8], view: View<'_>) -> Option<ReadEstimate> {
+    fn estimate(&self, request: &ClientRequest<'_>, view: View<'_>) -> Option<ReadEstimate> {
+        let (op, body) = (request.operation.nearest(), &*request.body);
         let decode = || Request::decode(op, body, self.settings.limits).ok();
         let (reply_bytes, may_watch) = match op {
             OpCode::Exists
@@ -93,7 +91,7 @@ impl Frontend {
             | OpCode::GetChildren
             | OpCode::GetChildren2
             | OpCode::MultiRead => {
-                return self.estimate_reads(op.code(), body, view);
+                return self.estimate_reads(request.reads(self.settings.limits), view);
             }
             OpCode::Sync | OpCode::CheckWatches | OpCode::RemoveWatches => (RESULT_BYTES + body.len(), false),
             OpCode::AddWatch => (RESULT_BYTES, true),
@@ -102,13 +100,13 @@ impl Frontend {
             }
             _ => return None,
         };
-        Some(ReadEstimate { reply_bytes, cost: 0, may_watch })
+        Some(ReadEstimate { reply_bytes, cost: 0, watching: may_watch.into() })
     }
 
     /// Returns `None` if the reply is likely to be built in parts, for which a pin must last as long as the client takes.
-    fn estimate_reads(&self, code: i32, body: &[u8], view: View<'_>) -> Option<ReadEstimate> {
-        let (mut estimate, mut visits) = (ReadEstimate { reply_bytes: 0, cost: 0, may_watch: false }, 0);
-        for read in (Reads { code, body, limits: self.settings.limits }).iter() {
+    fn estimate_reads(&self, reads: Reads<'_>, view: View<'_>) -> Option<ReadEstimate> {
+        let (mut estimate, mut visits) = (ReadEstimate::default(), 0);
+        for read in reads.iter() {
             let read = read.ok().filter(|read| !is_virtual(read.path()))?;
             let znode = || view.lookup(read.path());
             let (bytes, children) = match &read {
@@ -124,11 +122,12 @@ impl Frontend {
                 Read::ListRecursive { .. } => return None,
             };
             estimate.reply_bytes += RESULT_BYTES + bytes;
-            estimate.cost += cost::of_content(bytes, children > 0);
-            estimate.may_watch |= read.wants_watch();
+            estimate.cost =
+                estimate.cost.checked_add(cost::of_content(bytes, children > 0).try_into().ok()?)?;
+            estimate.watching |= u32::from(read.wants_watch());
             visits += 1 + children;
             // The data of a single getData are sent in one piece.
-            let is_long = estimate.reply_bytes > self.part_bytes() && code != OpCode::GetData.code();
+            let is_long = estimate.reply_bytes > self.part_bytes() && reads.code != OpCode::GetData.code();
             if is_long || visits > self.settings.children_at_once + 1 {
                 return None;
             }

@@ -40,7 +40,7 @@ pub(super) fn pile_up(frontend: &mut Frontend, id: ConnId, bytes: usize) {
 }
 
 pub(super) fn unanswered(frontend: &Frontend, id: ConnId) -> usize {
-    frontend.connections[id].flow.outstanding()
+    frontend.connections[id].queue().len()
 }
 
 fn wish(frontend: &mut Frontend, id: ConnId, text: &[u8]) {

@@ -98,7 +98,7 @@ fn the_leak_check_lists_a_request_until_it_is_answered() {
     frontend.receive(id, &request[..6], START);
     assert_eq!(frontend.leak_check(START), [("connections with unread requests", 1)]);
     frontend.receive(id, &request[6..], START);
-    assert_eq!(frontend.connections[id].input.capacity(), 0);
+    assert_eq!(frontend.connections[id].decoder.take_buffer().capacity(), 0);
     // The barrier is counted twice until it is requested from the core.
     assert_eq!(
         frontend.leak_check(START),

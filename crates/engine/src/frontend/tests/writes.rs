@@ -1,12 +1,27 @@
 //! The submission of writes, and their form in the log.
 
+use std::sync::Arc;
+
+use ostler_tree::{Command, Settings, State};
 use ostler_types::time::Millis;
+use ostler_types::{LogIndex, Term, Zxid};
 use ostler_wire::Request;
+use ostler_wire::keeper::{Write, Writes};
 
 use super::ordering::{read, unanswered, write};
 use super::{Results, S, START, encoded, send, with_session};
+use crate::ConnId;
 use crate::frontend::flow_control::LARGE_REQUEST;
-use crate::frontend::{ConnectionEnd, Phase};
+use crate::frontend::{ConnectionEnd, Frontend};
+use crate::inbox::{Inbox, Publication};
+use crate::turnstile::Reader;
+
+/// Passes bytes to the frontend. Returns whether it has taken the state's lock, under which it drains its inbox.
+fn takes_lock(frontend: &mut Frontend, id: ConnId, bytes: &[u8]) -> bool {
+    frontend.inbox.push(Publication { zxid: Zxid(1), items: Vec::new() });
+    frontend.receive(id, bytes, START);
+    !frontend.inbox.is_waiting()
+}
 
 #[test]
 fn a_write_in_pieces_is_numbered_without_the_state_when_it_is_whole() {
@@ -15,13 +30,34 @@ fn a_write_in_pieces_is_numbered_without_the_state_when_it_is_whole() {
         let (mut frontend, _inbox, id) = with_session();
         frontend.receive(id, &request[..14], START);
         let rest = &request[14..request.len() - missing];
-        assert_eq!(frontend.take_long_write(id, rest, START), is_taken, "{request:?} without {missing}");
+        assert_eq!(takes_lock(&mut frontend, id, rest), request == &read, "{request:?} without {missing}");
         assert_eq!(frontend.commands.count(), usize::from(is_taken));
     }
-    let (mut frontend, _inbox, id) = with_session();
-    frontend.receive(id, &write[..14], START);
-    frontend.connections[id].phase = Phase::Fresh;
-    assert!(!frontend.take_long_write(id, &write[14..], START), "it has no session");
+}
+
+#[test]
+fn keepers_writes_need_the_state_only_for_a_recursive_delete() {
+    let path = || "/a".into();
+    let writes =
+        [Write::TryRemove { path: path(), version: -1 }, Write::RemoveRecursive { path: path(), limit: 9 }];
+    for (write, needs_state) in writes.into_iter().zip([false, true]) {
+        let (mut frontend, _inbox, id) = with_session_at(Settings::KEEPER);
+        let mut frame = [1, write.op().code()].map(i32::to_be_bytes).concat();
+        Writes::One(write).encode_body(&mut frame);
+        frame.splice(0..0, (frame.len() as i32).to_be_bytes());
+        assert_eq!((takes_lock(&mut frontend, id, &frame), frontend.commands.count()), (needs_state, 1));
+    }
+}
+
+/// A frontend with a session, whose state has this feature level.
+fn with_session_at(feature_level: u32) -> (Frontend, Arc<Inbox>, ConnId) {
+    let (mut frontend, inbox, id) = with_session();
+    let mut state = State::with_index_seed(7);
+    state.begin_entry(Term(1), LogIndex(1), 0);
+    state.apply(&Command::Configure(Settings { feature_level, ..Settings::default() }), None);
+    frontend.state = Arc::new(Reader::new(Arc::new(state.into()), inbox.turnstile.clone()));
+    frontend.resume(START);
+    (frontend, inbox, id)
 }
 
 #[test]
@@ -57,8 +93,8 @@ fn only_large_writes_wait_while_the_frontend_holds_much() {
         if holds_much {
             frontend.settings.held_limit = 0;
         }
-        let taken = frontend.take_fast_path_writes(id, &encoded(request), START);
-        assert_eq!((taken > 0, unanswered(&frontend, id)), (is_taken, usize::from(is_taken)));
+        let has_locked = takes_lock(&mut frontend, id, &encoded(request));
+        assert_eq!((has_locked, unanswered(&frontend, id)), (!is_taken, usize::from(is_taken)));
     }
 }
 

@@ -1,0 +1,281 @@
+//! Admits the writes of clients, and submits them to the log. Every write passes through [`Frontend::admit_write`].
+
+use ostler_tree::{Command, EndCause, EndCondition, State};
+use ostler_types::time::MonoTime;
+use ostler_types::{ErrorCode, Slot};
+use ostler_wire::Request;
+
+use super::decoder::HEAD_BYTES;
+use super::flow_control::LARGE_REQUEST;
+use super::growth::Cost;
+use super::records::{RecordsWrite, is_record};
+use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
+use super::request::{ClientRequest, RequestContext, Stop};
+use super::request_queue::Wait;
+use super::write_request::{Step, WriteRequest};
+use super::{Effect, Frontend, acl_entries, size_limits};
+use crate::ConnId;
+use crate::command::NumberedWrite;
+use crate::operation::to_operation;
+use crate::replica::restore_subtree;
+
+/// The close of a session with more ephemeral znodes than this is scheduled like a write.
+const URGENT_EPHEMERALS: usize = 256;
+/// Limit for the expanded ACLs of a write, as a multiple of `jute.maxbuffer` or 1 MiB, whichever is larger.
+const MAX_ACL_EXPANSION: u64 = 64;
+/// Bytes of writes in flight that can create about a thousand znodes.
+const LARGE_BACKLOG_BYTES: usize = 64 << 10;
+
+/// Returns the state for a check that needs it.
+#[inline]
+pub(super) fn require(state: Option<&State>) -> Result<&State, Stop> {
+    state.ok_or(Stop::NeedsState)
+}
+
+/// Whether the request is a reconfig with a server id outside 1 to 254.
+fn names_any_id(request: &Request<'_>) -> bool {
+    matches!(request, Request::Reconfig { .. })
+        && matches!(to_operation(request, true), Some(ostler_tree::Operation::Reconfig(it)) if it.names_any_id())
+}
+
+impl Frontend {
+    /// Submits the write that is next in order. Without the state, an attempt that stops has no effect.
+    pub(super) fn submit_write(
+        &mut self,
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        state: Option<&State>,
+        now: MonoTime,
+    ) -> Result<(), Stop> {
+        let Ok(mut write) = WriteRequest::decode(request.operation, &request.body, self.settings.limits)
+        else {
+            return Err(Stop::Refuse(ErrorCode::MarshallingError));
+        };
+        let (cost, action) = self.admit_write(id, request, &write, state, now)?;
+        if let Some(RecordsWrite::Kill(victim)) = action {
+            self.push_kill(victim, require(state)?);
+        }
+        let start = self.assign_sequence(id);
+        match action {
+            None => self.push_write(id, request, &mut write),
+            Some(action) => self.push_records_write(id, request, action),
+        }
+        // The size of the command in the log: the request's body and the connection's identities.
+        let logged = self.commands.len() - start;
+        // Measured memory does not include writes in flight, so a write that expands a lot is charged its expanded size.
+        let held = if cost.kept > LARGE_REQUEST as u64 { logged.max(cost.kept as usize) } else { logged };
+        self.charge_write(id, start, cost, request.received);
+        self.track_write(id, request.released(held));
+        Ok(())
+    }
+
+    /// Decides whether a write may enter the log. Returns its cost, and the action if it is a write to a virtual znode.
+    #[inline]
+    fn admit_write(
+        &mut self,
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        write: &WriteRequest<'_>,
+        state: Option<&State>,
+        now: MonoTime,
+    ) -> Result<(Cost, Option<RecordsWrite>), Stop> {
+        let mut action = Ok(None);
+        if write.any(|step| is_record(step.path())) {
+            action = self.validate_records_write(id, write, require(state)?).map(Some);
+        }
+        // The command that kills a session is urgent, and would overtake the earlier requests.
+        if matches!(action, Ok(Some(RecordsWrite::Kill(_)))) && self.connections[id].queue().has_writes() {
+            return Err(Stop::Wait(Wait::EarlierReplies));
+        }
+        let unlimited = self.meter_write(id, request, write, state, now)?;
+        if matches!(write, WriteRequest::Keeper(..)) && !self.has_keeper_writes {
+            return Err(Stop::Refuse(ErrorCode::Unimplemented));
+        }
+        let action = action.map_err(Stop::Refuse)?;
+        let cost = self.cost_of(id, write, state)?;
+        self.check_resources(id, write, cost, state)?;
+        self.check_tenant_size(id, write, state)?;
+        if action == Some(RecordsWrite::RestoreSubtree) {
+            self.check_restore_memory(write, require(state)?)?;
+        }
+        if let Some(charges) = unlimited {
+            self.count_unlimited(id, &charges, now);
+        }
+        Ok((cost, action))
+    }
+
+    #[inline]
+    fn cost_of(&self, id: ConnId, write: &WriteRequest<'_>, state: Option<&State>) -> Result<Cost, Stop> {
+        let connection = &self.connections[id];
+        let mut cost = write.cost(&connection.auth, &self.shares.fan_out);
+        if matches!(write, WriteRequest::Keeper(..))
+            && write.any(|step| matches!(step, Step::DeleteSubtree { .. }))
+        {
+            // Only large writes can create a large subtree.
+            let may_appear = connection.holder.bytes() > LARGE_BACKLOG_BYTES;
+            write.add_removals(&mut cost, require(state)?, &self.shares.fan_out, may_appear);
+        }
+        Ok(cost)
+    }
+
+    /// Checks disk space and memory. The last disk space is reserved for writes that only delete, and the last memory for writes
+    /// that do not make the tree larger.
+    #[inline]
+    fn check_resources(
+        &self,
+        id: ConnId,
+        write: &WriteRequest<'_>,
+        cost: Cost,
+        state: Option<&State>,
+    ) -> Result<(), Stop> {
+        if cost.acls / MAX_ACL_EXPANSION > self.settings.max_frame.max(1 << 20) as u64 {
+            return Err(Stop::Refuse(ErrorCode::BadArguments));
+        }
+        let admission = &self.settings.admission;
+        let is_exhausted = !self.has_log_space(|| write.only_deletes())
+            || !admission.can_apply(cost.kept, cost.transient)
+            || cost.kept > 0
+                && !admission.growth_allowed()
+                && write.grows(&self.connections[id].auth, require(state)?);
+        if is_exhausted { Err(Stop::Refuse(RESOURCES_EXHAUSTED)) } else { Ok(()) }
+    }
+
+    #[inline]
+    pub(super) fn has_log_space(&self, only_deletes: impl FnOnce() -> bool) -> bool {
+        self.settings.admission.writes_allowed()
+            || self.settings.admission.deletes_allowed() && only_deletes()
+    }
+
+    /// Checks the tenants' shares of scarce memory, and for a stock client also their size limits.
+    #[inline]
+    fn check_tenant_size(
+        &mut self,
+        id: ConnId,
+        write: &WriteRequest<'_>,
+        state: Option<&State>,
+    ) -> Result<(), Stop> {
+        let connection = &self.connections[id];
+        if self.tenants.memory.is_scarce()
+            && let Some(tenant) = self.tenants.over_memory_share(write, require(state)?)
+            && write.grows(&connection.auth, require(state)?)
+        {
+            self.effects.push(Effect::OverMemoryShare(tenant));
+            return Err(Stop::Refuse(LIMIT_REACHED));
+        }
+        let is_exceeded = self.tenants.is_near_size_limit(write)
+            && connection.is_stock()
+            && !require(state)?.settings().enforce_quota
+            && size_limits::would_exceed(write, &connection.auth, require(state)?);
+        if is_exceeded { Err(Stop::Refuse(LIMIT_REACHED)) } else { Ok(()) }
+    }
+
+    /// A subtree restore may need a lot of memory at once, on every server, and again at each restart.
+    fn check_restore_memory(&self, write: &WriteRequest<'_>, state: &State) -> Result<(), Stop> {
+        let WriteRequest::ZooKeeper(Request::SetData { data: Some(begin), .. }) = write else {
+            return Ok(());
+        };
+        // An invalid path is rejected when the command is applied.
+        let bytes = std::str::from_utf8(begin).map_or(0, |begin| restore_subtree::memory_for(state, begin));
+        let admission = &self.settings.admission;
+        let has_memory = admission.growth_allowed() && bytes <= admission.memory_left();
+        if has_memory { Ok(()) } else { Err(Stop::Refuse(RESOURCES_EXHAUSTED)) }
+    }
+
+    /// Assigns the session's next sequence number to a write. Returns the offset of its command in the buffer.
+    #[inline]
+    fn assign_sequence(&mut self, id: ConnId) -> usize {
+        let connection = &mut self.connections[id];
+        connection.sequence = connection.sequence.next();
+        if connection.queue().ends_with_read() {
+            self.commands.pin_before.push(connection.newest_write());
+        }
+        self.commands.len()
+    }
+
+    /// Appends the command for the write with the newest sequence number. It has the client's bytes, unless an ACL is invalid.
+    #[inline]
+    fn push_write(&mut self, id: ConnId, request: &ClientRequest<'_>, write: &mut WriteRequest<'_>) {
+        let (connection, op, mut rewritten) =
+            (&mut self.connections[id], request.operation.nearest(), Vec::new());
+        let is_rewritten = acl_entries::invalidate_acls(write, &self.settings.auth);
+        match write {
+            WriteRequest::ZooKeeper(decoded) => {
+                let any_id = names_any_id(decoded) && self.settings.lease.is_any_id_known();
+                let introduction = connection.introduction(decoded);
+                let numbered =
+                    NumberedWrite { any_id, introduction, ..connection.numbered_write(request.xid, op) };
+                if is_rewritten {
+                    decoded.encode(request.xid, &mut rewritten);
+                }
+                self.commands.push_write(&numbered, op, rewritten.get(HEAD_BYTES..).unwrap_or(&request.body));
+            }
+            WriteRequest::Keeper(keeper_op, writes) => {
+                connection.is_keeper = true;
+                if is_rewritten {
+                    writes.encode_body(&mut rewritten);
+                }
+                let body = if is_rewritten { &rewritten[..] } else { &request.body };
+                self.commands.push_keeper_write(
+                    &connection.numbered_write(request.xid, op),
+                    *keeper_op,
+                    body,
+                );
+            }
+            &mut WriteRequest::NullPath(error) => {
+                self.commands.push_command(&Command::Refused { id: connection.newest_write(), error });
+                self.audit_refused(id, request, error);
+            }
+        }
+    }
+
+    /// Queues the write with the newest sequence number as in flight.
+    #[inline]
+    fn track_write(&mut self, id: ConnId, request: ClientRequest<'static>) {
+        let sequence = self.connections[id].sequence;
+        self.update_queue(id, |queue| queue.push_write(request, sequence));
+    }
+
+    /// Serves the close of a session that is next in order.
+    pub(super) fn serve_close(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+    ) -> Result<(), Stop> {
+        let connection = &self.connections[cx.id];
+        if connection.is_read_only {
+            self.end_read_only(cx);
+        } else if connection.queue().has_pipelined() {
+            // Replies that wait for the client to read its output would be lost when the connection closes.
+            return Err(Stop::Wait(Wait::EarlierReplies));
+        } else {
+            self.submit_close(cx.id, request, cx.state, cx.now);
+        }
+        Ok(())
+    }
+
+    pub(super) fn submit_close(
+        &mut self,
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        state: &State,
+        now: MonoTime,
+    ) {
+        self.assess_xids(id);
+        let start = self.assign_sequence(id);
+        let connection = &self.connections[id];
+        self.commands.push_command(&Command::EndSession {
+            session: connection.session,
+            condition: EndCondition::InSequence(connection.generation, connection.sequence),
+            cause: EndCause::Closed,
+            // The current time on the log's clock.
+            last_heard_ms: state.time_ms(),
+            owner: state.session(connection.session).map_or(Slot::NONE, |row| row.server),
+        });
+        // A close is urgent unless it must follow writes, or is a large delete.
+        let ephemerals = state.ephemeral_count_of(connection.session);
+        if connection.queue().has_writes() || ephemerals > URGENT_EPHEMERALS {
+            self.charge_write(id, start, Cost { znodes: ephemerals as u64, ..Cost::default() }, now);
+        }
+        self.track_write(id, request.released(0));
+    }
+}

@@ -78,6 +78,7 @@ impl BatchBuilder {
                 self.close();
             }
             if self.open.is_empty() {
+                self.open.reserve(BATCH_HEADER + rest.len().min(scaled(MAX_BATCH_BYTES)));
                 self.open.resize(BATCH_HEADER, 0);
             }
             self.open.extend_from_slice(command);

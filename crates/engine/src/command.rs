@@ -20,6 +20,9 @@ use crate::Evidence;
 use crate::operation::{to_keeper_operation, to_operation};
 use crate::pending::Key;
 
+/// An upper bound for the bytes of a write besides its identities and its body.
+const MAX_WRITE_HEAD_BYTES: usize = 40;
+
 mod kind {
     /// Without a nonce; written until version 0.1.
     pub(super) const REGISTER_BOOT_WITHOUT_NONCE: u8 = 1;
@@ -162,6 +165,7 @@ impl CommandBuffer {
     fn push_prefixed_write(&mut self, prefix: Option<u8>, write: &NumberedWrite<'_>, code: i32, body: &[u8]) {
         let &NumberedWrite { id, auth, xid, .. } = write;
         let kind = if xid.is_some() { kind::REMEMBERED_WRITE } else { kind::WRITE };
+        self.bytes.reserve(MAX_WRITE_HEAD_BYTES + auth.bytes.len() + body.len());
         self.push(prefix.unwrap_or(kind), |b| {
             if prefix.is_some() {
                 b.push(kind);
@@ -255,6 +259,7 @@ impl CommandBuffer {
         });
     }
 
+    #[inline]
     fn push(&mut self, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&[0; 4]);

@@ -686,8 +686,9 @@ impl Core {
         self.share_watched_paths(now);
         // Wake frontends first: clients are waiting for replies, whereas most frames at this point only announce
         // commits.
-        let wakes = std::mem::take(&mut self.woken).into_iter().map(CoreEffect::Wake);
-        self.effects.splice(0..0, wakes);
+        while let Some(frontend) = self.woken.pop() {
+            self.effects.insert(0, CoreEffect::Wake(frontend));
+        }
         for end in self.replica.take_ended() {
             self.effects.push(CoreEffect::Notice(CoreNotice::SessionEnded(end)));
         }

@@ -267,10 +267,10 @@ impl Replicator {
 
     /// Sends entries or a snapshot to the followers that are behind the log in memory, and requests further reads.
     pub(crate) fn drive_catch_ups(&mut self) {
-        let far_behind = self.node.mut_store().take_far_behind();
-        if far_behind.is_empty() && self.catch_ups.followers.is_empty() {
+        if !self.node.store().has_far_behind() && self.catch_ups.followers.is_empty() {
             return;
         }
+        let far_behind = self.node.mut_store().take_far_behind();
         let mut followers = std::mem::take(&mut self.catch_ups.followers);
         if !self.is_leader() {
             return;

@@ -146,6 +146,10 @@ impl LogView {
         self.far_behind.take()
     }
 
+    pub(crate) fn has_far_behind(&self) -> bool {
+        !self.far_behind.borrow().is_empty()
+    }
+
     /// Returns the index and term of the last released entry.
     pub(crate) fn released(&self) -> (u64, u64) {
         self.released

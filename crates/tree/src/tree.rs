@@ -130,6 +130,7 @@ impl Tree {
         self.cleanable.range(from..).copied()
     }
 
+    #[inline]
     pub(crate) fn acl(&self, id: ZnodeId) -> &AclList {
         self.acls.list(self.znodes.get(id).meta.acl)
     }

@@ -53,6 +53,7 @@ impl<'s> View<'s> {
     }
 
     /// The znode at `path`, by the rules of [`State::lookup`].
+    #[inline]
     pub fn lookup(&self, path: &str) -> Option<ZnodeKey> {
         let znodes = &self.tree.znodes;
         let Some(pin) = self.pin.filter(|_| path != "/" && !path.is_empty()) else {
@@ -110,6 +111,7 @@ impl<'s> View<'s> {
             .unwrap_or_else(|| self.tree.znodes.get(znode.0).data.as_deref())
     }
 
+    #[inline]
     pub fn stat(&self, znode: ZnodeKey) -> Stat {
         if self.pin.is_none() {
             return self.tree.znodes.get(znode.0).stat();
@@ -132,6 +134,7 @@ impl<'s> View<'s> {
         self.acl(znode).shown_to(auth, self.skips_acl)
     }
 
+    #[inline]
     fn acl(&self, znode: ZnodeKey) -> &'s AclList {
         self.old(znode).and_then(OldZnode::meta).map_or_else(|| self.tree.acl(znode.0), |(_, acl)| acl)
     }

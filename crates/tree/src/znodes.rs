@@ -130,6 +130,7 @@ impl Znode {
     }
 
     /// The Stat as clients see it.
+    #[inline]
     pub(crate) fn stat(&self) -> Stat {
         self.meta.stat(self.data_len(), self.links.child_count)
     }
@@ -137,6 +138,7 @@ impl Znode {
 
 impl Meta {
     /// The Stat of a znode with these fields.
+    #[inline]
     pub(crate) fn stat(&self, data_len: usize, child_count: u32) -> Stat {
         let children = child_count.cast_signed();
         Stat {
@@ -231,11 +233,13 @@ impl ZnodeStore {
     }
 
     /// The znode in a slot, if it is in use.
+    #[inline]
     pub(crate) fn slot(&self, id: ZnodeId) -> Option<&Znode> {
         self.chunks.get(id.0 as usize / CHUNK)?.slots.get(id.0 as usize % CHUNK)?.as_ref()
     }
 
     /// A znode known to exist.
+    #[inline]
     pub(crate) fn get(&self, id: ZnodeId) -> &Znode {
         self.slot(id).expect("ids are only kept while their znode lives")
     }
@@ -641,6 +645,7 @@ impl NameIndex {
     }
 }
 
+#[inline]
 fn name_hash(seed: u64, parent: u32, name: &str) -> u64 {
     xxh3_64_with_seed(name.as_bytes(), seed ^ u64::from(parent).wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }

@@ -62,9 +62,15 @@ impl<'a> ZnodePath<'a> {
         if path.ends_with('/') {
             return Err(PathError::TrailingSlash);
         }
-        // One pass for the common case; characters outside printable ASCII take the slow path.
-        let (mut component_start, mut has_checked_characters) = (1, false);
+        // Nearly all paths are printable ASCII, and have no component that is empty or starts with a dot.
         let bytes = path.as_bytes();
+        let is_ordinary = |(&before, &byte): (&u8, &u8)| {
+            matches!(byte, b'0'..0x7f) || before != b'/' && matches!(byte, 0x20..0x7f)
+        };
+        if bytes.iter().zip(&bytes[1..]).all(is_ordinary) {
+            return Ok(ZnodePath(path));
+        }
+        let (mut component_start, mut has_checked_characters) = (1, false);
         for at in 1..=bytes.len() {
             if at == bytes.len() || bytes[at] == b'/' {
                 match &bytes[component_start..at] {

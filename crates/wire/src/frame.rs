@@ -48,6 +48,7 @@ pub(crate) fn write(out: &mut Vec<u8>, payload: impl FnOnce(&mut crate::jute::Wr
 }
 
 /// Appends a placeholder for the length and returns its offset.
+#[inline]
 pub(crate) fn begin(out: &mut Vec<u8>) -> usize {
     let start = out.len();
     out.extend_from_slice(&[0; LENGTH_BYTES]);
@@ -55,6 +56,7 @@ pub(crate) fn begin(out: &mut Vec<u8>) -> usize {
 }
 
 /// Fills in the length at `start`.
+#[inline]
 pub(crate) fn patch(out: &mut [u8], start: usize, len: i32) {
     out[start..start + LENGTH_BYTES].copy_from_slice(&len.to_be_bytes());
 }

@@ -28,6 +28,7 @@ impl RequestHeader {
         Ok((header, reader.rest()))
     }
 
+    #[inline]
     pub(crate) fn write(self, writer: &mut Writer<'_>) {
         writer.int(self.xid.0);
         writer.int(self.op);
@@ -59,6 +60,7 @@ impl ReplyHeader {
         Ok((header, reader.rest()))
     }
 
+    #[inline]
     pub(crate) fn write(self, writer: &mut Writer<'_>) {
         let mut bytes = [0; Self::BYTES];
         bytes[..4].copy_from_slice(&self.xid.0.to_be_bytes());

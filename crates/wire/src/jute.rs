@@ -146,6 +146,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`] or [`DecodeError::FieldLength`]
+    #[inline]
     pub fn nullable_string(&mut self) -> Result<Option<Cow<'a, str>>> {
         Ok(self.buffer()?.map(decode_utf8))
     }
@@ -154,6 +155,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// As [`nullable_string`](Self::nullable_string), and [`DecodeError::NullString`].
+    #[inline]
     pub fn string(&mut self) -> Result<Cow<'a, str>> {
         self.nullable_string()?.ok_or(DecodeError::NullString)
     }
@@ -190,15 +192,20 @@ impl<'a> Reader<'a> {
 /// Decodes UTF-8 as Java does. Rust's lossy decoding differs in one case: an encoded surrogate (`ED A0..BF xx`, which
 /// Java's *writer* produces for characters beyond U+FFFF), complete or truncated, becomes one U+FFFD in Java and up to
 /// three in Rust.
+#[inline]
 fn decode_utf8(bytes: &[u8]) -> Cow<'_, str> {
+    std::str::from_utf8(bytes).map_or_else(|_| Cow::Owned(replace_invalid(bytes)), Cow::Borrowed)
+}
+
+#[cold]
+fn replace_invalid(bytes: &[u8]) -> String {
     let mut rest = bytes;
     let mut text = String::new();
     loop {
         let error = match std::str::from_utf8(rest) {
-            Ok(valid) if text.is_empty() && rest.len() == bytes.len() => return Cow::Borrowed(valid),
             Ok(valid) => {
                 text.push_str(valid);
-                return Cow::Owned(text);
+                return text;
             }
             Err(error) => error,
         };
@@ -257,10 +264,12 @@ impl<'o> Writer<'o> {
         self.out.extend_from_slice(value);
     }
 
+    #[inline]
     pub fn string(&mut self, value: &str) {
         self.buffer(value.as_bytes());
     }
 
+    #[inline]
     pub fn nullable_string(&mut self, value: Option<&str>) {
         self.nullable_buffer(value.map(str::as_bytes));
     }
@@ -289,6 +298,7 @@ impl<'o> Writer<'o> {
         self.out.len()
     }
 
+    #[inline]
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }

@@ -26,6 +26,7 @@ impl<'o> ReplyWriter<'o> {
     }
 
     /// Like [`begin`](Self::begin), for a code that only some clients recognize.
+    #[inline]
     pub fn begin_with_code(out: &'o mut Vec<u8>, xid: Xid, zxid: Zxid, err: i32) -> Self {
         let start = frame::begin(out);
         ReplyHeader { xid, zxid, err }.write(&mut Writer::new(out));
@@ -108,6 +109,7 @@ impl<'o> ReplyWriter<'o> {
 }
 
 impl Drop for ReplyWriter<'_> {
+    #[inline]
     fn drop(&mut self) {
         let payload_at = self.start + frame::LENGTH_BYTES;
         let len = i32::try_from(self.out.len() - payload_at).unwrap_or_else(|_| {
@@ -212,6 +214,7 @@ pub(crate) fn write_acl(writer: &mut Writer<'_>, acl: &[Acl]) {
     });
 }
 
+#[inline]
 pub(crate) fn write_stat(writer: &mut Writer<'_>, stat: &Stat) {
     let mut bytes = [0; STAT_BYTES];
     let mut rest = &mut bytes[..];

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use ostler_tree::{Moment, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Term};
+use smallvec::SmallVec;
 
 use super::{Core, CoreEffect, CoreNotice};
 use crate::peer::{PeerFrame, TIME_REPORT_VERSION};
@@ -128,7 +129,7 @@ impl LogClock {
         let majority = voters.len() / 2 + 1;
         let fresh = voters.iter().filter_map(|node| self.others.get(node));
         let fresh = fresh.filter(|&&(_, at)| now.since(at) <= REPORT_TTL_MS);
-        let mut clocks: Vec<i64> =
+        let mut clocks: SmallVec<[i64; 8]> =
             fresh.map(|&(ahead_ms, _)| ahead_ms.saturating_add_unsigned(now.get())).collect();
         clocks.push(wall_ms);
         clocks.sort_unstable();

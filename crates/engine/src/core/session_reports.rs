@@ -283,10 +283,12 @@ impl Core {
             leader.expiry.confirmed(now);
             self.contact.next_report = now + REPORT_MS;
             // The nodes that should have confirmed a pending round may have been removed.
-            let round = self.contact.take_rounds(u64::MAX);
-            let mut barriers = round.map(|round| round.barriers).unwrap_or_default();
-            merge(&mut barriers, std::mem::take(&mut self.contact.barriers));
-            self.pass_barriers(barriers);
+            if !self.contact.rounds.is_empty() || !self.contact.barriers.is_empty() {
+                let round = self.contact.take_rounds(u64::MAX);
+                let mut barriers = round.map(|round| round.barriers).unwrap_or_default();
+                merge(&mut barriers, std::mem::take(&mut self.contact.barriers));
+                self.pass_barriers(barriers);
+            }
             self.replica.register();
             return;
         }

@@ -36,12 +36,19 @@ pub struct AclList(Arc<Shared>);
 struct Shared {
     entries: Box<[Acl]>,
     index: Option<Box<Index>>,
+    /// The permissions of `world:anyone`.
+    everyone: Perms,
 }
 
 impl AclList {
     /// Whether the identities `auth` have any of the permissions `wanted`. An empty list and the scheme `super` allow
     /// everything. Permissions are not inherited. `skipACL` is not checked here.
+    #[inline]
     pub fn allows(&self, wanted: Perms, auth: &[AuthId]) -> bool {
+        self.0.everyone.intersects(wanted) || self.allows_identity(wanted, auth)
+    }
+
+    fn allows_identity(&self, wanted: Perms, auth: &[AuthId]) -> bool {
         self.is_empty()
             || auth.iter().any(|id| id.scheme == "super")
             || match &self.0.index {
@@ -84,7 +91,9 @@ impl Deref for AclList {
 impl From<Vec<Acl>> for AclList {
     fn from(entries: Vec<Acl>) -> Self {
         let index = (entries.len() > MAX_SCANNED_ENTRIES).then(|| Box::new(Index::new(&entries)));
-        AclList(Arc::new(Shared { entries: entries.into(), index }))
+        let open = entries.iter().filter(|entry| names(&entry.id, &[]));
+        let everyone = open.fold(Perms(0), |perms, entry| perms | entry.perms);
+        AclList(Arc::new(Shared { entries: entries.into(), index, everyone }))
     }
 }
 

@@ -70,6 +70,7 @@ impl Kinds {
 
 impl List<'_> {
     /// Whether the reply reveals more about the children than their existence.
+    #[inline]
     pub fn tells_of_children(&self) -> bool {
         self.kinds != Kinds::All || self.with_stats || self.with_data
     }
@@ -108,6 +109,7 @@ impl<'a> Read<'a> {
         }
     }
 
+    #[inline]
     pub fn path(&self) -> &str {
         match self {
             Read::Exists { path, .. }
@@ -118,6 +120,7 @@ impl<'a> Read<'a> {
     }
 
     /// Whether its watch flag is set.
+    #[inline]
     pub fn wants_watch(&self) -> bool {
         match self {
             Read::Exists { watch, .. } | Read::GetData { watch, .. } | Read::List(List { watch, .. }) => {

@@ -29,6 +29,7 @@ pub enum ReplyForm {
 ///
 /// # Panics
 /// If `bytes` is not from [`REPLY_HEAD_BYTES`] to [`MAX_REPLY_BYTES`].
+#[inline]
 pub fn reply_head(xid: Xid, zxid: Zxid, bytes: usize) -> [u8; REPLY_HEAD_BYTES] {
     let length = i32::try_from(bytes - frame::LENGTH_BYTES).expect("the caller has checked the length");
     let mut head = [0; REPLY_HEAD_BYTES];
@@ -56,6 +57,7 @@ impl<'o> ReadsWriter<'o> {
     }
 
     /// Begins the result of a read that has succeeded.
+    #[inline]
     pub fn begin(&mut self, read: &Read<'_>) {
         if self.form != ReplyForm::Single {
             write_header(&mut self.writer, read.code(), false, 0);
@@ -80,16 +82,19 @@ impl<'o> ReadsWriter<'o> {
         write_acl(&mut self.writer, acl);
     }
 
+    #[inline]
     pub fn stat(&mut self, stat: &Stat) {
         write_stat(&mut self.writer, stat);
     }
 
     /// The number of elements of a vector, or the length of a string or buffer. `None` is null.
+    #[inline]
     pub fn length(&mut self, length: Option<usize>) {
         self.writer.int(length.map_or(-1, |length| i32::try_from(length).unwrap_or(i32::MAX)));
     }
 
     /// Appends the bytes of a string or buffer, after its [length](Self::length).
+    #[inline]
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.writer.bytes(bytes);
     }

@@ -455,6 +455,7 @@ impl Frontend {
     }
 
     /// Hands back the vector from [`take_effects`](Self::take_effects) so that its allocation is reused.
+    #[inline]
     pub fn recycle(&mut self, mut effects: Vec<Effect>) {
         effects.clear();
         if self.effects.is_empty() {
@@ -635,6 +636,7 @@ impl Frontend {
         }
     }
 
+    #[inline]
     fn record_heartbeat(&mut self, id: ConnId, now: MonoTime) {
         if self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now) {
             self.record_watches(id);
@@ -675,6 +677,7 @@ impl Frontend {
         }
     }
 
+    #[inline]
     fn flush(&mut self, id: ConnId) {
         let connection = &mut self.connections[id];
         self.flow.count_unsent(connection);
@@ -685,6 +688,7 @@ impl Frontend {
     }
 
     /// Has the server try to write a connection's output.
+    #[inline]
     fn request_write(&mut self, id: ConnId) {
         let connection = &mut self.connections[id];
         if !connection.is_in_flush {
@@ -714,7 +718,9 @@ impl Frontend {
     /// Serves the connections that are runnable, or whose wait for a budget is over.
     #[inline]
     fn resume_if_ready(&mut self, now: MonoTime) {
-        if self.flow.has_ready(&self.connections, &self.settings, self.long_replies.len()) {
+        if self.flow.has_waiting()
+            && self.flow.has_ready(&self.connections, &self.settings, self.long_replies.len())
+        {
             self.resume(now);
         }
     }
@@ -729,7 +735,15 @@ impl Frontend {
     }
 
     /// Serves all requests that can make progress, in the order of [`FlowControl::next_ready`].
+    #[inline(always)]
     fn run_ready(&mut self, state: &State, now: MonoTime) {
+        if self.flow.has_waiting() {
+            self.run_waiting(state, now);
+        }
+        self.stats.outstanding.set(self.flow.outstanding() as u64);
+    }
+
+    fn run_waiting(&mut self, state: &State, now: MonoTime) {
         while let Some(ready) =
             self.flow.next_ready(&mut self.connections, &self.settings, self.long_replies.len(), now)
         {
@@ -738,7 +752,6 @@ impl Frontend {
                 Ready::Input(id) => self.resume_input(id, state, now),
             }
         }
-        self.stats.outstanding.set(self.flow.outstanding() as u64);
     }
 }
 

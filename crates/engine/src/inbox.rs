@@ -113,9 +113,6 @@ impl Inbox {
 
     /// Takes all publications. The caller holds the state's read lock.
     pub(crate) fn take(&self) -> VecDeque<Publication> {
-        if !self.waiting.load(Ordering::Acquire) {
-            return VecDeque::new();
-        }
         let mut queue = self.queue.lock();
         self.waiting.store(false, Ordering::Release);
         std::mem::take(&mut *queue)

@@ -151,6 +151,7 @@ pub(super) struct Blocked {
 
 impl Output {
     /// The bytes that can be sent now.
+    #[inline]
     pub fn unsent(&self) -> &[u8] {
         &self.bytes[self.sent..]
     }
@@ -173,6 +174,7 @@ impl Output {
     }
 
     /// The number of unsent bytes, including those that are held back.
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.bytes.len() - self.sent + self.sealed + self.held_back.back().map_or(0, Vec::len)
     }
@@ -197,6 +199,7 @@ impl Output {
     }
 
     /// Returns the buffer to which complete frames are appended.
+    #[inline]
     pub(super) fn bytes(&mut self) -> &mut Vec<u8> {
         self.held_back.back_mut().unwrap_or(&mut self.bytes)
     }
@@ -395,6 +398,7 @@ impl Connection {
     }
 
     /// Whether the client has sent [`MAX_PRE_SESSION_BYTES`] or more before its session is established.
+    #[inline]
     pub(super) fn is_at_pre_session_limit(&self) -> bool {
         matches!(self.phase, Phase::Connecting(_) | Phase::Checking(_))
             && self.decoder.buffer().len() >= MAX_PRE_SESSION_BYTES

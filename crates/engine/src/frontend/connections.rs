@@ -121,6 +121,7 @@ impl Connections {
     }
 
     /// Returns the next connection that has not sent its first frame in time. A status request extends its deadline by `timeout_ms`.
+    #[inline]
     pub(super) fn pop_handshake_timeout(&mut self, timeout_ms: Millis, now: MonoTime) -> Option<ConnId> {
         while let Some((_, token)) = self.handshake_deadlines.pop_front_if(|(deadline, _)| *deadline <= now) {
             let Some(connection) = self.by_token_mut(token).filter(|c| c.phase.is_sessionless()) else {

@@ -52,6 +52,9 @@ impl Frontend {
 
     /// Stops reading the scheduled connections, and closes those whose requests are still unanswered at their deadline.
     pub(super) fn advance_disconnects(&mut self, now: MonoTime) {
+        if self.disconnects.is_empty() {
+            return;
+        }
         let mut disconnects: Vec<(ConnToken, MonoTime)> = std::mem::take(&mut self.disconnects);
         disconnects.retain(|&(token, _)| self.connections.is_open(token));
         for &(ConnToken { id, .. }, deadline) in &disconnects {

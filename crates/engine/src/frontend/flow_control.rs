@@ -238,13 +238,26 @@ impl FlowControl {
     ) -> Option<Pause> {
         if connection.is_at_pre_session_limit() {
             Some(Pause::Session)
-        } else if self.is_output_full(connection, settings) || connection.flow.is_backed_up() {
+        } else if self.is_output_full(connection, settings) {
+            Some(Pause::Output)
+        } else if connection.queue().is_empty() {
+            None
+        } else {
+            self.pause_reason_of_busy(connection, settings, long_replies)
+        }
+    }
+
+    fn pause_reason_of_busy(
+        &self,
+        connection: &Connection,
+        settings: &FrontendSettings,
+        long_replies: usize,
+    ) -> Option<Pause> {
+        if connection.flow.is_backed_up() {
             Some(Pause::Output)
         } else if connection.refusals.is_delayed() {
             (connection.flow.bytes_behind_delayed() > MAX_BEHIND_DELAYED).then_some(Pause::Share)
-        } else if !connection.queue().is_empty()
-            && !self.has_capacity(settings, long_replies)
-            && !self.is_within_share(connection, 0, settings)
+        } else if !self.has_capacity(settings, long_replies) && !self.is_within_share(connection, 0, settings)
         {
             Some(Pause::Capacity)
         } else {
@@ -305,8 +318,14 @@ impl FlowControl {
         self.requests.waiting.has_other_than(holder) && self.shared_bytes(settings) >= held_limit(settings)
     }
 
-    /// Whether a connection is runnable, or the first of some wait queue can resume.
+    /// Whether any connection is runnable or in a wait queue.
     #[inline]
+    pub(super) fn has_waiting(&self) -> bool {
+        let queues = [&self.input.waiting, &self.requests.waiting, &self.output.waiting, &self.large_queue];
+        !self.runnable.is_empty() || queues.iter().any(|queue| !queue.is_empty())
+    }
+
+    /// Whether a connection is runnable, or the first of some wait queue can resume.
     pub(super) fn has_ready(
         &self,
         connections: &Connections,

@@ -110,6 +110,7 @@ impl Heartbeats {
 
     /// Records a heartbeat. The flight recorder gets only a few in each session timeout, however much the client sends.
     /// Returns whether it got this one.
+    #[inline]
     pub(super) fn record(&mut self, connection: &mut Connection, recorder: &Recorder, now: MonoTime) -> bool {
         let is_recorded =
             now.since(connection.activity.last_recorded) > Millis::from(connection.timeout_ms) / 4;

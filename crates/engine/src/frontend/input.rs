@@ -93,7 +93,7 @@ impl Frontend {
     }
 
     /// Handles input until the connection is paused, and buffers the rest.
-    #[inline]
+    #[inline(always)]
     pub(super) fn feed(&mut self, id: ConnId, mut input: Input<'_>, state: &State, now: MonoTime) {
         if !input.rest().is_empty() {
             self.require_lease(id, now);
@@ -108,7 +108,7 @@ impl Frontend {
         self.keep_input(id, input, now);
     }
 
-    #[inline]
+    #[inline(always)]
     fn keep_input(&mut self, id: ConnId, input: Input<'_>, now: MonoTime) {
         let connection = &mut self.connections[id];
         if connection.end.is_some() {
@@ -152,7 +152,7 @@ impl Frontend {
     }
 
     /// Returns the reason why a connection cannot take the request at the start of `input` now. A ping needs no capacity.
-    #[inline]
+    #[inline(always)]
     fn pause_reason(&self, id: ConnId, input: &[u8]) -> Option<Pause> {
         let why = self.flow.pause_reason(&self.connections[id], &self.settings, self.long_replies.len());
         why.filter(|&why| why != Pause::Capacity || !is_ping(input))
@@ -314,7 +314,7 @@ impl Frontend {
         connection.record_refusal(connection.oversized, &self.settings.recorder);
     }
 
-    #[inline]
+    #[inline(always)]
     fn count_whole(&mut self, id: ConnId, request: &ClientRequest<'_>) {
         self.count_received(id);
         self.path_sampler.arrived(

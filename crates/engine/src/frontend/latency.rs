@@ -39,7 +39,7 @@ impl Frontend {
             return;
         }
         let now = clock();
-        for (Origin { connection, received, is_logged }, count) in self.untimed.0.drain(..) {
+        for &(Origin { connection, received, is_logged }, count) in &self.untimed.0 {
             let latency = now.since(received);
             let histogram = if is_logged { &self.stats.write_ms } else { &self.stats.read_ms };
             histogram.record_many(latency.get(), count, now);
@@ -47,6 +47,7 @@ impl Frontend {
                 connection.stats.record_latency(latency, count, now);
             }
         }
+        self.untimed.0.clear();
         self.path_sampler.record_latencies(now);
     }
 }

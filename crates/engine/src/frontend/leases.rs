@@ -22,6 +22,7 @@ pub(super) struct LeaseChecks {
 
 impl Frontend {
     /// Whether requests may be taken from this connection.
+    #[inline]
     pub(super) fn lease_holds(&self, id: ConnId, now: MonoTime) -> bool {
         self.lease_state(id, now) == LeaseState::Valid
     }
@@ -36,6 +37,7 @@ impl Frontend {
     }
 
     /// Pauses or closes a connection that has input, unless its lease is valid.
+    #[inline]
     pub(super) fn require_lease(&mut self, id: ConnId, now: MonoTime) {
         match self.lease_state(id, now) {
             LeaseState::Suspended if self.wants_read(id) => {
@@ -49,6 +51,7 @@ impl Frontend {
 
     /// Closes connections whose lease has ended, and resumes those whose lease was renewed. Call this after reading all
     /// available input, so that it counts as heartbeats.
+    #[inline]
     pub(super) fn enforce_lease(&mut self, now: MonoTime) {
         let LeaseChecks { next, has_paused } = self.lease_checks;
         if (!has_paused && self.settings.lease.holds_for_all(now)) || now < next {

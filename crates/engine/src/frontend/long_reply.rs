@@ -162,8 +162,9 @@ impl Frontend {
     }
 
     /// Whether a long reply can start or continue now.
+    #[inline]
     pub(super) fn has_long_reply_work(&self) -> bool {
-        self.can_start_long_reply() || self.next_active().is_some()
+        self.long_replies.len() > 0 && (self.can_start_long_reply() || self.next_active().is_some())
     }
 
     fn can_start_long_reply(&self) -> bool {

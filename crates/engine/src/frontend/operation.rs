@@ -31,7 +31,7 @@ pub(super) enum Kind {
 impl Operation {
     /// A multiRead has the same code in both protocols, and is Keeper's if the client `is_keeper`. So does a multi, for which only
     /// the body tells.
-    #[inline]
+    #[inline(always)]
     pub(super) fn from_code(code: i32, is_keeper: bool) -> Operation {
         match OpCode::from_code(code) {
             Some(OpCode::MultiRead) if is_keeper => Operation::Keeper(KeeperOp::MultiRead),
@@ -61,7 +61,7 @@ impl Operation {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn kind(self) -> Kind {
         match self {
             Operation::ZooKeeper(op) => Kind::of(op),

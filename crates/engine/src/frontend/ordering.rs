@@ -159,7 +159,7 @@ impl Frontend {
     }
 
     /// Tries the request that is next in order.
-    #[inline]
+    #[inline(always)]
     fn serve(&mut self, cx: &RequestContext<'_>, request: ClientRequest<'_>) {
         let outcome = match (request.progress, request.operation.kind()) {
             (Progress::Refused(error), _) => return self.answer_refused(cx, &request, error),

@@ -179,8 +179,9 @@ impl PathSampler {
     }
 
     /// Records that the replies since the last call are sent now.
+    #[inline]
     pub(super) fn record_latencies(&mut self, now: MonoTime) {
-        for PendingSample { received, paths, .. } in self.untimed.drain(..) {
+        while let Some(PendingSample { received, paths, .. }) = self.untimed.pop() {
             let latency = now.since(received);
             for path in &paths {
                 if let Some(counters) = of_path(&mut self.current, path) {

@@ -23,15 +23,22 @@ use crate::{ConnId, ConnToken};
 impl Frontend {
     /// Handles everything in the inbox. `state` proves that the read lock is held. Afterwards every event up to the
     /// state's zxid is in its connection's output.
+    #[inline]
     pub(super) fn drain_inbox(&mut self, state: &State, now: MonoTime) {
+        if self.inbox.is_waiting() {
+            self.handle_publications(state, now);
+        }
+        self.published = state.last_zxid();
+        self.has_keeper_writes = has_writes(state);
+        self.tenants.refresh(state, &*self.settings.admission, now);
+    }
+
+    fn handle_publications(&mut self, state: &State, now: MonoTime) {
         for publication in self.inbox.take() {
             for item in publication.items {
                 self.handle_published(item, publication.zxid, state, now);
             }
         }
-        self.published = state.last_zxid();
-        self.has_keeper_writes = has_writes(state);
-        self.tenants.refresh(state, &*self.settings.admission, now);
     }
 
     fn handle_published(&mut self, item: Published, zxid: Zxid, state: &State, now: MonoTime) {

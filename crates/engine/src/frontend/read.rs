@@ -190,7 +190,7 @@ impl Frontend {
     }
 
     /// Appends the reply to the output if it fits in one part, or returns the error of a single read. `query` is that read, decoded.
-    #[inline]
+    #[inline(always)]
     fn reply_at_once(
         &mut self,
         cx: &RequestContext<'_>,
@@ -207,7 +207,7 @@ impl Frontend {
     }
 
     /// Completes a read whose reply is in the output, or whose error is not yet.
-    #[inline]
+    #[inline(always)]
     pub(super) fn answer_read(
         &mut self,
         cx: &RequestContext<'_>,

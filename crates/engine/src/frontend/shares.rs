@@ -204,7 +204,7 @@ impl Frontend {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn charge_read(&mut self, id: ConnId, cost: u64, now: MonoTime) {
         let connection = &mut self.connections[id];
         self.flow.accounts.count(&connection.holder, |load| load.read_cost += cost);

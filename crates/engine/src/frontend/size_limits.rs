@@ -39,6 +39,14 @@ impl NearLimits {
         self.names = near.map(|tenant| tenant.name.clone()).collect();
     }
 
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        self.invalidate();
+        if !self.names.is_empty() {
+            self.names.clear();
+        }
+    }
+
     /// Makes the next refresh scan the tenants.
     pub(super) fn invalidate(&mut self) {
         self.next_scan = MonoTime::ZERO;

@@ -162,7 +162,7 @@ impl TenantView {
         self.memory.refresh(&self.tenants, state, || admission.headroom());
         // Only the writes of stock clients are predicted, and with `enforceQuota` those get the error too.
         if self.tenants.is_empty() || admission.sends_exact_errors() || state.settings().enforce_quota {
-            self.near_limits = NearLimits::default();
+            self.near_limits.clear();
         } else {
             self.near_limits.refresh(&self.tenants, state, now);
         }

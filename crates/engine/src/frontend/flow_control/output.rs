@@ -33,6 +33,7 @@ impl FlowControl {
     }
 
     /// Whether a connection gets no further reply until its client reads some output.
+    #[inline]
     pub(in crate::frontend) fn is_output_full(
         &self,
         connection: &Connection,
@@ -43,6 +44,7 @@ impl FlowControl {
     }
 
     /// Updates a connection's permit. Call this whenever its output has changed.
+    #[inline]
     pub(in crate::frontend) fn count_unsent(&mut self, connection: &mut Connection) {
         let (unsent, flow) = (connection.output.len(), &mut connection.flow);
         self.output.resize(&mut flow.output, unsent);
@@ -80,6 +82,7 @@ impl FlowControl {
     }
 
     /// Accounts for output that was written to the socket, and wakes the connection if it waited for that.
+    #[inline]
     pub(in crate::frontend) fn output_written(
         &mut self,
         connection: &mut Connection,

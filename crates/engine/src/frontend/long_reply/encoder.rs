@@ -59,6 +59,7 @@ impl<'o> Part<'o> {
     }
 
     /// Charges `visits` to the budget. Returns `false` if the part was already full.
+    #[inline]
     fn spend(&mut self, visits: usize) -> bool {
         let has_capacity = self.visits > 0 && self.remaining() > 0;
         self.visits = self.visits.saturating_sub(visits);
@@ -66,6 +67,7 @@ impl<'o> Part<'o> {
     }
 
     /// Appends `data` from `written` on, as far as it fits. Returns whether all of it is written.
+    #[inline]
     fn data(&mut self, data: Option<&[u8]>, written: &mut usize) -> bool {
         let rest = &data.unwrap_or_default()[*written..];
         if let Some(omitted) = &mut self.omitted {
@@ -98,6 +100,11 @@ enum Step {
     Data {
         znode: ZnodeKey,
         written: usize,
+    },
+    /// In a list of all children without their details.
+    Names {
+        top: ZnodeKey,
+        next: Option<ZnodeKey>,
     },
     /// Counting descendants, or counting a list and checking its ACLs. Nothing of the result is written yet.
     Count(Walk),
@@ -224,8 +231,25 @@ impl ReadCursor {
         Ok(true)
     }
 
-    /// Continues the result of one read. Returns whether it is complete.
+    /// Starts or continues the result of one read. Returns whether it is complete.
+    #[inline]
     fn encode(
+        &mut self,
+        read: &Read<'_>,
+        source: &Source<'_, '_>,
+        part: &mut Part<'_>,
+    ) -> Result<bool, ErrorCode> {
+        if matches!(self.step, Step::Start) {
+            if !part.spend(1 + read.path().len() / PATH_BYTES_PER_VISIT) {
+                return Ok(false);
+            }
+            let Some(step) = start(read, source, part)? else { return Ok(true) };
+            self.step = step;
+        }
+        self.resume(read, source, part)
+    }
+
+    fn resume(
         &mut self,
         read: &Read<'_>,
         source: &Source<'_, '_>,
@@ -235,27 +259,30 @@ impl ReadCursor {
         loop {
             match &mut self.step {
                 Step::Done => return Ok(true),
-                Step::Data { znode, written } => {
-                    if !part.data(view.data(*znode), written) {
-                        return Ok(false);
+                Step::Data { znode, written } => return Ok(finish_data(*znode, written, source, part)),
+                Step::Names { top, .. } if part.is_only && view.child_count(*top) as usize > part.visits => {
+                    return Ok(false);
+                }
+                Step::Names { top, next } => {
+                    while let Some(child) = *next {
+                        if !part.spend(1) {
+                            return Ok(false);
+                        }
+                        let name = view.name(child);
+                        part.writer.length(Some(name.len()));
+                        part.writer.bytes(name.as_bytes());
+                        *next = view.next_sibling(child);
                     }
-                    part.writer.stat(&view.stat(*znode));
-                    return Ok(true);
+                    self.step = end_vector(read, Vector::Names, *top, 0, source, part);
                 }
                 Step::Vector { partial: partial @ Some(_), .. } => {
                     if partial.take_if(|(child, written)| part.data(view.data(*child), written)).is_none() {
                         return Ok(false);
                     }
                 }
-                Step::Start if part.spend(1 + read.path().len() / PATH_BYTES_PER_VISIT) => {
-                    self.step = start(read, source, part)?;
-                    if part.is_only && matches!(self.step, Step::Vector { count, .. } if count > part.visits)
-                    {
-                        return Ok(false);
-                    }
-                }
                 Step::Count(walk) if walk.is_done(read) => {
-                    self.step = begin_list(read, walk.top, walk.listed, source, part);
+                    part.writer.begin(read);
+                    self.step = begin_vector(Vector::Names, walk.top, walk.listed, source, part);
                 }
                 Step::Count(walk) if part.spend(1) => {
                     walk.visit(read, source)?;
@@ -294,7 +321,9 @@ fn write_acl(path: &str, source: &Source<'_, '_>, part: &mut Part<'_>) -> Result
     Ok(())
 }
 
-fn start(read: &Read<'_>, source: &Source<'_, '_>, part: &mut Part<'_>) -> Result<Step, ErrorCode> {
+/// Begins the result of a read. Returns the next step, unless the result is complete.
+#[inline]
+fn start(read: &Read<'_>, source: &Source<'_, '_>, part: &mut Part<'_>) -> Result<Option<Step>, ErrorCode> {
     let view = &source.view;
     Ok(match (read, source.target(read)?) {
         (_, Target::Announcement(data)) => {
@@ -308,36 +337,38 @@ fn start(read: &Read<'_>, source: &Source<'_, '_>, part: &mut Part<'_>) -> Resul
             if !matches!(read, Read::List(List { form: ListForm::Names, .. })) {
                 part.writer.stat(&znodes::stat_of(&data));
             }
-            Step::Done
+            None
         }
         (Read::Exists { .. }, Target::Tree(znode)) => {
             part.writer.begin(read);
             part.writer.stat(&view.stat(znode));
-            Step::Done
+            None
         }
         (Read::GetData { .. }, Target::Tree(znode)) => {
             part.writer.begin(read);
             part.writer.length(view.data(znode).map(<[u8]>::len));
-            Step::Data { znode, written: 0 }
+            let mut written = 0;
+            (!finish_data(znode, &mut written, source, part)).then(|| Step::Data { znode, written })
         }
         (Read::List(list), Target::Tree(parent)) if !list.tells_of_children() => {
-            begin_list(read, parent, view.child_count(parent) as usize, source, part)
+            part.writer.begin(read);
+            part.writer.length(Some(view.child_count(parent) as usize));
+            Some(Step::Names { top: parent, next: view.first_child(parent) })
         }
         (Read::List(_) | Read::ListRecursive { .. }, Target::Tree(top)) => {
-            Step::Count(Walk::new(top, source))
+            Some(Step::Count(Walk::new(top, source)))
         }
     })
 }
 
-fn begin_list(
-    read: &Read<'_>,
-    top: ZnodeKey,
-    count: usize,
-    source: &Source<'_, '_>,
-    part: &mut Part<'_>,
-) -> Step {
-    part.writer.begin(read);
-    begin_vector(Vector::Names, top, count, source, part)
+/// Continues the result of getData from `written` on. Returns whether it is complete.
+#[inline]
+fn finish_data(znode: ZnodeKey, written: &mut usize, source: &Source<'_, '_>, part: &mut Part<'_>) -> bool {
+    let is_complete = part.data(source.view.data(znode), written);
+    if is_complete {
+        part.writer.stat(&source.view.stat(znode));
+    }
+    is_complete
 }
 
 fn begin_vector(
@@ -431,7 +462,6 @@ impl Walk {
     fn visit(&mut self, read: &Read<'_>, source: &Source<'_, '_>) -> Result<Option<ZnodeKey>, ErrorCode> {
         let (view, znode) = (&source.view, self.next_znode(source));
         let is_listed = match read {
-            Read::List(list) if !list.tells_of_children() => true,
             // Children that the list filters out must be readable too.
             Read::List(_) if !source.may_read(znode) => return Err(ErrorCode::NoAuth),
             Read::List(list) => {

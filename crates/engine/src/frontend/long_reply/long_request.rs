@@ -139,6 +139,9 @@ impl Frontend {
     /// Resumes the connections whose long requests now fit. This is polled, because other frontends also free the
     /// memory.
     pub(in crate::frontend) fn resume_long_requests(&mut self, now: MonoTime) {
+        if self.long_replies.arriving.is_empty() {
+            return;
+        }
         for (token, bytes) in std::mem::take(&mut self.long_replies.arriving) {
             if !self.connections.is_open(token) {
                 continue;

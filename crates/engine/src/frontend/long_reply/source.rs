@@ -43,7 +43,7 @@ impl<'s, 'b> Source<'s, 'b> {
     }
 
     /// Looks up the znode of a read and checks the READ permission.
-    #[inline]
+    #[inline(always)]
     pub(super) fn target(&self, read: &Read<'_>) -> Result<Target, ErrorCode> {
         let path = read.path();
         if matches!(read, Read::Exists { .. }) && path.contains('\0') {

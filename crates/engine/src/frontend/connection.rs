@@ -262,7 +262,7 @@ impl Output {
     }
 
     /// Replaces the buffer, which must be empty, by a spare one.
-    pub(super) fn take_buffer(&mut self, buffer_pool: &mut BufferPool) {
+    pub(super) fn use_spare_buffer(&mut self, buffer_pool: &mut BufferPool) {
         if let Some(spare) = buffer_pool.buffers.pop() {
             buffer_pool.bytes -= spare.capacity();
             self.bytes = spare;
@@ -413,7 +413,7 @@ impl Connection {
 
     /// Like [`record_refused`](Self::record_refused), after one of the counts has risen to `count`. There may be thousands of refusals
     /// per second, so a count is recorded only when it doubles, and when the connection closes.
-    pub(super) fn record_refusal(&self, count: u32, recorder: &Recorder) {
+    pub(super) fn record_refused_if_doubled(&self, count: u32, recorder: &Recorder) {
         if count.is_power_of_two() {
             self.record_refused(recorder);
         }
@@ -509,7 +509,7 @@ mod tests {
         // The reply to a ping is small.
         assert!(!busy[0].needs_buffer(12) && busy[0].needs_buffer(1_000));
         for output in &mut busy {
-            output.take_buffer(&mut buffer_pool);
+            output.use_spare_buffer(&mut buffer_pool);
             assert_eq!(buffer_pool.bytes, buffer_pool.buffers.iter().map(Vec::capacity).sum::<usize>());
             assert!(output.unsent().is_empty());
         }

@@ -102,7 +102,7 @@ impl Frontend {
         // A connection that is about to wait for its turn would hold the buffer meanwhile.
         let may_read = || self.shares.turns.may_read(connection.token.serial, &connection.turn);
         if connection.output.needs_buffer(input.rest().len()) && may_read() {
-            connection.output.take_buffer(&mut self.buffer_pool);
+            connection.output.use_spare_buffer(&mut self.buffer_pool);
         }
         self.take_frames(id, &mut input, Some(state), now);
         self.keep_input(id, input, now);
@@ -217,7 +217,7 @@ impl Frontend {
             let may_try = request.kind() == Kind::Write
                 && !is_too_large
                 && !connection.is_read_only
-                && !connection.must_defer(&request)
+                && !connection.must_defer(Kind::Write)
                 && self.clear_request(id, head.operation, body, None, now) == Clearance::Serve;
             if !may_try || self.submit_write(id, &request, None, now).is_err() {
                 return Err(Halt::NeedsState);
@@ -250,9 +250,9 @@ impl Frontend {
         now: MonoTime,
     ) -> Result<(), Halt> {
         let (operation, request) = (head.operation, head.with_body(Body::Released(0), now));
-        // The start of a setWatches is no path, and its paths are handled as they arrive.
-        let start = if operation.is_set_watches() { &[] } else { start };
-        match self.clear_request(id, operation, start, Some(state), now) {
+        // Of the long requests, only a multiRead is served for the client or tenant of its first path.
+        let classified = if operation.is_multi_read() { start } else { &[] };
+        match self.clear_request(id, operation, classified, Some(state), now) {
             Clearance::Wait => return Err(Halt::Wait),
             Clearance::Refuse => self.refuse_at_limit(id, &request, state, now),
             Clearance::Serve if operation.is_set_watches() => {
@@ -311,7 +311,7 @@ impl Frontend {
         let request = LargePacket::new(code, first_path(code, start), head.frame_len());
         self.effects.push(Effect::Oversized(connection.peer, connection.session, request.clone()));
         self.settings.recorder.oversized(connection.session, request, now);
-        connection.record_refusal(connection.oversized, &self.settings.recorder);
+        connection.record_refused_if_doubled(connection.oversized, &self.settings.recorder);
     }
 
     #[inline(always)]

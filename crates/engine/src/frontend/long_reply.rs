@@ -265,7 +265,9 @@ impl Frontend {
         }
         let ClientRequest { xid, operation, received, .. } = active.request.request;
         let was_sending = matches!(active.stage, Stage::Sending { .. });
+        let counted = active.cursor.counted();
         let progress = self.build_part(&mut active, state, now);
+        self.charge_visits(id, active.cursor.counted() - counted, now);
         // A client may reject the reply as soon as it has read the length.
         if !was_sending
             && let (Ok(Progress::Done { bytes }), _) | (_, Stage::Sending { bytes }) =
@@ -298,7 +300,6 @@ impl Frontend {
         };
         connection.output.release();
         self.update_queue(id, |queue| queue.end_reply(Wait::LongReply)).expect("the request is in its queue");
-        self.charge_visits(id, &active.cursor, now);
         self.answered_with(id, (operation.nearest(), bytes), xid, zxid, received, now);
         self.make_runnable(id);
         let next = active.following.pop_front()?;

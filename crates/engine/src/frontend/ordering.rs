@@ -28,23 +28,17 @@ use crate::{ConnId, ConnToken};
 const NO_ZXID: Zxid = Zxid(-1);
 
 impl Connection {
-    /// Whether a request that has just arrived must wait (rules 1 to 3).
+    /// Whether a request of this kind must wait if it arrives now (rules 1 to 3).
     #[inline]
-    pub(super) fn must_defer(&self, request: &ClientRequest<'_>) -> bool {
-        self.has_earlier(matches!(request.kind(), Kind::Write | Kind::Close))
-    }
-
-    /// The same for any write, or for any other request.
-    #[inline]
-    pub(super) fn has_earlier(&self, is_logged: bool) -> bool {
-        self.queue().blocked_len() > 0 || self.must_wait_for_writes(is_logged) || self.refusals.is_delayed()
+    pub(super) fn must_defer(&self, kind: Kind) -> bool {
+        self.queue().blocked_len() > 0 || self.must_wait_for_writes(kind) || self.refusals.is_delayed()
     }
 
     /// Whether the first blocked request must keep waiting.
     fn must_keep_waiting(&self, Entry { request, wait }: &Entry) -> bool {
         self.refusals.is_delayed()
             || match wait {
-                Wait::Order => self.must_wait_for_writes(matches!(request.kind(), Kind::Write | Kind::Close)),
+                Wait::Order => self.must_wait_for_writes(request.kind()),
                 Wait::EarlierReplies => self.queue().has_writes(),
                 _ => true,
             }
@@ -52,7 +46,8 @@ impl Connection {
 
     /// Rules 2 and 3.
     #[inline]
-    fn must_wait_for_writes(&self, is_logged: bool) -> bool {
+    fn must_wait_for_writes(&self, kind: Kind) -> bool {
+        let is_logged = matches!(kind, Kind::Write | Kind::Close);
         self.queue().newest_write().is_some_and(|newest| !is_logged || newest == OpCode::Reconfig)
     }
 }
@@ -71,7 +66,7 @@ impl Frontend {
             _ if connection.lacks_quorum_for(request.operation) => {
                 self.refuse_on_arrival(id, &request, ErrorCode::NotReadOnly, state, now);
             }
-            _ if !connection.must_defer(&request) => {
+            _ if !connection.must_defer(request.kind()) => {
                 self.serve(&RequestContext::new(id, &request, state, now), request)
             }
             _ if connection.queue().blocked_len() > 0 => self.defer(id, request),
@@ -93,7 +88,7 @@ impl Frontend {
         now: MonoTime,
     ) {
         self.audit_refused(id, request, error);
-        if self.connections[id].has_earlier(false) {
+        if self.connections[id].must_defer(Kind::Unsupported) {
             self.charge_refusal(id, now);
             self.defer(id, request.refused(error));
         } else {
@@ -208,14 +203,14 @@ impl Frontend {
                 if queue.has_pipelined() {
                     Wait::EarlierReplies
                 } else {
-                    self.record_refusal(id, &request, error);
+                    self.count_shortage(id, &request, error);
                     self.delay(cx, error);
                     Wait::Order
                 }
             }
             Stop::Refuse(error) => {
                 let is_next = cx.pin.is_some() || !queue.has_writes();
-                self.record_refusal(id, &request, error);
+                self.count_shortage(id, &request, error);
                 self.audit_refused(id, &request, error);
                 if is_next {
                     return self.answer_refused(cx, &request, error);

@@ -202,7 +202,7 @@ impl Frontend {
         let source = Source::new(cx, &self.settings, &connection.auth, request, form);
         let mut cursor = ReadCursor::default();
         let result = cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), bytes);
-        self.charge_visits(cx.id, &cursor, cx.now);
+        self.charge_visits(cx.id, cursor.counted(), cx.now);
         if result == Ok(false) { Err(Stop::LongReply) } else { Ok(result.map(drop)) }
     }
 

@@ -143,7 +143,9 @@ impl Frontend {
         let is_get = matches!(decoded, Request::GetData { watch: false, .. });
         match target.0 {
             VirtualZnode::Replay(step) if is_get => return self.serve_replay(*cx, step),
-            VirtualZnode::Changes if self.replays.must_pause() => return Err(Stop::Wait(Wait::Command)),
+            VirtualZnode::Changes if is_get && self.replays.must_pause() => {
+                return Err(Stop::Wait(Wait::Command));
+            }
             // Snapshots contain all data, regardless of ACLs.
             VirtualZnode::Snapshot(read) if is_get && self.connections[cx.id].is_super() => {
                 return Err(Stop::Snapshot(read));

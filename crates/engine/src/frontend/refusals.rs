@@ -164,7 +164,7 @@ impl Frontend {
     }
 
     /// Counts a request that is refused or delayed for lack of a resource, once for all its attempts.
-    pub(super) fn record_refusal(&mut self, id: ConnId, request: &ClientRequest<'_>, error: ErrorCode) {
+    pub(super) fn count_shortage(&mut self, id: ConnId, request: &ClientRequest<'_>, error: ErrorCode) {
         let connection = &mut self.connections[id];
         if error == LIMIT_REACHED {
             self.count_refusal(id);
@@ -174,7 +174,7 @@ impl Frontend {
         {
             self.stats.refused_full.add(1);
             connection.throttled = connection.throttled.saturating_add(1);
-            connection.record_refusal(connection.throttled, &self.settings.recorder);
+            connection.record_refused_if_doubled(connection.throttled, &self.settings.recorder);
         }
     }
 

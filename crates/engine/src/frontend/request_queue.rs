@@ -82,7 +82,7 @@ pub(super) struct RequestQueue {
     started_bytes: usize,
     deferred_bytes: usize,
     estimates: ReadEstimate,
-    /// Set from a [delay](super::refusals) until a deferred request is served.
+    /// Set from a [delay](super::refusals) until a deferred request is served, or one arrives after its end.
     is_parked: bool,
 }
 
@@ -199,14 +199,14 @@ impl RequestQueue {
 impl RequestQueue {
     /// Appends a request that has just arrived. If it `is_delayed`, so are all deferred requests.
     pub(super) fn defer(&mut self, request: ClientRequest<'_>, is_delayed: bool) {
-        self.is_parked |= is_delayed;
+        self.is_parked = is_delayed;
         self.deferred_bytes += request.held_bytes();
         self.deferred.push_back(Entry { request: request.into_owned(), wait: Wait::Order });
     }
 
     /// Like [`defer`](Self::defer), for a request that was next to be served and has to wait after all.
     pub(super) fn put_back(&mut self, request: ClientRequest<'_>, wait: Wait, is_delayed: bool) {
-        self.is_parked |= is_delayed;
+        self.is_parked = is_delayed;
         self.deferred_bytes += request.held_bytes();
         self.deferred.push_front(Entry { request: request.into_owned(), wait });
     }
@@ -399,12 +399,15 @@ mod tests {
     }
 
     #[test]
-    fn only_deferred_requests_are_parked_and_only_until_one_is_served() {
+    fn only_deferred_requests_are_parked_and_only_until_one_is_served_or_the_delay_is_over() {
         let mut queue = pipeline();
         queue.put_back(request(5, OpCode::Create), Wait::Order, true);
         queue.defer(request(6, OpCode::GetData), true);
         assert_eq!(queue.parked(), Held { requests: 2, bytes: 20 });
-        queue.pop_deferred();
+        let retried = queue.pop_deferred().unwrap();
+        assert_eq!(queue.parked(), Held::default());
+        queue.put_back(retried, Wait::Order, true);
+        queue.defer(request(7, OpCode::WhoAmI), false);
         assert_eq!(queue.parked(), Held::default());
     }
 }

@@ -11,7 +11,6 @@ use super::Frontend;
 use super::connection::{Connection, Pause};
 use super::growth::Cost;
 use super::heartbeats::REPORT_MS as SAMPLE_MS;
-use super::long_reply::ReadCursor;
 use super::operation::{Kind, Operation};
 use crate::{ConnId, ConnToken};
 
@@ -64,7 +63,7 @@ impl Frontend {
 
     /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every request
     /// passes here, a streamed one with the start of its body. Without `state`, a request that depends on it gets
-    /// [`Clearance::Wait`] without a pause.
+    /// [`Clearance::Wait`], and must be cleared again with it.
     #[inline]
     pub(super) fn clear_request(
         &mut self,
@@ -91,7 +90,7 @@ impl Frontend {
         } else {
             self.select_account(id, first_path(operation.code(), body));
         }
-        if !writes && !self.connections[id].has_earlier(false) && self.pause_for_turn(id, now) {
+        if !writes && !self.connections[id].must_defer(Kind::Read) && self.pause_for_turn(id, now) {
             return Clearance::Wait;
         }
         if !writes && cost::of_paths(body.len()) > 0 {
@@ -198,9 +197,9 @@ impl Frontend {
 
     /// Charges a connection for the znodes that a read has counted.
     #[inline]
-    pub(super) fn charge_visits(&mut self, id: ConnId, cursor: &ReadCursor, now: MonoTime) {
-        if cursor.counted() > 0 {
-            self.charge_read(id, cost::of_visits(cursor.counted()), now);
+    pub(super) fn charge_visits(&mut self, id: ConnId, znodes: usize, now: MonoTime) {
+        if znodes > 0 {
+            self.charge_read(id, cost::of_visits(znodes), now);
         }
     }
 

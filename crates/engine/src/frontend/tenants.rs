@@ -178,11 +178,8 @@ impl TenantView {
         self.tenants = tenants;
     }
 
-    /// While memory is scarce, returns a tenant above its share in which a write stores data.
+    /// Returns a tenant above its share of scarce memory in which a write stores data.
     pub(super) fn over_memory_share(&self, write: &WriteRequest<'_>, state: &State) -> Option<Arc<str>> {
-        if !self.memory.is_scarce() {
-            return None;
-        }
         let mut checked = None;
         write.find_stored(|path| {
             let tenant = self.tenants.of_path(path).filter(|it| checked.replace(&it.name) != Some(&it.name));

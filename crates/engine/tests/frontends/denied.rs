@@ -91,6 +91,20 @@ fn denied_requests_take_no_place_and_need_none() {
 }
 
 #[test]
+fn an_oversized_request_takes_no_place_and_needs_none() {
+    let mut world = world(Tenant { max_sessions: Some(1), ..tenant() });
+    let (peer, owner) = (stranger(&mut world), owner(&mut world));
+    let oversized = crate::keeper::body("/a/2", &vec![0; 2 << 20]);
+    for _ in 0..2 {
+        assert_eq!(
+            world.call_raw(peer, OpCode::GetData.code(), &oversized).err,
+            code(ErrorCode::BadArguments)
+        );
+        world.must(owner, &get("/a", false));
+    }
+}
+
+#[test]
 fn denied_writes_do_not_use_the_rate() {
     for sends_exact_errors in [true, false] {
         let mut world = world(Tenant { max_writes_per_second: Some(1), ..tenant() });
@@ -102,6 +116,15 @@ fn denied_writes_do_not_use_the_rate() {
         assert_eq!(world.frames(peer).len(), writes.len());
         assert!(is_rate_free(&mut world));
     }
+}
+
+#[test]
+fn a_write_with_a_null_path_enters_the_log_and_so_uses_the_rate() {
+    let networks = vec![Tenant::parse_network("127.0.0.0/8").unwrap()];
+    let mut world = world(Tenant { max_writes_per_second: Some(1), networks, ..tenant() });
+    let (peer, null) = (stranger(&mut world), [-1_i32; 3].map(i32::to_be_bytes).concat());
+    assert_eq!(world.call_raw(peer, OpCode::SetData.code(), &null).err, code(ErrorCode::BadArguments));
+    assert!(!is_rate_free(&mut world));
 }
 
 #[test]

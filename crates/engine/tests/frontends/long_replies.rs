@@ -179,6 +179,25 @@ fn every_kind_of_long_list_succeeds_despite_concurrent_changes() {
 }
 
 #[test]
+fn a_large_subtree_is_counted_in_steps_and_in_one_state() {
+    let count = |path| (OpCode::GetAllChildrenNumber.code(), body(path, &[]));
+    let mut server = Server::crowded(100);
+    ["/p/7/a", "/p/7/a/b", "/p/8/a"].into_iter().for_each(|path| server.write(create(path)));
+    let id = server.ask(&count("/p"));
+    let write = |server: &mut Server, turn: usize| {
+        if turn > 0 {
+            server.write(create(&format!("/p/8/{turn}")));
+            server.write(delete(&format!("/p/{turn}")));
+        }
+    };
+    let (err, number, turns) = server.wait(id, write);
+    assert_eq!((err, number), (0, 103_i32.to_be_bytes().into()));
+    assert!(turns >= 103, "{turns}");
+    assert_eq!(server.call(&count("/p/7")), (0, 2_i32.to_be_bytes().into(), 0));
+    assert_eq!(server.call(&count("/")).2, 0, "the root's count is known");
+}
+
+#[test]
 fn other_clients_are_served_during_every_kind_of_long_list() {
     let mut server = Server::crowded(200);
     let plain = |op: OpCode| (op.code(), body("/p", &[0]));

@@ -80,6 +80,20 @@ fn a_read_that_a_pin_cannot_serve_delays_later_writes() {
     assert_eq!(wake(&mut world, peer)[1].response(OpCode::GetAllChildrenNumber), Response::Int { value: 0 });
 }
 
+/// Such a request may have to wait, which a pipelined read cannot.
+#[test]
+fn a_request_for_a_virtual_znode_delays_later_writes() {
+    let path = || "/zookeeper/ostler/changes/x".into();
+    let watch = Request::AddWatch { path: path(), mode: AddWatchMode::Persistent };
+    for read in [watch, Request::GetAcl { path: path() }, Request::GetData { path: path(), watch: false }] {
+        let mut world = World::new();
+        let peer = world.connect(0, 10_000).peer;
+        apply_ahead_of_frontend(&mut world, peer, &[create("/a", 0), read.clone(), create("/b", 0)]);
+        assert!(!world.exists("/b"), "{read:?}");
+        assert_eq!(xids(&wake(&mut world, peer)), [1, 2, 3]);
+    }
+}
+
 #[test]
 fn reads_delay_later_writes_while_memory_is_short() {
     let mut world = World::new();

@@ -117,11 +117,12 @@ impl Outline {
 
 /// Whether a validated request reflects only complete commands, and misses no event if it sets watches.
 pub(in crate::frontend) fn is_settled(request: &ClientRequest<'_>, limits: Limits, state: &State) -> bool {
-    // Looking up all paths of a long request in one step would take too long.
-    state.is_settled()
-        || !matches!(request.body, Body::Long(_))
-            && request
-                .reads(limits)
-                .iter()
-                .all(|read| read.is_ok_and(|read| Query::Read(read).is_settled(state)))
+    let (reads, is_settled) = (request.reads(limits), |query: Query<'_>| query.is_settled(state));
+    match request.body {
+        _ if state.is_settled() => true,
+        // Looking up all its paths in one step would take too long.
+        Body::Long(_) => false,
+        _ if request.operation.is_multi_read() => reads.iter().flatten().map(Query::Read).all(is_settled),
+        _ => Query::decode(reads).is_ok_and(is_settled),
+    }
 }

@@ -84,7 +84,6 @@ impl Frontend {
     /// counts and indexes that the other reads use.
     fn estimate(&self, request: &ClientRequest<'_>, view: View<'_>) -> Option<ReadEstimate> {
         let (op, body) = (request.operation.nearest(), &*request.body);
-        let decode = || Request::decode(op, body, self.settings.limits).ok();
         let (reply_bytes, may_watch) = match op {
             OpCode::Exists
             | OpCode::GetData
@@ -94,10 +93,9 @@ impl Frontend {
                 return self.estimate_reads(request.reads(self.settings.limits), view);
             }
             OpCode::Sync | OpCode::CheckWatches | OpCode::RemoveWatches => (RESULT_BYTES + body.len(), false),
+            _ if is_virtual(&Request::path_of(op, body)?) => return None,
             OpCode::AddWatch => (RESULT_BYTES, true),
-            OpCode::GetAcl if matches!(decode()?, Request::GetAcl { path } if !is_virtual(&path)) => {
-                (DETAIL_BYTES, false)
-            }
+            OpCode::GetAcl => (DETAIL_BYTES, false),
             _ => return None,
         };
         Some(ReadEstimate { reply_bytes, cost: 0, watching: may_watch.into() })

@@ -9,10 +9,7 @@
 //! A frame starts with its length. The start of a reply is buffered. If there is more, the rest is encoded twice: once
 //! to measure it, and once as the client reads it. So the memory for a reply does not depend on its length.
 
-mod encoder;
 mod long_request;
-mod outline;
-mod source;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,17 +24,14 @@ use ostler_wire::{ReplyWriter, first_path};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd};
+use super::read::{Outline, Part, ReadCursor, Source, is_settled};
 use super::refusals::RESOURCES_EXHAUSTED;
 use super::request::{ClientRequest, RequestContext};
 use super::request_queue::Wait;
 use crate::ConnToken;
 
-use encoder::Part;
-pub(super) use encoder::ReadCursor;
 pub(super) use long_request::LongRequest;
 pub use long_request::ReadMemory;
-pub(super) use outline::{Outline, Query, is_settled};
-pub(super) use source::{Source, watch_modes};
 
 /// The server's value for [`FrontendSettings::children_at_once`](crate::FrontendSettings::children_at_once). At about
 /// 70 ns per name, dominated by cache misses, a step delays other clients by less than half a millisecond.

@@ -5,6 +5,10 @@
 //! start again as [long replies](super::long_reply). While a command is [applied incrementally](ostler_tree::long), the reads that
 //! it affects wait for its end.
 
+mod cursor;
+mod outline;
+mod source;
+
 use ostler_fairness::cost;
 use ostler_recorder::display_name;
 use ostler_tree::Pin;
@@ -15,7 +19,6 @@ use ostler_wire::proxy::{Notice, PROXY_XID};
 use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 
 use super::assessment::JAVA_REPLY_BYTES;
-use super::long_reply::{Outline, Query, ReadCursor, Source, is_settled, watch_modes};
 use super::operation::Operation;
 use super::records::is_record;
 use super::refusals::LIMIT_REACHED;
@@ -24,6 +27,12 @@ use super::request_queue::Wait;
 use super::set_watches::CATCH_UP_ZXID;
 use super::{ConnectionEnd, Frontend};
 use crate::ConnId;
+
+pub(super) use cursor::{Part, ReadCursor};
+use outline::Query;
+pub(super) use outline::{Outline, is_settled};
+pub(super) use source::Source;
+use source::watch_modes;
 
 const UNDECODABLE: Stop = Stop::Refuse(ErrorCode::MarshallingError);
 

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::Limits;
 
-use super::outline::Outline;
 use super::recovers_from_errors;
 use crate::ConnId;
 use crate::frontend::connection::{Connection, ConnectionEnd, Pause};
 use crate::frontend::decoder::Head;
 use crate::frontend::input::Halt;
+use crate::frontend::read::Outline;
 use crate::frontend::request::Body;
 use crate::frontend::{Frontend, FrontendSettings};
 
@@ -78,7 +78,7 @@ impl Drop for Reservation {
 /// The body of a long multiRead.
 #[derive(Debug)]
 pub(in crate::frontend) struct LongRequest {
-    pub(super) outline: Outline,
+    pub(in crate::frontend) outline: Outline,
     limits: Limits,
     body: Vec<u8>,
     /// Memory for the whole body.

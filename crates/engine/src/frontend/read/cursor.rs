@@ -17,7 +17,7 @@ use crate::frontend::keeper::znodes;
 const PATH_BYTES_PER_VISIT: usize = 128;
 
 /// The output of one step, with its remaining budget of bytes and znode visits.
-pub(super) struct Part<'o> {
+pub(in crate::frontend) struct Part<'o> {
     writer: ReadsWriter<'o>,
     start: usize,
     /// Writer position at which the part is full. A name or a Stat may extend beyond it.
@@ -32,7 +32,12 @@ pub(super) struct Part<'o> {
 
 impl<'o> Part<'o> {
     /// Creates a part that appends at most about `bytes` bytes to `out`.
-    pub(super) fn new(out: &'o mut Vec<u8>, form: ReplyForm, bytes: usize, visits: usize) -> Self {
+    pub(in crate::frontend) fn new(
+        out: &'o mut Vec<u8>,
+        form: ReplyForm,
+        bytes: usize,
+        visits: usize,
+    ) -> Self {
         let start = out.len();
         Part {
             writer: ReadsWriter::new(out, form),
@@ -45,12 +50,12 @@ impl<'o> Part<'o> {
     }
 
     /// Turns this into a part for measuring: znode data is counted but not copied.
-    pub(super) fn without_data(self) -> Self {
+    pub(in crate::frontend) fn without_data(self) -> Self {
         Part { omitted: Some(0), ..self }
     }
 
     /// Bytes of the reply that this part covers.
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::frontend) fn len(&self) -> usize {
         self.writer.position() - self.start + self.omitted.unwrap_or(0)
     }
 
@@ -168,7 +173,7 @@ impl ReadCursor {
     ///
     /// # Errors
     /// Returns the error of a single read. Nothing of its result is written in that case.
-    pub(super) fn advance(
+    pub(in crate::frontend) fn advance(
         &mut self,
         source: &Source<'_, '_>,
         part: &mut Part<'_>,

@@ -68,7 +68,7 @@ pub(in crate::frontend) struct Outline {
 }
 
 impl Outline {
-    pub(super) fn new(operation: Operation, settings: &FrontendSettings) -> Outline {
+    pub(in crate::frontend) fn new(operation: Operation, settings: &FrontendSettings) -> Outline {
         let multi = if operation.is_keeper() { ReplyForm::Keeper } else { ReplyForm::ZooKeeper };
         let form = if operation.is_multi_read() { multi } else { ReplyForm::Single };
         let (code, max_watch_bytes) = (operation.code(), settings.max_frame);
@@ -91,7 +91,7 @@ impl Outline {
     }
 
     /// Validates the reads that are new in `body`. After an error, call it again with more of the body.
-    pub(super) fn extend(&mut self, body: &[u8], limits: Limits) -> Result<(), DecodeError> {
+    pub(in crate::frontend) fn extend(&mut self, body: &[u8], limits: Limits) -> Result<(), DecodeError> {
         let reads = Reads { code: self.code, body, limits };
         while let Some((read, next)) = reads.at(self.checked)? {
             let is_zookeepers =

@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use ostler_fairness::LogSchedule;
+use ostler_recorder::STALL_MS;
 use ostler_replication::{EntryKind, LogEntry, Nodes, Output, ProposeError, Replicator, SnapshotOffer};
 use ostler_tree::{Member, Settings, State};
 use ostler_types::time::{Millis, MonoTime};
@@ -44,6 +45,7 @@ use crate::group_commit::GroupCommit;
 use crate::leader::Leader;
 use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame, RECEIPTS_VERSION};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd, SlowCommands};
+use crate::stalls::StallDetector;
 use crate::{BetweenSteps, FrontendId, Lease};
 use agreement::Agreement;
 use clock::LogClock;
@@ -313,6 +315,9 @@ pub struct Core {
     contact: SessionReports,
     findings: SharedFindings,
     clock: LogClock,
+    stalls: StallDetector,
+    /// The length of the last stall, until it is taken.
+    last_stall: Option<Millis>,
     shortage: Shortage,
     disk_space: DiskSpace,
     agreement: Agreement,
@@ -374,6 +379,9 @@ impl Core {
             unborn: BTreeMap::new(),
             unauthenticated: BTreeMap::new(),
             clock,
+            // The time until the first iteration belongs to the start.
+            stalls: StallDetector::new(MonoTime::MAX),
+            last_stall: None,
             shortage: Shortage::default(),
             disk_space: DiskSpace::default(),
             contact,
@@ -613,6 +621,7 @@ impl Core {
 
     /// Kills a session on an operator's request. Returns `false`, without effect, if this server is not the leader.
     pub fn kill(&mut self, session: SessionId, now: MonoTime, wall_ms: i64) -> bool {
+        self.detect_stall(now);
         let wall_ms = self.log_time(now, wall_ms).time_ms;
         let Some(leader) = &mut self.leader else { return false };
         leader.kill(session, now, wall_ms);
@@ -651,10 +660,7 @@ impl Core {
         between_steps: BetweenSteps<'_>,
     ) -> Result<(), CoreError> {
         self.replica.recorder().observe(now, wall_ms);
-        // Detect a stall before anything is applied or decided.
-        if let Some(leader) = &mut self.leader {
-            leader.expiry.observe(now);
-        }
+        self.detect_stall(now);
         self.campaign_if_due(now);
         self.has_leader_work = true;
         self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);
@@ -734,6 +740,11 @@ impl Core {
         std::mem::take(&mut self.effects)
     }
 
+    /// Takes the length of the last stall of more than half a second.
+    pub fn take_stall(&mut self) -> Option<Millis> {
+        self.last_stall.take()
+    }
+
     /// Takes the quota violations since the last call.
     pub fn take_over_quota(&mut self) -> Vec<ostler_tree::QuotaExceeded> {
         self.replica.take_over_quota()
@@ -791,6 +802,18 @@ impl Core {
     /// Last entry applied.
     pub fn applied(&self) -> LogIndex {
         self.applied
+    }
+
+    /// Records an iteration, and passes on a stall before it. Call this before anything is applied or decided.
+    fn detect_stall(&mut self, now: MonoTime) {
+        if let Some(leader) = &mut self.leader {
+            leader.expiry.observe(now);
+        }
+        if let Some(stall) = self.stalls.observe(STALL_MS, now) {
+            self.clock.stalled(stall);
+            self.replica.recorder().stalled(stall.length(), now);
+            self.last_stall = Some(stall.length());
+        }
     }
 
     /// Returns the protocol version of the last link to `node`, or 0.

@@ -17,7 +17,7 @@ mod alarm;
 mod earlier_leases;
 mod expiry_rate;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
 use foldhash::fast::FixedState;
@@ -33,6 +33,7 @@ use crate::deadlines::Deadlines;
 use crate::evidence::Findings;
 use crate::sender_clock::SenderClock;
 use crate::silence::{DetachedSession, Silences, SilentSession};
+use crate::stalls::{Stall, StallDetector};
 use alarm::Alarm;
 pub use alarm::ExpiryAlarm;
 pub(crate) use earlier_leases::EarlierLeases;
@@ -40,8 +41,6 @@ use expiry_rate::ExpiryRateLimiter;
 
 /// A gap in the leader's loop longer than this is a stall: two ticks of 50 ms.
 const STALL_MS: Millis = Millis(100);
-/// Number of recent stalls kept for correcting late reports.
-const STALLS_KEPT: usize = 16;
 /// After a stall this long, clients may have given up on their connections.
 const LONG_STALL_MS: Millis = Millis(1_000);
 /// Maximum number of expiries proposed per round, so that other commands can be interleaved.
@@ -187,10 +186,9 @@ pub(crate) struct Expiry {
     late: usize,
     reports: BTreeMap<Slot, Reports>,
     clocks: BTreeMap<Slot, SenderClock>,
-    last_observed: MonoTime,
+    stalls: StallDetector,
+    /// Total time of the stalls.
     stalled: Millis,
-    /// Start and end times of recent stalls.
-    last_stalls: VecDeque<(MonoTime, MonoTime)>,
     long_stall: Option<Millis>,
     /// Start of the last confirmed round.
     confirmed: MonoTime,
@@ -216,9 +214,8 @@ impl Expiry {
             late: 0,
             reports: BTreeMap::new(),
             clocks: BTreeMap::new(),
-            last_observed: now,
+            stalls: StallDetector::new(now),
             stalled: Millis::ZERO,
-            last_stalls: VecDeque::new(),
             long_stall: None,
             confirmed: MonoTime::ZERO,
             unconfirmed: None,
@@ -325,8 +322,7 @@ impl Expiry {
             liveness.last_heard = at;
             liveness.heard = Heard::InThisTerm;
             // Reports from before or during a stall often arrive after it.
-            let later = self.last_stalls.iter().rev().take_while(|&&(_, over)| over > at);
-            let since: Millis = later.map(|&(began, over)| over - began.max(at)).sum();
+            let since: Millis = self.stalls.after(at).map(|stall| stall.after(at)).sum();
             liveness.stalled_when_heard = self.stalled - since;
             self.late -= usize::from(std::mem::take(&mut liveness.is_late));
         }
@@ -383,18 +379,11 @@ impl Expiry {
 
     /// Records an iteration of the event loop. A long gap since the last call is a stall.
     pub(crate) fn observe(&mut self, now: MonoTime) {
-        let gap = now.since(self.last_observed);
-        self.last_observed = now;
-        if gap > STALL_MS {
-            if self.last_stalls.len() == STALLS_KEPT {
-                self.last_stalls.pop_front();
-            }
-            self.last_stalls.push_back((now - gap, now));
-            self.stalled += gap;
-            // Reports that arrived during the stall are still unread.
-            for reports in self.reports.values_mut() {
-                reports.last += gap;
-            }
+        let Some(gap) = self.stalls.observe(STALL_MS, now).map(Stall::length) else { return };
+        self.stalled += gap;
+        // Reports that arrived during the stall are still unread.
+        for reports in self.reports.values_mut() {
+            reports.last += gap;
         }
         if gap > LONG_STALL_MS {
             self.long_stall = Some(gap);
@@ -622,16 +611,10 @@ impl Expiry {
         {
             third
         } else {
-            let ended_connections = |&&(began, over): &&(MonoTime, MonoTime)| {
-                over.since(began.max(last_heard)) >= third && over.since(began) > LONG_STALL_MS
-            };
-            let resumed = self
-                .last_stalls
-                .iter()
-                .rev()
-                .take_while(|stall| stall.1 > last_heard)
-                .find(ended_connections);
-            resumed.map_or(Millis::ZERO, |&(_, over)| (over + timeout).since(silent_until).min(third))
+            let ended_connections =
+                |stall: &Stall| stall.after(last_heard) >= third && stall.length() > LONG_STALL_MS;
+            let resumed = self.stalls.after(last_heard).find(ended_connections);
+            resumed.map_or(Millis::ZERO, |stall| (stall.ended + timeout).since(silent_until).min(third))
         };
         // Before the first report, an earlier process of that server may have served the client.
         let unreported = match heard {

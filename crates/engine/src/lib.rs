@@ -36,6 +36,7 @@ mod replica;
 mod reply;
 mod sender_clock;
 mod silence;
+mod stalls;
 mod turnstile;
 
 pub use apply_guard::BetweenSteps;

@@ -135,11 +135,10 @@ impl Recorder {
         Recorder { settings, ..Recorder::default() }
     }
 
-    /// Records an iteration of the core's loop, and detects clock jumps and stalls.
+    /// Records an iteration of the core's loop, and detects clock jumps.
     pub fn observe(&self, now: MonoTime, wall_ms: i64) {
         let before = self.observed.load(Ordering::Relaxed);
-        let gap = now.since(MonoTime(before));
-        if gap < OBSERVE_INTERVAL_MS {
+        if now.since(MonoTime(before)) < OBSERVE_INTERVAL_MS {
             return;
         }
         self.observed.store(now.get(), Ordering::Relaxed);
@@ -151,16 +150,18 @@ impl Recorder {
         if before == 0 {
             self.since_ms.store(wall_ms, Ordering::Relaxed);
         }
-        let mut records = self.records.lock();
-        if gap > STALL_MS && before != 0 {
-            if records.stalls.len() == STALLS {
-                records.stalls.pop_front();
-            }
-            records.stalls.push_back(Stall { until_ms: wall_ms, for_ms: clamp(gap.get()) });
-        }
         // A wrong clock must not make all ended sessions look old.
         let is_steady = now.since(MonoTime(self.set_at.load(Ordering::Relaxed))) >= STEADY_MS;
-        records.evict(&self.settings, is_steady.then_some(wall_ms));
+        self.records.lock().evict(&self.settings, is_steady.then_some(wall_ms));
+    }
+
+    /// Records a stall of the server that has just ended.
+    pub fn stalled(&self, length: Millis, now: MonoTime) {
+        let stalls = &mut self.records.lock().stalls;
+        if stalls.len() == STALLS {
+            stalls.pop_front();
+        }
+        stalls.push_back(Stall { until_ms: self.wall_ms(now), for_ms: clamp(length.get()) });
     }
 
     /// Returns this server's id.

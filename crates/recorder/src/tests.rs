@@ -208,15 +208,14 @@ fn stalls_are_reported_for_the_sessions_that_they_overlap() {
     let recorder = recorder(10);
     connect(&recorder, 1, 1, MonoTime(1_000));
     end(&recorder, 1, T0 + 500);
-    recorder.observe(MonoTime(1_400), T0 + 400);
-    recorder.observe(MonoTime(8_000), T0 + 7_000);
+    recorder.stalled(Millis(6_600), MonoTime(8_000));
     connect(&recorder, 2, 1, MonoTime(8_000 + 1));
     end(&recorder, 2, T0 + 9_000);
     let stalls = |session| described(&recorder, session).unwrap()["stalls"].clone();
     assert_eq!(stalls(1), json!([{ "until_ms": T0 + 7_000, "for_ms": 6_600 }]));
     assert_eq!(stalls(2), json!([]));
-    recorder.observe(MonoTime(10_100), T0 + 9_100);
-    recorder.observe(MonoTime(20_000), T0 + 19_000);
+    recorder.stalled(Millis(2_100), MonoTime(10_100));
+    recorder.stalled(Millis(9_900), MonoTime(20_000));
     assert_eq!(
         stalls(2),
         json!([{ "until_ms": T0 + 9_100, "for_ms": 2_100 }]),
@@ -225,13 +224,13 @@ fn stalls_are_reported_for_the_sessions_that_they_overlap() {
 }
 
 #[test]
-fn the_newest_64_gaps_of_more_than_half_a_second_are_kept_as_stalls() {
+fn the_newest_64_stalls_are_kept() {
     let recorder = recorder(10);
     connect(&recorder, 1, 1, MonoTime(1_000));
     let mut passed_ms = 0;
-    for gap_ms in (501..=570).chain([500]) {
+    for gap_ms in 501..=570 {
         passed_ms += gap_ms;
-        recorder.observe(MonoTime(1_000 + passed_ms as u64), T0 + passed_ms);
+        recorder.stalled(Millis(gap_ms as u64), MonoTime(1_000 + passed_ms as u64));
     }
     end(&recorder, 1, T0 + passed_ms);
     let told = described(&recorder, 1).unwrap();

@@ -19,6 +19,7 @@ use smallvec::SmallVec;
 
 use super::{Core, CoreEffect, CoreNotice};
 use crate::peer::{PeerFrame, TIME_REPORT_VERSION};
+use crate::stalls::Stall;
 use alarm::ClockAlarm;
 
 /// Maximum normal skew between synchronised clocks, including message delay. The leader uses its own clock while it is
@@ -28,7 +29,7 @@ const MAX_SKEW_MS: i64 = 5_000;
 const REPORT_INTERVAL_MS: Millis = Millis(1_000);
 /// Validity period of a clock report.
 const REPORT_TTL_MS: Millis = Millis(5_000);
-/// A pause longer than this is a stall. Clock reports that were queued during a stall are stale.
+/// Clock reports that were queued during a stall longer than this are stale.
 const STALL_MS: Millis = Millis(2_000);
 /// Time allowed after a stall for reading the stale reports.
 const BACKLOG_MS: Millis = Millis(500);
@@ -46,8 +47,7 @@ pub(super) struct LogClock {
     has_begun: bool,
     /// For each node: the offset of its wall clock from this server's monotonic clock, and the time of its report.
     others: BTreeMap<NodeId, (i64, MonoTime)>,
-    /// The time at which this server last ran, and the time until which it ignores clock reports.
-    ran: MonoTime,
+    /// The time until which this server ignores clock reports.
     ignore_until: MonoTime,
     /// This server's last clock report: the leader and term, the time, and the offset of the wall clock from the
     /// monotonic clock.
@@ -67,7 +67,6 @@ impl LogClock {
             newest_at: now,
             has_begun: state.witnessed_ms().is_some(),
             others: BTreeMap::new(),
-            ran: now,
             ignore_until: now,
             last_report: None,
             noted_in: None,
@@ -89,24 +88,18 @@ impl LogClock {
         }
     }
 
-    /// Updates the clock after a snapshot has replaced the state.
-    pub(super) fn installed(&mut self, state: &State) {
-        self.applied(state, false, self.ran);
-    }
-
     /// Schedules a clock report after a new link, whose peer may not have received the last one.
     pub(super) fn linked(&mut self) {
         self.last_report = None;
     }
 
-    /// Detects a stall of this server and discards the clock reports that it made stale.
-    fn run(&mut self, now: MonoTime) {
-        if now.since(self.ran) > STALL_MS {
+    /// Discards the clock reports that a stall of this server has made stale.
+    pub(super) fn stalled(&mut self, stall: Stall) {
+        if stall.length() > STALL_MS {
             self.others.clear();
             self.alarm.stalled();
-            self.ignore_until = now + BACKLOG_MS;
+            self.ignore_until = stall.ended + BACKLOG_MS;
         }
-        self.ran = now;
     }
 
     fn witnessed(&self, now: MonoTime) -> i64 {
@@ -194,9 +187,7 @@ impl Core {
             self.clock.alarm.clear();
             return time;
         }
-        // A stall since the last iteration may not have been detected yet.
         let is_proven = off_ms.saturating_abs() > MAX_SKEW_MS
-            && now.since(self.clock.ran) <= STALL_MS
             && self.clock.is_proven_wrong(now, wall_ms, &self.membership.voters);
         if self.clock.alarm.suspect(is_proven, now) {
             self.effects.push(CoreEffect::Notice(CoreNotice::ClockAlarm(off_ms)));
@@ -222,7 +213,7 @@ impl Core {
 
     /// Records another server's clock report.
     pub(super) fn handle_clock_report(&mut self, node: NodeId, wall_ms: i64, now: MonoTime) {
-        self.clock.run(now);
+        self.detect_stall(now);
         let now_ms = i64::try_from(now.get()).unwrap_or(i64::MAX);
         let voters = &self.membership.voters;
         self.clock.others.retain(|other, _| voters.contains(other));
@@ -256,7 +247,6 @@ impl Core {
     /// majority's time before its first entry. The log cannot supply it, because it does not record time without a
     /// leader.
     pub(super) fn report_clock(&mut self, now: MonoTime, wall_ms: i64) {
-        self.clock.run(now);
         if self.replicator.is_leader() {
             self.clock.last_report = None;
             return self.note_time(now, wall_ms);

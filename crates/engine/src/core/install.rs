@@ -153,7 +153,7 @@ impl Core {
         {
             self.applied = index;
             let old = self.replica.install(*state, &mut self.woken);
-            self.clock.installed(&self.replica.state().read());
+            self.clock.applied(&self.replica.state().read(), false, self.stalls.due());
             self.status.diverged = false;
             self.effects.push(CoreEffect::Discard(Box::new(old)));
             self.effects.push(CoreEffect::Notice(CoreNotice::Installed { index }));

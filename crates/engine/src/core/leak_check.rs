@@ -30,6 +30,8 @@ impl Core {
             contact,
             findings,
             clock: _,
+            stalls: _,
+            last_stall: _,
             shortage: _,
             disk_space: _,
             agreement: _,

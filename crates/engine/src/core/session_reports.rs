@@ -367,9 +367,7 @@ impl Core {
     pub(super) fn handle_report(&mut self, node: NodeId, report: Report, now: MonoTime) {
         // After a stall, reports are handled before the leader's own tasks. Record the stall first, so that it does not
         // count as silence of the reported sessions.
-        if let Some(leader) = &mut self.leader {
-            leader.expiry.observe(now);
-        }
+        self.detect_stall(now);
         let is_node = self.membership.voters.contains(&node) || self.membership.learners.contains(&node);
         let Some(server) = self.slot_of(node).filter(|_| is_node) else {
             // The sender is unaware of its removal: its link may predate the removal, and it no longer receives the

@@ -14,9 +14,7 @@ fn expiry(server: Slot) -> Expiry {
 /// A long-established leader at time 10,000, with a report from `server`.
 fn experienced(settings: &ExpirySettings, server: Slot) -> Expiry {
     let mut expiry = Expiry::new(ME, settings, MonoTime::ZERO);
-    expiry.observe(MonoTime(9_950));
-    expiry.last_stalls.clear();
-    expiry.stalled = Millis::ZERO;
+    expiry.stalls.expect_at(MonoTime(9_950));
     expiry.reported(server, MonoTime(9_500), MonoTime(9_500));
     expiry.reported(server, MonoTime(9_950), MonoTime(9_950));
     expiry
@@ -306,13 +304,6 @@ fn activity_during_a_stall_is_credited_with_the_rest_of_it() {
     expiry.touch(S, MonoTime(10_700));
     assert_eq!(expiry.stalled_ms_of(S), Some(Millis(400)));
     assert_eq!(run(&mut expiry, MonoTime(11_100), MonoTime(20_000), Some(ME)), Some(MonoTime(12_100)));
-}
-
-#[test]
-fn only_the_last_stalls_are_kept() {
-    let mut expiry = expiry(ME);
-    (1..100).for_each(|number| expiry.observe(MonoTime(10_000 + 200 * number)));
-    assert_eq!(expiry.last_stalls.len(), STALLS_KEPT);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Determines why a connection has stopped working, for the [evidence](crate::evidence) of its session's expiry.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use ostler_recorder::{ClientKind, LargePacket, STALL_MS};
@@ -11,12 +11,11 @@ use ostler_wire::{OpCode, frame};
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Phase};
 use crate::Finding;
+use crate::stalls::Stall;
 use crate::{ConnId, ConnToken};
 
 /// The longest reply that the Java client accepts by default (`jute.maxbuffer`), with its length prefix.
 pub(super) const JAVA_REPLY_BYTES: usize = 0xf_ffff + frame::LENGTH_BYTES;
-/// Number of recent stalls kept.
-const STALLS: usize = 8;
 /// A client whose last xid is above this has nearly exhausted the 32-bit counter.
 const LAST_XIDS: i32 = i32::MAX - (1 << 20);
 /// Input that is read within this time after a stall may have arrived during it.
@@ -28,8 +27,6 @@ const INTERRUPTED: usize = 1_024;
 #[derive(Debug)]
 pub(super) struct Assessment {
     next_scan: MonoTime,
-    /// Start and end times of the recent periods in which this frontend did not run.
-    stalls: VecDeque<(MonoTime, MonoTime)>,
     /// The newest connections that closed while their session was being created or attached, by serial number.
     interrupted: BTreeMap<u64, Interrupted>,
 }
@@ -44,7 +41,7 @@ struct Interrupted {
 
 impl Assessment {
     pub(super) fn new() -> Assessment {
-        Assessment { next_scan: MonoTime::MAX, stalls: VecDeque::new(), interrupted: BTreeMap::new() }
+        Assessment { next_scan: MonoTime::MAX, interrupted: BTreeMap::new() }
     }
 
     /// Schedules a scan for a session that was just established.
@@ -56,11 +53,7 @@ impl Assessment {
 impl Frontend {
     /// Records a stall, and assesses the connections if a heartbeat may be overdue. Call this before each report.
     pub(super) fn assess_connections(&mut self, now: MonoTime) {
-        if let Some(stall) = self.current_stall(now) {
-            if self.assessment.stalls.len() == STALLS {
-                self.assessment.stalls.pop_front();
-            }
-            self.assessment.stalls.push_back(stall);
+        if self.heartbeats.begin_report(now).is_some() {
             // Input that arrived meanwhile may still be unread.
             return;
         }
@@ -208,8 +201,8 @@ impl Frontend {
     ) -> (Finding, Millis) {
         // Clients abandon a connection after two thirds of their timeout, of which one third may precede the stall.
         let third = Millis::from(timeout_ms) / 3;
-        let is_recent = |&(_, over): &(MonoTime, MonoTime)| over + third > now && over + BACKLOG_MS > heard;
-        let stalled: Millis = self.stalls(now).filter(is_recent).map(|(began, over)| over - began).sum();
+        let is_recent = |stall: &Stall| stall.ended + third > now && stall.ended + BACKLOG_MS > heard;
+        let stalled: Millis = self.heartbeats.stalls(now).filter(is_recent).map(Stall::length).sum();
         let has_lost_lease =
             end == ConnectionEnd::LeaseOver && stalled >= self.settings.lease.length(timeout_ms) / 2;
         match self.finding_of(end) {
@@ -239,18 +232,8 @@ impl Frontend {
         }
     }
 
-    /// The stall that has just ended, until the next report records it.
-    fn current_stall(&self, now: MonoTime) -> Option<(MonoTime, MonoTime)> {
-        let due = self.heartbeats.next_report();
-        (now.since(due) > STALL_MS).then_some((due, now))
-    }
-
-    fn stalls(&self, now: MonoTime) -> impl Iterator<Item = (MonoTime, MonoTime)> {
-        self.assessment.stalls.iter().copied().chain(self.current_stall(now))
-    }
-
     fn stalled_since(&self, since: MonoTime, now: MonoTime) -> Millis {
-        self.stalls(now).map(|(began, over)| over.since(began.max(since))).sum()
+        self.heartbeats.stalls(now).map(|stall| stall.after(since)).sum()
     }
 
     /// Records a reply if it is too long for some clients. `bytes` includes the length prefix.

@@ -1,7 +1,7 @@
 //! Tracks client activity and reports it to the core, which keeps the sessions alive. Any received byte counts as a
 //! heartbeat.
 
-use ostler_recorder::{ClientKind, Recorder};
+use ostler_recorder::{ClientKind, Recorder, STALL_MS};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId};
 
@@ -9,6 +9,7 @@ use super::connection::Connection;
 use super::connections::Connections;
 use crate::ConnId;
 use crate::Finding;
+use crate::stalls::{Stall, StallDetector};
 
 /// Interval between two reports.
 pub(super) const REPORT_MS: Millis = Millis(100);
@@ -80,7 +81,8 @@ pub(super) struct Heartbeats {
     departed: Vec<(SessionId, MonoTime)>,
     /// Sessions whose connection has ended since the last report.
     detached: Vec<(SessionId, Generation)>,
-    next_report: MonoTime,
+    /// Due at the time of the next report.
+    stalls: StallDetector,
     /// The `heard_through` of the last report.
     reported_through: MonoTime,
 }
@@ -91,17 +93,27 @@ impl Heartbeats {
             active: Vec::new(),
             departed: Vec::new(),
             detached: Vec::new(),
-            next_report: now,
+            stalls: StallDetector::new(now),
             reported_through: now,
         }
     }
 
     pub(super) fn next_report(&self) -> MonoTime {
-        self.next_report
+        self.stalls.due()
     }
 
     pub(super) fn is_report_due(&self, now: MonoTime) -> bool {
-        now >= self.next_report
+        now >= self.next_report()
+    }
+
+    /// Records and returns the stall that has delayed this report, if any.
+    pub(super) fn begin_report(&mut self, now: MonoTime) -> Option<Stall> {
+        self.stalls.observe(STALL_MS, now)
+    }
+
+    /// Returns the recent periods in which this frontend did not run, including one that has just ended.
+    pub(super) fn stalls(&self, now: MonoTime) -> impl Iterator<Item = Stall> {
+        self.stalls.after(MonoTime::ZERO).chain(self.stalls.pending(STALL_MS, now))
     }
 
     pub(super) fn reported_through(&self) -> MonoTime {
@@ -183,7 +195,7 @@ impl Heartbeats {
         heard_through: MonoTime,
         now: MonoTime,
     ) -> Vec<(SessionId, MonoTime)> {
-        self.next_report = now + REPORT_MS;
+        self.stalls.expect_at(now + REPORT_MS);
         self.reported_through = heard_through;
         let mut touches = std::mem::take(&mut self.departed);
         for id in std::mem::take(&mut self.active) {
@@ -219,7 +231,7 @@ impl Heartbeats {
 
     #[cfg(any(test, feature = "simulation"))]
     pub(super) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 2] {
-        let Heartbeats { active, departed, detached, next_report: _, reported_through: _ } = self;
+        let Heartbeats { active, departed, detached, stalls: _, reported_through: _ } = self;
         [
             ("heartbeats of removed connections", active.len().saturating_sub(connections.len())),
             ("unreported heartbeats of disconnected sessions", departed.len() + detached.len()),

@@ -41,9 +41,6 @@ const HAND_OVER_MS: Millis = Millis(1_500);
 /// Timeout for flushing the log at shutdown, after every client has its reply.
 const STOP_MS: Millis = Millis(3_000);
 
-/// A tick that is this late is reported as a stall.
-const STALL_MS: Millis = Millis(500);
-
 /// Arguments of [`CoreThread::new`].
 pub struct CoreParts {
     pub events: Receiver<CoreEvent>,
@@ -87,9 +84,6 @@ pub struct CoreThread {
     /// Requests for session deadlines, also deferred to the core thread.
     deadline_requests: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
     schedule: CoreSchedule,
-    tick_ms: Millis,
-    /// Time of the last tick.
-    ticked: Option<MonoTime>,
     is_stopping: bool,
     /// Deadline at which the core stops even if the log is not durable.
     stop_by: Option<MonoTime>,
@@ -162,8 +156,6 @@ impl CoreThread {
             deferred: Vec::new(),
             deadline_requests: Vec::new(),
             schedule: CoreSchedule::new(tick_ms, clock::now()),
-            tick_ms,
-            ticked: None,
             is_stopping: false,
             stop_by: None,
             core,
@@ -223,7 +215,6 @@ impl CoreTask for CoreThread {
         self.has_events = budget == 0;
         let is_tick = self.schedule.tick(&mut self.core, is_inline, now);
         if is_tick {
-            self.detect_stall(now);
             self.exchange_memory_state(now);
             self.exchange_disk_state(now);
         }
@@ -443,14 +434,6 @@ impl CoreThread {
         }
     }
 
-    fn detect_stall(&mut self, now: MonoTime) {
-        let Some(ticked) = self.ticked.replace(now) else { return };
-        let late = now.since(ticked).saturating_sub(self.tick_ms);
-        if late > STALL_MS {
-            self.resources.faults().count(BurstKind::Stall, late.get(), None);
-        }
-    }
-
     /// Exchanges the memory state with the other servers.
     fn exchange_memory_state(&mut self, now: MonoTime) {
         let memory = self.resources.memory();
@@ -509,6 +492,9 @@ impl CoreThread {
             self.core.record_cpu_time(clock::thread_cpu_us().saturating_sub(before_us), clock::now());
         }
         self.exit_on_error(advanced);
+        if let Some(length) = self.core.take_stall() {
+            self.resources.faults().count(BurstKind::Stall, length.get(), None);
+        }
         if self.core.applied() != applied {
             self.record_propagation();
         }

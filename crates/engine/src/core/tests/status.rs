@@ -165,3 +165,13 @@ fn a_frame_that_cannot_be_read_is_logged_and_stops_nothing() {
         world.news
     );
 }
+
+#[test]
+fn a_gap_of_more_than_half_a_second_is_reported_once_as_a_stall() {
+    let mut world = World::led_by_first(3);
+    let stalls = [500, 501, 0].map(|gap| {
+        world.skip(Millis(gap));
+        world.core(2).take_stall()
+    });
+    assert_eq!(stalls, [None, Some(Millis(501)), None]);
+}

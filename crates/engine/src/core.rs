@@ -659,8 +659,8 @@ impl Core {
         slices: Option<usize>,
         between_steps: BetweenSteps<'_>,
     ) -> Result<(), CoreError> {
-        self.replica.recorder().observe(now, wall_ms);
         self.detect_stall(now);
+        self.replica.recorder().observe(now, wall_ms);
         self.campaign_if_due(now);
         self.has_leader_work = true;
         self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);

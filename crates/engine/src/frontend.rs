@@ -325,6 +325,7 @@ impl Frontend {
     /// Registers a newly accepted connection.
     pub fn open(&mut self, peer: SocketAddr, now: MonoTime) -> ConnId {
         let id = self.connections.insert(peer, self.settings.sessionless_timeout_ms, now);
+        self.heartbeats.connection_opened(&self.settings.recorder, now);
         self.stats.connections.set(self.connections.len() as u64);
         id
     }

@@ -91,7 +91,8 @@ pub struct FrontendRequests {
     /// Sessions whose connection has ended, each with the generation of that connection. All their activity is in this
     /// message or an earlier one.
     pub detached: Vec<(SessionId, Generation)>,
-    /// All client activity up to this time is in this message or an earlier one.
+    /// All client activity up to this time is in this message or an earlier one. [`MonoTime::MAX`] if the frontend has no
+    /// connection: that holds until its next message.
     pub heard_through: MonoTime,
     /// The frontend's newest barrier, if it is new. It is passed when everything that was committed anywhere by now is
     /// applied here.

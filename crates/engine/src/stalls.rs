@@ -56,13 +56,15 @@ impl StallDetector {
     pub(crate) fn observe(&mut self, tolerance: Millis, now: MonoTime) -> Option<Stall> {
         let stall = self.pending(tolerance, now);
         self.due = now;
-        if let Some(stall) = stall {
-            if self.recent.len() == STALLS_KEPT {
-                self.recent.pop_front();
-            }
-            self.recent.push_back(stall);
+        stall.inspect(|&stall| self.record(stall))
+    }
+
+    /// Adds a stall that is newer than all recorded ones.
+    pub(crate) fn record(&mut self, stall: Stall) {
+        if self.recent.len() == STALLS_KEPT {
+            self.recent.pop_front();
         }
-        stall
+        self.recent.push_back(stall);
     }
 
     /// Returns the recorded stalls that ended after `time`, newest first.

@@ -141,7 +141,7 @@ impl Recorder {
         if now.since(MonoTime(before)) < OBSERVE_INTERVAL_MS {
             return;
         }
-        self.observed.store(now.get(), Ordering::Relaxed);
+        self.observed.store(now.get(), Ordering::Release);
         let offset_ms = wall_ms - now.get() as i64;
         let moved_ms = offset_ms.abs_diff(self.offset_ms.swap(offset_ms, Ordering::Relaxed));
         if before == 0 || moved_ms > CLOCK_JUMP_MS {
@@ -162,6 +162,17 @@ impl Recorder {
             stalls.pop_front();
         }
         stalls.push_back(Stall { until_ms: self.wall_ms(now), for_ms: clamp(length.get()) });
+    }
+
+    /// Returns the start and end of the core's last stall. One that the core has not recorded yet ends `now`.
+    pub fn last_stall(&self, now: MonoTime) -> Option<(MonoTime, MonoTime)> {
+        let observed = MonoTime(self.observed.load(Ordering::Acquire));
+        if observed != MonoTime::ZERO && now.since(observed) > STALL_MS {
+            return Some((observed, now));
+        }
+        let stall = *self.records.lock().stalls.back()?;
+        let ended = now.saturating_sub(Millis(self.wall_ms(now).abs_diff(stall.until_ms)));
+        Some((ended.saturating_sub(stall.for_ms.into()), ended))
     }
 
     /// Returns this server's id.

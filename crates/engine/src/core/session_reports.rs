@@ -131,7 +131,7 @@ impl SessionReports {
             self.touch(session, at);
         }
         let known = &mut self.heard_through[frontend.0 as usize];
-        *known = heard_through.max(*known);
+        *known = if *known == MonoTime::MAX { heard_through } else { heard_through.max(*known) };
         if let Some(ticket) = barrier {
             self.barriers.insert(frontend.0, ticket);
         }
@@ -150,7 +150,11 @@ impl SessionReports {
 
     /// Returns the time up to which every frontend has reported all client activity.
     pub(super) fn heard_through(&self, now: MonoTime) -> MonoTime {
-        self.heard_through.iter().copied().min().unwrap_or(now).min(now)
+        // A frontend without connections counts as if it still reported an empty poll at each interval. A client that
+        // reconnects thus has as much time to reach it as to reach any other.
+        let last_poll = MonoTime(now.get() - now.get() % REPORT_MS.get()).saturating_sub(REPORT_MS);
+        let through = self.heard_through.iter().map(|&at| if at == MonoTime::MAX { last_poll } else { at });
+        through.min().unwrap_or(now).min(now)
     }
 
     /// Handles the leader's acknowledgement of a report and all earlier ones. Returns the tick in which the report was
@@ -443,5 +447,21 @@ impl Core {
             barriers: std::mem::take(&mut contact.barriers),
         });
         self.send(leader, &PeerFrame::Report(report), false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frontend_holds_back_expiry_only_while_it_has_connections() {
+        let (mut reports, now) = (SessionReports::new(2, 0, MonoTime::ZERO), MonoTime(9_050));
+        let steps = [(0, MonoTime::MAX), (1, MonoTime::MAX), (0, MonoTime(7_000)), (0, now), (1, now)];
+        let through = steps.map(|(frontend, heard_through)| {
+            reports.heard(FrontendId(frontend), Vec::new(), heard_through, None);
+            reports.heard_through(now).get()
+        });
+        assert_eq!(through, [0, 8_900, 7_000, 8_900, 9_050]);
     }
 }

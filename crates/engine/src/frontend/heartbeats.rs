@@ -13,6 +13,8 @@ use crate::stalls::{Stall, StallDetector};
 
 /// Interval between two reports.
 pub(super) const REPORT_MS: Millis = Millis(100);
+/// Without connections the interval grows to this. Such reports only complete the statistics of the last clients.
+const LONGEST_REPORT_MS: Millis = Millis(60_000);
 
 /// The heartbeat state of one connection.
 #[derive(Debug)]
@@ -71,8 +73,8 @@ impl Activity {
 ///
 /// * A connection with `is_unreported` is in `active`. The list may also hold the ids of removed connections.
 /// * No heartbeat of a replicated session is lost: if its connection is removed before the report, it moves to `departed`.
-/// * `reported_through` changes only with a report. Otherwise a session could count as idle while its heartbeat is still
-///   unreported.
+/// * While there are connections, `reported_through` changes only with a report. Otherwise a session could count as idle
+///   while its heartbeat is still unreported.
 #[derive(Debug)]
 pub(super) struct Heartbeats {
     /// Connections with a heartbeat since the last report.
@@ -85,6 +87,8 @@ pub(super) struct Heartbeats {
     stalls: StallDetector,
     /// The `heard_through` of the last report.
     reported_through: MonoTime,
+    /// The time of the first report without a connection, until the next connection.
+    empty_since: Option<MonoTime>,
 }
 
 impl Heartbeats {
@@ -95,6 +99,7 @@ impl Heartbeats {
             detached: Vec::new(),
             stalls: StallDetector::new(now),
             reported_through: now,
+            empty_since: None,
         }
     }
 
@@ -103,12 +108,13 @@ impl Heartbeats {
     }
 
     pub(super) fn is_report_due(&self, now: MonoTime) -> bool {
-        now >= self.next_report()
+        // A handshake may complete after its connection has ended.
+        now >= self.next_report() || (self.empty_since.is_some() && !self.detached.is_empty())
     }
 
     /// Records and returns the stall that has delayed this report, if any.
     pub(super) fn begin_report(&mut self, now: MonoTime) -> Option<Stall> {
-        self.stalls.observe(STALL_MS, now)
+        if self.empty_since.is_some() { None } else { self.stalls.observe(STALL_MS, now) }
     }
 
     /// Returns the recent periods in which this frontend did not run, including one that has just ended.
@@ -116,8 +122,20 @@ impl Heartbeats {
         self.stalls.after(MonoTime::ZERO).chain(self.stalls.pending(STALL_MS, now))
     }
 
+    /// See [`FrontendRequests::heard_through`](crate::FrontendRequests::heard_through).
     pub(super) fn reported_through(&self) -> MonoTime {
-        self.reported_through
+        if self.empty_since.is_some() { MonoTime::MAX } else { self.reported_through }
+    }
+
+    /// Resumes the regular reports if this is the only connection.
+    pub(super) fn connection_opened(&mut self, recorder: &Recorder, now: MonoTime) {
+        let Some(empty_since) = self.empty_since.take() else { return };
+        self.reported_through = now;
+        self.stalls.expect_at(now + REPORT_MS);
+        // The client may have waited through a stall of the process, which only the core could notice.
+        if let Some((began, ended)) = recorder.last_stall(now).filter(|&(_, ended)| ended > empty_since) {
+            self.stalls.record(Stall { began: began.max(empty_since), ended });
+        }
     }
 
     /// Records a heartbeat. The flight recorder gets only a few in each session timeout, however much the client sends.
@@ -195,8 +213,10 @@ impl Heartbeats {
         heard_through: MonoTime,
         now: MonoTime,
     ) -> Vec<(SessionId, MonoTime)> {
-        self.stalls.expect_at(now + REPORT_MS);
-        self.reported_through = heard_through;
+        self.empty_since = (connections.len() == 0).then(|| self.empty_since.unwrap_or(now));
+        let empty_for = now.since(self.empty_since.unwrap_or(now));
+        self.stalls.expect_at(now + empty_for.clamp(REPORT_MS, LONGEST_REPORT_MS));
+        self.reported_through = heard_through.max(self.reported_through);
         let mut touches = std::mem::take(&mut self.departed);
         for id in std::mem::take(&mut self.active) {
             if let Some(connection) = connections.get_mut(id) {
@@ -231,10 +251,59 @@ impl Heartbeats {
 
     #[cfg(any(test, feature = "simulation"))]
     pub(super) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 2] {
-        let Heartbeats { active, departed, detached, stalls: _, reported_through: _ } = self;
+        let Heartbeats { active, departed, detached, stalls: _, reported_through: _, empty_since: _ } = self;
         [
             ("heartbeats of removed connections", active.len().saturating_sub(connections.len())),
             ("unreported heartbeats of disconnected sessions", departed.len() + detached.len()),
         ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes the next report of a frontend without connections, and returns its time.
+    fn report(heartbeats: &mut Heartbeats) -> u64 {
+        let now = heartbeats.next_report();
+        assert_eq!(heartbeats.begin_report(now), None);
+        heartbeats.take_report(&mut Connections::default(), (&[], &Recorder::default()), now, now);
+        now.get()
+    }
+
+    #[test]
+    fn reports_become_rare_without_connections_and_resume_with_the_first() {
+        let mut heartbeats = Heartbeats::new(MonoTime::ZERO);
+        let times = [(); 14].map(|()| report(&mut heartbeats));
+        assert_eq!((&times[..5], times[13] - times[12]), (&[0, 100, 200, 400, 800][..], 60_000));
+        assert_eq!(heartbeats.reported_through(), MonoTime::MAX);
+        let now = MonoTime(times[13] + 5_000);
+        heartbeats.connection_opened(&Recorder::default(), now);
+        assert_eq!((heartbeats.reported_through(), heartbeats.next_report()), (now, now + REPORT_MS));
+    }
+
+    #[test]
+    fn the_first_connection_learns_of_a_stall_whether_or_not_the_core_has_run_since() {
+        for has_core_run in [false, true] {
+            let (mut heartbeats, recorder) = (Heartbeats::new(MonoTime::ZERO), Recorder::default());
+            let stall = Stall { began: MonoTime(1_000), ended: MonoTime(4_000) };
+            report(&mut heartbeats);
+            recorder.observe(stall.began, 0);
+            if has_core_run {
+                recorder.stalled(stall.length(), stall.ended);
+                recorder.observe(stall.ended, 3_000);
+            }
+            heartbeats.connection_opened(&recorder, stall.ended);
+            assert_eq!(heartbeats.stalls(stall.ended).collect::<Vec<_>>(), [stall]);
+        }
+    }
+
+    #[test]
+    fn a_session_without_a_connection_does_not_wait_for_a_rare_report() {
+        let mut heartbeats = Heartbeats::new(MonoTime::ZERO);
+        let now = MonoTime(report(&mut heartbeats));
+        assert!(!heartbeats.is_report_due(now));
+        heartbeats.detach(SessionId(1), Generation(1));
+        assert!(heartbeats.is_report_due(now));
     }
 }

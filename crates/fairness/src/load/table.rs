@@ -50,8 +50,10 @@ impl LoadTable {
         keep_heaviest(&mut clients);
         let mut all = self.reports.lock();
         let reports = all.entry(frontend).or_default();
-        let period =
-            reports.back().map_or(FIRST_PERIOD_MS, |last| now.since(last.at).clamp(Millis(1), WINDOW_MS));
+        // A frontend without clients reports rarely.
+        let last =
+            reports.back().filter(|last| !last.clients.is_empty() || now.since(last.at) < FIRST_PERIOD_MS);
+        let period = last.map_or(FIRST_PERIOD_MS, |last| now.since(last.at).clamp(Millis(1), WINDOW_MS));
         if reports.len() == MAX_REPORTS {
             reports.pop_front();
         }

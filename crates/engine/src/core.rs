@@ -451,6 +451,11 @@ impl Core {
         self.forget_added_prospects();
     }
 
+    /// Whether nothing waits for the next tick, so that it may be performed as late as just before the next event.
+    pub fn may_defer_tick(&self) -> bool {
+        self.is_settled() && !self.has_backlog() && self.replicator.is_next_tick_quiet()
+    }
+
     /// Marks round `number` and all earlier rounds as durable.
     pub fn persisted(&mut self, number: u64) {
         let durable = self.rounds.persisted(number);
@@ -713,13 +718,14 @@ impl Core {
         let backlog = (!self.committed.is_empty()).then_some(MonoTime::ZERO);
         let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
         let proposal = self.proposal_deadline_us().map(|at| MonoTime(at.div_ceil(1_000)));
+        let observation = self.leader.as_ref().and_then(|leader| leader.expiry.next_observation());
         let others =
             [self.contact.next_deadline(), self.replica.next_deadline(), self.schedule.next_deadline()];
         let pace = self
             .rounds
             .next_overtake()
             .filter(|_| self.replicator.is_disk_behind() && !self.batch.is_empty());
-        [leader, campaign, backlog, proposal, pace].into_iter().chain(others).flatten().min()
+        [leader, observation, campaign, backlog, proposal, pace].into_iter().chain(others).flatten().min()
     }
 
     /// Sets the monotonic time and the duration of the last write to the log, both in microseconds. Without them, the

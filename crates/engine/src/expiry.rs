@@ -39,7 +39,7 @@ pub use alarm::ExpiryAlarm;
 pub(crate) use earlier_leases::EarlierLeases;
 use expiry_rate::ExpiryRateLimiter;
 
-/// A gap in the leader's loop longer than this is a stall: two ticks of 50 ms.
+/// A gap in the leader's loop longer than this is a stall. While there are sessions, the loop runs twice as often.
 const STALL_MS: Millis = Millis(100);
 /// After a stall this long, clients may have given up on their connections.
 const LONG_STALL_MS: Millis = Millis(1_000);
@@ -379,7 +379,9 @@ impl Expiry {
 
     /// Records an iteration of the event loop. A long gap since the last call is a stall.
     pub(crate) fn observe(&mut self, now: MonoTime) {
-        let Some(gap) = self.stalls.observe(STALL_MS, now).map(Stall::length) else { return };
+        // Without sessions, the loop may sleep until its next confirmation round.
+        let tolerance = if self.sessions.is_empty() { 2 * STALL_MS } else { STALL_MS };
+        let Some(gap) = self.stalls.observe(tolerance, now).map(Stall::length) else { return };
         self.stalled += gap;
         // Reports that arrived during the stall are still unread.
         for reports in self.reports.values_mut() {
@@ -388,6 +390,11 @@ impl Expiry {
         if gap > LONG_STALL_MS {
             self.long_stall = Some(gap);
         }
+    }
+
+    /// Returns the time by which the loop must run, so that a stall can be told from a sleep.
+    pub(crate) fn next_observation(&self) -> Option<MonoTime> {
+        (!self.sessions.is_empty()).then(|| self.stalls.due() + STALL_MS / 2)
     }
 
     pub(crate) fn stalled_ms(&self) -> Millis {

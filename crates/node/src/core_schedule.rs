@@ -2,7 +2,11 @@
 //! core.
 //!
 //! The core has its own thread. A thread that produces an event may also run an iteration *inline*, which is faster
-//! than waking the core's thread. Inline iterations are short, because that thread has other work, and they never tick.
+//! than waking the core's thread. Inline iterations are short, because that thread has other work, and they leave a tick
+//! that is due to the core's thread.
+//!
+//! While the core has nothing to do, its thread sleeps through every other tick. The next iteration, on any thread,
+//! performs that *deferred* tick before its events, so Raft sees ticks and messages in the same order as without the sleep.
 
 use ostler_engine::{BetweenSteps, Core, CoreError};
 use ostler_types::time::{Millis, MonoTime};
@@ -17,12 +21,16 @@ const MAX_INLINE_SLICES: usize = 4;
 pub struct CoreSchedule {
     tick_ms: Millis,
     next_tick: MonoTime,
+    /// Whether the last tick was not deferred. One deferred tick is the limit, so that a stall is not replayed as ticks.
+    may_defer: bool,
+    /// Whether there was a tick since the last iteration on the core's thread.
+    has_ticked: bool,
 }
 
 impl CoreSchedule {
     /// `tick_ms` is the length of a Raft tick.
     pub fn new(tick_ms: Millis, now: MonoTime) -> CoreSchedule {
-        CoreSchedule { tick_ms, next_tick: now + tick_ms }
+        CoreSchedule { tick_ms, next_tick: now + tick_ms, may_defer: false, has_ticked: false }
     }
 
     /// Returns the maximum number of events to handle in one iteration.
@@ -30,15 +38,29 @@ impl CoreSchedule {
         if is_inline { MAX_INLINE_EVENTS } else { MAX_EVENTS }
     }
 
-    /// Ticks the core if a tick is due, and returns whether it did. Call this after handling the events.
+    /// Performs the deferred tick, if there is one. Call this before handling the events.
+    pub fn catch_up(&mut self, core: &mut Core, now: MonoTime) {
+        if now >= self.next_tick && self.defers_tick(core) {
+            core.tick(now);
+            self.next_tick += self.tick_ms;
+            (self.may_defer, self.has_ticked) = (false, true);
+        }
+    }
+
+    /// Ticks the core if a tick is due. Call this after handling the events. Returns whether the caller must do its
+    /// own work of a tick.
     pub fn tick(&mut self, core: &mut Core, is_inline: bool, now: MonoTime) -> bool {
-        let is_tick = !is_inline && now >= self.next_tick;
-        if is_tick {
+        if is_inline {
+            return false;
+        }
+        if now >= self.next_tick {
             core.tick(now);
             // Ticks missed during a stall are skipped: a burst of ticks would depose the leader.
             self.next_tick = now + self.tick_ms;
+            (self.may_defer, self.has_ticked) = (true, true);
+            core.report_before(self.next_wake_up(core), now);
         }
-        is_tick
+        std::mem::take(&mut self.has_ticked)
     }
 
     /// Advances the core. Call this after the tick, then execute the core's effects in order.
@@ -68,7 +90,17 @@ impl CoreSchedule {
         if core.has_backlog() {
             return MonoTime::ZERO;
         }
-        core.next_deadline().map_or(self.next_tick, |at| at.max(now + Millis(1)).min(self.next_tick))
+        let tick = self.next_wake_up(core);
+        core.next_deadline().map_or(tick, |at| at.max(now + Millis(1)).min(tick))
+    }
+
+    fn defers_tick(&self, core: &Core) -> bool {
+        self.may_defer && core.may_defer_tick()
+    }
+
+    /// Returns the time of the next tick that is not deferred.
+    fn next_wake_up(&self, core: &Core) -> MonoTime {
+        if self.defers_tick(core) { self.next_tick + self.tick_ms } else { self.next_tick }
     }
 }
 
@@ -121,6 +153,49 @@ mod tests {
         let ticks =
             [49, 50, 50, 500, 549, 550].map(|after| turns.tick(&mut core, false, START_MS + Millis(after)));
         assert_eq!(ticks, [false, true, false, true, false, true]);
+    }
+
+    /// Runs an iteration on the core's thread with a disk that takes no time, and returns the time of the next.
+    fn iterate(turns: &mut CoreSchedule, core: &mut Core, now: MonoTime) -> MonoTime {
+        turns.catch_up(core, now);
+        turns.tick(core, false, now);
+        loop {
+            CoreSchedule::advance(core, false, now, 1).unwrap();
+            for effect in core.take_effects() {
+                if let CoreEffect::Persist(round) = effect {
+                    core.persisted(round.number);
+                }
+            }
+            if core.is_settled() && core.is_serving() {
+                return turns.next(core, now);
+            }
+        }
+    }
+
+    #[test]
+    fn an_idle_core_wakes_once_for_two_ticks_and_a_report() {
+        let (mut core, mut turns) = (core(), CoreSchedule::new(Millis(50), START_MS));
+        let mut now = START_MS + Millis(20);
+        let wake_ups = [(); 4].map(|()| {
+            now = iterate(&mut turns, &mut core, now);
+            now.since(START_MS).get()
+        });
+        assert_eq!(wake_ups, [50, 150, 250, 350]);
+    }
+
+    #[test]
+    fn any_thread_performs_the_deferred_tick_and_a_stall_adds_no_more() {
+        let (mut core, mut turns) = (core(), CoreSchedule::new(Millis(50), START_MS));
+        iterate(&mut turns, &mut core, START_MS);
+        iterate(&mut turns, &mut core, START_MS + Millis(50));
+        let next_ticks = [99, 100, 5_000].map(|after| {
+            turns.catch_up(&mut core, START_MS + Millis(after));
+            turns.next_tick.since(START_MS).get()
+        });
+        assert_eq!(next_ticks, [100, 150, 150]);
+        let work =
+            [true, false, false].map(|is_inline| turns.tick(&mut core, is_inline, START_MS + Millis(120)));
+        assert_eq!(work, [false, true, false], "the caller's work waits for the core's thread");
     }
 
     #[test]

@@ -330,6 +330,17 @@ impl Replicator {
         self.set_election_timeout();
     }
 
+    /// Whether the next tick only counts: it sends no heartbeat and ends no election timeout.
+    pub fn is_next_tick_quiet(&self) -> bool {
+        let (raft, settings) = (&self.node.raft, &self.settings);
+        let is_before_timeout = raft.election_elapsed + 1 < settings.election_ticks;
+        if self.is_leader() {
+            self.is_alone() || (is_before_timeout && raft.heartbeat_elapsed() + 1 < settings.heartbeat_ticks)
+        } else {
+            is_before_timeout && self.leader().is_some()
+        }
+    }
+
     /// Whether this node may campaign now. The library panics if a node wins before its log is durable. Vote requests
     /// wait for durability, but a sole voter sends none.
     fn may_campaign(&self) -> bool {

@@ -66,6 +66,7 @@ impl World {
         self.promises.lease.turn(server, now, at);
         // The thread that produces an event may run the core inline.
         let is_inline = !process.messages.is_empty() && self.random.chance(INLINE_PERCENT);
+        process.turns.catch_up(&mut process.core, now);
         let first = CoreSchedule::events(is_inline).min(process.messages.len());
         for message in process.messages.drain(..first).collect::<Vec<_>>() {
             if let Err(error) = self.handle_message(server, message, now) {

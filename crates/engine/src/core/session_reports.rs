@@ -240,6 +240,14 @@ fn merge(into: &mut Barriers, from: Barriers) {
 }
 
 impl Core {
+    /// Sends the next report, or starts the next round, in this iteration if it is due before `wake_up`. It then shares
+    /// a wake-up with the ticks, and on the leader a packet with the heartbeats.
+    pub fn report_before(&mut self, wake_up: MonoTime, now: MonoTime) {
+        if self.contact.next_report < wake_up {
+            self.contact.next_report = now;
+        }
+    }
+
     /// Sends reports, starts confirmation rounds, and releases barriers.
     pub(super) fn drive_reports(&mut self, now: MonoTime) {
         if self.replicator.is_leader() {

@@ -264,6 +264,7 @@ fn a_stall_is_more_than_two_ticks_and_a_long_one_is_reported_once() {
         [(100, 0, None), (101, 101, None), (1_000, 1_000, None), (1_001, 1_001, Some(1_001))]
     {
         let mut expiry = Expiry::new(ME, &ExpirySettings::default(), MonoTime(10_000));
+        expiry.add(S, Generation(1), 1_000, ME, MonoTime(10_000));
         expiry.observe(MonoTime(10_000 + gap));
         assert_eq!((expiry.stalled_ms(), expiry.take_long_stall()), (Millis(stalled), told.map(Millis)));
         assert_eq!(expiry.take_long_stall(), None);
@@ -531,4 +532,15 @@ fn jitter_spreads_a_mass_expiry_and_no_session_expires_early() {
     let late = ended.iter().filter(|now| **now > 11_200).count();
     assert!(late > 200, "without jitter all would have ended by 11,000: {late}");
     assert!(ended.iter().all(|now| *now <= 12_010));
+}
+
+#[test]
+fn the_loop_runs_often_enough_to_tell_a_stall_only_while_there_are_sessions() {
+    let mut expiry = Expiry::new(Slot(1), &ExpirySettings::default(), MonoTime::ZERO);
+    expiry.observe(MonoTime(101));
+    assert_eq!((expiry.next_observation(), expiry.stalled_ms()), (None, Millis::ZERO));
+    expiry.add(SessionId(1), Generation(1), 9_000, Slot(1), MonoTime(101));
+    assert_eq!(expiry.next_observation(), Some(MonoTime(151)));
+    expiry.observe(MonoTime(202));
+    assert_eq!(expiry.stalled_ms(), Millis(101));
 }

@@ -251,3 +251,19 @@ fn lower_id_yields_on_simultaneous_pre_votes() {
         assert_eq!(node.node.raft.state, state);
     }
 }
+
+#[test]
+fn a_quiet_tick_sends_nothing() {
+    let mut nodes = led_by_first(3);
+    let mut quiet_ticks = |node: usize| {
+        let is_quiet = |_: &usize| {
+            let is_quiet = nodes[node].is_next_tick_quiet();
+            nodes[node].tick();
+            assert!(outgoing_messages(&mut nodes[node]).is_empty() || !is_quiet);
+            is_quiet
+        };
+        (0..4 * ELECTION_TICKS).filter(is_quiet).count()
+    };
+    assert_eq!(quiet_ticks(1), ELECTION_TICKS - 1, "until the shortest election timeout");
+    assert_eq!(quiet_ticks(0), ELECTION_TICKS, "every other one, until the leader steps down");
+}

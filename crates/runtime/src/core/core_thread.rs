@@ -205,6 +205,7 @@ impl CoreTask for CoreThread {
         (self.by, self.follow_up) = (by, FollowUp::default());
         let now = clock::now();
         let is_inline = by != RunBy::OwnThread;
+        self.schedule.catch_up(&mut self.core, now);
         let mut budget = CoreSchedule::events(is_inline);
         while budget > 0
             && let Ok(event) = self.events.try_recv()

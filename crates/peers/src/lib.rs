@@ -34,6 +34,7 @@ mod log_throttle;
 mod membership;
 mod proof;
 mod reassembly;
+mod reply_checks;
 mod request;
 mod request_connection;
 mod resolver;

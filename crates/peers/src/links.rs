@@ -10,18 +10,18 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use ostler_types::ServerId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::frame::{FrameReader, MAX_FRAME_BYTES, ReadError, header_of_kind};
 use crate::link_frame::{ACKNOWLEDGED, BUSY};
 use crate::proof::Mac;
+use crate::reply_checks::ReplyChecks;
 use crate::send_queue::{Batch, SendQueue};
 use crate::socket::Writer;
 
@@ -30,11 +30,6 @@ const GATHER_BYTES: usize = 32 << 10;
 /// Maximum number of bytes that a sending thread writes itself. Copying and authenticating more is slower than waking
 /// the link's task.
 const AT_ONCE_BYTES: usize = 64 << 10;
-/// Interval for requesting an acknowledgement, if the volume of traffic does not require one sooner.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// A connection is stalled after this many checks without an expected reply. That leaves TCP time for its first
-/// retransmission.
-const STALL_CHECKS: u32 = 3;
 
 /// Policy for a frame that cannot be queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,8 +57,6 @@ pub(crate) struct Links {
     /// Number of links opened so far.
     opened: AtomicU64,
     queue_bytes: usize,
-    /// The origin of the times at which links are checked.
-    epoch: Instant,
     /// The peer of each outbound link.
     pub linked: Mutex<BTreeMap<ServerId, LinkedPeer>>,
     /// Number of snapshots sent to other servers.
@@ -90,12 +83,14 @@ struct Link {
     work: Notify,
     /// Notified when a [`Delivery::OrBreak`] frame did not fit into the queue.
     overflow: Notify,
-    /// Number of consecutive checks at which a reply was missing.
-    silence: watch::Sender<u32>,
+    /// Notified when the checks start, and when a reply postpones the next one.
+    deadline_changed: Notify,
+    is_stalled: watch::Sender<bool>,
 }
 
 struct Outbox {
     queue: SendQueue,
+    checks: ReplyChecks,
     /// Number of connections that the link has had.
     connections: u64,
     /// `None` while a thread or the task is writing.
@@ -148,7 +143,6 @@ impl Links {
             by_node: Mutex::default(),
             opened: AtomicU64::new(0),
             queue_bytes,
-            epoch: Instant::now(),
             linked: Mutex::default(),
             snapshots_sent: Arc::default(),
         }
@@ -158,14 +152,21 @@ impl Links {
     pub fn open(self: &Arc<Links>, node_id: u64, version: u16) -> LinkQueue {
         let number = self.opened.fetch_add(1, Ordering::Relaxed) + 1;
         let queue = SendQueue::new(number, version, self.queue_bytes);
-        let outbox =
-            Mutex::new(Outbox { queue, connections: 0, writer: None, is_closed: false, broken: None });
+        let outbox = Mutex::new(Outbox {
+            queue,
+            checks: ReplyChecks::default(),
+            connections: 0,
+            writer: None,
+            is_closed: false,
+            broken: None,
+        });
         let link = Arc::new(Link {
             number,
             outbox,
             work: Notify::new(),
             overflow: Notify::new(),
-            silence: watch::Sender::new(0),
+            deadline_changed: Notify::new(),
+            is_stalled: watch::Sender::new(false),
         });
         let before = self.by_node.lock().insert(node_id, Arc::clone(&link));
         if let Some(before) = before {
@@ -205,6 +206,12 @@ impl Link {
             return Sent::NoLink;
         }
         let sent = if outbox.queue.push(frames) { Sent::Queued } else { Sent::Full };
+        let now = Instant::now();
+        if outbox.checks.start(now) {
+            self.deadline_changed.notify_one();
+        } else if outbox.checks.is_due_for_sender(now) {
+            self.check(&mut outbox, now);
+        }
         if (sent, delivery) == (Sent::Full, Delivery::OrBreak) {
             // Whatever came after the missing frame would be out of order.
             outbox.is_closed = true;
@@ -290,37 +297,53 @@ impl Link {
             let mut outbox = self.outbox.lock();
             match reply.as_deref() {
                 Ok(BUSY) => {}
-                Ok(ACKNOWLEDGED) if outbox.queue.acknowledge() => self.wake_task(outbox),
+                Ok(ACKNOWLEDGED) if outbox.queue.acknowledge() => {}
                 _ if outbox.is_closed => return outbox.broken.take().unwrap_or(LinkEnd::Stopped),
                 _ => return reply.map_or_else(LinkEnd::from, |_| LinkEnd::UnexpectedData),
             }
-            self.silence.send_replace(0);
+            self.record_reply(&mut outbox);
+            self.wake_task(outbox);
         }
     }
 
-    /// Requests acknowledgements periodically, and counts the checks at which one is missing.
-    async fn check_replies(&self, epoch: Instant) -> LinkEnd {
+    fn record_reply(&self, outbox: &mut Outbox) {
+        if outbox.checks.replied() {
+            self.is_stalled.send_replace(false);
+            self.deadline_changed.notify_one();
+        }
+    }
+
+    /// Requests an acknowledgement, and counts it as missing until it arrives.
+    fn check(&self, outbox: &mut Outbox, now: Instant) {
+        outbox.queue.request_acknowledgement();
+        outbox.checks.checked(outbox.queue.awaits_acknowledgement(), now);
+        if outbox.checks.is_stalled() {
+            self.is_stalled.send_replace(true);
+        }
+    }
+
+    /// Performs the checks that no sender performs.
+    async fn check_replies(&self) -> LinkEnd {
         loop {
-            tokio::time::sleep_until(next_check(epoch, Instant::now())).await;
-            let mut outbox = self.outbox.lock();
-            outbox.queue.request_acknowledgement();
-            if outbox.queue.awaits_acknowledgement() {
-                self.silence.send_modify(|checks| *checks = checks.saturating_add(1));
+            let Some(deadline) = self.outbox.lock().checks.deadline() else {
+                self.deadline_changed.notified().await;
+                continue;
+            };
+            let _ = timeout_at(deadline, self.deadline_changed.notified()).await;
+            let (mut outbox, now) = (self.outbox.lock(), Instant::now());
+            if outbox.checks.deadline() > Some(now) {
+                continue;
             }
-            if outbox.is_closed && outbox.queue.queued() == 0 && *self.silence.borrow() >= STALL_CHECKS {
+            self.check(&mut outbox, now);
+            if outbox.queue.queued() == 0 && !outbox.queue.awaits_acknowledgement() {
+                outbox.checks.stop();
+            }
+            if outbox.is_closed && outbox.queue.queued() == 0 && outbox.checks.is_stalled() {
                 return outbox.broken.take().unwrap_or(LinkEnd::Stopped);
             }
             self.wake_task(outbox);
         }
     }
-}
-
-/// Returns the multiple of [`CHECK_INTERVAL`] after `epoch` that is nearest to one interval from now. All links are
-/// therefore checked in one wake-up of the thread.
-fn next_check(epoch: Instant, now: Instant) -> Instant {
-    let latest = now + CHECK_INTERVAL * 3 / 2;
-    let excess = latest.duration_since(epoch).as_nanos() % CHECK_INTERVAL.as_nanos();
-    latest - Duration::from_nanos(excess as u64)
 }
 
 impl From<ReadError> for LinkEnd {
@@ -429,26 +452,26 @@ impl LinkQueue {
             outbox.connections += 1;
             outbox.writer =
                 Some(LinkWriter { socket, mac, bytes: Vec::new(), connection: outbox.connections });
+            self.link.record_reply(&mut outbox);
         }
-        self.link.silence.send_replace(0);
         tokio::select! {
             biased;
             () = self.link.overflow.notified() => LinkEnd::Overflow,
             end = self.link.read_replies(reader, theirs) => end,
-            end = self.link.check_replies(self.links.epoch) => end,
+            end = self.link.check_replies() => end,
             end = self.link.write_rest() => end,
         }
     }
 
     /// Runs `work` whenever the connection stalls, and cancels it when the connection recovers, until it completes.
     pub async fn while_stalled<T>(&self, work: impl AsyncFn() -> T) -> T {
-        let mut silence = self.link.silence.subscribe();
+        let mut is_stalled = self.link.is_stalled.subscribe();
         loop {
             // Waiting cannot fail, because the link owns the sender.
-            drop(silence.wait_for(|&checks| checks >= STALL_CHECKS).await);
+            drop(is_stalled.wait_for(|&is_stalled| is_stalled).await);
             tokio::select! {
                 biased;
-                _ = silence.wait_for(|&checks| checks < STALL_CHECKS) => {}
+                _ = is_stalled.wait_for(|&is_stalled| !is_stalled) => {}
                 done = work() => return done,
             }
         }
@@ -666,12 +689,5 @@ mod tests {
         );
         let _next = links.open(NODE, VERSION);
         assert!(matches!(timeout(TEST_TIMEOUT, task).await, Ok(LinkEnd::Stopped)));
-    }
-
-    #[test]
-    fn checks_fall_on_common_times_and_a_late_one_is_not_repeated_at_once() {
-        let epoch = Instant::now();
-        let next_ms = |now_ms| (next_check(epoch, epoch + Duration::from_millis(now_ms)) - epoch).as_millis();
-        assert_eq!([0, 99, 100, 201, 399].map(next_ms), [200, 200, 400, 400, 600]);
     }
 }

@@ -21,7 +21,6 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 
 pub use args::{Action, FailoverArgs, PidFile, ServerPid};
 
-use super::random::Random;
 use super::{BenchError, Outcome, Result, report};
 use checker::Checker;
 use outcome::{Event, Failover, Observed};
@@ -62,8 +61,15 @@ async fn measure(args: &FailoverArgs) -> Result<Failover> {
     for number in 0..servers.len() * args.clients as usize {
         writers.push(Writer::new(plan.clone(), number, number % servers.len()));
     }
-    let mut run =
-        Run { args, plan, servers, checker, writers, random: Random::new(args.seed), events: Vec::new() };
+    let mut run = Run {
+        args,
+        plan,
+        servers,
+        checker,
+        writers,
+        random: fastrand::Rng::with_seed(args.seed),
+        events: Vec::new(),
+    };
     for round in 1..=args.rounds {
         run.round(round).await?;
     }
@@ -85,7 +91,7 @@ struct Run<'a> {
     checker: Checker,
     /// Empty while the writers run as tasks.
     writers: Vec<Writer>,
-    random: Random,
+    random: fastrand::Rng,
     events: Vec<Event>,
 }
 
@@ -93,7 +99,7 @@ impl Run<'_> {
     async fn round(&mut self, round: u32) -> Result<()> {
         let every: Vec<Option<usize>> = match self.args.action {
             Action::KillLeader | Action::StopLeader => vec![Some(self.servers.leader(RECOVERY_LIMIT).await?)],
-            Action::KillRandom => vec![Some(self.random.below(self.servers.len() as u32) as usize)],
+            Action::KillRandom => vec![Some(self.random.usize(..self.servers.len()))],
             Action::RestartEach => (0..self.servers.len()).map(Some).collect(),
             Action::KillAll => vec![None],
         };
@@ -167,7 +173,7 @@ impl Run<'_> {
         stop: &Rc<Cell<bool>>,
     ) -> JoinHandle<Result<Checked>> {
         let (plan, stop) = (self.plan.clone(), stop.clone());
-        let (depth, seed) = (self.args.check_order.unwrap_or(1) as usize, self.random.below_u64(u64::MAX));
+        let (depth, seed) = (self.args.check_order.unwrap_or(1) as usize, self.random.u64(..));
         spawn_local(async move { pipeline::check(&plan, home, parent, (depth, seed), |_| stop.get()).await })
     }
 

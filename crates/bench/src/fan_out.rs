@@ -13,9 +13,9 @@ use serde::Serialize;
 use super::args::TargetArgs;
 use super::fleet::{Fleet, Handler, REPLY_TIMEOUT};
 use super::process::{ThreadUsageSample, UsageSample};
-use super::random::value;
 use super::report::{Latency, Report, distribution, latency, new_histogram, write_latency};
 use super::verdict::{Generator, Verdict, find_bottleneck};
+use super::znodes::value;
 use super::{BenchError, Outcome, Result, paths, report, sessions, znodes};
 use ostler_cli::Progress;
 

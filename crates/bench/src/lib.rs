@@ -20,7 +20,6 @@ mod fleet;
 mod memory;
 mod paths;
 mod process;
-mod random;
 mod report;
 mod restart;
 mod sessions;

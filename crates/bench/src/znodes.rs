@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::args::TargetArgs;
 use super::bulk::{self, Job};
-use super::random::value;
 use super::target::Target;
 use super::{BenchError, Result, paths};
 
@@ -202,4 +201,11 @@ async fn read_root(client: &Client, root: &str) -> Result<Option<Option<Shape>>>
         Err(Error::Server(ErrorCode::NoNode)) => Ok(None),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Data of `len` bytes that does not compress.
+pub(super) fn value(len: u32) -> Vec<u8> {
+    let mut value = vec![0; len as usize];
+    fastrand::Rng::with_seed(0).fill(&mut value);
+    value
 }

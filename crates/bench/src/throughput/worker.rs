@@ -18,7 +18,6 @@ use super::schedule::Schedule;
 use super::workload::{History, Sent, Workload};
 use crate::fleet::{Fleet, Handler, REPLY_TIMEOUT};
 use crate::process::ThreadUsageSample;
-use crate::random::Random;
 use crate::report::new_histogram;
 use crate::verdict::Generator;
 use crate::{BenchError, Result, minimize_timer_slack, paths};
@@ -134,7 +133,7 @@ pub(super) struct Worker<'a> {
     args: &'a ThroughputArgs,
     shared: &'a Shared,
     workload: Workload,
-    random: Random,
+    random: fastrand::Rng,
     first_session: u32,
     sessions: Vec<Session>,
     /// Time of the last batch; close enough to that of each of its requests.
@@ -185,7 +184,7 @@ impl<'a> Worker<'a> {
             args,
             shared,
             workload,
-            random: Random::new(u64::from(sessions.start)),
+            random: fastrand::Rng::with_seed(u64::from(sessions.start)),
             first_session: sessions.start,
             sessions: sessions
                 .clone()

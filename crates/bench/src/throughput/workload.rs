@@ -11,8 +11,7 @@ use super::args::{CreateIn, LoadArgs};
 use super::mix::Operation;
 use super::profile::{Op, Profile};
 use crate::paths::{self, CREATED_DIGITS, SEQUENCE_DIGITS, SESSION_DIGITS, ZNODE_DIGITS};
-use crate::random::{Random, value};
-use crate::znodes::{Listed, Shape};
+use crate::znodes::{Listed, Shape, value};
 
 /// A frame for every request of a profile.
 pub(super) struct Workload {
@@ -121,10 +120,10 @@ impl Workload {
         xid: i32,
         session: u32,
         history: &mut History,
-        random: &mut Random,
+        random: &mut fastrand::Rng,
         out: &mut Vec<u8>,
     ) -> Sent {
-        let weights = match history.last_was_read.filter(|_| self.burst > 1 && random.below(self.burst) > 0) {
+        let weights = match history.last_was_read.filter(|_| self.burst > 1 && random.u32(..self.burst) > 0) {
             Some(true) => &self.reads,
             Some(false) => &self.writes,
             None => &self.all,
@@ -138,7 +137,7 @@ impl Workload {
         let frame = &mut out[start..];
         frame[4..8].copy_from_slice(&xid.to_be_bytes());
         // A multi uses consecutive znodes, so that no two operations have the same one unless there are too few.
-        let drawn = random.below(self.shape.znodes);
+        let drawn = random.u32(..self.shape.znodes);
         for (slot, position) in template.slots.iter().zip(drawn..) {
             self.fill(&mut frame[..slot.end], slot.target, position, session, history);
         }
@@ -199,11 +198,11 @@ impl Weights {
         self.0.last().map_or(0, |&(sum, _)| sum)
     }
 
-    fn draw(&self, random: &mut Random) -> usize {
+    fn draw(&self, random: &mut fastrand::Rng) -> usize {
         if let [(_, only)] = self.0[..] {
             return only;
         }
-        let number = random.below_u64(self.total());
+        let number = random.u64(..self.total());
         self.0[self.0.partition_point(|&(sum, _)| sum <= number)].1
     }
 }
@@ -337,8 +336,9 @@ mod tests {
         let mut out = Vec::new();
         let mut history =
             History { created: 42, persistent: [40].into(), ephemeral: [41].into(), last_was_read: None };
-        let seed = (0..).find(|&seed| Random::new(seed).below(workload.shape.znodes) == 42).unwrap();
-        workload.append(9, 17, &mut history, &mut Random::new(seed), &mut out);
+        let seed =
+            (0..).find(|&seed| fastrand::Rng::with_seed(seed).u32(..workload.shape.znodes) == 42).unwrap();
+        workload.append(9, 17, &mut history, &mut fastrand::Rng::with_seed(seed), &mut out);
         let (header, body) = RequestHeader::decode(&out[4..]).unwrap();
         assert_eq!(header.xid, Xid(9));
         let op = OpCode::from_code(header.op).unwrap();
@@ -360,7 +360,7 @@ mod tests {
 
     /// Returns 10,000 requests of one session, each with its length.
     fn sample(workload: &Workload) -> Vec<(Operation, usize)> {
-        let (mut history, mut random) = (History::default(), Random::new(1));
+        let (mut history, mut random) = (History::default(), fastrand::Rng::with_seed(1));
         let next = |xid| {
             let mut out = Vec::new();
             (workload.append(xid, 0, &mut history, &mut random, &mut out).operation, out.len())

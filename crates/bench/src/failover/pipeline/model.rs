@@ -11,8 +11,6 @@ use ostler_types::{CreateMode, ErrorCode, EventType, Stat, Zxid, open_acl};
 use ostler_wire::multi::{OpResult, ReadOp, WriteOp};
 use ostler_wire::{AclEntry, Create, CreateForm, Request, Response};
 
-use crate::random::Random;
-
 /// Few enough that a pipeline has many reads and writes of each.
 const CHILDREN: u32 = 4;
 /// Numbers are padded to this many different lengths, so that a Stat also identifies the write.
@@ -51,7 +49,7 @@ struct InFlight {
 /// The model of one session, across its connections.
 pub(super) struct Model {
     parent: String,
-    random: Random,
+    random: fastrand::Rng,
     /// The state after all requests sent, and after those answered.
     sent: State,
     answered: State,
@@ -68,7 +66,7 @@ impl Model {
     pub(super) fn new(parent: String, seed: u64) -> Model {
         Model {
             parent,
-            random: Random::new(seed),
+            random: fastrand::Rng::with_seed(seed),
             sent: State::default(),
             answered: State::default(),
             data_watches: Default::default(),
@@ -89,10 +87,10 @@ impl Model {
         self.next_number += 1;
         *buffer = format!("{number:0width$}", width = (number % LENGTHS) as usize);
         let mut entry = InFlight { number, expected: Vec::new(), events: Vec::new(), state: None };
-        let child = self.random.below(CHILDREN) as usize;
-        let (path, watch) = (self.path(child).into(), self.random.below(2) == 0);
+        let child = self.random.u32(..CHILDREN) as usize;
+        let (path, watch) = (self.path(child).into(), self.random.bool());
         let exists = self.sent.children[child].is_some();
-        let request = match self.random.below(16) {
+        let request = match self.random.u32(..16) {
             0..3 => {
                 entry.expected = self.sent.get(child);
                 // Unlike exists, getData sets no watch on a missing znode.
@@ -139,7 +137,7 @@ impl Model {
         let path = self.path(child);
         let (kind, version) = match &self.sent.children[child] {
             None => (EventType::NodeCreated, Some(0)),
-            Some(_) if self.random.below(4) == 0 => (EventType::NodeDeleted, None),
+            Some(_) if self.random.u32(..4) == 0 => (EventType::NodeDeleted, None),
             Some((_, version)) => (EventType::NodeDataChanged, Some(version + 1)),
         };
         self.sent.children[child] = version.map(|version| (data.to_owned(), version));

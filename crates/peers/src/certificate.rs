@@ -9,9 +9,8 @@ use ostler_types::ServerId;
 use tokio::time::timeout;
 
 use crate::hello::{Refusal, RefusalCode};
-use crate::log_throttle::Subject;
 use crate::membership::PeerAddress;
-use crate::shared::Shared;
+use crate::shared::{Shared, Subject};
 use crate::socket::{Stream, resolve_host};
 use crate::tls::TlsHandshaker;
 

@@ -17,9 +17,8 @@ use crate::frame::FrameReader;
 use crate::handshake::{self, Answer, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Purpose, Refusal, RefusalCode};
 use crate::links::{LinkEnd, LinkQueue, LinkedPeer};
-use crate::log_throttle::Subject;
 use crate::proof::{self, Mac, Transcript};
-use crate::shared::Shared;
+use crate::shared::{Shared, Subject};
 use crate::socket::{self, Stream};
 use crate::{PeerEvent, PeerStatus, PeerTarget, certificate, tls};
 

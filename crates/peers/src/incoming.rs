@@ -17,10 +17,9 @@ use crate::frame::{BadLinkFrame, FrameReader, ReadError};
 use crate::handshake::{self, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
 use crate::link_reader::LinkReader;
-use crate::log_throttle::Subject;
 use crate::proof::{self, Mac, Transcript};
 use crate::request_connection::RequestConnection;
-use crate::shared::Shared;
+use crate::shared::{Shared, Subject};
 use crate::socket::{self, Stream};
 use crate::{PeerEvent, PeerStatus, certificate, request, snapshot_transfer, tls};
 

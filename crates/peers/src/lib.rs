@@ -30,7 +30,6 @@ mod link_frame;
 mod link_reader;
 mod links;
 mod listeners;
-mod log_throttle;
 mod membership;
 mod proof;
 mod reassembly;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ostler_platform::bandwidth_limit::BandwidthLimit;
+use ostler_platform::log_throttle::LogThrottle;
 use ostler_storage::SnapshotStore;
 use ostler_types::ServerId;
 use tokio::sync::{Notify, Semaphore};
@@ -16,7 +17,6 @@ use tokio::task::spawn_local;
 use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
 use crate::inbound_links::InboundLinks;
 use crate::links::Links;
-use crate::log_throttle::{LogThrottle, Subject};
 use crate::request_connection::RequestConnection;
 use crate::resolver::Resolver;
 use crate::secret::Secret;
@@ -34,6 +34,21 @@ const AGREE_INTERVAL: Duration = Duration::from_millis(250);
 /// Grace period after agreeing on a secret. Members re-establish their links within it; the remaining unauthenticated
 /// links are then closed.
 const UNAUTHENTICATED_GRACE: Duration = Duration::from_secs(10);
+
+/// The subject of a logged problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Subject {
+    /// Frames for a server.
+    To(ServerId),
+    /// Frames from a server.
+    From(ServerId),
+    /// A snapshot from a server.
+    Snapshot(ServerId),
+    /// The certificate of a server.
+    Certificate(ServerId),
+    /// The local listener.
+    Listener,
+}
 
 /// Handler for requests. Runs on a blocking thread, and may be called concurrently.
 pub type Answering = dyn Fn(Bytes) -> Vec<u8> + Send + Sync;
@@ -54,7 +69,7 @@ pub struct Shared {
     pub connected: RefCell<InboundLinks>,
     /// [`UNAUTHENTICATED_GRACE`], except in tests.
     pub(crate) unauthenticated_grace: Duration,
-    log_throttle: RefCell<LogThrottle>,
+    log_throttle: RefCell<LogThrottle<Subject>>,
     /// Wakes a server's dialer from its backoff.
     pub(crate) dialer_wakers: RefCell<HashMap<ServerId, Rc<Notify>>>,
     /// The snapshots that other servers may fetch.

@@ -39,9 +39,8 @@ use crate::dialer::connect_to_any;
 use crate::frame::{FrameReader, ReadError, write_frame};
 use crate::hello::Purpose;
 use crate::link_frame::ACKNOWLEDGED;
-use crate::log_throttle::Subject;
 use crate::proof::Mac;
-use crate::shared::Shared;
+use crate::shared::{Shared, Subject};
 use crate::window::{MAX_WINDOW_BYTES, Window};
 use crate::{FetchError, PeerEvent, PeerTarget};
 

@@ -6,6 +6,7 @@ pub mod bandwidth_limit;
 pub mod clock;
 pub mod listen;
 pub mod log_rate_limit;
+pub mod log_throttle;
 pub mod logging;
 pub mod open_files;
 pub mod process;

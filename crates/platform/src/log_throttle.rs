@@ -1,9 +1,8 @@
 //! Suppresses repeated log lines: each cause is logged once, and then once a minute while it lasts.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::time::{Duration, Instant};
-
-use ostler_types::ServerId;
 
 /// Interval at which a persistent cause is logged again.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
@@ -12,25 +11,15 @@ const STABLE: Duration = Duration::from_secs(5);
 /// Maximum number of tracked causes. An unauthenticated peer could generate any number.
 const MAX_CAUSES: usize = 1024;
 
-/// The subject of a logged problem.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Subject {
-    /// Frames for a server.
-    To(ServerId),
-    /// Frames from a server.
-    From(ServerId),
-    /// A snapshot from a server.
-    Snapshot(ServerId),
-    /// The certificate of a server.
-    Certificate(ServerId),
-    /// The local listener.
-    Listener,
+/// The causes that were logged, and when. `S` is the subject of a problem, such as a peer.
+pub struct LogThrottle<S> {
+    logged: HashMap<(S, String), LoggedCause>,
 }
 
-/// The causes that were logged, and when.
-#[derive(Default)]
-pub(crate) struct LogThrottle {
-    logged: HashMap<(Subject, String), LoggedCause>,
+impl<S> Default for LogThrottle<S> {
+    fn default() -> Self {
+        LogThrottle { logged: HashMap::new() }
+    }
 }
 
 struct LoggedCause {
@@ -41,13 +30,13 @@ struct LoggedCause {
     resolved_at: Option<Instant>,
 }
 
-impl LogThrottle {
+impl<S: Eq + Hash> LogThrottle<S> {
     /// Returns whether to log `cause` now. `cause` must not contain details that differ between occurrences.
-    pub fn is_due(&mut self, subject: Subject, cause: &str) -> bool {
+    pub fn is_due(&mut self, subject: S, cause: &str) -> bool {
         self.is_due_at(subject, cause, Instant::now())
     }
 
-    fn is_due_at(&mut self, subject: Subject, cause: &str, now: Instant) -> bool {
+    fn is_due_at(&mut self, subject: S, cause: &str, now: Instant) -> bool {
         let key = (subject, cause.to_owned());
         if let Some(logged) = self.logged.get_mut(&key) {
             let was_stable = logged.resolved_at.is_some_and(|since| now.duration_since(since) >= STABLE);
@@ -66,11 +55,11 @@ impl LogThrottle {
     }
 
     /// Marks all causes of this subject as resolved. Returns whether the recovery should be logged.
-    pub fn resolve(&mut self, subject: Subject) -> bool {
+    pub fn resolve(&mut self, subject: S) -> bool {
         self.resolve_at(subject, Instant::now())
     }
 
-    fn resolve_at(&mut self, subject: Subject, now: Instant) -> bool {
+    fn resolve_at(&mut self, subject: S, now: Instant) -> bool {
         let mut open = false;
         for (_, logged) in self.logged.iter_mut().filter(|((other, _), _)| *other == subject) {
             open |= std::mem::take(&mut logged.open);
@@ -91,13 +80,13 @@ mod tests {
         let mut due = |subject, cause, seconds| {
             log_throttle.is_due_at(subject, cause, start + Duration::from_secs(seconds))
         };
-        assert!(due(Subject::To(1.into()), "refused", 0));
-        assert!(!due(Subject::To(1.into()), "refused", 59));
-        assert!(due(Subject::To(1.into()), "timed out", 0));
-        assert!(due(Subject::From(1.into()), "refused", 0));
-        assert!(due(Subject::To(1.into()), "refused", 60));
-        assert!(log_throttle.resolve_at(Subject::To(1.into()), start));
-        assert!(!log_throttle.resolve_at(Subject::To(1.into()), start));
+        assert!(due(1, "refused", 0));
+        assert!(!due(1, "refused", 59));
+        assert!(due(1, "timed out", 0));
+        assert!(due(2, "refused", 0));
+        assert!(due(1, "refused", 60));
+        assert!(log_throttle.resolve_at(1, start));
+        assert!(!log_throttle.resolve_at(1, start));
     }
 
     #[test]
@@ -105,18 +94,12 @@ mod tests {
         let mut log_throttle = LogThrottle::default();
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
-        assert!(log_throttle.is_due_at(Subject::To(1.into()), "lost", start));
-        assert!(log_throttle.resolve_at(Subject::To(1.into()), at(100)));
-        assert!(!log_throttle.is_due_at(Subject::To(1.into()), "lost", at(200)));
-        assert!(
-            !log_throttle.resolve_at(Subject::To(1.into()), at(300)),
-            "nothing was told since the last time"
-        );
-        assert!(
-            log_throttle.is_due_at(Subject::To(1.into()), "lost", at(5_300)),
-            "all was well for five seconds"
-        );
-        assert!(log_throttle.resolve_at(Subject::To(1.into()), at(5_400)));
+        assert!(log_throttle.is_due_at(1, "lost", start));
+        assert!(log_throttle.resolve_at(1, at(100)));
+        assert!(!log_throttle.is_due_at(1, "lost", at(200)));
+        assert!(!log_throttle.resolve_at(1, at(300)), "nothing was told since the last time");
+        assert!(log_throttle.is_due_at(1, "lost", at(5_300)), "all was well for five seconds");
+        assert!(log_throttle.resolve_at(1, at(5_400)));
     }
 
     #[test]
@@ -124,10 +107,10 @@ mod tests {
         let mut log_throttle = LogThrottle::default();
         let start = Instant::now();
         for n in 0..2 * MAX_CAUSES {
-            log_throttle.is_due_at(Subject::Listener, &n.to_string(), start);
+            log_throttle.is_due_at(0, &n.to_string(), start);
         }
         assert_eq!(log_throttle.logged.len(), MAX_CAUSES);
-        assert!(log_throttle.is_due_at(Subject::To(1.into()), "later", start + REPEAT_INTERVAL));
+        assert!(log_throttle.is_due_at(1, "later", start + REPEAT_INTERVAL));
         assert_eq!(log_throttle.logged.len(), 1);
     }
 }

@@ -1,6 +1,5 @@
 //! Log lines about sessions and connections, with the same keys everywhere.
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
 
 use ostler_datadir::recovery::PROGRESS_MS;
@@ -8,6 +7,7 @@ use ostler_engine::{
     ClosedConnection, ConnectionEnd, CoreNotice, ExpiryAlarm, Finding, LargePacket, SessionEnd,
 };
 use ostler_platform::log_rate_limit::{self, Line};
+use ostler_platform::log_throttle::LogThrottle;
 use ostler_sasl::Failure;
 use ostler_tree::{EndCause, QuotaExceeded};
 use ostler_types::time::{Millis, MonoTime};
@@ -177,41 +177,13 @@ impl ReplayProgress {
 
 /// Rate limit for quota warnings over all paths; further ones are only counted.
 const OVER_QUOTA: Line = Line::event("a write exceeded a quota");
-/// Time between two lines about the same quota, milliseconds.
-const QUOTA_PAUSE_MS: Millis = Millis(60_000);
-/// Maximum number of quotas logged in that time.
-const MAX_QUOTAS: usize = 1_000;
 
-/// Logs writes that exceed a quota, at most once per path and minute.
-#[derive(Debug, Default)]
-pub(crate) struct QuotaLog {
-    /// Time at which each path was last logged.
-    logged_at: HashMap<Box<str>, MonoTime>,
-}
-
-impl QuotaLog {
-    pub fn exceeded(&mut self, all: &[QuotaExceeded], now: MonoTime) {
-        for QuotaExceeded { path, resource, hard, limit, value } in all {
-            if self.is_time_for(path, now) && log_rate_limit::due(OVER_QUOTA).is_some() {
-                tracing::warn!(%path, ?resource, hard, limit, value, "a write exceeded a quota");
-            }
+/// Logs writes that exceed a quota. `throttle` allows one line per path and minute.
+pub(crate) fn over_quota(all: &[QuotaExceeded], throttle: &mut LogThrottle<()>) {
+    for QuotaExceeded { path, resource, hard, limit, value } in all {
+        if throttle.is_due((), path) && log_rate_limit::due(OVER_QUOTA).is_some() {
+            tracing::warn!(%path, ?resource, hard, limit, value, "a write exceeded a quota");
         }
-    }
-
-    fn is_time_for(&mut self, path: &str, now: MonoTime) -> bool {
-        if let Some(&logged_at) = self.logged_at.get(path)
-            && now.since(logged_at) < QUOTA_PAUSE_MS
-        {
-            return false;
-        }
-        if self.logged_at.len() >= MAX_QUOTAS {
-            self.logged_at.retain(|_, &mut logged_at| now.since(logged_at) < QUOTA_PAUSE_MS);
-        }
-        if self.logged_at.len() >= MAX_QUOTAS {
-            return false;
-        }
-        self.logged_at.insert(path.into(), now);
-        true
     }
 }
 
@@ -279,20 +251,5 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
             tracing::warn!(%peer, session, why, silent_ms, oversized, "connection closed");
         }
         _ => tracing::debug!(%peer, session, why, silent_ms, oversized, "connection closed"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_quota_is_logged_once_a_minute_and_the_total_is_bounded() {
-        let mut log = QuotaLog::default();
-        let times = [0, 1, 59_999, 60_000, 60_001].map(|now| log.is_time_for("/a", MonoTime(now)));
-        assert_eq!(times, [true, false, false, true, false]);
-        let logged_at = (0..5_000).filter(|i| log.is_time_for(&format!("/n{i}"), MonoTime(60_001))).count();
-        assert_eq!(logged_at, MAX_QUOTAS - 1);
-        assert!(log.is_time_for("/b", MonoTime(120_001)));
     }
 }

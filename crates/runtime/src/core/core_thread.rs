@@ -16,6 +16,7 @@ use ostler_engine::{
 use ostler_node::{CoreSchedule, LogPurge, SnapshotRequest, ticket_from};
 use ostler_peers::{Delivery, PeerEvent, PeerStatus, Peers, Sent};
 use ostler_platform::clock;
+use ostler_platform::log_throttle::LogThrottle;
 use ostler_replication::{LogRead, LogReadOutcome, SnapshotOffer};
 use ostler_storage::SnapshotStore;
 use ostler_tree::EndCause;
@@ -32,7 +33,7 @@ use crate::disk::membership_writer::MembershipWatch;
 use crate::disk::snapshots::SnapshotJob;
 use crate::limits::admission::ResourceLimits;
 use crate::messages::{CoreEvent, DownloadEvent, SnapshotRequester, WorkerHandle};
-use crate::session_log::{self, QuotaLog};
+use crate::session_log;
 use crate::stats::{CoreStats, EntryTimer};
 
 /// Timeout for the leadership transfer of a stopping leader.
@@ -120,7 +121,7 @@ pub struct CoreThread {
     servers: BTreeMap<NodeId, ServerId>,
     /// The links that have been reported to the core as up, by node.
     links: BTreeMap<NodeId, u64>,
-    quota_log: QuotaLog,
+    quota_log: LogThrottle<()>,
     rejoin: Rejoin,
 }
 
@@ -184,7 +185,7 @@ impl CoreThread {
             failed_snapshots: 0,
             servers: BTreeMap::new(),
             links: BTreeMap::new(),
-            quota_log: QuotaLog::default(),
+            quota_log: LogThrottle::default(),
             rejoin,
         }
     }
@@ -531,7 +532,7 @@ impl CoreThread {
         }
         let over_quota = self.core.take_over_quota();
         if !over_quota.is_empty() && self.core.is_serving() {
-            self.quota_log.exceeded(&over_quota, now);
+            session_log::over_quota(&over_quota, &mut self.quota_log);
             let state = self.state.read();
             let refusals = over_quota.iter().filter(|quota| quota.hard && state.enforces_quota(&quota.path));
             self.stats.count_quota_refusals(refusals);

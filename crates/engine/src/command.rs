@@ -2,6 +2,8 @@
 //!
 //! A client's write is stored as the request bytes that the client sent.
 
+mod key;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ use ostler_wire::{Create, DecodeError, Limits, OpCode, Request};
 
 use crate::Evidence;
 use crate::operation::{to_keeper_operation, to_operation};
-use crate::pending::Key;
+pub(crate) use key::Key;
 
 /// An upper bound for the bytes of a write besides its identities and its body.
 const MAX_WRITE_HEAD_BYTES: usize = 40;

@@ -32,7 +32,7 @@ use crate::command::CommandBuffer;
 use crate::deadlines::Deadlines;
 use crate::evidence::Findings;
 use crate::sender_clock::SenderClock;
-use crate::silence::{DetachedSession, Silences, SilentSession};
+use crate::silence::{DetachedSession, INTERRUPTED_MS, Silences, SilentSession};
 use crate::stalls::{Stall, StallDetector};
 use alarm::Alarm;
 pub use alarm::ExpiryAlarm;
@@ -47,8 +47,6 @@ const LONG_STALL_MS: Millis = Millis(1_000);
 const ROUND_EXPIRIES: usize = 128;
 /// Maximum number of sessions checked per round. All sessions that a new leader inherits become due at the same time.
 const ROUND_CHECKS: usize = 1024;
-/// A server's reports count as interrupted after this gap, which is five report intervals.
-pub(crate) const INTERRUPTED_MS: Millis = Millis(500);
 /// A session whose server is not reporting is checked this many times per timeout, because a report may bring its
 /// deadline forward.
 const PROVISIONAL_CHECKS: u64 = 16;

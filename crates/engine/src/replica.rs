@@ -27,10 +27,10 @@ use ostler_types::{AuthId, Generation, LogIndex, ServerId, SessionId, Slot, Term
 use crate::apply_guard::{ApplyGuard, BetweenSteps};
 use crate::audit::Audit;
 use crate::batch::Batch;
-use crate::command::{AuthCache, CommandBuffer, DecodedCommand, LoggedRequest, ProgramAnnouncement};
+use crate::command::{AuthCache, CommandBuffer, DecodedCommand, Key, LoggedRequest, ProgramAnnouncement};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
-use crate::pending::{Key, Pending, Waiter};
+use crate::pending::{Pending, Waiter};
 use crate::reply;
 use crate::silence::SilenceTracker;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};

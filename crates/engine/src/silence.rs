@@ -15,10 +15,12 @@ use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot, Term};
 
-use crate::expiry::INTERRUPTED_MS;
 pub use detached::DetachedSession;
 use detached::DetachedSessions;
 pub(crate) use detached::Recipients;
+
+/// A server's reports count as interrupted after this gap, which is five report intervals.
+pub(crate) const INTERRUPTED_MS: Millis = Millis(500);
 
 /// One server's measurements, for the leader of `term`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,8 +6,11 @@ use std::path::Path;
 use super::{code, crate_directory, files, has_word, read};
 
 /// Crates whose top-level modules form no import cycle.
-const LAYERED: [&str; 9] =
-    ["move", "platform", "backup", "config", "peers", "datadir", "runtime", "admin", "server"];
+const LAYERED: [&str; 10] =
+    ["engine", "move", "platform", "backup", "config", "peers", "datadir", "runtime", "admin", "server"];
+/// Imports that still close a cycle: crate, importing module, imported module.
+const EXEMPT: [(&str, &str, &str); 3] =
+    [("engine", "command", "frontend"), ("engine", "inbox", "frontend"), ("engine", "replica", "frontend")];
 /// Stands for the items that `lib.rs` defines itself.
 const ROOT: &str = "lib";
 
@@ -55,8 +58,8 @@ fn imports(modules: &[(Vec<String>, String)]) -> Imports {
     let (reexports, root_code): (Vec<&str>, Vec<&str>) =
         root.split(';').partition(|statement| has_word(statement, "use") && !statement.contains("fn "));
     let owner = |name: &str| -> String {
-        let reexport = reexports.iter().find(|statement| has_word(statement, name));
-        let tree = reexport.and_then(|statement| statement.split_once("use ")).map(|(_, tree)| tree);
+        let mut trees = reexports.iter().filter_map(|statement| Some(statement.split_once("use ")?.1));
+        let tree = trees.find(|tree| has_word(tree, name));
         let module =
             tree.map(|tree| first_name(tree.trim_start_matches("self::").trim_start_matches("crate::")));
         top_level.get(name).copied().or(module).unwrap_or(ROOT).to_owned()
@@ -96,7 +99,11 @@ fn cyclic_part(mut imports: Imports) -> Imports {
 #[test]
 fn top_level_modules_form_no_import_cycle() {
     for name in LAYERED {
-        let imports = imports(&modules_of(name));
+        let mut imports = imports(&modules_of(name));
+        for (_, module, imported) in EXEMPT.into_iter().filter(|exempt| exempt.0 == name) {
+            let is_found = imports.get_mut(module).is_some_and(|all| all.remove(imported));
+            assert!(is_found, "`{module}` no longer imports `{imported}`: remove the exemption");
+        }
         assert!(imports.values().any(|imported| !imported.is_empty()), "no imports found in `{name}`");
         assert_eq!(cyclic_part(imports), Imports::new(), "import cycle in `{name}`");
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use divan::Bencher;
 use ostler_engine::{
     Admission, AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, ConnId, Core, CoreEffect, CoreSettings,
-    Effect, ExpirySettings, Frontend, FrontendId, FrontendSettings, FrontendStats, Inbox, Lease, Recorder,
-    Replica, ReplicaSettings, SharedState,
+    Effect, EnsembleView, ExpirySettings, Frontend, FrontendId, FrontendSettings, FrontendStats, Inbox,
+    Lease, Recorder, Replica, ReplicaSettings, SharedState,
 };
 use ostler_replication::{Nodes, Recovered, Replicator, Settings as ConsensusSettings};
 use ostler_testkit::cases::{Case, counted, prepared};
@@ -143,6 +143,7 @@ impl Server {
     fn new() -> Server {
         let state: SharedState = Arc::new(parking_lot::RwLock::new(State::with_index_seed(7)));
         let (inbox, lease) = (Arc::new(Inbox::default()), Arc::new(Lease::new(Millis(800))));
+        let ensemble = Arc::new(EnsembleView::default());
         let recorder = Arc::<Recorder>::default();
         let settings = FrontendSettings {
             server: 1.into(),
@@ -163,6 +164,7 @@ impl Server {
             children_at_once: CHILDREN_AT_ONCE,
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
             generate_secret: Box::new(|| [7; 16]),
+            ensemble: ensemble.clone(),
         };
         let stats = Arc::new(FrontendStats::default());
         let mut frontend = Frontend::new(FrontendId(0), settings, state.clone(), inbox.clone(), stats, NOW);
@@ -186,6 +188,7 @@ impl Server {
             is_standalone: false,
             queue_bytes: 64 << 20,
             expiry: ExpirySettings::default(),
+            ensemble,
         };
         let core = Core::new(settings, replicator, replica, lease, 1, NOW);
         let connection = frontend.open(([127, 0, 0, 1], 4000).into(), NOW);

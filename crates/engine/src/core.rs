@@ -46,7 +46,7 @@ use crate::leader::Leader;
 use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame, RECEIPTS_VERSION};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd, SlowCommands};
 use crate::stalls::StallDetector;
-use crate::{BetweenSteps, FrontendId, Lease};
+use crate::{BetweenSteps, EnsembleView, FrontendId, Lease};
 use agreement::Agreement;
 use clock::LogClock;
 use disk_space::DiskSpace;
@@ -86,6 +86,7 @@ pub struct CoreSettings {
     pub is_standalone: bool,
     /// Capacity of the send queue to each other server, in bytes.
     pub queue_bytes: usize,
+    pub ensemble: std::sync::Arc<EnsembleView>,
 }
 
 /// An action that the server must perform. Effects must be performed in order.
@@ -611,8 +612,12 @@ impl Core {
             PeerFrame::NotMember { index } => self.handle_not_member(index),
             PeerFrame::Time { wall_ms } => self.handle_clock_report(node, wall_ms, now),
             PeerFrame::Memory { is_short } => self.shortage.record_report(node, is_short, now),
-            PeerFrame::Usage(reports) => self.lease.sharing().meters.record_reports(node, reports, now),
-            PeerFrame::Watched(paths) => self.lease.sharing().fan_out.set_remote(node, paths, now),
+            PeerFrame::Usage(reports) => {
+                self.settings.ensemble.sharing().meters.record_reports(node, reports, now)
+            }
+            PeerFrame::Watched(paths) => {
+                self.settings.ensemble.sharing().fan_out.set_remote(node, paths, now)
+            }
             PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
             PeerFrame::Silences(silences) => self.handle_silences(node, &silences, now),
             PeerFrame::Detached { applied, sessions } => self.handle_detached(applied, &sessions, now),
@@ -1041,7 +1046,7 @@ impl Core {
     fn compare_software(&mut self) {
         let Nodes { voters, learners } = &self.membership;
         let mut linked = voters.iter().chain(learners).filter_map(|node| self.links.get(node));
-        self.lease.set_any_id_known(linked.all(|link| link.version >= ANY_ID_VERSION));
+        self.settings.ensemble.set_any_id_known(linked.all(|link| link.version >= ANY_ID_VERSION));
         self.raise_feature_level();
     }
 }

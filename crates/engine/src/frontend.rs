@@ -80,7 +80,7 @@ use crate::auth::AuthSettings;
 use crate::command::CommandBuffer;
 use crate::inbox::Inbox;
 use crate::replica::{FrontendRequests, Handshake};
-use crate::{ConnId, ConnToken, FrontendId, Lease, SharedState};
+use crate::{ConnId, ConnToken, EnsembleView, FrontendId, Lease, SharedState};
 use ostler_watches::{Modes, WatchTable};
 
 use barriers::Barriers;
@@ -135,6 +135,7 @@ pub struct FrontendSettings {
     pub admission: Arc<dyn Admission>,
     /// Limits how long sessions are served without contact with a quorum.
     pub lease: Arc<Lease>,
+    pub ensemble: Arc<EnsembleView>,
     /// The availability zone of this server, for ClickHouse Keeper clients that prefer nearby servers.
     pub availability_zone: Option<Box<str>>,
     /// Whether clients that allow it get read-only sessions while there is no quorum (`readonlymode.enabled`).
@@ -728,7 +729,7 @@ impl Frontend {
 
     /// Drains the inbox and serves the requests that this unblocks.
     fn resume(&mut self, now: MonoTime) {
-        self.settings.lease.sharing().fan_out.refresh(&mut self.shares.fan_out);
+        self.settings.ensemble.sharing().fan_out.refresh(&mut self.shares.fan_out);
         let state = self.state.clone();
         let state = state.read();
         self.drain_inbox(&state, now);

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use ostler_fairness::Sharing;
 use ostler_types::time::{Millis, MonoTime};
 
 /// Safety margin for the frontends' polling interval, so that a lease expires early rather than late.
@@ -15,8 +14,6 @@ const MARGIN_MS: Millis = Millis(20);
 /// leader, the start of its last confirmed round. A session with timeout T is served until contact + H. H is a third of
 /// T, but at most the sync limit, and at least one configured election timeout. So a read is at most H stale. No ended
 /// session is served: the sessions of a server that stops reporting survive for T after their lease.
-///
-/// The lease also carries the core's knowledge of the other servers' capabilities and load to the frontends.
 #[derive(Debug)]
 pub struct Lease {
     contact: AtomicU64,
@@ -27,11 +24,9 @@ pub struct Lease {
     is_quorum_stopped: AtomicBool,
     /// Multiplier of the election timeout while disks or other servers respond slowly.
     election_scale: AtomicU64,
-    is_any_id_known: AtomicBool,
     /// Whether the applied entries count this server among the voters or learners.
     is_node: AtomicBool,
     is_draining: AtomicBool,
-    sharing: Sharing,
 }
 
 /// The state of an established connection's lease.
@@ -58,17 +53,14 @@ impl Lease {
     /// Creates a lease without contact. `election_ms` is the maximum election timeout.
     pub fn new(election_ms: Millis) -> Lease {
         let (contact, election_scale) = (AtomicU64::new(0), AtomicU64::new(1));
-        let (is_any_id_known, is_node) = (AtomicBool::new(true), AtomicBool::new(true));
         Lease {
             contact,
             election_ms,
             sync_limit: DEFAULT_SYNC_LIMIT_MS,
             is_quorum_stopped: AtomicBool::new(false),
             election_scale,
-            is_any_id_known,
-            is_node,
+            is_node: AtomicBool::new(true),
             is_draining: AtomicBool::new(false),
-            sharing: Sharing::default(),
         }
     }
 
@@ -80,11 +72,6 @@ impl Lease {
     /// Creates the lease of a standalone server, which never expires.
     pub fn alone() -> Lease {
         Lease { contact: AtomicU64::new(ALONE.get()), ..Lease::new(Millis::ZERO) }
-    }
-
-    /// The load of clients and tenants.
-    pub fn sharing(&self) -> &Sharing {
-        &self.sharing
     }
 
     /// Whether this server is the only one, so that its applied state is always the newest.
@@ -191,15 +178,6 @@ impl Lease {
             && now + MARGIN_MS >= contact.max(started_at).saturating_add(self.longest_failover().max(CUT_OFF_MS))
     }
 
-    /// Whether every participating server is believed to support server ids outside 1 to 254.
-    pub(crate) fn is_any_id_known(&self) -> bool {
-        self.is_any_id_known.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_any_id_known(&self, is_known: bool) {
-        self.is_any_id_known.store(is_known, Ordering::Relaxed);
-    }
-
     pub(crate) fn set_node(&self, is_node: bool) {
         self.is_node.store(is_node, Ordering::Relaxed);
     }
@@ -303,13 +281,5 @@ mod tests {
         assert!(lease.is_alone() && lease.holds(1, MonoTime::MAX - Millis(1)));
         lease.set_alone(false, MonoTime(7));
         assert!(!lease.is_alone() && lease.contact() == MonoTime(7));
-    }
-
-    #[test]
-    fn any_server_id_is_allowed_until_an_older_server_is_seen() {
-        let lease = Lease::new(Millis(800));
-        assert!(lease.is_any_id_known());
-        lease.set_any_id_known(false);
-        assert!(!lease.is_any_id_known());
     }
 }

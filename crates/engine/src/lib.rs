@@ -21,6 +21,7 @@ mod cleaner;
 mod command;
 mod core;
 mod deadlines;
+mod ensemble_view;
 mod evidence;
 mod expiry;
 mod frontend;
@@ -46,6 +47,7 @@ pub use batch::{ProposalSizes, Proposals};
 pub use cleaner::CleanerSettings;
 pub use command::{CommandError, membership_context, parse_membership_context};
 pub use core::{Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Persist, SpaceElsewhere};
+pub use ensemble_view::EnsembleView;
 pub use evidence::SessionEvidence;
 pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use frontend::{

@@ -142,6 +142,7 @@ mod tests {
             own_members: Default::default(),
             is_standalone: true,
             queue_bytes: 0,
+            ensemble: Arc::default(),
         };
         Core::new(settings, replicator, replica, Arc::new(Lease::new(Millis(800))), 1, START_MS)
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ostler_engine::{
-    AuthSettings, CleanerSettings, Core, CoreSettings, Frontend, FrontendId, FrontendRequests,
+    AuthSettings, CleanerSettings, Core, CoreSettings, EnsembleView, Frontend, FrontendId, FrontendRequests,
     FrontendSettings, FrontendStats, Inbox, Lease, ProxySupport, Recorder, RecorderSettings, Replica,
     ReplicaSettings, SharedState,
 };
@@ -399,6 +399,7 @@ impl Server {
         state.write().set_history_limits(self.bounds.history);
         let proxy_support = ProxySupport::new(CLUSTER, None);
         let lease = Arc::new(Lease::new(self.lease_ms));
+        let ensemble = Arc::new(EnsembleView::default());
         let recorder =
             Arc::new(Recorder::new(RecorderSettings { server: self.id.into(), ..self.bounds.recorder }));
         if let Some((_, saved)) = self.saved_records.as_ref().filter(|(node, _)| *node == self.node) {
@@ -408,8 +409,14 @@ impl Server {
         let (mut workers, mut inboxes) = (Vec::new(), Vec::new());
         for number in 0..frontends {
             let inbox = Arc::new(Inbox::default());
-            let settings =
-                self.frontend_settings(max_frame, gate.clone(), lease.clone(), recorder.clone(), random);
+            let settings = self.frontend_settings(
+                max_frame,
+                gate.clone(),
+                lease.clone(),
+                ensemble.clone(),
+                recorder.clone(),
+                random,
+            );
             let stats = Arc::new(FrontendStats::default());
             let id = FrontendId(number as u16);
             workers.push(Worker {
@@ -439,6 +446,7 @@ impl Server {
             own_members: BTreeMap::new(),
             is_standalone: false,
             queue_bytes,
+            ensemble,
         };
         let core = Core::new(settings, replicator, replica, lease.clone(), frontends, now);
         self.process = Some(Process {
@@ -512,6 +520,7 @@ impl Server {
         max_frame: usize,
         gate: Arc<AdmissionGate>,
         lease: Arc<Lease>,
+        ensemble: Arc<EnsembleView>,
         recorder: Arc<Recorder>,
         random: &mut Random,
     ) -> FrontendSettings {
@@ -539,6 +548,7 @@ impl Server {
                 let (high, low) = (u128::from(secrets.number()), u128::from(secrets.number()));
                 (high << 64 | low).to_be_bytes()
             }),
+            ensemble,
         }
     }
 }

@@ -48,7 +48,7 @@ const RESOURCES: [Pair<Limits, Usage>; 5] = [
 
 impl Metrics {
     pub(crate) fn load(&self) -> &LoadTable {
-        &self.sources.lease.sharing().load
+        &self.sources.ensemble.sharing().load
     }
 
     /// Returns the use and limits of up to `count` tenants: those named in `first` that still exist, then others. Returns `None` if a
@@ -95,7 +95,7 @@ impl Metrics {
     }
 
     fn limits_of(&self, tenant: &Tenant, deadline: Option<Instant>) -> Option<Limits> {
-        let used = self.sources.lease.sharing().tenant_use(&tenant.name, clock::now());
+        let used = self.sources.ensemble.sharing().tenant_use(&tenant.name, clock::now());
         let state = self.sources.state.read_until(deadline)?;
         let ((znodes, bytes), quota) = (state.tenant_size(tenant), state.size_limits(&tenant.subtree));
         Some(Limits {

@@ -8,7 +8,9 @@ use std::time::{Duration, SystemTime};
 use ostler_datadir::lost_data::SetAside;
 use ostler_diagnosis::health::Notes;
 use ostler_diagnosis::load::Limits;
-use ostler_engine::{CoreStatus, FrontendStats, Histogram, HistogramSnapshot, Lease, Namespaces, Recorder};
+use ostler_engine::{
+    CoreStatus, EnsembleView, FrontendStats, Histogram, HistogramSnapshot, Lease, Namespaces, Recorder,
+};
 use ostler_fairness::Totals;
 use ostler_platform::clock;
 use ostler_platform::tls::CertificateExpiry;
@@ -54,6 +56,7 @@ pub struct Sources {
     /// This server's role and replication state.
     pub status: Arc<Mutex<CoreStatus>>,
     pub lease: Arc<Lease>,
+    pub ensemble: Arc<EnsembleView>,
     pub recorder: Arc<Recorder>,
     /// `fsync.warningthresholdms`: a log write that takes this long counts as slow.
     pub slow_fsync: Duration,
@@ -104,7 +107,7 @@ impl Metrics {
     }
 
     pub(crate) fn tenant_use(&self, name: &str) -> ostler_fairness::TenantUse {
-        self.sources.lease.sharing().tenant_use(name, clock::now())
+        self.sources.ensemble.sharing().tenant_use(name, clock::now())
     }
 
     /// Records the time taken to load the snapshot at startup.
@@ -654,6 +657,7 @@ pub(super) mod tests {
             core: Arc::default(),
             status: Arc::default(),
             lease: Arc::new(Lease::alone()),
+            ensemble: Arc::default(),
             recorder: Arc::default(),
             slow_fsync: Duration::from_secs(1),
             read_only_mode: false,

@@ -56,7 +56,7 @@ impl Core {
     }
 
     pub(super) fn release_writes(&mut self, now: MonoTime) {
-        let fan_out = &self.lease.sharing().fan_out;
+        let fan_out = &self.settings.ensemble.sharing().fan_out;
         let is_linked = |node| self.links.get(&node).is_some_and(|link| link.up);
         let peers = || {
             self.replicator.progress().into_iter().filter(|peer| is_linked(peer.node) && !peer.in_snapshot)
@@ -77,14 +77,14 @@ impl Core {
     }
 
     pub(super) fn share_watched_paths(&mut self, now: MonoTime) {
-        if let Some(paths) = self.lease.sharing().fan_out.poll(now) {
+        if let Some(paths) = self.settings.ensemble.sharing().fan_out.poll(now) {
             self.broadcast(FAIRNESS_VERSION, &PeerFrame::Watched(paths));
         }
     }
 
     /// Reports the use of tenants, and on the leader the sessions that were slowed, to all servers.
     pub(super) fn share_load(&mut self, now: MonoTime) {
-        let usage = self.lease.sharing().meters.take_reports(now);
+        let usage = self.settings.ensemble.sharing().meters.take_reports(now);
         if !usage.is_empty() {
             self.broadcast(FAIRNESS_VERSION, &PeerFrame::Usage(usage));
         }

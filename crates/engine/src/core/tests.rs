@@ -113,6 +113,7 @@ fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<I
         own_members: BTreeMap::new(),
         is_standalone: false,
         queue_bytes: 64 << 20,
+        ensemble: Arc::default(),
     };
     let lease = Arc::new(Lease::new(Millis(800)));
     (Core::new(settings, replicator, replica, lease, 1, MonoTime(1_000)), inbox)

@@ -29,7 +29,7 @@ pub(super) enum Halt {
 impl Frontend {
     /// Processes bytes that were read from a connection's socket.
     pub fn receive(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) {
-        self.settings.lease.sharing().fan_out.refresh(&mut self.shares.fan_out);
+        self.settings.ensemble.sharing().fan_out.refresh(&mut self.shares.fan_out);
         let Some(connection) = self.connections.get_mut(id) else { return };
         if connection.flow.paused().is_none() {
             connection.record_socket_read(bytes);

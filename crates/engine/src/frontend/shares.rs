@@ -235,7 +235,7 @@ impl Frontend {
     #[inline]
     pub(super) fn publish_popular_paths(&mut self, now: MonoTime) {
         if let Some(paths) = self.watches.take_popular(MAX_WATCHED_PATHS, WatchedPath::new, now) {
-            self.settings.lease.sharing().fan_out.set_local(self.id.0, paths);
+            self.settings.ensemble.sharing().fan_out.set_local(self.id.0, paths);
         }
     }
 
@@ -289,7 +289,7 @@ impl Frontend {
                 self.settings.recorder.slowed(connection.session, tenant, by_limit, waited, now);
             }
         }
-        self.settings.lease.sharing().load.record(self.id.0, self.flow.accounts.take_report(), now);
+        self.settings.ensemble.sharing().load.record(self.id.0, self.flow.accounts.take_report(), now);
     }
 
     /// Lets connections that have long waited for capacity be read once more, so that their pings are answered.

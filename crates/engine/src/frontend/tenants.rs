@@ -239,7 +239,7 @@ impl Frontend {
             // The watches may now belong to other tenants.
             tenancy.memberships.values_mut().for_each(Membership::clear_watches);
             tenancy.watched = self.watches.paths_of(id);
-            let meters = &self.settings.lease.sharing().meters;
+            let meters = &self.settings.ensemble.sharing().meters;
             for path in self.watches.watched_by(id) {
                 tenancy.add_watches((&path, 1), (tenants, meters), || may_watch(&self.state, auth, &path));
             }
@@ -319,7 +319,7 @@ impl Frontend {
         // A session that may already own znodes there keeps its access.
         let is_older = || self.tenants.limited_since.get(&tenant.name).is_some_and(|&since| created < since);
         let limit = || tenant.max_sessions.filter(|_| !is_super && !is_older());
-        let meters = &self.settings.lease.sharing().meters;
+        let meters = &self.settings.ensemble.sharing().meters;
         connection.tenancy.get_or_insert_default().membership(&tenant.name, meters).admit(limit, now)
     }
 
@@ -340,7 +340,7 @@ impl Frontend {
             return false;
         }
         *new += 1;
-        self.settings.lease.sharing().tenant_use(&tenant.name, now).watches + *new > limit
+        self.settings.ensemble.sharing().tenant_use(&tenant.name, now).watches + *new > limit
     }
 
     /// Updates the tenant's count after a connection's watch at `path` may have been set or removed.
@@ -352,7 +352,7 @@ impl Frontend {
         let watched = self.watches.paths_of(id);
         let change = watched as i64 - std::mem::replace(&mut tenancy.watched, watched) as i64;
         if change != 0 {
-            let tenants = (&*self.tenants.tenants, &self.settings.lease.sharing().meters);
+            let tenants = (&*self.tenants.tenants, &self.settings.ensemble.sharing().meters);
             tenancy.add_watches((path, change), tenants, || may_watch(&self.state, auth, path));
         }
     }

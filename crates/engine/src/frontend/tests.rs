@@ -96,6 +96,7 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
         children_at_once: CHILDREN_AT_ONCE,
         read_memory: crate::ReadMemory::new(4 << 20, 4 << 20),
         generate_secret: Box::new(|| [9; 16]),
+        ensemble: Arc::default(),
     };
     let inbox = Arc::new(Inbox::default());
     let frontend = Frontend::new(FrontendId(0), settings, state, inbox.clone(), Arc::default(), START);

@@ -141,7 +141,7 @@ impl Frontend {
         latest: MonoTime,
         now: MonoTime,
     ) -> Option<MonoTime> {
-        let (connection, meters) = (&mut self.connections[id], &self.settings.lease.sharing().meters);
+        let (connection, meters) = (&mut self.connections[id], &self.settings.ensemble.sharing().meters);
         let is_super = connection.is_super();
         let tenancy = connection.tenancy.get_or_insert_default();
         charges.values().try_fold(now, |at, (tenant, operations)| {

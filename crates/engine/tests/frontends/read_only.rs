@@ -67,6 +67,7 @@ pub fn frontend_on(
         children_at_once: 1,
         read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
         generate_secret: Box::new(|| [9; 16]),
+        ensemble: Arc::default(),
     };
     Frontend::new(FrontendId(1), settings, state, inbox, Arc::new(FrontendStats::default()), START)
 }

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 
 use ostler_engine::{
     Admission, Audit, AuditEntry, AuditResult, AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, ConnId,
-    ConnToken, ConnectionEnd, Core, CoreEffect, CoreNotice, CoreSettings, Effect, ExpirySettings, Frontend,
-    FrontendId, FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease, Recorder, Replica,
-    ReplicaSettings, SessionEnd, SharedState, SnapshotRead,
+    ConnToken, ConnectionEnd, Core, CoreEffect, CoreNotice, CoreSettings, Effect, EnsembleView,
+    ExpirySettings, Frontend, FrontendId, FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease,
+    Recorder, Replica, ReplicaSettings, SessionEnd, SharedState, SnapshotRead,
 };
 use ostler_replication::{Nodes, Recovered, Replicator, Settings as ConsensusSettings};
 use ostler_tree::{Member, Settings, State, acl};
@@ -248,6 +248,7 @@ impl World {
             awaits_space_reports: AtomicBool::new(false),
         });
         let lease = Arc::new(Lease::new(Millis(800)));
+        let ensemble = Arc::new(EnsembleView::default());
         let recorder = Arc::new(Recorder::default());
         let audited = Arc::<Audited>::default();
         let (mut frontends, mut inboxes, mut all_stats) = (vec![], vec![], vec![]);
@@ -276,6 +277,7 @@ impl World {
                     secrets += 1;
                     (secrets << 8 | index as u128).to_be_bytes()
                 }),
+                ensemble: ensemble.clone(),
             };
             frontends.push(Frontend::new(
                 FrontendId(index as u16),
@@ -315,6 +317,7 @@ impl World {
             own_members: options.is_ensemble.then(own_member).into_iter().collect(),
             is_standalone: false,
             queue_bytes: 64 << 20,
+            ensemble,
         };
         let core = Core::new(settings, replicator, replica, lease, frontends.len(), now);
         let mut world = World {

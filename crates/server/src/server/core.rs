@@ -71,7 +71,7 @@ impl Consensus {
         let replica =
             Replica::new(replica_settings(config, shared), shared.state.clone(), workers.inboxes.clone())
                 .with_random_first_boot(ostler_platform::random::random_id());
-        let settings = core_settings(config, NodeId(identity.node_id));
+        let settings = core_settings(config, shared, NodeId(identity.node_id));
         let frontends = workers.workers.len();
         let core = Core::new(settings, replicator, replica, shared.lease.clone(), frontends, clock::now());
         let status = Arc::new(Mutex::new(core.status()));

@@ -61,6 +61,7 @@ impl Reporting {
             core: core.stats.clone(),
             status: core.status.clone(),
             lease: shared.lease.clone(),
+            ensemble: shared.ensemble.clone(),
             recorder: shared.recorder.clone(),
             slow_fsync: config.data.fsync_warning,
             read_only_mode: config.read_only_mode,

@@ -47,6 +47,7 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
         },
         admission: shared.resources.clone(),
         lease: shared.lease.clone(),
+        ensemble: shared.ensemble.clone(),
         availability_zone: config.availability_zone.as_deref().map(Into::into),
         read_only_mode: config.read_only_mode,
         recorder: shared.recorder.clone(),
@@ -110,7 +111,7 @@ pub(super) fn replica_settings(config: &ServerConfig, shared: &Shared) -> Replic
     }
 }
 
-pub(super) fn core_settings(config: &ServerConfig, node_id: NodeId) -> CoreSettings {
+pub(super) fn core_settings(config: &ServerConfig, shared: &Shared, node_id: NodeId) -> CoreSettings {
     let tree = &config.tree;
     CoreSettings {
         replicated: Settings {
@@ -138,6 +139,7 @@ pub(super) fn core_settings(config: &ServerConfig, node_id: NodeId) -> CoreSetti
         own_members: own_members(config, node_id),
         is_standalone: config.ensemble.is_none(),
         queue_bytes: Sizes::new(config).queue,
+        ensemble: shared.ensemble.clone(),
     }
 }
 

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use ostler_config::ServerConfig;
-use ostler_engine::{Audit, Lease, ProxySupport, ReadMemory, Recorder, SaslSettings, SharedState};
+use ostler_engine::{
+    Audit, EnsembleView, Lease, ProxySupport, ReadMemory, Recorder, SaslSettings, SharedState,
+};
 use ostler_platform::clock;
 use ostler_platform::tls::CertificateExpiry;
 use ostler_runtime::audit::AuditLog;
@@ -30,6 +32,7 @@ pub(super) struct Shared {
     pub(super) state: SharedState,
     pub(super) resources: Arc<ResourceLimits>,
     pub(super) lease: Arc<Lease>,
+    pub(super) ensemble: Arc<EnsembleView>,
     pub(super) read_memory: Arc<ReadMemory>,
     pub(super) recorder: Arc<Recorder>,
     pub(super) proxy_support: Arc<ProxySupport>,
@@ -66,6 +69,7 @@ impl Shared {
                 Lease::new(Millis::from_duration(config.elections.longest_election()))
                     .with_sync_limit(config.sessions.timeouts.sync_limit().map(Millis::from_duration)),
             ),
+            ensemble: Arc::default(),
             read_memory: ReadMemory::new(long_reads, pinned),
             recorder: Arc::new(Recorder::new(settings::recorder_settings(config))),
             proxy_support,

@@ -185,7 +185,7 @@ fn writes_with_many_events_wait_only_for_a_follower_with_watchers() {
         let mut world = World::led_by_first(3);
         world.ask_session(2);
         let paths = vec![ostler_fairness::WatchedPath::new("/a", 100, 0)];
-        world.core(watching).lease.sharing().fan_out.set_local(0, paths);
+        world.core(watching).settings.ensemble.sharing().fan_out.set_local(0, paths);
         world.pass(Millis(100));
         world.stuck.insert(3);
         (1..=10).for_each(|sequence| write_with_events(&mut world, 2, sequence, event_cost));

@@ -212,12 +212,12 @@ fn the_only_member_stays_one_unless_it_is_configured_to_stand_alone() {
 fn when_the_last_server_of_an_earlier_release_has_left_any_server_id_may_be_used() {
     let mut world = ensemble(3);
     world.link(1, 3, ANY_ID_VERSION - 1);
-    assert!(!world.core(1).lease.is_any_id_known());
+    assert!(!world.core(1).settings.ensemble.is_any_id_known());
     reconfig(&mut world, 1, &[], "", "3");
     world.pass(Millis(200));
     let left = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![] };
     assert!(world.news.contains(&(1, CoreNotice::Nodes(left))));
-    assert!(world.core(1).lease.is_any_id_known());
+    assert!(world.core(1).settings.ensemble.is_any_id_known());
 }
 
 #[test]

@@ -149,10 +149,10 @@ fn a_snapshot_replaces_the_members_and_the_entries_that_wait() {
     world.behind.insert(2);
     world.ask_session(1);
     world.settle();
-    assert!(world.core(2).has_backlog() && !world.core(2).lease.is_any_id_known());
+    assert!(world.core(2).has_backlog() && !world.core(2).settings.ensemble.is_any_id_known());
     install_on_second(&mut world);
     assert_eq!(world.core(2).status().membership.voters, [1, 2].map(NodeId));
-    assert!(world.core(2).lease.is_any_id_known(), "the server of the earlier release has left");
+    assert!(world.core(2).settings.ensemble.is_any_id_known(), "the server of the earlier release has left");
     assert!(!world.core(2).has_backlog());
 }
 

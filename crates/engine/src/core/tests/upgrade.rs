@@ -69,7 +69,7 @@ fn any_server_id_may_be_used_while_every_member_knows_such_ids() {
     let mut world = World::led_by_first(3);
     for (version, is_known) in [(ANY_ID_VERSION - 1, false), (ANY_ID_VERSION, true)] {
         link(&mut world, 3, version);
-        assert_eq!(world.core(2).lease.is_any_id_known(), is_known, "version {version}");
+        assert_eq!(world.core(2).settings.ensemble.is_any_id_known(), is_known, "version {version}");
     }
 }
 

@@ -194,6 +194,7 @@ impl Fixture {
             children_at_once: CHILDREN_AT_ONCE,
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
             generate_secret: Box::new(|| [1; 16]),
+            ensemble: Arc::default(),
         };
         let (id, (to_reporter, four_letter_requests), (to_archive, archive)) =
             (FrontendId(0), channel(), channel());

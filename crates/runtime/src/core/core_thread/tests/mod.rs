@@ -212,6 +212,7 @@ impl Server {
             own_members: BTreeMap::new(),
             is_standalone,
             queue_bytes: 1 << 20,
+            ensemble: Arc::default(),
         };
         // The lease outlasts a test. A longer one would also extend sessions.
         let lease = Arc::new(Lease::new(Millis::from(TIMEOUT_MS) / 3));

@@ -165,6 +165,8 @@ impl Server {
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
             generate_secret: Box::new(|| [7; 16]),
             ensemble: ensemble.clone(),
+            migration: Arc::default(),
+            takes_trace_mask: true,
         };
         let stats = Arc::new(FrontendStats::default());
         let mut frontend = Frontend::new(FrontendId(0), settings, state.clone(), inbox.clone(), stats, NOW);

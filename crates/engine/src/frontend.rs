@@ -80,7 +80,7 @@ use crate::auth::AuthSettings;
 use crate::command::CommandBuffer;
 use crate::inbox::Inbox;
 use crate::replica::{FrontendRequests, Handshake};
-use crate::{ConnId, ConnToken, EnsembleView, FrontendId, Lease, SharedState};
+use crate::{ConnId, ConnToken, EnsembleView, FrontendId, Lease, Migration, SharedState};
 use ostler_watches::{Modes, WatchTable};
 
 use barriers::Barriers;
@@ -136,6 +136,9 @@ pub struct FrontendSettings {
     /// Limits how long sessions are served without contact with a quorum.
     pub lease: Arc<Lease>,
     pub ensemble: Arc<EnsembleView>,
+    pub migration: Arc<Migration>,
+    /// Whether the four-letter word `stmk` is answered. If so, the frontend waits for its argument.
+    pub takes_trace_mask: bool,
     /// The availability zone of this server, for ClickHouse Keeper clients that prefer nearby servers.
     pub availability_zone: Option<Box<str>>,
     /// Whether clients that allow it get read-only sessions while there is no quorum (`readonlymode.enabled`).
@@ -193,14 +196,6 @@ pub trait Admission: Send + Sync {
     }
     /// Whether another client may connect now. `renew` is set if the client already has a session.
     fn connect_allowed(&self, renew: bool, now: MonoTime) -> bool;
-    /// Whether sessions get the passwords that ZooKeeper derives from their ids, instead of random ones.
-    fn is_migration_trial(&self) -> bool {
-        false
-    }
-    /// Whether the four-letter word `stmk` is answered. If so, the frontend waits for its argument.
-    fn takes_trace_mask(&self) -> bool {
-        true
-    }
 }
 
 /// An action that the server must perform for a connection.

@@ -29,6 +29,7 @@ mod group_commit;
 mod inbox;
 mod leader;
 mod lease;
+mod migration;
 mod operation;
 mod peer;
 mod pending;
@@ -58,6 +59,7 @@ pub use frontend::{
 };
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
+pub use migration::Migration;
 pub use ostler_fairness::Tickets;
 pub use ostler_recorder::{
     CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, Evidence, Finding, LargePacket, Recorder,

@@ -152,7 +152,7 @@ pub struct Server {
     memory_watch: Option<Sender<()>>,
     core: CoreSender,
     state: ostler_engine::SharedState,
-    resources: Arc<ostler_runtime::limits::admission::ResourceLimits>,
+    migration: Arc<ostler_engine::Migration>,
     /// Links to the other servers; `None` for a standalone server.
     peers: Option<Arc<Peers>>,
     /// The core thread, and the threads that exit after it.
@@ -345,7 +345,7 @@ impl Server {
             memory_watch: None,
             core,
             state: shared.state.clone(),
-            resources: shared.resources.clone(),
+            migration: shared.migration.clone(),
             peers: links,
             rest: Vec::new(),
             side: Vec::new(),

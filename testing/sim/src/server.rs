@@ -549,6 +549,8 @@ impl Server {
                 (high << 64 | low).to_be_bytes()
             }),
             ensemble,
+            migration: Arc::default(),
+            takes_trace_mask: true,
         }
     }
 }

@@ -3,7 +3,6 @@
 use std::time::{Duration, SystemTime};
 
 use ostler_diagnosis::health::{MEMBERS_CHANGE, Notes, about_to_expire, lost};
-use ostler_engine::Admission as _;
 use ostler_platform::clock;
 use ostler_runtime::limits::memory::MemoryPressure;
 
@@ -64,7 +63,7 @@ impl Metrics {
             )
         });
         let backups = self.sources.backups.as_ref().and_then(|backups| backups.lasting_failure());
-        let trial = self.sources.resources.is_migration_trial().then_some(MIGRATION_TRIAL);
+        let trial = self.sources.migration.is_trial().then_some(MIGRATION_TRIAL);
         let warnings = self
             .lines_notice()
             .into_iter()
@@ -74,7 +73,7 @@ impl Metrics {
             .chain(backups)
             .chain(self.low_memory())
             .chain(self.full_disk())
-            .chain(self.sources.resources.move_note().or(trial).map(str::to_owned));
+            .chain(self.sources.migration.note().or(trial).map(str::to_owned));
         Notes {
             trouble: self.trouble().map(|trouble| trouble.to_string()),
             warnings: warnings.collect(),

@@ -9,7 +9,8 @@ use ostler_datadir::lost_data::SetAside;
 use ostler_diagnosis::health::Notes;
 use ostler_diagnosis::load::Limits;
 use ostler_engine::{
-    CoreStatus, EnsembleView, FrontendStats, Histogram, HistogramSnapshot, Lease, Namespaces, Recorder,
+    CoreStatus, EnsembleView, FrontendStats, Histogram, HistogramSnapshot, Lease, Migration, Namespaces,
+    Recorder,
 };
 use ostler_fairness::Totals;
 use ostler_platform::clock;
@@ -57,6 +58,7 @@ pub struct Sources {
     pub status: Arc<Mutex<CoreStatus>>,
     pub lease: Arc<Lease>,
     pub ensemble: Arc<EnsembleView>,
+    pub migration: Arc<Migration>,
     pub recorder: Arc<Recorder>,
     /// `fsync.warningthresholdms`: a log write that takes this long counts as slow.
     pub slow_fsync: Duration,
@@ -658,6 +660,7 @@ pub(super) mod tests {
             status: Arc::default(),
             lease: Arc::new(Lease::alone()),
             ensemble: Arc::default(),
+            migration: Arc::default(),
             recorder: Arc::default(),
             slow_fsync: Duration::from_secs(1),
             read_only_mode: false,

@@ -54,7 +54,7 @@ impl Frontend {
         if is_four_letter_word(rest) {
             let lacks_argument =
                 &rest[..WORD_BYTES] == WORD_WITH_ARGUMENT.0 && rest.len() < WORD_WITH_ARGUMENT.1;
-            if lacks_argument && self.settings.admission.takes_trace_mask() {
+            if lacks_argument && self.settings.takes_trace_mask {
                 return None;
             }
             self.take_four_letter_word(id, rest.to_vec());
@@ -161,7 +161,7 @@ impl Frontend {
             if is_ostler_client(&request) {
                 secret[..TAG_BYTES].copy_from_slice(&OSTLER_CLIENT[..TAG_BYTES]);
             }
-            let is_random = !self.settings.admission.is_migration_trial();
+            let is_random = !self.settings.migration.is_trial();
             self.connections[id].phase = Phase::Connecting(Box::new(connecting(secret)));
             self.handshakes.push(Handshake::Create {
                 connection: token,
@@ -202,7 +202,7 @@ impl Frontend {
                 self.close(id, ConnectionEnd::ClientAhead);
             }
             Some((row, presented)) => {
-                let is_trial = self.settings.admission.is_migration_trial();
+                let is_trial = self.settings.migration.is_trial();
                 let derived = session_password(session);
                 let is_derived = connecting.secret == derived;
                 let secret = match presented {

@@ -97,6 +97,8 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
         read_memory: crate::ReadMemory::new(4 << 20, 4 << 20),
         generate_secret: Box::new(|| [9; 16]),
         ensemble: Arc::default(),
+        migration: Arc::default(),
+        takes_trace_mask: true,
     };
     let inbox = Arc::new(Inbox::default());
     let frontend = Frontend::new(FrontendId(0), settings, state, inbox.clone(), Arc::default(), START);

@@ -68,6 +68,8 @@ pub fn frontend_on(
         read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
         generate_secret: Box::new(|| [9; 16]),
         ensemble: Arc::default(),
+        migration: Arc::default(),
+        takes_trace_mask: true,
     };
     Frontend::new(FrontendId(1), settings, state, inbox, Arc::new(FrontendStats::default()), START)
 }

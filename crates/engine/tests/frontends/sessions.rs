@@ -250,7 +250,7 @@ fn a_secret_that_others_can_compute_counts_until_the_client_shows_its_successor(
 }
 
 fn set_trial(world: &World, is_trial: bool) {
-    world.room.is_migration_trial.store(is_trial, std::sync::atomic::Ordering::Relaxed);
+    world.migration.set(is_trial, "");
 }
 
 #[test]

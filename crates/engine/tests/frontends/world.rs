@@ -9,7 +9,7 @@ use ostler_engine::{
     Admission, Audit, AuditEntry, AuditResult, AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, ConnId,
     ConnToken, ConnectionEnd, Core, CoreEffect, CoreNotice, CoreSettings, Effect, EnsembleView,
     ExpirySettings, Frontend, FrontendId, FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease,
-    Recorder, Replica, ReplicaSettings, SessionEnd, SharedState, SnapshotRead,
+    Migration, Recorder, Replica, ReplicaSettings, SessionEnd, SharedState, SnapshotRead,
 };
 use ostler_replication::{Nodes, Recovered, Replicator, Settings as ConsensusSettings};
 use ostler_tree::{Member, Settings, State, acl};
@@ -98,7 +98,6 @@ pub struct Room {
     /// The bound for the growth of the tree by the last write.
     pub last_kept: AtomicU64,
     pub spare_requests: AtomicU64,
-    pub is_migration_trial: AtomicBool,
     pub sends_exact_errors: AtomicBool,
     pub awaits_space_reports: AtomicBool,
 }
@@ -110,10 +109,6 @@ impl Admission for Room {
 
     fn awaits_space_reports(&self) -> bool {
         self.awaits_space_reports.load(Ordering::Relaxed)
-    }
-
-    fn is_migration_trial(&self) -> bool {
-        self.is_migration_trial.load(Ordering::Relaxed)
     }
 
     fn writes_allowed(&self) -> bool {
@@ -217,6 +212,7 @@ pub struct World {
     at_disk: Vec<u64>,
     mail: Vec<FrontendRequests>,
     pub room: Arc<Room>,
+    pub migration: Arc<Migration>,
     pub ended: Vec<SessionEnd>,
     /// Requests for snapshots: frontend, connection and request. The test has to answer them.
     pub snapshot_reads: Vec<(usize, ConnToken, SnapshotRead)>,
@@ -243,12 +239,12 @@ impl World {
             largest_write,
             last_kept,
             spare_requests: AtomicU64::new(0),
-            is_migration_trial: AtomicBool::new(false),
             sends_exact_errors: AtomicBool::new(true),
             awaits_space_reports: AtomicBool::new(false),
         });
         let lease = Arc::new(Lease::new(Millis(800)));
         let ensemble = Arc::new(EnsembleView::default());
+        let migration = Arc::new(Migration::default());
         let recorder = Arc::new(Recorder::default());
         let audited = Arc::<Audited>::default();
         let (mut frontends, mut inboxes, mut all_stats) = (vec![], vec![], vec![]);
@@ -278,6 +274,8 @@ impl World {
                     (secrets << 8 | index as u128).to_be_bytes()
                 }),
                 ensemble: ensemble.clone(),
+                migration: migration.clone(),
+                takes_trace_mask: true,
             };
             frontends.push(Frontend::new(
                 FrontendId(index as u16),
@@ -333,6 +331,7 @@ impl World {
             at_disk: vec![],
             mail: vec![],
             room,
+            migration,
             ended: vec![],
             snapshot_reads: vec![],
             audited,

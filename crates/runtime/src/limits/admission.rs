@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use ostler_config::{ConnectionThrottle, ListenConfig, Whitelist, Word};
+use ostler_config::{ConnectionThrottle, ListenConfig};
 use ostler_diagnosis::events::BurstKind;
 use ostler_engine::{Admission, SpaceElsewhere};
 use ostler_node::LogSpace;
@@ -28,11 +28,6 @@ pub struct ResourceLimits {
     /// Indexed by [`PortKind`]. The limits apply to each kind separately, as in ZooKeeper.
     connections: [Connections; 3],
     throttle: Option<(ConnectionThrottle, Mutex<TokenBucket>)>,
-    /// Enabled four-letter words.
-    words: Whitelist,
-    is_migration_trial: AtomicBool,
-    /// The state of a live migration, as a warning for operators.
-    move_note: Mutex<Option<&'static str>>,
     log_space: LogSpace,
     /// The reason why the log cannot grow.
     log_obstacle: Mutex<Option<WriteFailureKind>>,
@@ -128,9 +123,6 @@ impl ResourceLimits {
             descriptors,
             connections: Default::default(),
             throttle,
-            words: Whitelist::NONE,
-            is_migration_trial: AtomicBool::new(false),
-            move_note: Mutex::new(None),
             log_space: LogSpace::default(),
             log_obstacle: Mutex::new(None),
             log_full_elsewhere: Default::default(),
@@ -149,29 +141,9 @@ impl ResourceLimits {
         ResourceLimits { max_outstanding, ..self }
     }
 
-    /// Sets the enabled four-letter words.
-    pub fn with_four_letter_words(self, words: Whitelist) -> ResourceLimits {
-        ResourceLimits { words, ..self }
-    }
-
     /// Sets `ostler.exactErrors`.
     pub fn with_exact_errors(self, sends_exact_errors: bool) -> ResourceLimits {
         ResourceLimits { sends_exact_errors, ..self }
-    }
-
-    /// Sets `ostler.migrationTrial`.
-    pub fn with_migration_trial(self, is_migration_trial: bool) -> ResourceLimits {
-        ResourceLimits { is_migration_trial: is_migration_trial.into(), ..self }
-    }
-
-    /// Records the state of a live migration.
-    pub fn set_move_state(&self, is_trial: bool, note: &'static str) {
-        self.is_migration_trial.store(is_trial, Ordering::Relaxed);
-        *self.move_note.lock().expect("the lock is not poisoned") = Some(note);
-    }
-
-    pub fn move_note(&self) -> Option<&'static str> {
-        *self.move_note.lock().expect("the lock is not poisoned")
     }
 
     /// Admits a connection, unless it would exceed a limit.
@@ -285,14 +257,6 @@ impl ResourceLimits {
 }
 
 impl Admission for ResourceLimits {
-    fn is_migration_trial(&self) -> bool {
-        self.is_migration_trial.load(Ordering::Relaxed)
-    }
-
-    fn takes_trace_mask(&self) -> bool {
-        self.words.allows(Word::Stmk)
-    }
-
     fn writes_allowed(&self) -> bool {
         self.log_space.writes_allowed()
     }
@@ -495,18 +459,6 @@ pub(crate) mod tests {
         assert_eq!(resources.log_obstacle(), Some(WriteFailureKind::ReadOnly));
         assert_eq!(allowed(Space::Ok, full), (true, [true; 4]));
         assert_eq!(resources.log_obstacle(), None);
-    }
-
-    #[test]
-    fn the_argument_of_stmk_is_waited_for_only_if_the_word_is_answered() {
-        for (words, waits) in [(Whitelist::NONE, false), (Whitelist::all(), true)] {
-            assert_eq!(
-                ResourceLimits::new(&listen(), None, MonoTime::ZERO)
-                    .with_four_letter_words(words)
-                    .takes_trace_mask(),
-                waits
-            );
-        }
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl Server {
 
     /// Selects the kind of new session passwords, and sets the warning that `ostler status` shows.
     pub fn set_move_state(&self, is_trial: bool, note: &'static str) {
-        self.resources.set_move_state(is_trial, note);
+        self.migration.set(is_trial, note);
     }
 
     /// Like [`stop`](Self::stop), when all servers stop and none can take over the leadership.

@@ -62,6 +62,7 @@ impl Reporting {
             status: core.status.clone(),
             lease: shared.lease.clone(),
             ensemble: shared.ensemble.clone(),
+            migration: shared.migration.clone(),
             recorder: shared.recorder.clone(),
             slow_fsync: config.data.fsync_warning,
             read_only_mode: config.read_only_mode,

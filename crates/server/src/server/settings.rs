@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ostler_config::ServerConfig;
+use ostler_config::{ServerConfig, Word};
 use ostler_engine::{
     AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm, ExpirySettings,
     FrontendSettings, ProxySupport, RecorderSettings, ReplicaSettings,
@@ -48,6 +48,8 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
         admission: shared.resources.clone(),
         lease: shared.lease.clone(),
         ensemble: shared.ensemble.clone(),
+        migration: shared.migration.clone(),
+        takes_trace_mask: config.words.allows(Word::Stmk),
         availability_zone: config.availability_zone.as_deref().map(Into::into),
         read_only_mode: config.read_only_mode,
         recorder: shared.recorder.clone(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ostler_config::ServerConfig;
 use ostler_engine::{
-    Audit, EnsembleView, Lease, ProxySupport, ReadMemory, Recorder, SaslSettings, SharedState,
+    Audit, EnsembleView, Lease, Migration, ProxySupport, ReadMemory, Recorder, SaslSettings, SharedState,
 };
 use ostler_platform::clock;
 use ostler_platform::tls::CertificateExpiry;
@@ -33,6 +33,7 @@ pub(super) struct Shared {
     pub(super) resources: Arc<ResourceLimits>,
     pub(super) lease: Arc<Lease>,
     pub(super) ensemble: Arc<EnsembleView>,
+    pub(super) migration: Arc<Migration>,
     pub(super) read_memory: Arc<ReadMemory>,
     pub(super) recorder: Arc<Recorder>,
     pub(super) proxy_support: Arc<ProxySupport>,
@@ -61,15 +62,14 @@ impl Shared {
             resources: Arc::new(
                 ResourceLimits::new(&config.listen, places, clock::now())
                     .with_max_outstanding(config.requests.max_outstanding.get() as usize)
-                    .with_four_letter_words(config.words)
-                    .with_exact_errors(config.requests.sends_exact_errors)
-                    .with_migration_trial(config.sessions.is_migration_trial),
+                    .with_exact_errors(config.requests.sends_exact_errors),
             ),
             lease: Arc::new(
                 Lease::new(Millis::from_duration(config.elections.longest_election()))
                     .with_sync_limit(config.sessions.timeouts.sync_limit().map(Millis::from_duration)),
             ),
             ensemble: Arc::default(),
+            migration: Arc::new(Migration::new(config.sessions.is_migration_trial)),
             read_memory: ReadMemory::new(long_reads, pinned),
             recorder: Arc::new(Recorder::new(settings::recorder_settings(config))),
             proxy_support,

@@ -195,6 +195,8 @@ impl Fixture {
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
             generate_secret: Box::new(|| [1; 16]),
             ensemble: Arc::default(),
+            migration: Arc::default(),
+            takes_trace_mask: false,
         };
         let (id, (to_reporter, four_letter_requests), (to_archive, archive)) =
             (FrontendId(0), channel(), channel());

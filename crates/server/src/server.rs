@@ -217,7 +217,7 @@ impl Server {
         let web = HttpPorts::start(&config, &mut ports, &certificates, &waits_for)?;
         let logins = config.auth.sasl.as_ref().map(logins::open).transpose()?;
         let access = Access { logins, audit, certificates };
-        let secure = TlsParts::new(&config, workers::count(&config), &access)?;
+        let secure = TlsParts::new(&config, Sizes::new(&config).workers, &access)?;
         let started = clock::now();
         // Recovery holds whole segments in memory.
         config.data.segment_bytes = Sizes::new(&config).segment(config.data.segment_bytes);
@@ -277,7 +277,7 @@ impl Server {
         let ostler_node::Recovered { data_dir, identity, state, log, log_tail, snapshots: store, snapshot } =
             data;
         let addresses = ports.addresses;
-        let worker_count = workers::count(&config);
+        let worker_count = Sizes::new(&config).workers;
         let proxy_support =
             settings::proxy_support(identity, peers.as_ref().map(|(peers, _)| peers.secrets()));
         let shared = Shared::new(&config, state, core.clone(), worker_count, access, proxy_support);

@@ -20,12 +20,8 @@ use super::shared::Shared;
 
 /// A standalone server's id, as in ZooKeeper: the top byte of its session ids.
 const STANDALONE_ID: u8 = 1;
-/// Upper limit on a worker's unsent output for all its clients, in bytes. A low memory limit reduces it.
-const UNSENT_BYTES: usize = 256 << 20;
-/// Upper limit on a worker's in-flight requests, in bytes. A low memory limit reduces it.
-const HELD_BYTES: usize = 32 << 20;
 
-pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers: usize) -> FrontendSettings {
+pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared) -> FrontendSettings {
     let requests = &config.requests;
     let max_frame = requests.max_frame_bytes.get() as usize;
     let timeouts = config.sessions.timeouts;
@@ -35,9 +31,9 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
         max_frame,
         limits: Limits { max_field_bytes: max_frame.saturating_add(requests.extra_bytes.get() as usize) },
         session_timeout_ms: timeouts.min_ms()..=timeouts.max_ms(),
-        outstanding_limit: (requests.max_outstanding.get() as usize / workers).max(1),
-        held_limit: (sizes.held / workers).min(HELD_BYTES),
-        unsent_limit: (sizes.unsent / workers).min(UNSENT_BYTES),
+        outstanding_limit: (requests.max_outstanding.get() as usize / sizes.workers).max(1),
+        held_limit: sizes.held,
+        unsent_limit: sizes.unsent,
         sessionless_timeout_ms: Millis::from_duration(config.listen.sessionless_timeout),
         auth: AuthSettings {
             admins: config.sessions.records.admins.clone().into(),

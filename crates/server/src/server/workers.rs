@@ -9,14 +9,10 @@ use ostler_runtime::client_io::logins::SlowLogins;
 use ostler_runtime::client_io::tls::Handshakes;
 use ostler_runtime::client_io::worker::Worker;
 use ostler_runtime::disk::log_writer::InlineLogWriter;
-use ostler_runtime::limits::memory::Sizes;
 use ostler_runtime::messages::{DownloadEvent, FourLetterRequest, WorkerHandle};
 
 use super::settings::frontend_settings;
 use super::shared::Shared;
-
-/// Maximum number of I/O workers. Beyond this, the core is the bottleneck.
-const MAX_WORKERS: usize = 8;
 
 /// The I/O workers, not yet started.
 pub(super) struct Workers {
@@ -29,14 +25,6 @@ pub(super) struct Workers {
     pub(super) questions: Receiver<FourLetterRequest>,
     /// Handles logins that may block on files or the network, if the mechanism has any.
     pub(super) logins: Option<SlowLogins>,
-}
-
-/// Returns the number of workers, based on the CPU count and the memory limit.
-pub(super) fn count(config: &ServerConfig) -> usize {
-    std::thread::available_parallelism()
-        .map_or(1, usize::from)
-        .min(MAX_WORKERS)
-        .min(Sizes::new(config).workers)
 }
 
 impl Workers {
@@ -53,7 +41,7 @@ impl Workers {
         let (mut inboxes, mut stats) = (Vec::new(), Vec::new());
         for index in 0..count {
             let id = FrontendId(index as u16);
-            let settings = frontend_settings(config, shared, count);
+            let settings = frontend_settings(config, shared);
             let (state, inbox, counts) = (shared.state.clone(), Arc::<Inbox>::default(), Arc::default());
             inboxes.push(inbox.clone());
             stats.push(Arc::clone(&counts));

@@ -9,9 +9,9 @@ use super::bounds::{LimitSource, MemoryLimits};
 /// Memory budgets, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
-    /// Unsent output to clients, over all I/O threads.
+    /// Unsent output to clients, of each I/O thread.
     pub unsent: usize,
-    /// Requests in flight, over all I/O threads.
+    /// Requests in flight, of each I/O thread.
     pub held: usize,
     /// Requests for reads that exceed `jute.maxbuffer`, of all I/O threads.
     pub long_reads: usize,
@@ -35,7 +35,7 @@ pub struct Sizes {
     pub backup: usize,
     /// Entries that wait for the audit log.
     pub audit: usize,
-    /// Maximum number of I/O threads (not bytes). Each may hold a few requests of the largest size.
+    /// Number of I/O threads (not bytes). Each may hold a few requests of the largest size.
     pub workers: usize,
     /// A log segment. Recovery holds two in memory.
     segment: u64,
@@ -44,6 +44,8 @@ pub struct Sizes {
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 const PAGE: u64 = 4 << 10;
+/// Maximum number of I/O threads. Beyond this, the core is the bottleneck.
+const MAX_WORKERS: usize = 8;
 
 /// The environment variable that jemalloc reads at program start.
 const ALLOCATOR_VARIABLE: &str = "_RJEM_MALLOC_CONF";
@@ -74,19 +76,20 @@ fn limit(config: &ServerConfig) -> Option<u64> {
 
 impl Sizes {
     pub fn new(config: &ServerConfig) -> Sizes {
-        let sizes = Sizes::within(limit(config));
+        let sizes = Sizes::within(limit(config), std::thread::available_parallelism().map_or(1, usize::from));
         Sizes { history: config.data.change_history.bytes.unwrap_or(sizes.history), ..sizes }
     }
 
-    fn within(limit: Option<u64>) -> Sizes {
+    fn within(limit: Option<u64>, cpus: usize) -> Sizes {
         // A fraction of the limit, clamped between the smallest workable and the largest useful size.
         let part = |parts: u64, least: usize, most: usize| {
             let part = limit.map_or(usize::MAX, |limit| usize::try_from(limit / parts).unwrap_or(usize::MAX));
             part.clamp(least, most)
         };
+        let workers = part(64 * MIB as u64, 1, cpus.min(MAX_WORKERS));
         Sizes {
-            unsent: part(8, MIB, 2_048 * MIB),
-            held: part(32, MIB, 256 * MIB),
+            unsent: part(8, MIB, workers * 256 * MIB) / workers,
+            held: part(32, MIB, workers * 32 * MIB) / workers,
             long_reads: part(16, MIB, 256 * MIB),
             pinned: part(16, MIB, 128 * MIB),
             history: part(64, 256 * KIB, 16 * MIB),
@@ -99,7 +102,7 @@ impl Sizes {
             backlog: part(32, 2 * MIB, 256 * MIB),
             backup: part(256, 256 * KIB, 8 * MIB),
             audit: part(32, MIB, 32 * MIB),
-            workers: part(64 * MIB as u64, 1, 512),
+            workers,
             segment: part(32, MIB, 1_024 * MIB) as u64 / PAGE * PAGE,
         }
     }
@@ -133,10 +136,10 @@ mod tests {
             workers: 1,
             segment: 2 << 20,
         };
-        assert_eq!(Sizes::within(Some(64 << 20)), small);
+        assert_eq!(Sizes::within(Some(64 << 20), 4), small);
         let large = Sizes {
-            unsent: 2_048 * MIB,
-            held: 256 * MIB,
+            unsent: 256 * MIB,
+            held: 32 * MIB,
             long_reads: 256 * MIB,
             pinned: 128 * MIB,
             history: 16 * MIB,
@@ -148,10 +151,12 @@ mod tests {
             backlog: 256 * MIB,
             backup: 8 * MIB,
             audit: 32 * MIB,
-            workers: 512,
+            workers: 8,
             segment: 1 << 30,
         };
-        assert_eq!([Some(32 << 30), None].map(Sizes::within), [large; 2]);
+        assert_eq!([Some(32 << 30), None].map(|limit| Sizes::within(limit, 64)), [large; 2]);
+        let Sizes { workers, unsent, held, .. } = Sizes::within(Some(512 << 20), 4);
+        assert_eq!((workers, unsent, held), (4, 16 * MIB, 4 * MIB));
         let wanted = |mib: u64| NonZeroU64::new(mib << 20).unwrap();
         assert_eq!([1, 64].map(|mib| small.segment(wanted(mib))), [wanted(1), wanted(2)]);
     }

@@ -21,6 +21,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 #[derive(Clone)]
 pub struct StateReader(SharedState);
 
+/// Reads for a report that takes the lock several times, and has one time limit for all its waits.
+pub(crate) struct TimedReader<'r> {
+    reader: &'r StateReader,
+    began: Instant,
+    limit: Duration,
+}
+
 /// The position and size of the state.
 pub(crate) struct StateSummary {
     pub(crate) zxid: Zxid,
@@ -50,26 +57,23 @@ impl StateReader {
     /// Locks the state, after waiting for the end of a long command. That can take seconds, so asynchronous tasks must
     /// not call this.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.read_until(None).expect("there is no deadline")
+        self.wait(State::is_settled, Duration::MAX).expect("there is no limit")
     }
 
-    /// Like [`read`](Self::read), but gives up at `deadline`.
-    pub(crate) fn read_until(&self, deadline: Option<Instant>) -> Option<RwLockReadGuard<'_, State>> {
-        self.wait(State::is_settled, deadline)
+    /// Returns a reader that waits for long commands only during the next `limit`.
+    pub(crate) fn within(&self, limit: Duration) -> TimedReader<'_> {
+        TimedReader { reader: self, began: Instant::now(), limit }
     }
 
-    fn wait(
-        &self,
-        is_ready: impl Fn(&State) -> bool,
-        deadline: Option<Instant>,
-    ) -> Option<RwLockReadGuard<'_, State>> {
+    fn wait(&self, is_ready: impl Fn(&State) -> bool, limit: Duration) -> Option<RwLockReadGuard<'_, State>> {
+        let began = Instant::now();
         loop {
             let state = self.0.read();
             if is_ready(&state) {
                 return Some(state);
             }
             drop(state);
-            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            if began.elapsed() >= limit {
                 return None;
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -78,7 +82,7 @@ impl StateReader {
 
     /// Returns the data of a znode. Waits only for a command that has changed it.
     pub(crate) fn data(&self, path: &str) -> Option<Vec<u8>> {
-        let state = self.wait(|state| state.is_settled_at(path), None)?;
+        let state = self.wait(|state| state.is_settled_at(path), Duration::MAX)?;
         state.lookup(path)?.data().map(<[u8]>::to_vec)
     }
 
@@ -115,6 +119,17 @@ impl StateReader {
     /// Returns the recorder's record of a session. Does not wait: a session ends in the last step of its command.
     pub(crate) fn session_record(&self, recorder: &Recorder, session: SessionId) -> Option<Record> {
         recorder.record(session, &self.0.read(), clock::now())
+    }
+}
+
+impl TimedReader<'_> {
+    /// Like [`StateReader::read`], but returns `None` if a long command outlasts the limit.
+    pub(crate) fn read(&self) -> Option<RwLockReadGuard<'_, State>> {
+        self.reader.wait(State::is_settled, self.limit.saturating_sub(self.began.elapsed()))
+    }
+
+    pub(crate) fn summary(&self) -> StateSummary {
+        self.reader.summary()
     }
 }
 

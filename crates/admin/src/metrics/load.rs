@@ -1,7 +1,6 @@
 //! Metrics of the load by tenant and by top-level znode. Metrics are public, so they have no client addresses.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use ostler_diagnosis::load::{Limits, Usage};
 use ostler_fairness::{Load, LoadTable, Totals};
@@ -10,6 +9,7 @@ use ostler_runtime::stats::{Metric, Value};
 use ostler_tree::Tenant;
 
 use super::Metrics;
+use crate::state_reader::TimedReader;
 
 /// The key of the load that has no key of its own, as in `read_per_namespace`.
 const OTHER: &str = "_other";
@@ -52,21 +52,20 @@ impl Metrics {
     }
 
     /// Returns the use and limits of up to `count` tenants: those named in `first` that still exist, then others. Returns `None` if a
-    /// long command lasts until `deadline`.
+    /// long command outlasts the reader's limit.
     pub(crate) fn tenant_limits<'a>(
         &self,
         first: impl Iterator<Item = &'a str>,
         count: usize,
-        deadline: Option<Instant>,
+        reader: &TimedReader<'_>,
     ) -> Option<Vec<(String, Limits)>> {
-        if self.sources.state.summary().totals.tenants == 0 {
+        if reader.summary().totals.tenants == 0 {
             return Some(Vec::new());
         }
-        let (tenants, mut seen) =
-            (self.sources.state.read_until(deadline)?.tenants().clone(), BTreeSet::new());
+        let (tenants, mut seen) = (reader.read()?.tenants().clone(), BTreeSet::new());
         let all = first.filter_map(|name| tenants.get(name)).chain(tenants.iter());
         let chosen = all.filter(|tenant| seen.insert(tenant.name.clone())).take(count);
-        chosen.map(|tenant| Some((tenant.name.to_string(), self.limits_of(tenant, deadline)?))).collect()
+        chosen.map(|tenant| Some((tenant.name.to_string(), self.limits_of(tenant, reader)?))).collect()
     }
 
     /// Returns the rows for Prometheus. `mntr` omits them, because it has no labels.
@@ -80,8 +79,9 @@ impl Metrics {
             }));
         }
         let names = tenants.named().map(|(name, _)| name);
-        let limits =
-            self.tenant_limits.get(|deadline| self.tenant_limits(names, Totals::MAX_NAMES, deadline));
+        let limits = self
+            .latest_limits
+            .get(&self.sources.state, |reader| self.tenant_limits(names, Totals::MAX_NAMES, reader));
         let mut gauge = |name, help, of: &dyn Fn(&Limits) -> Option<u64>| {
             let gauges = limits.iter().filter_map(|(key, limits)| Some((key.clone(), of(limits)?.into())));
             rows.push(Metric { name, help, value: Value::Gauges(gauges.collect()) });
@@ -94,9 +94,9 @@ impl Metrics {
         rows
     }
 
-    fn limits_of(&self, tenant: &Tenant, deadline: Option<Instant>) -> Option<Limits> {
+    fn limits_of(&self, tenant: &Tenant, reader: &TimedReader<'_>) -> Option<Limits> {
         let used = self.sources.ensemble.sharing().tenant_use(&tenant.name, clock::now());
-        let state = self.sources.state.read_until(deadline)?;
+        let state = reader.read()?;
         let ((znodes, bytes), quota) = (state.tenant_size(tenant), state.size_limits(&tenant.subtree));
         Some(Limits {
             weight: tenant.weight,

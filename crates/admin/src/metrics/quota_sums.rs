@@ -1,12 +1,11 @@
 //! The limits and usage of quotas, added up by top-level znode.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use ostler_runtime::stats::top_level;
 use ostler_tree::Quota;
 
-use crate::state_reader::StateReader;
+use crate::state_reader::TimedReader;
 
 /// Number of quotas read per acquisition of the state lock.
 const QUOTAS_PER_LOCK: usize = 256;
@@ -20,10 +19,10 @@ pub(super) struct QuotaSums {
 }
 
 impl QuotaSums {
-    pub(super) fn read(reader: &StateReader, deadline: Option<Instant>) -> Option<QuotaSums> {
+    pub(super) fn read(reader: &TimedReader<'_>) -> Option<QuotaSums> {
         let (mut found, mut after) = (QuotaSums::default(), String::new());
         while reader.summary().totals.has_quotas {
-            let state = reader.read_until(deadline)?;
+            let state = reader.read()?;
             let mut last = None;
             for quota in state.quotas_after(&after).take(QUOTAS_PER_LOCK) {
                 let Quota { subtree, count_limit, byte_limit, count, bytes } = quota;

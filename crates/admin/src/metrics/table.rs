@@ -84,7 +84,7 @@ pub struct Metrics {
     /// Traffic that has been collected from the frontends.
     pub(super) namespaces: Mutex<Namespaces>,
     quota_sums: Latest<QuotaSums>,
-    pub(super) tenant_limits: Latest<Vec<(String, Limits)>>,
+    pub(super) latest_limits: Latest<Vec<(String, Limits)>>,
 }
 
 const NOT_YET: MonoTime = MonoTime::MAX;
@@ -94,7 +94,7 @@ impl Metrics {
     pub fn new(sources: Sources, started: MonoTime) -> Metrics {
         let started_unix_ms = clock::wall_ms() - clock::now().since(started).get() as i64;
         let serving_since = AtomicU64::new(NOT_YET.get());
-        let (startup, startup_snapshot, namespaces, quota_sums, tenant_limits) = Default::default();
+        let (startup, startup_snapshot, namespaces, quota_sums, latest_limits) = Default::default();
         Metrics {
             sources,
             started,
@@ -104,7 +104,7 @@ impl Metrics {
             startup_snapshot,
             namespaces,
             quota_sums,
-            tenant_limits,
+            latest_limits,
         }
     }
 
@@ -564,7 +564,7 @@ impl Metrics {
     /// limit) is added like any other value.
     fn quotas(&self) -> impl Iterator<Item = Metric> + use<> {
         let QuotaSums { mut sums, has_plain_quota } =
-            self.quota_sums.get(|deadline| QuotaSums::read(&self.sources.state, deadline));
+            self.quota_sums.get(&self.sources.state, QuotaSums::read);
         let of_tenants = sums.keys().filter(|top| !has_plain_quota.contains(*top));
         let omitted: BTreeSet<String> = of_tenants.skip(Totals::MAX_NAMES).cloned().collect();
         sums.retain(|top, _| !omitted.contains(top));

@@ -30,7 +30,8 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
     let mut load = Breakdown::merged(&servers.answers, limit);
     let active = std::mem::take(&mut load.tenants);
     let names = active.iter().filter_map(|row| row.origin.tenant.as_deref());
-    for (name, limits) in context.server.metrics.tenant_limits(names, limit, None).unwrap_or_default() {
+    let reader = context.server.state.within(std::time::Duration::MAX);
+    for (name, limits) in context.server.metrics.tenant_limits(names, limit, &reader).unwrap_or_default() {
         let origin = Origin { tenant: Some(name), ..Origin::default() };
         let rates = active.iter().find(|row| row.origin == origin).map(|row| row.rates).unwrap_or_default();
         load.tenants.push(Row { origin, rates, limits: Some(limits) });

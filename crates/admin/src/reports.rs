@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, Sender};
 
 use ostler_config::{Effect, Word};
 use ostler_engine::{Modes, WatchInfo};
@@ -14,22 +14,37 @@ use crate::four_letter::{self, Environment, Memory};
 use crate::handle::ServerHandle;
 use crate::quorum_contact::MissingVoters;
 
+#[derive(Clone)]
 pub struct Reporter {
     pub server: Arc<ServerHandle>,
 }
 
 impl Reporter {
-    /// Answers requests until all workers have exited.
-    pub fn run(&self, questions: &Receiver<FourLetterRequest>) {
+    /// Answers requests until all workers have exited. `dump` waits for the end of a long command, which must not delay the
+    /// words that probes use, so it is passed on to [`run_dumps`](Self::run_dumps).
+    pub fn run(&self, questions: &Receiver<FourLetterRequest>, dumps: &Sender<FourLetterRequest>) {
         for question in questions {
-            let text = self.answer(&question.bytes);
-            let worker = &self.server.workers[question.frontend.0 as usize];
-            worker.send(WorkerMessage::Answer(question.connection, text));
+            if word_of(&question.bytes) == Some(Word::Dump) {
+                // Sending fails only during shutdown.
+                let _ = dumps.send(question);
+            } else {
+                self.reply(&question);
+            }
         }
     }
 
+    /// Answers the requests that [`run`](Self::run) passes on, until their sender is dropped.
+    pub fn run_dumps(&self, dumps: &Receiver<FourLetterRequest>) {
+        dumps.iter().for_each(|question| self.reply(&question));
+    }
+
+    fn reply(&self, question: &FourLetterRequest) {
+        let worker = &self.server.workers[question.frontend.0 as usize];
+        worker.send(WorkerMessage::Answer(question.connection, self.answer(&question.bytes)));
+    }
+
     fn answer(&self, bytes: &[u8]) -> Vec<u8> {
-        let Some(word) = bytes.first_chunk().and_then(|four| Word::from_bytes(*four)) else {
+        let Some(word) = word_of(bytes) else {
             // Not a word: ZooKeeper reads the bytes as a length and closes the connection.
             return Vec::new();
         };
@@ -104,4 +119,8 @@ impl Reporter {
             Word::Wchs => four_letter::wchs(server.watch_totals()),
         }
     }
+}
+
+fn word_of(bytes: &[u8]) -> Option<Word> {
+    Word::from_bytes(*bytes.first_chunk()?)
 }

@@ -428,12 +428,13 @@ impl Server {
             identity,
             reporter.server.metrics.backups(),
         )?;
-        let questions = workers.questions;
+        let (questions, dumper, (dumps, dump_requests)) = (workers.questions, reporter.clone(), channel());
         self.side.push(side_task::spawn("report", move || {
             // The peer links hold the context weakly, and query it even if this server has no HTTP port.
             let _context = &context;
-            reporter.run(&questions);
+            reporter.run(&questions, &dumps);
         })?);
+        self.side.push(side_task::spawn("dump", move || dumper.run_dumps(&dump_requests))?);
         if let Some(logins) = workers.logins {
             for index in 0..SlowLogins::THREADS {
                 let logins = logins.clone();

@@ -97,16 +97,23 @@ fn no_response_shows_half_of_a_recursive_delete() {
     assert_eq!(replies.try_iter().map(|(_, status)| status).collect::<Vec<_>>(), [404; 3]);
 }
 
+fn send_word(world: &World, word: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(world.server.address()).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.write_all(word.as_bytes()).unwrap();
+    stream
+}
+
+fn text_of(mut stream: TcpStream) -> String {
+    let mut text = String::new();
+    stream.read_to_string(&mut text).unwrap();
+    text
+}
+
 #[test]
 fn four_letter_words_show_the_previous_state_during_a_recursive_delete() {
     let world = &World::new("4lw.commands.whitelist=mntr,conf,hash");
-    let word = |word: &str| {
-        let (mut stream, mut text) = (TcpStream::connect(world.server.address()).unwrap(), String::new());
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.write_all(word.as_bytes()).unwrap();
-        stream.read_to_string(&mut text).unwrap();
-        text
-    };
+    let word = |word: &str| text_of(send_word(world, word));
     let usage = || {
         let text = word("mntr");
         let line = text.lines().find(|line| line.contains("quota_count_usage")).expect("there is a quota");
@@ -125,4 +132,23 @@ fn four_letter_words_show_the_previous_state_during_a_recursive_delete() {
     drop(applier);
 
     assert_eq!(usage(), 0);
+}
+
+#[test]
+fn ruok_does_not_wait_behind_a_dump() {
+    let world = &World::new("4lw.commands.whitelist=dump,ruok");
+    assert_eq!(world.ask("POST", "znode", &[], &json!({ "path": "/small" })).status, 201);
+    let (state, mut dump) = (world.server.state(), None);
+    let delete = fill(&mut state.write());
+
+    let midway = || {
+        dump = Some(send_word(world, "dump"));
+        // The first may overtake the dump on another I/O thread.
+        assert_eq!(["ruok"; 3].map(|word| text_of(send_word(world, word))), ["imok"; 3]);
+    };
+    let mut applier = Applier { guard: Some(state.write()), midway: Some(midway) };
+    incremental_apply::apply(&mut applier, &delete, &mut Vec::new());
+    drop(applier);
+
+    assert!(text_of(dump.expect("the delete pauses")).contains("ephemeral nodes dump"));
 }

@@ -124,9 +124,7 @@ impl World {
     fn query_diagnosis(&mut self, session: SessionId) -> Result<Option<Cause>, Violation> {
         let records = self.servers.iter().filter_map(|server| {
             let process = server.process.as_ref()?;
-            let json =
-                process.recorder.describe(session, &process.state.read(), server.clock.now(self.now))?;
-            Some(serde_json::from_slice::<Record>(&json).expect("the record has the documented format"))
+            process.recorder.record(session, &process.state.read(), server.clock.now(self.now))
         });
         let records: Vec<Record> = records.collect();
         // A lagging server does not know yet that the session has ended.

@@ -159,41 +159,25 @@ impl PinnedTree<'_> {
 
 #[cfg(test)]
 mod tests {
-    use ostler_tree::{AclEntry, Command, Operation, Outcome};
-    use ostler_types::{Generation, NodeKind, Sequence, Slot, WriteId};
+    use ostler_tree::Operation;
+    use ostler_tree::test_writer::{WritingSession, create};
+    use ostler_types::Slot;
 
     use super::*;
-
-    fn create(path: &str) -> Operation<'_> {
-        let (acl, kind) = (Some(AclEntry::open()), NodeKind::Plain);
-        Operation::Create { path, data: None, acl, flags: 0, kind, want_stat: false }
-    }
-
-    /// Opens a session, and returns a function that applies its writes.
-    fn writer(state: &SharedState) -> impl FnMut(Operation<'_>) {
-        let (server, boot) = (Slot(1), 1);
-        state.write().apply(&Command::RegisterBoot { server, boot, nonce: 1 }, None);
-        let open =
-            Command::CreateSession { server, boot, number: 1, timeout_ms: 10_000, secret_hash: [0; 32] };
-        let Outcome::SessionCreated { session, .. } = state.write().apply(&open, None) else { panic!() };
-        let mut id = WriteId { session, generation: Generation(1), sequence: Sequence(0) };
-        move |operation| {
-            id.sequence = id.sequence.next();
-            state.write().apply(&Command::Write { id, auth: &[], operation }, None);
-        }
-    }
 
     #[test]
     fn a_long_listing_shows_the_pinned_children_until_the_state_is_replaced() {
         let state = SharedState::default();
-        let (reader, mut write) = (StateReader::new(state.clone()), writer(&state));
+        let reader = StateReader::new(state.clone());
+        let mut session = WritingSession::open(&mut state.write(), Slot(1));
+        let mut write = |operation: Operation<'_>| _ = state.write().apply(&session.command(operation), None);
         let paths: Vec<String> = (0..=2 * CHILDREN_AT_ONCE).map(|number| format!("/p/{number}")).collect();
-        write(create("/p"));
-        paths.iter().for_each(|path| write(create(path)));
+        write(create("/p", None));
+        paths.iter().for_each(|path| write(create(path, None)));
         let tree = reader.pin();
         let parent = tree.read(|view| view.lookup("/p")).unwrap().unwrap();
         write(Operation::Delete { path: &paths[CHILDREN_AT_ONCE], version: -1 });
-        write(create("/p/later"));
+        write(create("/p/later", None));
 
         let mut listed = Vec::new();
         tree.for_each_child(parent, |view, child| listed.push(view.path(child))).unwrap();

@@ -63,8 +63,8 @@ mod settings;
 pub mod snapshot;
 mod state;
 mod tenants;
-#[cfg(test)]
-mod test_writer;
+#[cfg(any(test, feature = "testing"))]
+pub mod test_writer;
 mod transaction;
 mod tree;
 mod view;

@@ -6,8 +6,9 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use ostler_tree::incremental_apply::{self, StateLock};
-use ostler_tree::{AclEntry, Command, KeeperOperation, Operation, Outcome, State};
-use ostler_types::{Generation, NodeKind, Sequence, Slot, WriteId};
+use ostler_tree::test_writer::{WritingSession, create};
+use ostler_tree::{Command, KeeperOperation, Operation, State};
+use ostler_types::Slot;
 use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
 use serde_json::{Value, json};
 
@@ -49,23 +50,15 @@ impl<F: FnOnce()> StateLock for Applier<'_, F> {
 
 /// Creates `/big` with its children and a quota, and returns the command that deletes it.
 fn fill(state: &mut State) -> Command<'static> {
-    let (server, boot) = (Slot(9), 1);
-    state.apply(&Command::RegisterBoot { server, boot, nonce: 1 }, None);
-    let open = Command::CreateSession { server, boot, number: 1, timeout_ms: 60_000, secret_hash: [0; 32] };
-    let Outcome::SessionCreated { session, .. } = state.apply(&open, None) else { panic!("no session") };
-    let mut id = WriteId { session, generation: Generation(1), sequence: Sequence(1) };
+    let mut session = WritingSession::open(state, Slot(9));
     let quota =
         ["", "/zookeeper_stats", "/zookeeper_limits"].map(|name| format!("/zookeeper/quota/big{name}"));
     let children = (0..CHILDREN).map(|number| format!("/big/n{number}"));
     for path in ["/big".to_owned()].into_iter().chain(quota).chain(children) {
-        let (acl, kind) = (Some(AclEntry::open()), NodeKind::Plain);
         let data = path.contains("/zookeeper_").then_some(&b"count=5000,bytes=-1"[..]);
-        let operation = Operation::Create { path: &path, data, acl, flags: 0, kind, want_stat: false };
-        state.apply(&Command::Write { id, auth: &[], operation }, None);
-        id.sequence = id.sequence.next();
+        state.apply(&session.command(create(&path, data)), None);
     }
-    let operation = Operation::Keeper(KeeperOperation::RemoveRecursive { path: "/big", limit: u32::MAX });
-    Command::Write { id, auth: &[], operation }
+    session.command(Operation::Keeper(KeeperOperation::RemoveRecursive { path: "/big", limit: u32::MAX }))
 }
 
 #[test]

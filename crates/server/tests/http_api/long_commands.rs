@@ -2,21 +2,17 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::sync::mpsc::channel;
-use std::time::Duration;
 
 use ostler_tree::incremental_apply::{self, StateLock};
 use ostler_tree::test_writer::{WritingSession, create};
 use ostler_tree::{Command, KeeperOperation, Operation, State};
 use ostler_types::Slot;
 use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::support::{PATIENCE, World};
+use crate::support::{PATIENCE, Reply, World};
 
 const CHILDREN: usize = 1_000;
-/// How long the delete pauses. Release 0.3.0 stopped waiting after two seconds.
-const PAUSE: Duration = Duration::from_millis(2_500);
 
 /// Holds the lock of a running server's state in place of its core, and calls `midway` when half of the children are deleted.
 struct Applier<'s, F> {
@@ -70,24 +66,21 @@ fn no_response_shows_half_of_a_recursive_delete() {
     let delete = fill(&mut guard);
     let znodes = guard.node_count();
     let targets = ["znode/children?path=/big", "znode/subtree?path=/big", "search?path=/big&text=n"];
-    let (sender, replies) = channel();
+    let mut requests = Vec::new();
 
-    std::thread::scope(|scope| {
-        let midway = || {
-            for target in targets {
-                let sender = sender.clone();
-                scope
-                    .spawn(move || sender.send((target, world.ask("GET", target, &[], &Value::Null).status)));
-            }
-            assert_eq!(replies.recv_timeout(PAUSE).ok(), None, "a reply during the delete");
+    let midway = || {
+        for target in targets {
+            requests.push(world.begin("GET", target, &[("Host", &world.http.to_string())], ""));
+            // Later requests are served, and each gives the earlier ones time to reach the state.
             assert_eq!(world.get("overview", &[])["totals"]["znodes"], znodes);
-        };
-        let mut applier = Applier { guard: Some(guard), midway: Some(midway) };
-        incremental_apply::apply(&mut applier, &delete, &mut Vec::new());
-        assert!(applier.midway.is_none(), "the delete did not pause");
-    });
+        }
+    };
+    let mut applier = Applier { guard: Some(guard), midway: Some(midway) };
+    incremental_apply::apply(&mut applier, &delete, &mut Vec::new());
+    drop(applier);
 
-    assert_eq!(replies.try_iter().map(|(_, status)| status).collect::<Vec<_>>(), [404; 3]);
+    // A reply from before the end of the delete would have found `/big`.
+    assert_eq!(requests.into_iter().map(|stream| Reply::read(stream).status).collect::<Vec<_>>(), [404; 3]);
 }
 
 fn send_word(world: &World, word: &str) -> TcpStream {

@@ -31,6 +31,22 @@ pub struct Reply {
     pub body: Vec<u8>,
 }
 
+impl Reply {
+    pub fn read(mut stream: TcpStream) -> Reply {
+        let mut answer = Vec::new();
+        stream.read_to_end(&mut answer).unwrap();
+        let end = answer.windows(4).position(|four| four == b"\r\n\r\n").expect("a head");
+        let (head, body) = (String::from_utf8(answer[..end].to_vec()).unwrap(), answer[end + 4..].to_vec());
+        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
+        Reply {
+            status,
+            head: head.to_ascii_lowercase(),
+            json: serde_json::from_slice(&body).unwrap_or_default(),
+            body,
+        }
+    }
+}
+
 impl World {
     pub fn new(settings: &str) -> World {
         World::numbered(1, &format!("clientPort=0\nclientPortAddress=127.0.0.1\n{settings}"))
@@ -56,6 +72,11 @@ impl World {
 
     /// Sends a request with exactly these headers besides the length.
     pub fn send(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &str) -> Reply {
+        Reply::read(self.begin(method, target, headers, body))
+    }
+
+    /// Like [`send`](Self::send), but leaves the response unread.
+    pub fn begin(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(self.http).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
@@ -64,17 +85,7 @@ impl World {
             "{method} /api/v1/{target} HTTP/1.1\r\nConnection: close\r\nContent-Length: {length}\r\n"
         );
         stream.write_all(format!("{head}{headers}\r\n{body}").as_bytes()).unwrap();
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).unwrap();
-        let end = answer.windows(4).position(|four| four == b"\r\n\r\n").expect("a head");
-        let (head, body) = (String::from_utf8(answer[..end].to_vec()).unwrap(), answer[end + 4..].to_vec());
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        Reply {
-            status,
-            head: head.to_ascii_lowercase(),
-            json: serde_json::from_slice(&body).unwrap_or_default(),
-            body,
-        }
+        stream
     }
 
     /// Sends a request as an API client does, with optional extra headers.

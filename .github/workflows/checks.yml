@@ -32,6 +32,7 @@ jobs:
           - ensemble kills
           - compat
           - planted sim
+          - counts
     steps:
       - uses: actions/checkout@v4
         with:

@@ -130,6 +130,11 @@ pub fn address_identity(peer: IpAddr) -> Option<AuthId> {
     (!peer.is_unspecified()).then(|| peer_id(peer))
 }
 
+/// Returns the hash of a session secret, as stored in the log and in snapshots.
+pub fn hash_secret(secret: &[u8; 16]) -> [u8; 32] {
+    <sha2::Sha256 as sha2::Digest>::digest(secret).into()
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;

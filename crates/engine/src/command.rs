@@ -104,7 +104,7 @@ pub struct CommandBuffer {
     /// The writes before which the replica must pin the state. This is local to the server and not logged.
     pub(crate) pin_before: Vec<WriteId>,
     /// Requests for the frontends that hold these connections. They are not logged either.
-    pub(crate) disconnects: Vec<crate::frontend::Disconnect>,
+    pub(crate) disconnects: Vec<crate::disconnect::Disconnect>,
 }
 
 impl CommandBuffer {

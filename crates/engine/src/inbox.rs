@@ -9,7 +9,7 @@ use ostler_types::{Generation, SessionId, WriteId, Zxid};
 use parking_lot::Mutex;
 
 use crate::ConnToken;
-use crate::frontend::Disconnect;
+use crate::disconnect::Disconnect;
 use crate::turnstile::Turnstile;
 
 /// One event. The changes of a command precede its reply.

@@ -21,6 +21,7 @@ mod cleaner;
 mod command;
 mod core;
 mod deadlines;
+mod disconnect;
 mod ensemble_view;
 mod evidence;
 mod expiry;
@@ -43,7 +44,7 @@ mod turnstile;
 
 pub use apply_guard::BetweenSteps;
 pub use audit::{Audit, AuditEntry, AuditResult, AuditedAct};
-pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, peer_id};
+pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, hash_secret, peer_id};
 pub use batch::{ProposalSizes, Proposals};
 pub use cleaner::CleanerSettings;
 pub use command::{CommandError, membership_context, parse_membership_context};
@@ -55,7 +56,7 @@ pub use frontend::{
     Admission, Authenticator, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo, Effect,
     Frontend, FrontendSettings, FrontendStats, Gauge, Histogram, HistogramSnapshot, LoginAnswer, LoginStep,
     Mac, Namespaces, Output, PathStats, ProxySupport, ReadMemory, SnapshotName, SnapshotRead, Traffic,
-    WatchInfo, hash_secret,
+    WatchInfo,
 };
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;

@@ -1,33 +1,14 @@
 //! Closes a session's connection at an operator's request, so that its client moves to another server (protocol, "Connected
 //! clients"). The request reaches the connection's frontend through the replica.
 
-use ostler_recorder::{ClientKind, parse_session};
-use ostler_types::SessionId;
+use ostler_recorder::ClientKind;
 use ostler_types::time::{Millis, MonoTime};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd};
 use super::refusals::ErrorCodes;
 use crate::ConnToken;
-
-/// A request to close the connection of `session`, if its client is of this kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Disconnect {
-    pub(crate) session: SessionId,
-    pub(super) client: ClientKind,
-}
-
-impl Disconnect {
-    /// Parses a name below `/zookeeper/ostler/connections`. Proxied connections have none.
-    pub(super) fn parse(name: &str) -> Option<Disconnect> {
-        let (client, session) = match name.split_once('/')? {
-            ("direct", session) => (ClientKind::Direct, session),
-            ("keeper", session) => (ClientKind::Keeper, session),
-            _ => return None,
-        };
-        Some(Disconnect { session: parse_session(session)?, client })
-    }
-}
+use crate::disconnect::Disconnect;
 
 impl Connection {
     pub(super) fn client_kind(&self) -> ClientKind {

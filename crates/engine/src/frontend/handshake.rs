@@ -6,12 +6,12 @@ use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid, session_password}
 use ostler_wire::connect::OSTLER_CLIENT;
 use ostler_wire::proxy::{Hello, STATUS_REQUEST};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, keeper};
-use sha2::Digest as _;
 use subtle::ConstantTimeEq as _;
 
 use super::Frontend;
 use super::connection::{Checking, Connecting, ConnectionEnd, Phase};
 use super::read_only::is_read_only_id;
+use crate::auth::hash_secret;
 use crate::frontend::Effect;
 use crate::replica::Handshake;
 use crate::{ConnId, ConnToken};
@@ -362,9 +362,4 @@ enum PresentedSecret {
     Old,
     /// A new secret that the client was offered.
     New,
-}
-
-/// Returns the hash of a session secret, as stored in the log and in snapshots.
-pub fn hash_secret(secret: &[u8; 16]) -> [u8; 32] {
-    sha2::Sha256::digest(secret).into()
 }

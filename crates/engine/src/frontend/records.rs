@@ -9,13 +9,14 @@ use ostler_wire::changes::{self, ChangeQuery};
 use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, proxy, put_back};
 
+use super::Frontend;
 use super::connection::Connection;
 use super::request::{ClientRequest, RequestContext, Stop};
 use super::request_queue::Wait;
 use super::snapshots::SnapshotRead;
 use super::write_request::WriteRequest;
-use super::{Disconnect, Frontend};
 use crate::ConnId;
+use crate::disconnect::Disconnect;
 
 /// The root of the subtree.
 const ROOT: &str = "/zookeeper/ostler";

@@ -9,8 +9,9 @@ mod read_only;
 mod reporting;
 mod writes;
 
-use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettings, hash_secret};
+use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettings};
 use crate::audit::{Audit, AuditEntry, AuditResult};
+use crate::auth::hash_secret;
 use crate::inbox::{Inbox, Publication, Published};
 use crate::replica::Handshake;
 use crate::{AuthSettings, ConnId, FrontendId, Lease, SharedState};

@@ -8,9 +8,6 @@ use super::{code, crate_directory, files, has_word, read};
 /// Crates whose top-level modules form no import cycle.
 const LAYERED: [&str; 10] =
     ["engine", "move", "platform", "backup", "config", "peers", "datadir", "runtime", "admin", "server"];
-/// Imports that still close a cycle: crate, importing module, imported module.
-const EXEMPT: [(&str, &str, &str); 3] =
-    [("engine", "command", "frontend"), ("engine", "inbox", "frontend"), ("engine", "replica", "frontend")];
 /// Stands for the items that `lib.rs` defines itself.
 const ROOT: &str = "lib";
 
@@ -99,11 +96,7 @@ fn cyclic_part(mut imports: Imports) -> Imports {
 #[test]
 fn top_level_modules_form_no_import_cycle() {
     for name in LAYERED {
-        let mut imports = imports(&modules_of(name));
-        for (_, module, imported) in EXEMPT.into_iter().filter(|exempt| exempt.0 == name) {
-            let is_found = imports.get_mut(module).is_some_and(|all| all.remove(imported));
-            assert!(is_found, "`{module}` no longer imports `{imported}`: remove the exemption");
-        }
+        let imports = imports(&modules_of(name));
         assert!(imports.values().any(|imported| !imported.is_empty()), "no imports found in `{name}`");
         assert_eq!(cyclic_part(imports), Imports::new(), "import cycle in `{name}`");
     }

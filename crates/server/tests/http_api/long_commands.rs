@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use ostler_tree::incremental_apply::{self, StateLock};
 use ostler_tree::test_writer::{WritingSession, create};
@@ -13,6 +14,8 @@ use serde_json::json;
 use crate::support::{PATIENCE, Reply, World};
 
 const CHILDREN: usize = 1_000;
+/// How long the delete pauses. Release 0.3.0 stopped waiting after two seconds.
+const PAUSE: Duration = Duration::from_millis(2_500);
 
 /// Holds the lock of a running server's state in place of its core, and calls `midway` when half of the children are deleted.
 struct Applier<'s, F> {
@@ -74,6 +77,7 @@ fn no_response_shows_half_of_a_recursive_delete() {
             // Later requests are served, and each gives the earlier ones time to reach the state.
             assert_eq!(world.get("overview", &[])["totals"]["znodes"], znodes);
         }
+        std::thread::sleep(PAUSE);
     };
     let mut applier = Applier { guard: Some(guard), midway: Some(midway) };
     incremental_apply::apply(&mut applier, &delete, &mut Vec::new());

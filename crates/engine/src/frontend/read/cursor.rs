@@ -353,7 +353,7 @@ fn start(read: &Read<'_>, source: &Source<'_, '_>, part: &mut Part<'_>) -> Resul
             part.writer.begin(read);
             part.writer.length(view.data(znode).map(<[u8]>::len));
             let mut written = 0;
-            (!finish_data(znode, &mut written, source, part)).then(|| Step::Data { znode, written })
+            (!finish_data(znode, &mut written, source, part)).then_some(Step::Data { znode, written })
         }
         (Read::List(list), Target::Tree(parent)) if !list.tells_of_children() => {
             part.writer.begin(read);

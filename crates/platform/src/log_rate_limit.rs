@@ -90,7 +90,6 @@ impl RateLimiter {
             // If the thread cannot start, `finish` writes the summaries.
             state.has_reporter = crate::side_task::spawn("repeats", || self.report_loop()).is_ok();
         }
-        self.changed.notify_all();
         false
     }
 
@@ -107,6 +106,10 @@ impl RateLimiter {
             count.written += 1;
         } else {
             count.suppressed += 1;
+            // Further lines do not change the time of the summary.
+            if count.suppressed == 1 {
+                self.changed.notify_all();
+            }
         }
         is_due
     }

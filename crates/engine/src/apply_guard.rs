@@ -24,8 +24,8 @@ pub type BetweenSteps<'b> = Option<&'b dyn Fn()>;
 /// A write guard on the state that can yield to readers during a long command.
 pub(crate) struct ApplyGuard<'l> {
     pub(crate) state: RwLockWriteGuard<'l, State>,
-    /// The frontends' turnstiles, once a command has proved long. They open after `state` is released.
-    closed: Vec<MutexGuard<'l, ()>>,
+    /// A turn at each frontend's turnstile. They end after `state` is released.
+    turns: Vec<MutexGuard<'l, ()>>,
     inboxes: &'l [Arc<Inbox>],
     between_steps: BetweenSteps<'l>,
     is_watched: bool,
@@ -44,10 +44,11 @@ impl<'l> ApplyGuard<'l> {
         inboxes: &'l [Arc<Inbox>],
         between_steps: BetweenSteps<'l>,
     ) -> ApplyGuard<'l> {
+        let turns = inboxes.iter().map(|inbox| inbox.turnstile.enter()).collect();
         let state = state.write();
         let mut guard = ApplyGuard {
             state,
-            closed: Vec::new(),
+            turns,
             inboxes,
             between_steps,
             is_watched: false,
@@ -113,21 +114,21 @@ impl StateLock for ApplyGuard<'_> {
         self.has_paused = true;
         self.pauses += 1;
         match self.between_steps {
-            Some(readers) => RwLockWriteGuard::unlocked(&mut self.state, readers),
-            None if self.closed.is_empty() || self.inboxes.iter().any(|it| it.turnstile.has_reader()) => {
-                return self.released(|| ());
+            Some(readers) => self.released(readers),
+            None if self.inboxes.iter().any(|inbox| inbox.turnstile.has_waiter()) => self.released(|| ()),
+            // For the readers without a turnstile.
+            None => {
+                RwLockWriteGuard::bump(&mut self.state);
+                self.refresh_is_watched();
             }
-            None => RwLockWriteGuard::bump(&mut self.state),
         }
-        self.refresh_is_watched();
     }
 
     fn released<T>(&mut self, work: impl FnOnce() -> T) -> T {
         let result = RwLockWriteGuard::unlocked_fair(&mut self.state, || {
-            self.closed.clear();
+            self.turns.clear();
             let result = work();
-            self.inboxes.iter().for_each(|inbox| inbox.turnstile.let_pass());
-            self.closed.extend(self.inboxes.iter().map(|inbox| inbox.turnstile.close()));
+            self.turns.extend(self.inboxes.iter().map(|inbox| inbox.turnstile.enter()));
             result
         });
         self.refresh_is_watched();
@@ -152,20 +153,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_waiting_frontend_reads_at_the_next_pause() {
+    fn a_waiting_frontend_reads_at_the_next_pause_or_before_the_next_slice() {
         let (state, inboxes) = (Arc::new(RwLock::new(State::new())), [Arc::<Inbox>::default()]);
         let reader = &crate::turnstile::Reader::new(state.clone(), inboxes[0].turnstile.clone());
         std::thread::scope(|scope| {
             let (mut guard, inbox) = (ApplyGuard::new(&state, &inboxes, None), &inboxes[0]);
-            for is_watching in [true, false].repeat(20) {
+            for (is_watching, is_pause) in [(true, true), (false, true), (true, false), (false, false)].repeat(10) {
                 scope.spawn(move || {
                     let _reading = reader.read();
                     inbox.set_watching(is_watching);
                 });
-                while !inbox.turnstile.has_reader() {
+                while !inbox.turnstile.has_waiter() {
                     std::thread::yield_now();
                 }
-                guard.pause();
+                if is_pause {
+                    guard.pause();
+                } else {
+                    drop(guard);
+                    guard = ApplyGuard::new(&state, &inboxes, None);
+                }
                 assert_eq!(guard.is_watched(), is_watching);
             }
         });

@@ -5,7 +5,6 @@
 //! *long* write besides. [`demand`] and [`gap`] leave capacity unused for a moment where that is necessary to keep a share.
 //! Writes with many watch events also occupy a second window, until the end of their [`deliveries`].
 
-mod calibration;
 mod contention;
 mod deliveries;
 mod demand;
@@ -21,7 +20,6 @@ use ostler_types::time::{Millis, MonoTime};
 
 use crate::Map;
 use crate::queue::{FairQueue, Size, Ticket};
-use calibration::Calibration;
 use contention::Contention;
 use deliveries::Deliveries;
 use demand::Demand;
@@ -120,7 +118,6 @@ pub struct LogSchedule<T> {
     latency_us: u64,
     /// The position after the last sample.
     sample_end: u64,
-    calibration: Calibration,
     contention: Contention,
     demand: Demand,
     gap: Gap,
@@ -140,7 +137,6 @@ impl<T> Default for LogSchedule<T> {
             undelivered: Occupied::new(EVENTS_DIVISOR),
             latency_us: 0,
             sample_end: 0,
-            calibration: Calibration::default(),
             contention: Contention::default(),
             demand: Demand::default(),
             gap: Gap::default(),
@@ -157,7 +153,7 @@ impl<T> LogSchedule<T> {
         let (window, cost) = (self.window(), u64::from(ticket.cost));
         self.record_load(now);
         self.contention.arrived(ticket, window, || self.queue.has_stream(ticket.stream), now);
-        let size = if cost * self.calibration.size_factor() > window / 2 { Size::Long } else { Size::Short };
+        let size = if cost > window / 2 { Size::Long } else { Size::Short };
         let is_counted = self.contention.holds(now);
         let is_heavy = is_counted && self.demand.arrived(ticket, window, now);
         if size == Size::Short
@@ -212,7 +208,6 @@ impl<T> LogSchedule<T> {
     /// Frees the window of the writes up to a position, at which the entry `index` ends.
     pub fn applied(&mut self, position: u64, index: LogIndex, now: MonoTime) {
         self.record_load(now);
-        let is_measured = self.needs_cpu_time();
         while let Some(write) = self.released.pop_front_if(|write| write.end <= position) {
             let took = now.since(write.at);
             if write.is_sample && self.is_nearly_empty() {
@@ -224,7 +219,6 @@ impl<T> LogSchedule<T> {
                 self.deliveries[write.part as usize].push(write.ticket, index, now);
             }
             self.in_log.remove(write.ticket.cost, write.part);
-            self.calibration.applied_us += if is_measured { write.ticket.cost.into() } else { 0 };
             if write.is_counted {
                 self.demand.applied(write.ticket, write.part, took, self.window(), now);
             }
@@ -249,17 +243,6 @@ impl<T> LogSchedule<T> {
                 self.undelivered.remove(ticket.event_cost, part);
             }
         }
-    }
-
-    /// Whether the load justifies the system calls for [`record_cpu_time`](Self::record_cpu_time).
-    #[inline]
-    pub fn needs_cpu_time(&self) -> bool {
-        !self.is_nearly_empty()
-    }
-
-    /// Records the processor time of an iteration of the core that ended at `now`, possibly in the middle of an entry.
-    pub fn record_cpu_time(&mut self, cpu_us: u64, is_within_entry: bool, now: MonoTime) {
-        self.calibration.record(cpu_us, is_within_entry, now);
     }
 
     /// Returns the time at which [`delivered`](Self::delivered) and [`release`](Self::release) must be called even without an event.
@@ -291,7 +274,7 @@ impl<T> LogSchedule<T> {
     }
 
     fn is_nearly_empty(&self) -> bool {
-        self.in_log.total() <= WINDOW_US as u64 / 8 && self.calibration.factor == 1
+        self.in_log.total() <= WINDOW_US as u64 / 8
     }
 
     fn record_load(&mut self, now: MonoTime) {
@@ -318,7 +301,7 @@ impl<T> LogSchedule<T> {
 
     fn has_space(&self, occupied: &Occupied, size: Size, now: MonoTime) -> bool {
         let Occupied { cost: [_, short, long], long_writes, divisor } = *occupied;
-        let window = self.window() / self.calibration.factor;
+        let window = self.window();
         match (size, self.contention.holds(now)) {
             (Size::Short, true) => short < window.div_ceil(divisor),
             (Size::Short, false) => short < ALONE_FACTOR * window,

@@ -23,11 +23,6 @@ pub fn now_us() -> u64 {
     read_us(CLOCK)
 }
 
-/// The processor time of the calling thread, in microseconds. Unlike the other clocks, it takes a system call.
-pub fn thread_cpu_us() -> u64 {
-    read_us(ClockId::ThreadCPUTime)
-}
-
 fn read_us(clock: ClockId) -> u64 {
     let time = rustix::time::clock_gettime(clock);
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1_000

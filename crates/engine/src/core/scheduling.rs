@@ -66,16 +66,6 @@ impl Core {
         self.schedule.release(now, |commands| self.batch.append(&commands));
     }
 
-    /// Whether the processor time of the next [`advance`](Self::advance) should be [recorded](Self::record_cpu_time).
-    pub fn needs_cpu_time(&self) -> bool {
-        self.schedule.needs_cpu_time()
-    }
-
-    /// Lets the schedule correct its estimates of the time that writes take.
-    pub fn record_cpu_time(&mut self, cpu_us: u64, now: MonoTime) {
-        self.schedule.record_cpu_time(cpu_us, self.budget.done > 0, now);
-    }
-
     pub(super) fn share_watched_paths(&mut self, now: MonoTime) {
         if let Some(paths) = self.settings.ensemble.sharing().fan_out.poll(now) {
             self.broadcast(FAIRNESS_VERSION, &PeerFrame::Watched(paths));

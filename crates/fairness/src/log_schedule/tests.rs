@@ -312,26 +312,6 @@ fn undelivered_events_delay_only_writes_with_events() {
 }
 
 #[test]
-fn the_window_narrows_while_writes_take_longer_than_estimated() {
-    let ticket = Ticket::new(1, Class { group: 1, member: 0, weight: 1 }, 100);
-    let (mut schedule, mut now_us) = (LogSchedule::default(), 0);
-    (0..50_000).for_each(|_| schedule.submit(ticket, (), MonoTime::ZERO, |()| 0));
-    let windows = [50, 1_000, 100_000, 150].map(|write_us| {
-        for _ in 0..40 {
-            let cpu_us = schedule.released.len() as u64 * write_us;
-            now_us += cpu_us;
-            let now = MonoTime(now_us / 1_000);
-            assert!(schedule.needs_cpu_time());
-            schedule.applied(0, LogIndex(0), now);
-            schedule.record_cpu_time(cpu_us, false, now);
-            schedule.release(now, |()| 0);
-        }
-        schedule.released.len()
-    });
-    assert_eq!(windows, [320, 36, 10, 320]);
-}
-
-#[test]
 fn a_flood_is_not_held_to_the_rate_of_one_that_waits_for_a_follower() {
     let (mut schedule, mut released) = (LogSchedule::default(), [0; 3]);
     for now in (1..=400).map(MonoTime) {

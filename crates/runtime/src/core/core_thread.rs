@@ -488,11 +488,7 @@ impl CoreThread {
     fn advance(&mut self, now: MonoTime) {
         let applied = self.core.applied();
         let is_inline = self.by != RunBy::OwnThread;
-        let cpu_us = self.core.needs_cpu_time().then(clock::thread_cpu_us);
         let advanced = CoreSchedule::advance(&mut self.core, is_inline, now, clock::wall_ms());
-        if let Some(before_us) = cpu_us {
-            self.core.record_cpu_time(clock::thread_cpu_us().saturating_sub(before_us), clock::now());
-        }
         self.exit_on_error(advanced);
         if let Some(length) = self.core.take_stall() {
             self.resources.faults().count(BurstKind::Stall, length.get(), None);

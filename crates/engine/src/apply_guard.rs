@@ -158,7 +158,9 @@ mod tests {
         let reader = &crate::turnstile::Reader::new(state.clone(), inboxes[0].turnstile.clone());
         std::thread::scope(|scope| {
             let (mut guard, inbox) = (ApplyGuard::new(&state, &inboxes, None), &inboxes[0]);
-            for (is_watching, is_pause) in [(true, true), (false, true), (true, false), (false, false)].repeat(10) {
+            for (is_watching, is_pause) in
+                [(true, true), (false, true), (true, false), (false, false)].repeat(10)
+            {
                 scope.spawn(move || {
                     let _reading = reader.read();
                     inbox.set_watching(is_watching);

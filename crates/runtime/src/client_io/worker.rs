@@ -35,9 +35,9 @@ use crate::tls_stream::TlsStream;
 mod close_pacing;
 mod dispatcher;
 mod encrypted;
-mod fair_queue;
 mod heard_through;
 mod recent_reads;
+mod socket_queue;
 mod sole_client;
 mod standby_thread;
 #[cfg(test)]
@@ -47,9 +47,9 @@ mod thread;
 use crate::messages::{WorkerHandle, WorkerMessage};
 use close_pacing::ClosePacer;
 pub use dispatcher::ConnectionDispatcher;
-use fair_queue::{FairQueue, SHORT_BATCH};
 use heard_through::HeardThrough;
 use recent_reads::RecentReads;
+use socket_queue::{SHORT_BATCH, SocketQueue};
 use sole_client::SoleClientDetector;
 pub use standby_thread::StandbySlot;
 pub use thread::serve;
@@ -131,11 +131,11 @@ pub struct Worker {
     frontend_id: FrontendId,
     sockets: Vec<Option<Socket>>,
     /// Sockets with unread input.
-    ready: FairQueue<ConnId>,
+    ready: SocketQueue<ConnId>,
     /// Sockets that were not drained in this iteration.
     unfinished: Vec<ConnId>,
     /// Connections with pending output.
-    flushes: FairQueue<ConnId>,
+    flushes: SocketQueue<ConnId>,
     /// Connections that used up their write budget in this iteration.
     unwritten: Vec<ConnId>,
     close_pacer: ClosePacer,
@@ -187,9 +187,9 @@ impl Worker {
             frontend: make_frontend(clock::now()),
             frontend_id,
             sockets: Vec::new(),
-            ready: FairQueue::new(),
+            ready: SocketQueue::new(),
             unfinished: Vec::new(),
-            flushes: FairQueue::new(),
+            flushes: SocketQueue::new(),
             unwritten: Vec::new(),
             close_pacer: ClosePacer::default(),
             iteration: 0,

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use ostler_types::time::MonoTime;
 
-use super::fair_queue::FairQueue;
+use super::socket_queue::SocketQueue;
 
 /// The *heard-through* time: a client from which nothing was read by then was silent, because its bytes would have been
 /// read.
@@ -24,12 +24,12 @@ impl HeardThrough {
     }
 
     /// Records that the poll that started at `began` returned every readable socket, and that all are in `ready`.
-    pub(super) fn record_complete_poll<T>(&mut self, began: MonoTime, ready: &FairQueue<T>) {
+    pub(super) fn record_complete_poll<T>(&mut self, began: MonoTime, ready: &SocketQueue<T>) {
         self.polls.push_back((began, ready.mark()));
     }
 
     /// Advances past the polls whose sockets have been read, and returns the heard-through time.
-    pub(super) fn after<T>(&mut self, ready: &FairQueue<T>) -> MonoTime {
+    pub(super) fn after<T>(&mut self, ready: &SocketQueue<T>) -> MonoTime {
         while let Some((began, _)) = self.polls.pop_front_if(|&mut (_, mark)| ready.has_served(mark)) {
             self.at = began;
         }
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn advances_to_the_start_of_a_poll_when_its_last_socket_is_read() {
-        let (mut heard, mut ready) = (HeardThrough::new(MonoTime(100)), FairQueue::new());
+        let (mut heard, mut ready) = (HeardThrough::new(MonoTime(100)), SocketQueue::new());
         assert_eq!(heard.after(&ready), MonoTime(100));
         ready.push('a', 0, false);
         ready.push('b', 0, true);
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn empty_polls_advance_at_once() {
-        let (mut heard, ready) = (HeardThrough::new(MonoTime::ZERO), FairQueue::<()>::new());
+        let (mut heard, ready) = (HeardThrough::new(MonoTime::ZERO), SocketQueue::<()>::new());
         heard.record_complete_poll(MonoTime(50), &ready);
         heard.record_complete_poll(MonoTime(60), &ready);
         assert_eq!(heard.after(&ready), MonoTime(60));

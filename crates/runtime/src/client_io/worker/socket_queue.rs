@@ -28,7 +28,7 @@ struct Entry<T> {
 ///
 /// The lanes are served in turn. So no item starves, and a burst of ten thousand items in one lane hardly delays the others.
 #[derive(Debug)]
-pub(super) struct FairQueue<T> {
+pub(super) struct SocketQueue<T> {
     lanes: [VecDeque<Entry<T>>; 3],
     /// Number of queued items in each bucket.
     queued: Box<[u32; BUCKETS]>,
@@ -36,9 +36,9 @@ pub(super) struct FairQueue<T> {
     next_lane: usize,
 }
 
-impl<T> FairQueue<T> {
-    pub(super) fn new() -> FairQueue<T> {
-        FairQueue { lanes: Default::default(), queued: Box::new([0; BUCKETS]), pushed: 0, next_lane: 0 }
+impl<T> SocketQueue<T> {
+    pub(super) fn new() -> SocketQueue<T> {
+        SocketQueue { lanes: Default::default(), queued: Box::new([0; BUCKETS]), pushed: 0, next_lane: 0 }
     }
 
     /// `client` is a hash that the connections of one client have in common.
@@ -93,29 +93,29 @@ mod tests {
 
     #[test]
     fn urgent_and_ordinary_items_alternate() {
-        let mut turns = FairQueue::new();
+        let mut queue = SocketQueue::new();
         for (item, is_urgent) in [(0, false), (1, false), (2, false), (3, true), (4, true)] {
-            turns.push(item, 0, is_urgent);
+            queue.push(item, 0, is_urgent);
         }
-        assert_eq!(std::iter::from_fn(|| turns.next()).collect::<Vec<_>>(), [3, 0, 4, 1, 2]);
-        assert!(turns.is_empty());
+        assert_eq!(std::iter::from_fn(|| queue.next()).collect::<Vec<_>>(), [3, 0, 4, 1, 2]);
+        assert!(queue.is_empty());
     }
 
     #[test]
     fn urgent_items_do_not_starve_the_others() {
-        let mut turns = FairQueue::new();
+        let mut queue = SocketQueue::new();
         for item in 0..100 {
-            turns.push(item, 0, false);
+            queue.push(item, 0, false);
         }
-        let mark = turns.mark();
+        let mark = queue.mark();
         let mut waited = 0;
-        while !turns.has_served(mark) {
+        while !queue.has_served(mark) {
             // More than can be served.
             for _ in 0..8 {
-                turns.push(100, 0, true);
+                queue.push(100, 0, true);
             }
             for _ in 0..4 {
-                turns.next();
+                queue.next();
             }
             waited += 1;
         }
@@ -125,9 +125,9 @@ mod tests {
     #[test]
     fn a_batch_is_long_only_while_urgent_ones_wait() {
         let batch = |urgent, others| {
-            let mut turns = FairQueue::new();
-            (0..urgent + others).for_each(|item| turns.push(item, 0, item < urgent));
-            (0..).map_while(|taken| turns.next_of_batch(taken, 100)).count()
+            let mut queue = SocketQueue::new();
+            (0..urgent + others).for_each(|item| queue.push(item, 0, item < urgent));
+            (0..).map_while(|taken| queue.next_of_batch(taken, 100)).count()
         };
         assert_eq!([batch(0, 5), batch(1, 500), batch(30, 500), batch(500, 500)], [5, SHORT_BATCH, 59, 100]);
     }
@@ -135,11 +135,11 @@ mod tests {
     #[test]
     fn a_client_does_not_wait_for_the_many_connections_of_another() {
         for is_urgent in [true, false] {
-            let mut turns = FairQueue::new();
-            (0..1_000).for_each(|_| turns.push("flood", 1, is_urgent));
+            let mut queue = SocketQueue::new();
+            (0..1_000).for_each(|_| queue.push("flood", 1, is_urgent));
             for _ in 0..100 {
-                turns.push("quiet", 2, is_urgent);
-                assert_eq!([turns.next(), turns.next()], [Some("flood"), Some("quiet")]);
+                queue.push("quiet", 2, is_urgent);
+                assert_eq!([queue.next(), queue.next()], [Some("flood"), Some("quiet")]);
             }
         }
     }
@@ -147,14 +147,14 @@ mod tests {
     #[test]
     fn a_mark_covers_only_earlier_items() {
         for is_urgent in [true, false] {
-            let mut turns = FairQueue::new();
-            assert!(turns.has_served(turns.mark()));
-            turns.push('a', 0, is_urgent);
-            let mark = turns.mark();
-            turns.push('b', 0, true);
-            assert!(!turns.has_served(mark));
-            while turns.next() != Some('a') {}
-            assert!(turns.has_served(mark));
+            let mut queue = SocketQueue::new();
+            assert!(queue.has_served(queue.mark()));
+            queue.push('a', 0, is_urgent);
+            let mark = queue.mark();
+            queue.push('b', 0, true);
+            assert!(!queue.has_served(mark));
+            while queue.next() != Some('a') {}
+            assert!(queue.has_served(mark));
         }
     }
 }

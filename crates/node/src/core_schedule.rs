@@ -58,7 +58,10 @@ impl CoreSchedule {
             // Ticks missed during a stall are skipped: a burst of ticks would depose the leader.
             self.next_tick = now + self.tick_ms;
             (self.may_defer, self.has_ticked) = (true, true);
-            core.report_before(self.next_wake_up(core), now);
+            // A busy core would report at every tick, and so keep its reports for half as long.
+            if self.defers_tick(core) {
+                core.report_before(self.next_wake_up(core), now);
+            }
         }
         std::mem::take(&mut self.has_ticked)
     }

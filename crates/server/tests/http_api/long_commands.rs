@@ -11,7 +11,7 @@ use ostler_types::Slot;
 use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
 use serde_json::json;
 
-use crate::support::{PATIENCE, Reply, World};
+use crate::support::{PATIENCE, Reply, World, wait_for};
 
 const CHILDREN: usize = 1_000;
 /// How long the delete pauses. Release 0.3.0 stopped waiting after two seconds.
@@ -47,6 +47,14 @@ impl<F: FnOnce()> StateLock for Applier<'_, F> {
     }
 }
 
+/// Starts a server whose core has nothing more to apply. One that waited for an [`Applier`] would keep the frontends waiting too.
+fn idle_world(settings: &str) -> World {
+    let world = World::new(settings);
+    assert_eq!(world.ask("POST", "znode", &[], &json!({ "path": "/small" })).status, 201);
+    wait_for("the end of that request's session", || world.server.state().read().sessions().len() == 0);
+    world
+}
+
 /// Creates `/big` with its children and a quota, and returns the command that deletes it.
 fn fill(state: &mut State) -> Command<'static> {
     let mut session = WritingSession::open(state, Slot(9));
@@ -62,8 +70,7 @@ fn fill(state: &mut State) -> Command<'static> {
 
 #[test]
 fn no_response_shows_half_of_a_recursive_delete() {
-    let world = &World::new("");
-    assert_eq!(world.ask("POST", "znode", &[], &json!({ "path": "/small" })).status, 201);
+    let world = &idle_world("");
     let state = world.server.state();
     let mut guard = state.write();
     let delete = fill(&mut guard);
@@ -102,14 +109,13 @@ fn text_of(mut stream: TcpStream) -> String {
 
 #[test]
 fn four_letter_words_show_the_previous_state_during_a_recursive_delete() {
-    let world = &World::new("4lw.commands.whitelist=mntr,conf,hash");
+    let world = &idle_world("4lw.commands.whitelist=mntr,conf,hash");
     let word = |word: &str| text_of(send_word(world, word));
     let usage = || {
         let text = word("mntr");
         let line = text.lines().find(|line| line.contains("quota_count_usage")).expect("there is a quota");
         line.split_once('\t').unwrap().1.parse::<usize>().unwrap()
     };
-    assert_eq!(world.ask("POST", "znode", &[], &json!({ "path": "/small" })).status, 201);
     let state = world.server.state();
     let delete = fill(&mut state.write());
     assert_eq!(usage(), CHILDREN + 1);
@@ -126,8 +132,7 @@ fn four_letter_words_show_the_previous_state_during_a_recursive_delete() {
 
 #[test]
 fn ruok_does_not_wait_behind_a_dump() {
-    let world = &World::new("4lw.commands.whitelist=dump,ruok");
-    assert_eq!(world.ask("POST", "znode", &[], &json!({ "path": "/small" })).status, 201);
+    let world = &idle_world("4lw.commands.whitelist=dump,ruok");
     let (state, mut dump) = (world.server.state(), None);
     let delete = fill(&mut state.write());
 

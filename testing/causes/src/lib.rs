@@ -78,6 +78,8 @@ pub struct Circumstances {
     pub changes_members: bool,
     /// The permanent delay of the scenario's disks and network.
     pub slack: Micros,
+    /// The time from the proposal of the expiry to its commit.
+    pub commit_delay: Micros,
 }
 
 /// Collects the facts of a run, and checks the reported causes against them.
@@ -92,8 +94,8 @@ pub struct Diagnosis {
     pauses: Vec<(usize, Micros, Micros)>,
     /// The periods with faults of servers or their network.
     troubles: Vec<(Micros, Micros)>,
-    /// Sessions that have just expired, with their servers.
-    pub expired: Vec<(SessionId, usize)>,
+    /// Sessions that have just expired, with their servers and the times at which the expiries were proposed.
+    pub expired: Vec<(SessionId, usize, Micros)>,
     expiries: BTreeMap<SessionId, Expiry>,
     pub checks: u64,
 }
@@ -231,12 +233,15 @@ impl Diagnosis {
             (
                 Cause::ServerUnreachable,
                 facts.changes_members
-                    || self.had_trouble(last.map_or(since, |last| last.silence(now).0), now),
+                    || self.had_trouble(
+                        last.map_or(since, |last| last.silence(now - facts.commit_delay, now).0),
+                        now,
+                    ),
             ),
         ];
         let mut of_client = Vec::new();
         if let Some(last) = last {
-            let (heard, resumed) = last.silence(now);
+            let (heard, resumed) = last.silence(now - facts.commit_delay, now);
             let end = last.server_closed.map(|(_, end)| end);
             let closes = [last.client_closed, last.server_closed.map(|(at, _)| at), died];
             let open_until = closes.into_iter().flatten().fold(resumed, Micros::min);
@@ -354,9 +359,9 @@ impl Diagnosis {
 
 impl Connection {
     /// Returns the start and the end of the silence that led to the expiry. The client may have resumed just too late.
-    fn silence(&self, now: Micros) -> (Micros, Micros) {
+    fn silence(&self, proposed: Micros, now: Micros) -> (Micros, Micros) {
         self.gap
-            .filter(|_| now - self.last_arrival < self.timeout * 19 / 20)
+            .filter(|_| proposed.saturating_sub(self.last_arrival) < self.timeout * 19 / 20)
             .unwrap_or((self.last_arrival, now))
     }
 }
@@ -374,6 +379,7 @@ mod tests {
         has_witnesses: true,
         changes_members: false,
         slack: 0,
+        commit_delay: 0,
     };
 
     /// A client with a timeout of 8 s falls silent at 10 s, and its server dies.
@@ -402,6 +408,23 @@ mod tests {
             judge.died(0, death);
             judge.judge(SESSION, &FACTS, 25 * SECOND);
             assert_eq!(judge.reported(SESSION, Cause::ClientSilent).is_ok(), is_accepted);
+        }
+    }
+
+    #[test]
+    fn the_cause_is_the_silence_for_which_the_expiry_was_proposed() {
+        for (proposed, is_silent) in [(19 * SECOND, true), (28 * SECOND, false)] {
+            let mut judge = Diagnosis::default();
+            judge.established((0, 0, 0), (SESSION, 1), 8 * SECOND, 10 * SECOND);
+            judge.arrived(0, 19 * SECOND);
+            judge.client_closed(0, false, 20 * SECOND);
+            judge.judge(
+                SESSION,
+                &Circumstances { commit_delay: 30 * SECOND - proposed, ..FACTS },
+                30 * SECOND,
+            );
+            let causes = [Cause::ClientSilent, Cause::ClientGone];
+            assert_eq!(causes.map(|cause| judge.reported(SESSION, cause).is_ok()), [is_silent, !is_silent]);
         }
     }
 

@@ -75,7 +75,7 @@ impl World {
 
     /// Queries the sessions that have just expired.
     pub(crate) fn judge_new_expiries(&mut self) {
-        for (session, owner) in std::mem::take(&mut self.promises.diagnosis.expired) {
+        for (session, owner, proposed) in std::mem::take(&mut self.promises.diagnosis.expired) {
             self.check_proxied_expiry(session);
             let changes_members = self.changes_members();
             let facts = Circumstances {
@@ -85,6 +85,7 @@ impl World {
                 has_witnesses: self.options.servers > 1 && !changes_members,
                 changes_members,
                 slack: self.options.scenario.slack_us(),
+                commit_delay: self.now - proposed,
             };
             self.promises.diagnosis.judge(session, &facts, self.now);
             match self.query_diagnosis(session) {

@@ -240,7 +240,8 @@ impl Checkers {
                 let timeout_ms = row.timeout_ms;
                 self.expiry.ended(*session, end.cause == EXPIRED, timeout_ms, now)?;
                 if end.cause == EXPIRED {
-                    self.diagnosis.expired.push((*session, usize::from(end.owner) - 1));
+                    let proposed = self.model.proposed(end.zxid);
+                    self.diagnosis.expired.push((*session, usize::from(end.owner) - 1, proposed));
                 }
                 self.ephemerals.ended(*end, owned, &self.model, exists)?;
             }

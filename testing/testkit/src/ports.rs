@@ -27,10 +27,14 @@ impl Ports {
     ///
     /// `AddrNotAvailable` if fewer than `count` ports are free.
     pub fn reserve(count: usize) -> io::Result<Ports> {
-        let width = RANGE.end - RANGE.start;
+        Ports::reserve_in(RANGE, count)
+    }
+
+    fn reserve_in(range: Range<u16>, count: usize) -> io::Result<Ports> {
+        let width = range.end - range.start;
         let first = (RandomState::new().build_hasher().finish() % u64::from(width)) as u16;
         let (ports, reservations): (Vec<_>, Vec<_>) = (0..width)
-            .map(|step| RANGE.start + (first + step) % width)
+            .map(|step| range.start + (first + step) % width)
             .filter_map(|port| {
                 let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
                 TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
@@ -39,7 +43,7 @@ impl Ports {
             .take(count)
             .unzip();
         if ports.len() < count {
-            let message = format!("{} of {count} ports of 127.0.0.1 in {RANGE:?} are free", ports.len());
+            let message = format!("{} of {count} ports of 127.0.0.1 in {range:?} are free", ports.len());
             return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, message));
         }
         Ok(Ports { ports, _reservations: reservations })
@@ -72,10 +76,10 @@ mod tests {
 
     #[test]
     fn more_than_there_are_is_an_error_that_says_how_many_there_are() {
-        let error = Ports::reserve(30_000).unwrap_err();
-        assert!(
-            error.to_string().ends_with("of 30000 ports of 127.0.0.1 in 10240..32000 are free"),
-            "{error}"
-        );
+        // A search of the whole range would take every port from the tests that run beside this one.
+        let taken = Ports::reserve(1).unwrap();
+        let range = taken[0]..taken[0] + 1;
+        let error = Ports::reserve_in(range.clone(), 2).unwrap_err();
+        assert_eq!(error.to_string(), format!("0 of 2 ports of 127.0.0.1 in {range:?} are free"));
     }
 }

@@ -1,11 +1,12 @@
 //! `ostler proxy`: its arguments, and the process around [`Proxy`].
 
+use std::ffi::OsString;
 use std::io::Write as _;
 
 use clap::Args;
 use ostler_cli::access::{AccessArgs, ConnectString};
 use ostler_proxy::machine::{Name, RelayOptions};
-use ostler_proxy::{Proxy, Settings, StartError};
+use ostler_proxy::{Proxy, ReloadRequest, Settings, StartError, TRIAL_OPTION};
 use ostler_server::config::ListenAddress;
 use ostler_server::logging;
 use ostler_values::size;
@@ -23,6 +24,8 @@ Examples:
       another port, with /livez, /readyz and /metrics
   ostler proxy --client-configuration client.properties zk1:2281,zk2:2281
       TLS towards the servers
+  ostler proxy --reload 4711
+      let the proxy with this process id run the upgraded program, and keep its clients
 
 Manual: docs/manual/proxy.md";
 
@@ -35,8 +38,8 @@ Manual: docs/manual/proxy.md";
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct ProxyArgs {
     /// Servers, as HOST:PORT separated by commas. The other members of their ensemble are discovered.
-    #[arg(value_name = "SERVERS", env = "OSTLER_PROXY_SERVERS", value_parser = servers)]
-    connect: Servers,
+    #[arg(value_name = "SERVERS", env = "OSTLER_PROXY_SERVERS", value_parser = servers, required_unless_present = "reload")]
+    connect: Option<Servers>,
     /// Address for clients.
     ///
     /// Every program that reaches it has the proxy's IP address and certificate towards the servers. Port 0 selects a free port.
@@ -68,6 +71,17 @@ pub(crate) struct ProxyArgs {
     /// Shut down when standard input is closed.
     #[arg(long)]
     stop_on_eof: bool,
+    /// Reload the running proxy with this process id, and wait for the outcome (Linux only).
+    ///
+    /// The proxy executes the program that is now at its path, as on SIGHUP, and keeps its process id and its clients. Further
+    /// arguments replace all of its own. If the new program or its settings do not work, the proxy continues as before.
+    #[arg(long, value_name = "PID")]
+    reload: Option<u32>,
+    /// With --reload, replace the proxy's OSTLER_ environment variables by those of this command.
+    #[arg(long, requires = "reload")]
+    pass_environment: bool,
+    #[arg(long = TRIAL_OPTION, hide = true, conflicts_with = "reload")]
+    is_trial: bool,
     #[command(flatten)]
     access: AccessArgs,
     #[command(flatten)]
@@ -106,7 +120,14 @@ fn program(name: &str) -> Result<String, &'static str> {
 }
 
 pub(crate) fn run(args: &ProxyArgs) -> Exit {
-    if let Err(error) = args.log.start() {
+    if let Some(pid) = args.reload {
+        return reload(pid, args);
+    }
+    ostler_proxy::hold_signals();
+    // The standard error of a trial is its verdict.
+    if !args.is_trial
+        && let Err(error) = args.log.start()
+    {
         eprintln!("ostler: {error}");
         return Exit::Failure;
     }
@@ -125,6 +146,40 @@ pub(crate) fn run(args: &ProxyArgs) -> Exit {
     }
 }
 
+fn reload(pid: u32, args: &ProxyArgs) -> Exit {
+    let (mut request, arguments) = (ReloadRequest::default(), new_arguments(std::env::args_os()));
+    if !arguments.is_empty() {
+        request = request.with_arguments(arguments);
+    }
+    if args.pass_environment {
+        request = request.with_environment();
+    }
+    match request.send(pid) {
+        Ok(summary) => {
+            // The exit status tells the outcome too.
+            let _ = writeln!(std::io::stdout(), "Ostler proxy is reloaded: {summary}");
+            Exit::Success
+        }
+        Err(error) => {
+            eprintln!("ostler: {error}");
+            Exit::Failure
+        }
+    }
+}
+
+/// The words after `ostler proxy`, without the options of the reload itself.
+fn new_arguments(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
+    let (mut words, mut arguments) = (words.skip_while(|word| word != "proxy").skip(1), Vec::new());
+    while let Some(word) = words.next() {
+        if word == "--reload" {
+            words.next();
+        } else if word != "--pass-environment" && !word.as_encoded_bytes().starts_with(b"--reload=") {
+            arguments.push(word);
+        }
+    }
+    arguments
+}
+
 fn serve(args: &ProxyArgs) -> Result<(), StartError> {
     let mut signals = Signals::new([SIGTERM, SIGINT])?;
     let access = args.access.get();
@@ -135,9 +190,10 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
     }
     // The proxy holds its clients' passwords.
     ostler_server::forbid_core_dumps();
-    let proxy = Proxy::open(Settings {
+    let servers = args.connect.as_ref().map_or(&[][..], |servers| &servers.0);
+    let settings = Settings {
         listen: args.listen.clone(),
-        servers: args.connect.0.clone(),
+        servers: servers.to_vec(),
         follows_members: !args.no_discovery,
         rebalances: !args.no_rebalance,
         tls: access.tls_settings().cloned(),
@@ -145,7 +201,11 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
         max_memory: args.max_memory,
         close_on_exit: args.close_on_exit.clone(),
         relay: RelayOptions { hides_servers: !args.expose_servers },
-    })?;
+    };
+    if args.is_trial {
+        return Proxy::rehearse(settings);
+    }
+    let proxy = Proxy::open(settings)?;
     let stopper = proxy.stopper();
     std::thread::Builder::new().name("ostler-signals".to_owned()).spawn(move || {
         for signal in signals.forever() {
@@ -156,7 +216,14 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
     if args.stop_on_eof {
         ostler_server::stop_when_input_ends();
     }
-    let servers: Vec<String> = args.connect.0.iter().map(ToString::to_string).collect();
+    if !proxy.is_reloaded() {
+        print_banner(&proxy, servers);
+    }
+    Ok(proxy.run()?)
+}
+
+fn print_banner(proxy: &Proxy, servers: &[Name]) {
+    let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
     let http = proxy.http_address().map(|address| format!("  metrics:  http://{address}/metrics\n"));
     // The proxy also works if its standard output is closed.
     let _ = write!(
@@ -166,5 +233,4 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
         servers.join(","),
         http.unwrap_or_default()
     );
-    Ok(proxy.run()?)
 }

@@ -1,12 +1,12 @@
 //! `ostler proxy`: a client connection that outlives its server (`docs/manual/proxy.md`).
 //!
 //! [`machine`] makes all decisions and does no I/O. [`Proxy`] runs it for all connections on one thread. Name resolution, the
-//! reloading of certificates and HTTP have threads of their own.
+//! reloading of certificates, HTTP and the preparation of a reload have threads of their own.
 
 pub mod machine;
 mod metrics;
 mod net;
 mod settings;
 
-pub use net::{Proxy, StartError, Stopper};
+pub use net::{Proxy, ReloadRequest, RequestError, StartError, Stopper, TRIAL_OPTION, hold_signals};
 pub use settings::Settings;

@@ -7,6 +7,7 @@ macro_rules! hex_id {
     ($(#[$doc:meta])* $name:ident, $repr:ty) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
         pub struct $name(pub $repr);
 
         impl fmt::Display for $name {
@@ -27,6 +28,7 @@ macro_rules! counter {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
         pub struct $name(pub u64);
 
         impl $name {
@@ -83,6 +85,7 @@ impl SessionId {
 /// The id that users give a server: `myid`, the N of `server.N`. As in ZooKeeper it is any number that Java's `Long`
 /// holds except -1, which stands for "no id".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ServerId(i64);
 
 impl ServerId {
@@ -179,6 +182,7 @@ impl fmt::Debug for NodeId {
 
 /// A client's number for a request, which the reply repeats. Any 32-bit value is legal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Xid(pub i32);
 
 impl Xid {

@@ -18,10 +18,12 @@ use std::time::Duration;
 
 /// A duration in milliseconds.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Millis(pub u64);
 
 /// A point on a monotonic clock, in milliseconds since the clock's origin. Unrelated to wall-clock time.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MonoTime(pub u64);
 
 impl Millis {

@@ -38,6 +38,7 @@ pub fn unmarked(xid: Xid) -> Xid {
 
 /// Properties that a connection acquires from its client's requests, and that the next connection must have too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Traits {
     /// The client expects the formats and error codes of ClickHouse Keeper.
     pub is_keeper: bool,
@@ -66,6 +67,7 @@ impl Traits {
 /// The reason why a proxy has moved a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum MoveReason {
     /// The connection to the server closed unexpectedly.
     ConnectionLost = 1,
@@ -142,6 +144,7 @@ impl<'a> Hello<'a> {
 
 /// Follows the fields of the ConnectResponse to a [`Hello`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Welcome {
     /// Identifies the ensemble.
     pub ensemble: u64,
@@ -197,6 +200,7 @@ fn read_server(reader: &mut Reader<'_>) -> Result<ServerId> {
 
 /// The response to [`STATUS_REQUEST`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Status {
     /// Identifies the ensemble.
     pub ensemble: u64,
@@ -213,6 +217,7 @@ pub struct Status {
 
 /// The address at which a member serves clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemberAddress {
     pub server: ServerId,
     pub host: String,
@@ -265,6 +270,7 @@ impl Status {
 
 /// A set of watches of one connection on one path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct WatchModes(pub u8);
 
 impl WatchModes {

@@ -13,6 +13,7 @@ pub const PREFIX: &str = "/zookeeper/ostler/replay/";
 
 /// One request. Its `Display` is the path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum ReplayStep {
     /// Enables progress notices.
     Progress,

@@ -5,9 +5,11 @@ mod exits;
 mod identities;
 mod lost_replies;
 mod outages;
+mod reloads;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
 
 use ostler_client::connection::{Client, Event};
 use ostler_types::{CreateMode, open_acl};
@@ -24,8 +26,15 @@ pub struct SessionProxy {
 
 impl SessionProxy {
     pub fn start(servers: impl IntoIterator<Item = SocketAddr>, options: &[&str]) -> SessionProxy {
+        SessionProxy::start_as(command(), servers, options)
+    }
+
+    fn start_as(
+        mut command: Command,
+        servers: impl IntoIterator<Item = SocketAddr>,
+        options: &[&str],
+    ) -> SessionProxy {
         let servers: Vec<String> = servers.into_iter().map(|server| server.to_string()).collect();
-        let mut command = command();
         command
             .args(["proxy", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", &servers.join(",")])
             .args(options);

@@ -1,5 +1,10 @@
 //! A queue of bytes.
 
+use std::fmt;
+
+use serde::de::Visitor;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
 /// An empty buffer keeps at most this capacity, so that an idle session takes little memory.
 const KEPT_BYTES: usize = 1 << 10;
 
@@ -54,5 +59,31 @@ impl Buffer {
         }
         self.bytes.clear();
         self.consumed = 0;
+    }
+}
+
+impl Serialize for Buffer {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.as_slice())
+    }
+}
+
+impl<'de> Deserialize<'de> for Buffer {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Buffer, D::Error> {
+        deserializer.deserialize_bytes(BufferVisitor)
+    }
+}
+
+struct BufferVisitor;
+
+impl Visitor<'_> for BufferVisitor {
+    type Value = Buffer;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("bytes")
+    }
+
+    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Buffer, E> {
+        Ok(Buffer { bytes: bytes.to_vec(), consumed: 0 })
     }
 }

@@ -4,6 +4,7 @@ macro_rules! close_reasons {
     ($($variant:ident, $name:literal, $text:literal;)*) => {
         /// The reason why a [`Relay`](super::Relay) has ended.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[derive(serde::Serialize, serde::Deserialize)]
         pub enum CloseReason {
             $(#[doc = $text] $variant,)*
         }

@@ -14,6 +14,7 @@ use super::{CloseReason, Event, Relay};
 const MAX_HANDSHAKE_BYTES: usize = 1024;
 
 /// The start of a client's connection.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(super) enum Greeting {
     /// A four-letter word, which stays in the input.
     Word,
@@ -21,6 +22,7 @@ pub(super) enum Greeting {
 }
 
 /// The fields of a client's ConnectRequest. Any extension is dropped: only the proxy may send a [`Hello`].
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(super) struct ClientRequest {
     last_zxid_seen: Zxid,
     pub(super) timeout_ms: i32,

@@ -27,6 +27,7 @@ const DRAIN_TIMEOUT: Millis = Millis(1_000);
 /// closed socket for about 100 s.
 const HANDSHAKE_LIFETIME: Millis = Millis(120_000);
 
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(super) enum Phase {
     Down,
     Handshake,
@@ -42,6 +43,7 @@ pub(super) enum Phase {
 }
 
 /// One server connection.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(super) struct Link {
     pub(super) phase: Phase,
     pub(super) welcome: Option<Welcome>,
@@ -86,6 +88,7 @@ impl Link {
 }
 
 /// A move in progress.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(super) struct Move {
     pub(super) reason: MoveReason,
     started: MonoTime,
@@ -101,7 +104,7 @@ pub(super) struct Move {
 }
 
 /// The recent server connections that have failed.
-#[derive(Default)]
+#[derive(Default, serde::Serialize, serde::Deserialize)]
 pub(super) struct Attempts {
     count: u32,
     next_at: MonoTime,
@@ -207,7 +210,7 @@ impl Relay {
     }
 
     /// The reason why the session could not continue if the connection were lost now.
-    fn obstacle(&self) -> Option<CloseReason> {
+    pub(super) fn obstacle(&self) -> Option<CloseReason> {
         if self.link.is_torn {
             Some(CloseReason::ReplyInterrupted)
         } else if matches!(self.login, Login::Incomplete) || !self.requests.knows_identities() {

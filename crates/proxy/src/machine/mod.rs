@@ -17,6 +17,7 @@ mod replies;
 mod requests;
 mod resume;
 mod servers;
+pub mod state;
 mod watches;
 
 pub use close_reason::CloseReason;

@@ -25,7 +25,7 @@ const GREETING_TIMEOUT: Millis = Millis(10_000);
 /// The simulator shrinks both limits, but not below the length of a handshake, in bytes.
 const SMALLEST_LIMIT: usize = 2 << 10;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 pub struct RelayOptions {
     /// Whether a client that watches `/zookeeper/config` gets it without the servers' client addresses.
     pub hides_servers: bool,
@@ -38,7 +38,7 @@ impl Default for RelayOptions {
 }
 
 /// An occurrence for the log and the metrics.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Event {
     /// A server has answered the client's handshake. The session cannot move if `server` is `None`.
     Established { session: SessionId, server: Option<ServerId> },
@@ -47,6 +47,7 @@ pub enum Event {
 }
 
 /// A session that can move.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(super) struct Session {
     pub(super) id: SessionId,
     pub(super) password: Box<[u8]>,
@@ -60,6 +61,7 @@ pub(super) struct Session {
 }
 
 /// The progress of a client's SASL login.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(super) enum Login {
     /// No exchange is in progress. The ticket is empty if there is no user.
     Complete(Box<[u8]>),
@@ -75,6 +77,7 @@ pub(super) enum Login {
 /// 3. write [`to_server`](Self::to_server) and [`to_client`](Self::to_client);
 /// 4. close both connections after that if there is a [`close_reason`](Self::close_reason);
 /// 5. call [`tick`](Self::tick) at the [`deadline`](Self::deadline), after it has read all available input.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub struct Relay {
     pub(super) options: RelayOptions,
     pub(super) greeting: Option<Greeting>,

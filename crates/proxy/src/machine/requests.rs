@@ -26,7 +26,7 @@ const SASL_XID: Xid = Xid(-5);
 const VIRTUAL: &[u8] = b"/zookeeper/ostler";
 
 /// The way in which a request is recovered after the loss of its reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) enum Recovery {
     /// It is sent again, if necessary for the state before the next write.
     Repeat,
@@ -36,7 +36,7 @@ pub(super) enum Recovery {
 }
 
 /// A request that is answered in order.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 pub(super) struct Pending {
     pub(super) client_xid: Xid,
     /// The xid with which it was last sent.
@@ -77,6 +77,7 @@ impl Pending {
 }
 
 /// A ping or authentication request, whose reply may overtake others.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(super) struct Overtaking {
     pub(super) client_xid: Xid,
     /// The frame, with the xid that its operation has towards servers.
@@ -93,7 +94,7 @@ pub(super) struct Overtaking {
 ///
 /// * `frames` holds the frames of `in_order`. The first `sent` of them are sent on the current connection, and take `sent_bytes`.
 /// * The first `in_doubt` requests were sent on an earlier connection. The writes among them were sent under `written_in`.
-#[derive(Default)]
+#[derive(Default, serde::Serialize, serde::Deserialize)]
 pub(super) struct Requests {
     in_order: VecDeque<Pending>,
     frames: Buffer,

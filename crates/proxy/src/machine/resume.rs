@@ -20,14 +20,14 @@ use super::requests::{Recovery, append};
 use super::{CloseReason, Relay};
 
 /// A request that the proxy has sent on its own behalf.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 enum Expected {
     /// Credentials or watches.
     Acknowledgement,
     Step(ReplayStep),
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(super) struct Resume {
     /// Oldest first.
     expected: VecDeque<Expected>,

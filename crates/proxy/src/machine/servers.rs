@@ -2,6 +2,8 @@
 //!
 //! Each address has a *monitor*, a connection without a session on which the proxy polls the server's [`Status`].
 
+mod reload;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
@@ -32,7 +34,7 @@ const TOLERANCE_PERCENT: u64 = 10;
 const MAX_STATUS_BYTES: usize = 128 << 10;
 
 /// A host name and port, from the command line or the membership.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct Name {
     pub host: String,
     pub port: u16,
@@ -46,11 +48,11 @@ impl fmt::Display for Name {
 }
 
 /// Identifies one address of a server. Keys are never reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct ServerKey(pub usize);
 
 /// The result of the last poll, best first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum Health {
     Serving,
     Unknown,
@@ -100,7 +102,7 @@ pub enum MonitorAction {
 }
 
 /// One address of a server.
-#[derive(Debug)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub struct Server {
     pub name: Name,
     pub address: SocketAddr,
@@ -148,6 +150,7 @@ impl Server {
 }
 
 /// See the module documentation.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub struct Servers {
     seeds: Vec<Name>,
     follows_members: bool,
@@ -157,6 +160,7 @@ pub struct Servers {
     removed: Vec<ServerKey>,
     last_key: usize,
     ensemble: Option<u64>,
+    #[serde(skip, default = "reload::unseeded")]
     random: fastrand::Rng,
 }
 

@@ -11,7 +11,7 @@ const ENTRY_BYTES: usize = 64;
 /// Bytes of paths in one setWatches.
 const BATCH_BYTES: usize = 32 << 10;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(super) struct Watches {
     by_path: BTreeMap<Box<str>, WatchModes>,
     bytes: usize,

@@ -1,5 +1,7 @@
 //! The sockets of one client, and the transfer of bytes between them and its [`Relay`].
 
+pub(super) mod reload;
+
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
 

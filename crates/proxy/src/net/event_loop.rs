@@ -1,5 +1,7 @@
 //! The thread that serves all connections.
 
+pub(super) mod reload;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use super::client::Client;
 use super::lookup::Lookups;
 use super::monitors::Monitors;
 use super::owner::Owners;
+use super::reload::Reloads;
 use super::socket::Socket;
 use crate::Settings;
 use crate::machine::{CloseReason, Health, ServerKey, Servers};
@@ -155,7 +158,7 @@ impl EventLoop {
         })
     }
 
-    pub(super) fn run(&mut self, is_stop_requested: &AtomicBool) -> io::Result<()> {
+    pub(super) fn run(&mut self, is_stop_requested: &AtomicBool, reloads: &mut Reloads) -> io::Result<()> {
         let mut events = Events::with_capacity(EVENTS_PER_ITERATION);
         let (mut now, mut stop_at) = (clock::now(), MonoTime::MAX);
         while now < stop_at && !(self.cx.is_stopping && self.clients.is_empty()) {
@@ -184,6 +187,7 @@ impl EventLoop {
             for _ in 0..self.ready.len() {
                 self.serve_next(now);
             }
+            self.advance_reload(reloads, now);
         }
         Ok(())
     }

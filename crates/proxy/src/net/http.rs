@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
@@ -13,8 +14,8 @@ use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use ostler_platform::clock;
 use ostler_types::time::{Millis, MonoTime};
-use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, Semaphore};
 
 use crate::metrics::Metrics;
 
@@ -25,22 +26,58 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_CONNECTIONS: usize = 64;
 const MAX_HEAD_BYTES: usize = 16 << 10;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// A reload waits about this long for a moment without connections, in milliseconds.
+const PAUSE_TIMEOUT_MS: u32 = 200;
+
+/// Each open connection holds a read lock.
+#[derive(Clone, Default)]
+pub(super) struct Gate(Arc<RwLock<()>>);
+
+/// While this exists, new connections wait in the backlog, where they survive a reload.
+pub(super) type Pause = OwnedRwLockWriteGuard<()>;
+
+impl Gate {
+    /// Returns `None` if connections stay open.
+    pub(super) fn pause(&self) -> Option<Pause> {
+        let wait = |_: &_| std::thread::sleep(Duration::from_millis(1));
+        (0..PAUSE_TIMEOUT_MS).find_map(|_| self.0.clone().try_write_owned().inspect_err(wait).ok())
+    }
+
+    async fn accept(&self, listener: &TcpListener) -> io::Result<(TcpStream, OwnedRwLockReadGuard<()>)> {
+        loop {
+            let accepted = std::future::poll_fn(|cx| match self.0.clone().try_read_owned() {
+                Ok(open) => {
+                    listener.poll_accept(cx).map(|accepted| Some(accepted.map(|(stream, _)| (stream, open))))
+                }
+                Err(_) => Poll::Ready(None),
+            });
+            match accepted.await {
+                Some(accepted) => return accepted,
+                None => drop(self.0.read().await),
+            }
+        }
+    }
+}
 
 /// Serves the listeners on a thread of their own, until the process exits.
-pub(super) fn start(listeners: Vec<std::net::TcpListener>, metrics: Arc<Metrics>) -> io::Result<()> {
+pub(super) fn start(
+    listeners: &[std::net::TcpListener],
+    metrics: &Arc<Metrics>,
+    gate: &Gate,
+) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     for listener in listeners {
         let _context = runtime.enter();
-        runtime.spawn(accept(TcpListener::from_std(listener)?, metrics.clone()));
+        runtime.spawn(accept(TcpListener::from_std(listener.try_clone()?)?, metrics.clone(), gate.clone()));
     }
     let serve = move || runtime.block_on(std::future::pending::<()>());
     std::thread::Builder::new().name("ostler-http".to_owned()).spawn(serve).map(drop)
 }
 
-async fn accept(listener: TcpListener, metrics: Arc<Metrics>) {
+async fn accept(listener: TcpListener, metrics: Arc<Metrics>, gate: Gate) {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     while let Ok(permit) = permits.clone().acquire_owned().await {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, open)) = gate.accept(&listener).await else {
             tokio::time::sleep(ACCEPT_BACKOFF).await;
             continue;
         };
@@ -54,7 +91,7 @@ async fn accept(listener: TcpListener, metrics: Arc<Metrics>) {
         tokio::spawn(async move {
             // A failed request concerns only its sender.
             let _ = tokio::time::timeout(REQUEST_TIMEOUT, connection).await;
-            drop(permit);
+            drop((permit, open));
         });
     }
 }

@@ -1,5 +1,7 @@
 //! A non-blocking TCP connection with optional TLS, for an edge-triggered event loop.
 
+pub(super) mod reload;
+
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
@@ -32,6 +34,7 @@ pub(super) struct Socket {
     /// The error of a failed write. It is reported after the remaining input, which may explain it.
     write_error: Option<io::Error>,
     is_write_closed: bool,
+    is_held: bool,
 }
 
 impl Socket {
@@ -70,6 +73,7 @@ impl Socket {
             is_connected: false,
             write_error: None,
             is_write_closed: false,
+            is_held: false,
         })
     }
 
@@ -80,7 +84,7 @@ impl Socket {
     }
 
     pub(super) fn is_readable(&self) -> bool {
-        self.is_readable
+        self.is_readable && !self.is_held
     }
 
     /// Whether the peer has closed the connection. Input may still be unread.
@@ -93,7 +97,7 @@ impl Socket {
     }
 
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> Input {
-        if !self.is_readable {
+        if !self.is_readable() {
             return Input::Blocked;
         }
         let result = match &mut self.tls {

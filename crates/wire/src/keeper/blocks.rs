@@ -18,6 +18,7 @@ const LZ4_FACTOR: usize = 255;
 
 /// Incremental decoder for compressed blocks.
 #[derive(Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Blocks {
     bytes: VecDeque<u8>,
 }

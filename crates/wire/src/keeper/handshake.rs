@@ -15,6 +15,7 @@ const REST_BYTES: usize = 41;
 
 /// The encoding of a client's requests and replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Dialect {
     /// The protocol version, which the response echoes.
     pub version: i32,

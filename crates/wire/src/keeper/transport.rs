@@ -17,6 +17,7 @@ const SHORT_HEAD: usize = 12;
 
 /// Per-connection translator for 64-bit xids, compression and tracing contexts.
 #[derive(Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Transport {
     dialect: Dialect,
     blocks: Blocks,
@@ -29,6 +30,7 @@ pub struct Transport {
 
 /// Position of the parser within a request.
 #[derive(Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 enum ParseState {
     /// In the header; holds the bytes received so far.
     Head(Vec<u8>),

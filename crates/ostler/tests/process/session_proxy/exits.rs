@@ -68,6 +68,7 @@ fn a_paused_process_keeps_its_lock_and_a_killed_one_loses_it() {
     holder.signal(Signal::CONT);
     holder.run("create /resumed");
     wait_for("the write after the pause", || exists(&server, "/resumed"));
+    super::reloads::reload(&proxy);
     assert!(exists(&server, "/lock"));
 
     holder.signal(Signal::KILL);

@@ -82,6 +82,8 @@ fn a_plaintext_client_moves_between_tls_ports_with_the_proxys_certificate() {
         let (client, _) = proxy.connect().await;
         create_private(&client).await;
         client.set_data("/private", &[7; 900_000], -1).await.unwrap();
+        #[cfg(target_os = "linux")]
+        super::reloads::reload(&proxy);
         ensemble.kill(server_of(&client, &ensemble, &[1, 2, 3]));
         assert!(client.get_data("/private", false).await.unwrap().0 == Some(vec![7; 900_000]));
         assert_eq!(client.get_acl("/private").await.unwrap().0[0].id.scheme, "x509");

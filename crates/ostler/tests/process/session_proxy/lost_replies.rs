@@ -50,7 +50,7 @@ impl LossyLink {
         link
     }
 
-    fn discard(&self) {
+    pub(super) fn discard(&self) {
         self.discarded.store(usize::MAX, Ordering::SeqCst);
     }
 

@@ -1,9 +1,10 @@
 //! The proxy between a client and servers that both send arbitrary bytes.
 //!
 //! Input: steps. The first byte of each selects valid or arbitrary bytes from either side, the loss of a server, or the passing of
-//! time. Checks: no panic, bounded memory, a deadline that advances, and no output for the client after the relay has ended.
+//! time, and may add a reload. The input is also decoded as the state of a reload. Checks: no panic, bounded memory, a deadline that
+//! advances, no output for the client after the relay has ended, and a state that a reload does not change.
 
-use ostler_proxy::machine::{Relay, RelayOptions};
+use ostler_proxy::machine::{Relay, RelayOptions, Servers, state};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, ServerId, SessionId, Zxid};
 use ostler_wire::proxy::{Hello, MoveReason, Status, Welcome};
@@ -13,16 +14,21 @@ use crate::pieces::Pieces;
 
 const TIMEOUT_MS: i32 = 6_000;
 const MAX_MEMORY: usize = 64 << 20;
+const FIRST_RELOADING_STEP: u8 = 240;
 
 pub fn proxy(data: &[u8]) {
     let _ = (Hello::find(data), Status::decode(data));
+    let _ = state::decode::<(Relay, Servers)>(
+        &[&state::MAGIC[..], &state::VERSION.to_be_bytes(), data].concat()[..],
+    );
     let (mut input, mut now) = (Pieces(data), MonoTime(1_000));
     let mut relay = Relay::new(RelayOptions::default(), now);
     // The xid of the request that the server received last, so that replies can match it.
     let mut xid = [0; 4];
     while !input.is_empty() {
         let has_ended = relay.close_reason().is_some();
-        match input.byte() % 12 {
+        let step = input.byte();
+        match step % 12 {
             0 => relay.client_sent(&connect_request(), now),
             1 => relay.server_sent(&connect_response(input.byte()), now),
             2 => relay.client_sent(input.chunk(), now),
@@ -40,6 +46,11 @@ pub fn proxy(data: &[u8]) {
             11 => relay.client_closed(now),
             _ => {}
         }
+        if step >= FIRST_RELOADING_STEP {
+            let saved = encoded(&relay);
+            relay = state::decode(&saved[..]).unwrap();
+            assert!(encoded(&relay) == saved);
+        }
         if relay.wants_server(now) {
             relay.connecting(Some(1), now);
         }
@@ -54,6 +65,12 @@ pub fn proxy(data: &[u8]) {
         relay.tick(now);
         assert!(relay.deadline() > now || relay.wants_server(now), "the event loop would spin");
     }
+}
+
+fn encoded(relay: &Relay) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    state::encode(relay, &mut bytes).unwrap();
+    bytes
 }
 
 fn frame(parts: &[&[u8]]) -> Vec<u8> {

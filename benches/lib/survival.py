@@ -34,6 +34,8 @@ KAFKA = toolchain.COMPAT / "app" / "kafka" / "cluster.py"
 NAMES = {"clickhouse": "ClickHouse", "kafka": "Kafka", "curator": "Curator", "kazoo": "kazoo", "c": "C client"}
 # Acknowledged writes; those applied twice; events that were due, missed and repeated; lost writes and replies that contradict the order.
 COUNTS = ("writes", "twice", "events", "missed", "repeated", "wrong")
+# The counts that must be zero.
+BROKEN = ("twice", "missed", "repeated", "wrong")
 KILL, RESTART = "kills", "restarts"
 # ClickHouse's default.
 SESSION_TIMEOUT_MS = 30_000

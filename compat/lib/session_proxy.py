@@ -68,6 +68,11 @@ class SessionProxy:
         series = re.findall(rf'^ostler_proxy_{metric}{{\w+="(\w+)"}} (\d+)$', text, re.MULTILINE)
         return {label: int(count) for label, count in series if int(count)}
 
+    def clients(self) -> int:
+        """The number of open client connections, or 0 without an answer."""
+        found = re.search(r"^ostler_proxy_clients (\d+)$", self._get("/metrics") or "", re.MULTILINE)
+        return int(found[1]) if found else 0
+
     def _get(self, path: str) -> str | None:
         connection = http.client.HTTPConnection("127.0.0.1", self.http_port, timeout=10)
         try:

@@ -25,7 +25,7 @@ Examples:
   ostler proxy --client-configuration client.properties zk1:2281,zk2:2281
       TLS towards the servers
   ostler proxy --reload 4711
-      let the proxy with this process id run the upgraded program, and keep its clients
+      upgrade the proxy with this process id, and keep its clients
 
 Manual: docs/manual/proxy.md";
 

@@ -126,11 +126,15 @@ enum Failure {
 
 impl Frontend {
     /// Queues the reply to the read that is being served. One from a pin gets its position in the output at once.
-    pub(super) fn begin_long_reply(&mut self, cx: &RequestContext<'_>, request: ClientRequest<'_>) {
+    pub(super) fn begin_long_reply(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: ClientRequest<'_>,
+        outline: Outline,
+    ) {
         self.update_queue(cx.id, |queue| {
             queue.begin_reply(request.released(request.held_bytes()), Wait::LongReply)
         });
-        let outline = Outline::of(&request, &self.settings).expect("the first step has checked the request");
         let &Connection { token: connection, ref holder, ref output, .. } = &self.connections[cx.id];
         let request = ReadRequest { connection, request: request.into_owned(), outline };
         let Some(pin) = cx.pin else {

@@ -191,7 +191,7 @@ impl Frontend {
     fn hold(&mut self, cx: &RequestContext<'_>, mut request: ClientRequest<'_>, stop: Stop) {
         let (id, queue) = (cx.id, self.connections[cx.id].queue());
         let wait = match stop {
-            Stop::LongReply => return self.begin_long_reply(cx, request),
+            Stop::LongReply(outline) => return self.begin_long_reply(cx, request, *outline),
             Stop::Snapshot(read) => return self.fetch_snapshot(id, &request, read),
             Stop::NeedsState => unreachable!("the attempt had the state"),
             Stop::Wait(wait) => wait,

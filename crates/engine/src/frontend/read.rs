@@ -97,11 +97,10 @@ impl Frontend {
         if let Some(read) = watching {
             self.check_watch(cx, read.path())?;
         }
-        // The other replies are no longer than a Stat.
-        if cx.pin.is_some() && !matches!(query, Query::Read(Read::Exists { .. }) | Query::Descendants(_)) {
-            self.require_output(cx)?;
-        }
-        let result = self.reply_at_once(cx, request, ReplyForm::Single, Some(&query))?;
+        let Some(result) = self.reply_at_once(cx, request, ReplyForm::Single, Some(&query)) else {
+            let outline = Outline::of_query(request.operation, &query, &self.settings);
+            return Err(Stop::LongReply(Box::new(outline)));
+        };
         // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
         if result == Err(ErrorCode::NoNode) && is_record(query.path()) && !request.operation.is_keeper() {
             return self.serve_record(cx, request);
@@ -117,7 +116,7 @@ impl Frontend {
     }
 
     fn read_many(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>) -> Result<(), Stop> {
-        let Ok(outline) = Outline::of(request, &self.settings) else { return Err(UNDECODABLE) };
+        let Ok(outline) = Outline::of_multi_read(request, &self.settings) else { return Err(UNDECODABLE) };
         self.connections[cx.id].is_keeper |= outline.form == ReplyForm::Keeper;
         // All watches are set in one step, so they have the limit of any other request.
         if outline.watch_bytes > self.settings.max_frame {
@@ -131,8 +130,9 @@ impl Frontend {
             return Err(Stop::Refuse(LIMIT_REACHED));
         }
         self.require_settled(cx, || is_settled(request, self.settings.limits, cx.state))?;
-        self.require_output(cx)?;
-        let result = self.reply_at_once(cx, request, outline.form, None)?;
+        let Some(result) = self.reply_at_once(cx, request, outline.form, None) else {
+            return Err(Stop::LongReply(Box::new(outline)));
+        };
         self.set_read_watches(cx, request, &outline);
         self.answer_read(cx, request, result);
         Ok(())
@@ -192,13 +192,8 @@ impl Frontend {
         if is_settled { Ok(()) } else { Err(Stop::Wait(Wait::Command)) }
     }
 
-    /// Makes a read from a pin a long reply if the output has no capacity for it. This happens only if the estimates were wrong, or
-    /// if other connections have filled the output since.
-    fn require_output(&self, cx: &RequestContext<'_>) -> Result<(), Stop> {
-        if cx.pin.is_none() || self.can_reply_at_once(cx.id) { Ok(()) } else { Err(Stop::LongReply) }
-    }
-
-    /// Appends the reply to the output if it fits in one part, or returns the error of a single read. `query` is that read, decoded.
+    /// Appends the reply to the output, or returns the error of a single read. `query` is that read, decoded. Returns `None` if the
+    /// reply must be a long one.
     #[inline(always)]
     fn reply_at_once(
         &mut self,
@@ -206,13 +201,18 @@ impl Frontend {
         request: &ClientRequest<'_>,
         form: ReplyForm,
         query: Option<&Query<'_>>,
-    ) -> Result<Result<(), ErrorCode>, Stop> {
+    ) -> Option<Result<(), ErrorCode>> {
+        let is_short = || matches!(query, Some(Query::Read(Read::Exists { .. }) | Query::Descendants(_)));
+        // A read from a pin finds the output full only if the estimates were wrong, or if other connections have filled it since.
+        if cx.pin.is_some() && !is_short() && !self.can_reply_at_once(cx.id) {
+            return None;
+        }
         let (bytes, connection) = (self.part_bytes(), &mut self.connections[cx.id]);
         let source = Source::new(cx, &self.settings, &connection.auth, request, form);
         let mut cursor = ReadCursor::default();
         let result = cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), bytes);
         self.charge_visits(cx.id, cursor.counted(), cx.now);
-        if result == Ok(false) { Err(Stop::LongReply) } else { Ok(result.map(drop)) }
+        if result == Ok(false) { None } else { Some(result.map(drop)) }
     }
 
     /// Completes a read whose reply is in the output, or whose error is not yet.

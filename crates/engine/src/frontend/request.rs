@@ -11,6 +11,7 @@ use ostler_wire::{Limits, OpCode};
 
 use super::long_reply::LongRequest;
 use super::operation::{Kind, Operation};
+use super::read::Outline;
 use super::request_queue::Wait;
 use super::snapshots::SnapshotRead;
 use super::write_request::WriteRequest;
@@ -63,7 +64,7 @@ pub(super) enum Stop {
     /// The attempt was made without the state, and must be repeated with it.
     NeedsState,
     /// The reply must be [built in parts](super::long_reply).
-    LongReply,
+    LongReply(Box<Outline>),
     /// The server provides the reply.
     Snapshot(SnapshotRead),
 }

@@ -60,7 +60,7 @@ pub(in crate::frontend) struct Outline {
     pub(in crate::frontend) form: ReplyForm,
     /// Offsets of the reads that ask for a watch.
     pub(in crate::frontend) watching: Vec<usize>,
-    /// Total encoded length of the reads that set a watch.
+    /// Total encoded length of the reads of a multiRead that set a watch.
     pub(in crate::frontend) watch_bytes: usize,
     max_watch_bytes: usize,
     /// Offset of the first read that has not been validated.
@@ -75,8 +75,19 @@ impl Outline {
         Outline { code, form, watching: Vec::new(), watch_bytes: 0, max_watch_bytes, checked: 0 }
     }
 
-    /// Validates a request that has arrived.
-    pub(in crate::frontend) fn of(
+    /// Summarises a single read.
+    #[cold]
+    pub(in crate::frontend) fn of_query(
+        operation: Operation,
+        query: &Query<'_>,
+        settings: &FrontendSettings,
+    ) -> Outline {
+        let watching = if query.as_read().is_some_and(Read::wants_watch) { vec![0] } else { Vec::new() };
+        Outline { watching, ..Outline::new(operation, settings) }
+    }
+
+    /// Validates a multiRead that has arrived.
+    pub(in crate::frontend) fn of_multi_read(
         request: &ClientRequest<'_>,
         settings: &FrontendSettings,
     ) -> Result<Outline, DecodeError> {
@@ -84,9 +95,7 @@ impl Outline {
             Body::Long(request) => request.outline.clone(),
             _ => Outline::new(request.operation, settings),
         };
-        if !matches!(request.operation.nearest(), OpCode::GetAcl | OpCode::GetAllChildrenNumber) {
-            outline.extend(&request.body, settings.limits)?;
-        }
+        outline.extend(&request.body, settings.limits)?;
         Ok(outline)
     }
 

@@ -278,7 +278,8 @@ impl ReadCursor {
                         part.writer.bytes(name.as_bytes());
                         *next = view.next_sibling(child);
                     }
-                    self.step = end_vector(read, Vector::Names, *top, 0, source, part);
+                    let count = view.child_count(*top) as usize;
+                    self.step = end_vector(read, Vector::Names, *top, count, source, part);
                 }
                 Step::Vector { partial: partial @ Some(_), .. } => {
                     if partial.take_if(|(child, written)| part.data(view.data(*child), written)).is_none() {

@@ -11,7 +11,7 @@ pub(super) enum Operation {
     Unknown(i32),
 }
 
-/// The way in which an operation is served.
+/// The way in which a request is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Through the log.
@@ -24,8 +24,10 @@ pub(super) enum Kind {
     Ping,
     /// Ahead of deferred requests; only the connection's state changes.
     Auth,
-    /// Refused: internal to servers, or unknown.
+    /// Not at all: the operation is internal to servers, or unknown.
     Unsupported,
+    /// By an error that is already decided, whatever the operation.
+    Refused,
 }
 
 impl Operation {

@@ -88,7 +88,7 @@ impl Frontend {
         now: MonoTime,
     ) {
         self.audit_refused(id, request, error);
-        if self.connections[id].must_defer(Kind::Unsupported) {
+        if self.connections[id].must_defer(Kind::Refused) {
             self.charge_refusal(id, now);
             self.defer(id, request.refused(error));
         } else {

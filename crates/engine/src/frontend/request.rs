@@ -129,10 +129,9 @@ impl<'b> ClientRequest<'b> {
         }
     }
 
-    /// The way in which the request is served. A refusal is answered like an unsupported operation.
     #[inline]
     pub(super) fn kind(&self) -> Kind {
-        if matches!(self.progress, Progress::Refused(_)) { Kind::Unsupported } else { self.operation.kind() }
+        if matches!(self.progress, Progress::Refused(_)) { Kind::Refused } else { self.operation.kind() }
     }
 
     /// Whether the request is a read other than `sync`.

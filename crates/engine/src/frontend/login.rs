@@ -7,8 +7,10 @@ use ostler_sasl::{Failure, ServerSession, Step};
 use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
 use ostler_wire::keeper::FEATURE_FLAGS;
-use ostler_wire::{OpCode, ReplyWriter, Request, RequestHeader, frame};
+use ostler_wire::{OpCode, ReplyWriter, Request};
 
+use super::decoder::{HEAD_BYTES, Head};
+use super::operation::Kind;
 use super::request::ClientRequest;
 use super::{ConnectionEnd, Effect, Frontend};
 use crate::{ConnId, ConnToken};
@@ -185,20 +187,19 @@ impl Frontend {
     /// connection, unless the request is part of a login. Returns whether the request was rejected.
     #[cold]
     pub(super) fn refuse_unauthenticated(&mut self, id: ConnId, rest: &[u8], now: MonoTime) -> bool {
-        let header = rest.get(frame::LENGTH_BYTES..).and_then(|rest| RequestHeader::decode(rest).ok());
-        let Some((RequestHeader { xid, op }, body)) = header else { return false };
-        let op = OpCode::from_code(op);
-        if matches!(op, Some(OpCode::Auth | OpCode::Sasl)) {
+        let Some(Head { xid, operation, .. }) = Head::decode(rest, false) else { return false };
+        if operation.kind() == Kind::Auth {
             return false;
         }
         let required = self.settings.auth.required.join(" or ");
         self.audit_login(id, format_args!("authentication required: the client has no {required} identity"));
         // Keeper clients send this request first.
         let connection = &mut self.connections[id];
-        connection.is_keeper |= op == Some(OpCode::GetData)
-            && Request::path_of(OpCode::GetData, body).is_some_and(|path| path == FEATURE_FLAGS);
+        connection.is_keeper |= operation.is(OpCode::GetData)
+            && Request::path_of(OpCode::GetData, &rest[HEAD_BYTES..])
+                .is_some_and(|path| path == FEATURE_FLAGS);
         connection.reply_error(xid, Zxid(0), ErrorCode::SessionClosedRequireSaslAuth);
-        self.answered(id, op.unwrap_or(OpCode::Check), xid, Zxid(0), now, now);
+        self.answered(id, operation.nearest(), xid, Zxid(0), now, now);
         self.stats.auth_failed.add(1);
         self.close(id, ConnectionEnd::AuthFailed);
         true

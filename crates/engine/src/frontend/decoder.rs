@@ -225,17 +225,12 @@ mod tests {
     use ostler_wire::{Request, SetWatches};
 
     use super::*;
-
-    fn encoded(request: &Request<'_>) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        request.encode(Xid(7), &mut bytes);
-        bytes
-    }
+    use crate::frontend::tests::encoded;
 
     #[test]
     fn a_frame_is_whole_only_with_its_last_byte_and_long_as_soon_as_its_head_has_arrived() {
         let bytes = encoded(&Request::GetAcl { path: "/a".into() });
-        let head = Head { xid: Xid(7), operation: Operation::ZooKeeper(OpCode::GetAcl), body_len: 6 };
+        let head = Head { xid: Xid(5), operation: Operation::ZooKeeper(OpCode::GetAcl), body_len: 6 };
         for end in 0..bytes.len() {
             assert_eq!(Frame::scan(&bytes[..end], 14, false), Frame::Incomplete);
             let long =
@@ -295,7 +290,7 @@ mod tests {
                 input.advance(input.rest().len() - rest.len());
                 decoder.keep(input);
             }
-            assert_eq!(pieces, ["Data /a 9", "Child /b 9", "xid 7"], "step {step}");
+            assert_eq!(pieces, ["Data /a 9", "Child /b 9", "xid 5"], "step {step}");
             assert!(!decoder.is_streaming() && decoder.buffer().is_empty());
         }
     }

@@ -191,7 +191,7 @@ fn sync() -> Request<'static> {
     Request::Sync { path: Some("/".into()) }
 }
 
-fn encoded(request: &Request<'_>) -> Vec<u8> {
+pub(super) fn encoded(request: &Request<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     request.encode(Xid(5), &mut bytes);
     bytes

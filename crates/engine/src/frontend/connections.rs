@@ -57,10 +57,6 @@ impl Connections {
         self.sessions.len()
     }
 
-    pub(super) fn contains(&self, id: ConnId) -> bool {
-        self.table.contains(id.0 as usize)
-    }
-
     pub(super) fn get(&self, id: ConnId) -> Option<&Connection> {
         self.table.get(id.0 as usize)
     }
@@ -149,7 +145,7 @@ impl Connections {
         [
             (
                 "sessions without their connection",
-                sessions.values().filter(|&&id| !self.contains(id)).count(),
+                sessions.values().filter(|&&id| self.get(id).is_none()).count(),
             ),
             ("overdue handshake deadlines", overdue.count()),
         ]

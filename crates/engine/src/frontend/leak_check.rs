@@ -50,7 +50,7 @@ impl Frontend {
             untimed: _,
             checks_to_skip: _,
         } = self;
-        let is_there = |id: &crate::ConnId| connections.contains(*id);
+        let is_there = |id: &crate::ConnId| connections.get(*id).is_some();
         let count = |wanted: fn(&super::Connection) -> bool| {
             connections.iter().filter(|connection| wanted(connection)).count()
         };

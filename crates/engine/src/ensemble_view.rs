@@ -1,4 +1,4 @@
-//! What a server knows of its ensemble beside the replicated state.
+//! Information about the ensemble that is not part of the replicated state.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

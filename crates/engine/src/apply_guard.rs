@@ -7,6 +7,7 @@ use ostler_tree::{Change, PackedChanges, State};
 use ostler_types::threshold::scaled;
 use ostler_wire::Request;
 use parking_lot::{RwLock, RwLockWriteGuard};
+use smallvec::SmallVec;
 
 use crate::command::{DecodedCommand, LoggedRequest};
 use crate::inbox::Inbox;
@@ -16,6 +17,8 @@ use crate::operation::to_keeper_operation;
 const PACK_FROM: usize = 1_024;
 /// Number of operations that take about a millisecond.
 const SLOW_WORK: usize = 512;
+/// With up to this many frontends, a guard needs no allocation.
+const INLINE_TURNS: usize = 8;
 
 /// Callback that runs between the steps of a long command, while the lock is released. A single-threaded caller runs
 /// its readers here.
@@ -25,7 +28,7 @@ pub type BetweenSteps<'b> = Option<&'b dyn Fn()>;
 pub(crate) struct ApplyGuard<'l> {
     pub(crate) state: RwLockWriteGuard<'l, State>,
     /// A turn at each frontend's turnstile. They end after `state` is released.
-    turns: Vec<MutexGuard<'l, ()>>,
+    turns: SmallVec<[MutexGuard<'l, ()>; INLINE_TURNS]>,
     inboxes: &'l [Arc<Inbox>],
     between_steps: BetweenSteps<'l>,
     is_watched: bool,

@@ -9,11 +9,13 @@ mod input;
 mod output;
 
 use ostler_fairness::{Accounts, Held};
+use ostler_types::Sequence;
 use ostler_types::time::MonoTime;
 
 use super::FrontendSettings;
 use super::connection::{Connection, Pause};
 use super::connections::Connections;
+use super::request::ClientRequest;
 use super::request_queue::{Entry, ReadEstimate, RequestQueue, Wait};
 use crate::{ConnId, ConnToken};
 
@@ -155,18 +157,41 @@ impl FlowControl {
     #[inline]
     pub(super) fn update_queue<T>(
         &mut self,
-        Connection { flow, holder, .. }: &mut Connection,
+        connection: &mut Connection,
         change: impl FnOnce(&mut RequestQueue) -> T,
     ) -> T {
-        let queue = &mut flow.queue;
-        let (held, parked, estimates) = (queue.held(), queue.parked(), queue.estimates());
-        let result = change(queue);
+        let (parked, estimates) = (connection.queue().parked(), connection.queue().estimates());
+        let result = self.update_held(connection, change);
+        let queue = connection.queue();
         self.estimates.replace(estimates, queue.estimates());
         if queue.parked() != parked {
             self.parked.requests = self.parked.requests + queue.parked().requests - parked.requests;
             self.parked.bytes = self.parked.bytes + queue.parked().bytes - parked.bytes;
         }
-        let Held { requests, bytes } = queue.held();
+        result
+    }
+
+    /// Queues a write as in flight.
+    #[inline]
+    pub(super) fn push_write(
+        &mut self,
+        connection: &mut Connection,
+        request: ClientRequest<'static>,
+        sequence: Sequence,
+    ) {
+        self.update_held(connection, |queue| queue.push_write(request, sequence));
+    }
+
+    /// Like [`update_queue`](Self::update_queue), for a change that affects neither delayed requests nor pipelined reads.
+    #[inline]
+    fn update_held<T>(
+        &mut self,
+        Connection { flow, holder, .. }: &mut Connection,
+        change: impl FnOnce(&mut RequestQueue) -> T,
+    ) -> T {
+        let held = flow.queue.held();
+        let result = change(&mut flow.queue);
+        let Held { requests, bytes } = flow.queue.held();
         let difference =
             Held { requests: requests.abs_diff(held.requests), bytes: bytes.abs_diff(held.bytes) };
         if requests > held.requests {

@@ -231,8 +231,9 @@ impl Frontend {
     /// Queues the write with the newest sequence number as in flight.
     #[inline]
     fn track_write(&mut self, id: ConnId, request: ClientRequest<'static>) {
-        let sequence = self.connections[id].sequence;
-        self.update_queue(id, |queue| queue.push_write(request, sequence));
+        let connection = &mut self.connections[id];
+        let sequence = connection.sequence;
+        self.flow.push_write(connection, request, sequence);
     }
 
     /// Serves the close of a session that is next in order.

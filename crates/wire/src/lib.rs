@@ -38,6 +38,7 @@ mod first_path;
 pub mod frame;
 mod header;
 pub mod in_doubt;
+pub mod inquiry;
 pub mod jute;
 pub mod keeper;
 mod legacy;

@@ -169,7 +169,10 @@ impl Welcome {
     /// Returns the extension in the payload of a ConnectResponse, if it has a valid one.
     pub fn find(payload: &[u8]) -> Option<Welcome> {
         // The password follows the version, timeout and session.
-        let reader = &mut extension(payload, 16)?;
+        Welcome::read(&mut extension(payload, 16)?)
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Option<Welcome> {
         Some(Welcome {
             ensemble: reader.long().ok()?.cast_unsigned(),
             server: read_server(reader).ok()?,
@@ -177,6 +180,30 @@ impl Welcome {
             max_frame: reader.int().ok()?.cast_unsigned(),
         })
     }
+}
+
+/// Follows a [`Welcome`]: the total length of the replies to unanswered writes that the servers can recover, in bytes.
+///
+/// A server that sends it also answers [inquiries](crate::inquiry), and sends progress notices while requests wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplyWindow(pub u32);
+
+impl ReplyWindow {
+    /// Appends this to the ConnectResponse that starts at `start` and ends with a [`Welcome`].
+    pub fn append_to(self, out: &mut Vec<u8>, start: usize) {
+        extend_frame(out, start, |writer| writer.int(self.0.cast_signed()));
+    }
+
+    /// Returns the extension in the payload of a ConnectResponse, if it has a valid one.
+    pub fn find(payload: &[u8]) -> Option<ReplyWindow> {
+        let reader = &mut extension(payload, 16)?;
+        Welcome::read(reader)?;
+        Some(ReplyWindow(after_magic(reader.rest())?.int().ok()?.cast_unsigned()))
+    }
+}
+
+fn after_magic(bytes: &[u8]) -> Option<Reader<'_>> {
+    Some(Reader::new(bytes.strip_prefix(MAGIC)?, Limits::default()))
 }
 
 fn extend_frame(out: &mut Vec<u8>, start: usize, fields: impl FnOnce(&mut Writer<'_>)) {
@@ -191,7 +218,7 @@ fn extension(payload: &[u8], password_at: usize) -> Option<Reader<'_>> {
     let mut reader = Reader::new(payload.get(password_at..)?, Limits::default());
     reader.buffer().ok()?;
     reader.boolean().ok()?;
-    Some(Reader::new(reader.rest().strip_prefix(MAGIC)?, Limits::default()))
+    after_magic(reader.rest())
 }
 
 fn read_server(reader: &mut Reader<'_>) -> Result<ServerId> {
@@ -248,9 +275,10 @@ impl Status {
     /// # Errors
     /// [`DecodeError`] if it is not a status of this version.
     pub fn decode(payload: &[u8]) -> Result<Status> {
-        let fields =
-            payload.strip_prefix(MAGIC).ok_or(DecodeError::UnknownValue { field: "magic", value: 0 })?;
-        let reader = &mut Reader::new(fields, Limits::default());
+        Status::read(&mut after_magic(payload).ok_or(DecodeError::UnknownValue { field: "magic", value: 0 })?)
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Status> {
         Ok(Status {
             ensemble: reader.long()?.cast_unsigned(),
             server: read_server(reader)?,
@@ -264,6 +292,41 @@ impl Status {
                     value.try_into().map_err(|_| DecodeError::UnknownValue { field: "port", value })?;
                 Ok(MemberAddress { server, host, port })
             })?,
+        })
+    }
+}
+
+/// Follows the fields of a [`Status`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct StatusDetails {
+    /// Number of voting members. 1 for a standalone server.
+    pub voters: u8,
+    pub is_voter: bool,
+    /// Whether the proxy's address has reached `maxClientCnxns`, so that the server takes only sessions that move.
+    pub is_at_limit: bool,
+}
+
+impl StatusDetails {
+    /// Appends this to the status that starts at `start` and fills the rest of `out`.
+    pub fn append_to(&self, out: &mut Vec<u8>, start: usize) {
+        extend_frame(out, start, |writer| {
+            writer.bytes(&[self.voters]);
+            writer.boolean(self.is_voter);
+            writer.boolean(self.is_at_limit);
+        });
+    }
+
+    /// Returns the extension in the payload of a status, if it has a valid one.
+    pub fn find(payload: &[u8]) -> Option<StatusDetails> {
+        let status = &mut after_magic(payload)?;
+        Status::read(status).ok()?;
+        let reader = &mut after_magic(status.rest())?;
+        Some(StatusDetails {
+            voters: reader.byte().ok()?,
+            is_voter: reader.boolean().ok()?,
+            is_at_limit: reader.boolean().ok()?,
         })
     }
 }
@@ -392,6 +455,9 @@ mod tests {
         let (response, mut bytes) = (ConnectResponse::expired(Some(false)), b"earlier".to_vec());
         response.encode(&mut bytes);
         welcome.append_to(&mut bytes, 7);
+        assert_eq!(ReplyWindow::find(&bytes[11..]), None);
+        ReplyWindow(9).append_to(&mut bytes, 7);
+        assert_eq!(ReplyWindow::find(&bytes[11..]), Some(ReplyWindow(9)));
         assert_eq!(frame::scan(&bytes[7..], 1024), frame::Scan::Frame(4..bytes.len() - 7));
         assert_eq!(
             (ConnectResponse::decode(&bytes[11..]), Welcome::find(&bytes[11..])),
@@ -425,7 +491,13 @@ mod tests {
         let mut bytes = Vec::new();
         status.encode(&mut bytes);
         assert!((4..bytes.len()).all(|end| Status::decode(&bytes[4..end]).is_err()));
-        assert_eq!(Status::decode(&bytes[4..]), Ok(status));
+        assert_eq!(StatusDetails::find(&bytes[4..]), None);
+        let details = StatusDetails { voters: 5, is_voter: false, is_at_limit: true };
+        details.append_to(&mut bytes, 0);
+        assert_eq!(
+            (Status::decode(&bytes[4..]), StatusDetails::find(&bytes[4..])),
+            (Ok(status), Some(details))
+        );
     }
 
     #[test]

@@ -34,6 +34,7 @@ mod handshake;
 mod heartbeats;
 mod histogram;
 mod input;
+mod inquiry;
 mod keeper;
 mod latency;
 #[cfg(any(test, feature = "simulation"))]
@@ -66,7 +67,7 @@ mod write;
 mod write_rate;
 mod write_request;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use ostler_recorder::Recorder;
@@ -192,6 +193,13 @@ pub trait Admission: Send + Sync {
     fn spare_requests(&self, _reported: usize, _outstanding: usize) -> usize {
         0
     }
+    /// Records that a proxy runs at this address, which may then open [surplus connections](Frontend::restrict_to_moves). Returns
+    /// whether the address has reached its limit of connections.
+    fn note_proxy(&self, _address: IpAddr) -> bool {
+        false
+    }
+    /// Records that a surplus connection was closed because it did not move a session.
+    fn surplus_refused(&self, _peer: SocketAddr) {}
     /// Whether another client may connect now. `renew` is set if the client already has a session.
     fn connect_allowed(&self, renew: bool, now: MonoTime) -> bool;
 }
@@ -361,6 +369,7 @@ impl Frontend {
         }
         self.resume_long_requests(now);
         self.tick_replays(now);
+        self.send_keepalives(now);
         self.advance_disconnects(now);
         while let Some(id) = self.connections.pop_handshake_timeout(self.settings.sessionless_timeout_ms, now)
         {

@@ -57,8 +57,8 @@ const CHECKPOINTS: usize = 256;
 const FREE_VERSIONS_MS: Millis = Millis(20);
 /// The same while a step leaves versions unchecked.
 const FREE_VERSIONS_BACKLOG_MS: Millis = Millis(1);
-/// Interval of [`State::age_write_pins`].
-const AGE_WRITE_PINS_MS: Millis = Millis(1_000);
+/// Interval of [`State::age_unacknowledged`].
+const AGE_UNACKNOWLEDGED_MS: Millis = Millis(1_000);
 
 /// Configuration of the replica.
 #[derive(Clone, Debug)]
@@ -235,7 +235,7 @@ pub struct Replica {
     pin_before: HashSet<WriteId, FixedState>,
     free_versions_at: MonoTime,
     has_versions_backlog: bool,
-    age_write_pins_at: MonoTime,
+    age_unacknowledged_at: MonoTime,
     /// Handshakes that wait for the lane to open.
     early: VecDeque<(FrontendId, Handshake)>,
     changes: Vec<Change>,
@@ -296,7 +296,7 @@ impl Replica {
             pin_before: HashSet::default(),
             free_versions_at: MonoTime::ZERO,
             has_versions_backlog: false,
-            age_write_pins_at: MonoTime::ZERO,
+            age_unacknowledged_at: MonoTime::ZERO,
             early: VecDeque::new(),
             changes: Vec::new(),
             published,
@@ -664,10 +664,10 @@ impl Replica {
 
     /// Frees the old versions of znodes that no pin needs any more, a few at a time.
     pub(crate) fn free_old_versions(&mut self, now: MonoTime) {
-        if now >= self.age_write_pins_at {
-            self.age_write_pins_at = now + AGE_WRITE_PINS_MS;
-            if self.state.read().has_write_pins() {
-                self.state.write().age_write_pins();
+        if now >= self.age_unacknowledged_at {
+            self.age_unacknowledged_at = now + AGE_UNACKNOWLEDGED_MS;
+            if self.state.read().has_unacknowledged() {
+                self.state.write().age_unacknowledged();
             }
         }
         if now >= self.free_versions_at {

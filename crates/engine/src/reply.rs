@@ -85,9 +85,6 @@ fn of_keeper(result: &KeeperResult) -> (KeeperOp, Option<&str>) {
     }
 }
 
-/// Maximum size of a retained reply to a failed write, in bytes. For a longer reply only the error code is retained.
-const MAX_KEPT_FAILURE_BYTES: usize = 1 << 10;
-
 /// Builds the outcome of a write that is retained for its client (5d). This is replicated state, so every server must
 /// produce the same bytes.
 pub(crate) fn outcome(xid: Xid, zxid: Zxid, result: &Result<OpResult, ErrorCode>) -> WriteOutcome {
@@ -102,14 +99,34 @@ pub(crate) fn outcome(xid: Xid, zxid: Zxid, result: &Result<OpResult, ErrorCode>
     let mut reply = Vec::new();
     encode_result(&mut reply, xid, zxid, result, ErrorCode::code);
     let body = &reply[frame::LENGTH_BYTES + ReplyHeader::BYTES..];
-    // A failed multi has an error for each operation, and any client can send thousands of them.
-    let is_kept = error.is_none() || body.len() <= MAX_KEPT_FAILURE_BYTES;
-    WriteOutcome { xid, zxid, error: error.map_or(0, ErrorCode::code), reply: is_kept.then(|| body.into()) }
+    WriteOutcome { xid, zxid, error: error.map_or(0, ErrorCode::code), reply: Some(body.into()) }
+}
+
+/// Replaces `error` by `code` in the body of the reply to a failed multi.
+pub(crate) fn translate_failure(body: &mut [u8], error: i32, code: i32) {
+    // Each result has the opcode, the `done` flag, and its error code twice.
+    for result in body.as_chunks_mut::<13>().0 {
+        for field in result[5..].as_chunks_mut().0.iter_mut().filter(|field| **field == error.to_be_bytes()) {
+            *field = code.to_be_bytes();
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_translated_failure_equals_the_reply_in_keepers_codes() {
+        let (error, code) = (ErrorCode::QuotaExceeded, ostler_wire::keeper::error_code);
+        let later = MultiResult::Failed(ErrorCode::RuntimeInconsistency);
+        let result = Ok(OpResult::Multi(vec![MultiResult::RolledBack, MultiResult::Failed(error), later]));
+        let mut body = outcome(Xid(1), Zxid(2), &result).reply.unwrap();
+        translate_failure(&mut body, error.code(), code(error));
+        let mut expected = Vec::new();
+        encode_result(&mut expected, Xid(1), Zxid(2), &result, code);
+        assert!(expected.ends_with(&body) && code(error) != error.code());
+    }
 
     #[test]
     fn a_create2_in_a_multi_is_answered_as_one_by_itself() {

@@ -26,7 +26,8 @@ pub struct HistoryLimits {
     pub bytes: usize,
     /// Age at which a change is evicted, in milliseconds of the log's time.
     pub age_ms: i64,
-    /// Memory for the states that [precede writes of proxied sessions](State::pin_before_write), in bytes.
+    /// Memory for the states that [precede writes of proxied sessions](State::pin_before_write), in bytes, and as much again for
+    /// [long replies](State::reply_of).
     pub pinned_bytes: usize,
 }
 
@@ -197,6 +198,8 @@ pub(crate) struct ChangeLog {
     appended: u64,
     /// Every change after this transaction is present. `None` until the first log entry is applied.
     floor: Option<Zxid>,
+    /// No later transaction has changed a znode without setting its zxids, apart from the statistics of quotas. `None` like `floor`.
+    unmarked: Option<Zxid>,
     /// Set while the transaction in progress is known to exceed the limit.
     is_overflowing: bool,
     /// The lengths of the newest block's paths and ACLs, and its bytes, before the transaction in progress.
@@ -207,6 +210,17 @@ impl ChangeLog {
     /// Starts the history, if this is the first log entry. `zxid` is that of the state before it.
     pub(crate) fn start(&mut self, zxid: Zxid) {
         self.floor.get_or_insert(zxid);
+        self.unmarked.get_or_insert(zxid);
+    }
+
+    /// Records that this transaction changes an ACL or a counter, which leaves the zxids of the znode as they are.
+    pub(crate) fn note_unmarked(&mut self, zxid: Zxid) {
+        self.unmarked = Some(zxid);
+    }
+
+    /// The last transaction that may have made such a change, in a state at `current`.
+    pub(crate) fn last_unmarked(&self, current: Zxid) -> Zxid {
+        self.unmarked.unwrap_or(current)
     }
 
     /// Adds a change to the transaction in progress.
@@ -328,6 +342,19 @@ impl State {
     /// The history has every change after this zxid.
     pub fn history_floor(&self) -> Zxid {
         self.change_log.floor.unwrap_or(self.position.zxid)
+    }
+
+    /// Whether the history has every change after `position`, and still will after it has advanced by a quarter of its limit.
+    pub fn has_history_reserve(&self, position: Zxid) -> bool {
+        let ChangeLog { limits, sealed, bytes, .. } = &self.change_log;
+        let mut older =
+            sealed.iter().take_while(|block| block.headers.last().is_none_or(|last| last.zxid <= position));
+        let mut held = *bytes;
+        while held >= limits.bytes / 4 * 3 {
+            let Some(block) = older.next() else { return false };
+            held -= block.bytes;
+        }
+        position >= self.history_floor()
     }
 
     /// The time of the oldest transaction in the history, in Unix milliseconds.

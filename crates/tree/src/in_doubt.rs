@@ -13,6 +13,8 @@ use crate::digest;
 
 /// Maximum bytes of replies in one record. Beyond it the oldest replies are dropped and only their outcomes are kept.
 pub(crate) const MAX_REPLY_BYTES: usize = 64 << 10;
+/// Maximum bytes of the reply to a failed write. A failed multi has an error for each of its operations.
+const MAX_FAILURE_BYTES: usize = 1 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteOutcome {
@@ -60,11 +62,23 @@ impl InDoubt {
     }
 
     /// Adds the newest write, and drops the outcomes that the client has acknowledged.
-    pub(crate) fn push(&mut self, outcome: WriteOutcome) {
+    ///
+    /// `overflow` gets each reply that the record cannot keep, and `None` when its write is acknowledged.
+    pub(crate) fn push(
+        &mut self,
+        mut outcome: WriteOutcome,
+        mut overflow: impl FnMut(Zxid, Option<Box<[u8]>>),
+    ) {
         while self.outcomes.len() > outcome.xid.unanswered() {
             let Some(answered) = self.outcomes.pop_front() else { break };
             self.sum = self.sum.wrapping_sub(digest::of_outcome(&answered));
             self.reply_bytes -= answered.reply_bytes();
+            if answered.reply.is_none() {
+                overflow(answered.zxid, None);
+            }
+        }
+        if outcome.error != 0 && outcome.reply_bytes() > MAX_FAILURE_BYTES {
+            overflow(outcome.zxid, outcome.reply.take());
         }
         self.sum = self.sum.wrapping_add(digest::of_outcome(&outcome));
         self.reply_bytes += outcome.reply_bytes();
@@ -77,7 +91,7 @@ impl InDoubt {
         for outcome in self.outcomes.iter_mut().filter(|outcome| outcome.reply_bytes() > 0) {
             self.sum = self.sum.wrapping_sub(digest::of_outcome(outcome));
             self.reply_bytes -= outcome.reply_bytes();
-            outcome.reply = None;
+            overflow(outcome.zxid, outcome.reply.take());
             self.sum = self.sum.wrapping_add(digest::of_outcome(outcome));
             if self.reply_bytes <= MAX_REPLY_BYTES {
                 return;
@@ -132,7 +146,7 @@ mod tests {
             // Some of those before it were refused without a transaction.
             (9, 4, &[5, 9]),
         ] {
-            record.push(outcome(number, unanswered, 3));
+            record.push(outcome(number, unanswered, 3), |_, _| {});
             assert_eq!(zxids(&record), expected);
             assert_eq!(copy(&record), record);
         }
@@ -142,17 +156,17 @@ mod tests {
     fn the_oldest_replies_are_dropped_but_outcomes_are_kept() {
         let mut record = InDoubt::new(Generation(1));
         for number in 0..4 {
-            record.push(outcome(number, number as usize, MAX_REPLY_BYTES / 3));
+            record.push(outcome(number, number as usize, MAX_REPLY_BYTES / 3), |_, _| {});
         }
         let kept = |record: &InDoubt| -> Vec<bool> {
             record.outcomes().map(|outcome| outcome.reply.is_some()).collect()
         };
         assert_eq!(kept(&record), [false, true, true, true]);
-        record.push(outcome(4, 4, MAX_REPLY_BYTES + 1));
+        record.push(outcome(4, 4, MAX_REPLY_BYTES + 1), |_, _| {});
         assert_eq!(kept(&record), [false; 5]);
         assert_eq!(zxids(&record), [0, 1, 2, 3, 4]);
         assert_eq!(copy(&record), record);
-        record.push(outcome(5, 0, 0));
+        record.push(outcome(5, 0, 0), |_, _| {});
         assert_eq!((kept(&record), record.reply_bytes), (vec![true], 0));
     }
 
@@ -160,7 +174,7 @@ mod tests {
     fn the_record_is_bounded_by_the_count_in_an_xid() {
         let mut record = InDoubt::new(Generation(1));
         for number in 0..3_000 {
-            record.push(outcome(number, number as usize, 0));
+            record.push(outcome(number, number as usize, 0), |_, _| {});
         }
         assert_eq!(record.outcomes().len(), Xid::MOST_UNANSWERED + 1);
         assert_eq!(copy(&record), record);
@@ -170,8 +184,8 @@ mod tests {
     #[test]
     fn an_empty_reply_stays_when_others_go() {
         let mut record = InDoubt::new(Generation(1));
-        record.push(outcome(0, 0, 0));
-        record.push(outcome(1, 1, MAX_REPLY_BYTES + 1));
+        record.push(outcome(0, 0, 0), |_, _| {});
+        record.push(outcome(1, 1, MAX_REPLY_BYTES + 1), |_, _| {});
         assert_eq!(
             record.outcomes().map(|outcome| outcome.reply.is_some()).collect::<Vec<_>>(),
             [true, false]

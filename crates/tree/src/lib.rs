@@ -12,7 +12,8 @@
 //! * `tenants` indexes and protects the znodes that define tenants.
 //! * `incremental_apply` applies large commands in steps, so that readers are not blocked.
 //! * `snapshot` writes the state at one log index concurrently with apply, and restores it.
-//! * `change_log` and `write_pins` keep the recent past, so that a session can continue on another server.
+//! * `change_log`, `write_pins` and `overflow_replies` keep the recent past, so that a session can continue on another server.
+//!   `unchanged` can replace the first two.
 //! * `import` converts from and to the state of Apache ZooKeeper.
 //!
 //! ```
@@ -52,6 +53,7 @@ pub mod incremental_apply;
 mod keeper;
 mod membership;
 mod outcome;
+mod overflow_replies;
 mod packed_changes;
 mod pin;
 mod quota;
@@ -67,6 +69,7 @@ mod tenants;
 pub mod test_writer;
 mod transaction;
 mod tree;
+mod unchanged;
 mod view;
 mod witnessed_clock;
 mod write_pins;
@@ -98,5 +101,6 @@ pub use session::{NextSecret, SecretChange, Session, session_id};
 pub use settings::Settings;
 pub use state::{State, TreeDigest};
 pub use tenants::{SizeLimits, TENANTS_ROOT, Tenant, TenantError, TenantWrite, Tenants};
+pub use unchanged::{Aspect, Unchanged};
 pub use view::{View, ZnodeKey};
 pub use znodes::Owner;

@@ -62,18 +62,18 @@ impl Drop for PinnedState {
 impl State {
     /// Pins the current znodes. Only those that are [settled](Self::is_settled_at) now may be read through the pin.
     pub fn pin(&self) -> Pin {
+        self.pin_as_of(self.last_zxid())
+    }
+
+    /// Like [`pin`](Self::pin), with an earlier zxid. Only znodes that are [unchanged](Self::unchanged_since) may be read through it.
+    pub fn pin_as_of(&self, zxid: Zxid) -> Pin {
         let events = self.tree.znodes.pins.events.clone();
         let mut queue = events.lock();
         queue.last_number += 1;
         let number = queue.last_number;
         queue.list.push(Event::Added(number));
         drop(queue);
-        Pin(Arc::new(PinnedState {
-            number,
-            zxid: self.last_zxid(),
-            skips_acl: self.settings.skip_acl,
-            events,
-        }))
+        Pin(Arc::new(PinnedState { number, zxid, skips_acl: self.settings.skip_acl, events }))
     }
 
     /// Like [`pin`](Self::pin), for a pin that is unlikely to be read. While all such pins hold more than `limit` bytes, the oldest
@@ -87,6 +87,18 @@ impl State {
         pins.expendable_bytes += PIN_BYTES;
         pins.expendable_limit = limit;
         pin
+    }
+
+    /// Whether a [pin before a write](Self::pin_before_write) stays valid while old versions grow by a quarter of their limit.
+    pub fn has_pin_reserve(&self, pin: &Pin) -> bool {
+        let pins = &self.tree.znodes.pins;
+        let mut older = pins.live.range(..pin.0.number).filter(|(_, holdings)| holdings.is_expendable);
+        let mut held = pins.expendable_bytes;
+        while held > pins.expendable_limit / 4 * 3 {
+            let Some((_, holdings)) = older.next() else { return false };
+            held -= PIN_BYTES + holdings.bytes;
+        }
+        pins.has(pin)
     }
 
     /// Whether [`free_old_versions`](Self::free_old_versions) has work to do.

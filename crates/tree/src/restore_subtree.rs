@@ -116,6 +116,7 @@ impl Transaction<'_, '_> {
             RestoreStep::Count { path, next } => {
                 let id = self.valid(path)?;
                 self.tree.set_meta(id, |meta| meta.cversion = later(meta.cversion, *next));
+                self.change_log.note_unmarked(self.zxid);
             }
         }
         Ok(OpResult::Checked)

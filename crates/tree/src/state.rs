@@ -16,6 +16,7 @@ use crate::incremental_apply::{ApplyProgress, Totals};
 use crate::keeper::removal_limit;
 use crate::membership::{self, Member, Membership, Slots};
 use crate::outcome::{Change, Ignored, Outcome, SessionEnded, Verdict, Void};
+use crate::overflow_replies::OverflowReplies;
 use crate::read::Moment;
 use crate::session::{Lanes, NextSecret, SecretChange, Session, SessionTable};
 use crate::settings::Settings;
@@ -51,6 +52,7 @@ pub struct State {
     pub(crate) unmarked: BTreeSet<ZnodeId>,
     pub(crate) change_log: ChangeLog,
     pub(crate) write_pins: WritePins,
+    pub(crate) overflow_replies: OverflowReplies,
 }
 
 /// The applied log position, with its zxid and time.
@@ -113,6 +115,7 @@ impl State {
             unmarked: BTreeSet::new(),
             change_log: ChangeLog::default(),
             write_pins: WritePins::default(),
+            overflow_replies: OverflowReplies::default(),
         }
     }
 
@@ -480,10 +483,25 @@ impl State {
             if record.generation() != generation {
                 **record = InDoubt::new(generation);
             }
-            record.push(outcome);
+            record.push(outcome, |zxid, reply| match reply {
+                Some(reply) => self.overflow_replies.insert(zxid, reply, self.change_log.limits.pinned_bytes),
+                None => self.overflow_replies.remove(zxid),
+            });
             let oldest = record.outcomes().next().expect("an outcome was just added");
             self.write_pins.acknowledge(session, oldest.zxid);
         });
+    }
+
+    /// Whether [`age_unacknowledged`](Self::age_unacknowledged) has work to do.
+    pub fn has_unacknowledged(&self) -> bool {
+        !self.write_pins.is_empty() || !self.overflow_replies.is_empty()
+    }
+
+    /// Drops the pins and long replies of old writes. Call this once a second: the last write of an idle session is never
+    /// acknowledged.
+    pub fn age_unacknowledged(&mut self) {
+        self.write_pins.age();
+        self.overflow_replies.age();
     }
 
     /// Records the program that owns the session. Like [`remember`](Self::remember), this is part of applying a write.

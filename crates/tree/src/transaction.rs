@@ -414,6 +414,9 @@ impl Transaction<'_, '_> {
         let acl = self.tree.acl(id);
         // skipACL does not apply here, because the history outlasts it.
         self.change_log.push(kind, path, acl);
+        if kind == ChangeKind::AclChanged {
+            self.change_log.note_unmarked(self.zxid);
+        }
         if let (Some(changes), ChangeKind::Event(event)) = (&mut self.changes, kind) {
             let acl = if self.settings.skip_acl { self.tree.acls.list(AclId::OPEN) } else { acl };
             changes.push(Change { event, path: path.into(), zxid: self.zxid, acl: acl.clone() });

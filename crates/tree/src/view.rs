@@ -52,6 +52,12 @@ impl<'s> View<'s> {
         self.pin.is_some()
     }
 
+    /// The znode at `path`, or its nearest ancestor. The view must not be pinned.
+    pub(crate) fn nearest(&self, path: &str) -> Option<ZnodeKey> {
+        debug_assert!(!self.is_pinned());
+        self.tree.znodes.nearest(path).map(ZnodeKey)
+    }
+
     /// The znode at `path`, by the rules of [`State::lookup`].
     #[inline]
     pub fn lookup(&self, path: &str) -> Option<ZnodeKey> {

@@ -10,7 +10,7 @@ use ostler_types::{SessionId, Zxid};
 use crate::pin::Pin;
 use crate::state::State;
 
-/// A pin is dropped after this many calls of [`State::age_write_pins`].
+/// A pin is dropped after this many calls of [`WritePins::age`].
 const MAX_AGE: u64 = 10;
 
 #[derive(Default)]
@@ -31,6 +31,18 @@ impl WritePins {
     pub(crate) fn remove(&mut self, session: SessionId) {
         self.by_session.remove(&session);
     }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_session.is_empty()
+    }
+
+    pub(crate) fn age(&mut self) {
+        self.age += 1;
+        self.by_session.retain(|_, pins| {
+            while pins.pop_front_if(|(_, created)| self.age - *created > MAX_AGE).is_some() {}
+            !pins.is_empty()
+        });
+    }
 }
 
 impl State {
@@ -50,21 +62,6 @@ impl State {
         let pins = self.write_pins.by_session.get(&session)?;
         let index = pins.binary_search_by_key(&write, |(pin, _)| pin.zxid().next()).ok()?;
         Some(&pins[index].0)
-    }
-
-    /// Whether [`age_write_pins`](Self::age_write_pins) has work to do.
-    pub fn has_write_pins(&self) -> bool {
-        !self.write_pins.by_session.is_empty()
-    }
-
-    /// Drops old pins. Call this once a second: the last pin of an idle session is never acknowledged.
-    pub fn age_write_pins(&mut self) {
-        let WritePins { by_session, age } = &mut self.write_pins;
-        *age += 1;
-        by_session.retain(|_, pins| {
-            while pins.pop_front_if(|(_, created)| *age - *created > MAX_AGE).is_some() {}
-            !pins.is_empty()
-        });
     }
 }
 
@@ -95,11 +92,11 @@ mod tests {
         let writes = [(); 3].map(|()| overwrite(&mut writer));
         let state = &mut writer.state;
         state.write_pins.acknowledge(SESSION, writes[1]);
-        (0..MAX_AGE).for_each(|_| state.age_write_pins());
+        (0..MAX_AGE).for_each(|_| state.age_unacknowledged());
         assert_eq!(writes.map(|write| version_before(state, write)), [None, Some(1), Some(2)]);
-        state.age_write_pins();
+        state.age_unacknowledged();
         state.free_old_versions();
-        assert_eq!((state.has_write_pins(), state.retained_for_pins()), (false, 0));
+        assert_eq!((state.has_unacknowledged(), state.retained_for_pins()), (false, 0));
     }
 
     #[test]
@@ -113,5 +110,8 @@ mod tests {
         let versions = writes.map(|write| version_before(&writer.state, write));
         assert_eq!(versions, [None, None, None, Some(3), Some(4), Some(5)]);
         assert!(writer.state.view_at(&reply).is_some());
+        let has_reserve =
+            |write| writer.state.has_pin_reserve(writer.state.pin_before(SESSION, write).unwrap());
+        assert_eq!(writes.map(has_reserve), [false, false, false, false, true, true]);
     }
 }

@@ -384,6 +384,14 @@ impl WatchTable {
         watcher.into_iter().flat_map(|watcher| &watcher.paths).map(|&path| self.paths.text(path))
     }
 
+    /// The paths that a connection watches, with their modes.
+    pub fn watches_of(&self, connection: ConnId) -> impl Iterator<Item = (String, Modes)> {
+        self.by_connection.get(&connection).into_iter().flat_map(move |&watcher| {
+            let paths = self.watchers[watcher as usize].paths.iter();
+            paths.filter_map(move |&path| Some((self.paths.text(path), self.hold(path, watcher)?.modes)))
+        })
+    }
+
     /// Estimates from a sample how many of a connection's paths satisfy `holds`. `None` if it has only few.
     pub fn estimate(&self, connection: ConnId, holds: impl Fn(&str) -> bool) -> Option<usize> {
         const SAMPLE: usize = 32;

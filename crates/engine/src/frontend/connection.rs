@@ -322,8 +322,10 @@ pub(super) struct Connection {
     pub(super) resumable: Option<Box<Resumable>>,
     /// Set by a proxy's status request, and cleared when that extends the handshake deadline.
     pub(super) has_requested_status: bool,
-    /// Set by the first status request.
+    /// Set by the first status request or inquiry.
     pub(super) polls_status: bool,
+    /// Set if the connection exceeds the limit for its address.
+    pub(super) is_surplus: bool,
     /// Whether the connection is read-only. Its session is then either local to this connection, or a replicated
     /// session that only a quorum can keep alive.
     pub(super) is_read_only: bool,
@@ -376,6 +378,7 @@ impl Connection {
             resumable: None,
             has_requested_status: false,
             polls_status: false,
+            is_surplus: false,
             is_read_only: false,
             is_keeper: false,
             is_fresh_client: false,

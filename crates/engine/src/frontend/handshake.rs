@@ -5,7 +5,7 @@ use ostler_types::time::MonoTime;
 use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid, session_password};
 use ostler_wire::connect::OSTLER_CLIENT;
 use ostler_wire::proxy::{Hello, STATUS_REQUEST};
-use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, keeper};
+use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, inquiry, keeper};
 use subtle::ConstantTimeEq as _;
 
 use super::Frontend;
@@ -64,6 +64,9 @@ impl Frontend {
             self.answer_status(id, state, now);
             return Some(STATUS_REQUEST.len());
         }
+        if rest.starts_with(inquiry::PREFIX) {
+            return self.take_inquiry(id, rest, state, now);
+        }
         match keeper::Handshake::scan(rest) {
             keeper::Handshake::Other => {}
             keeper::Handshake::Partial => return None,
@@ -87,6 +90,9 @@ impl Frontend {
     }
 
     fn take_four_letter_word(&mut self, id: ConnId, bytes: Vec<u8>) {
+        if self.connections[id].is_surplus {
+            return self.refuse_surplus(id);
+        }
         let connection = &mut self.connections[id];
         connection.phase = Phase::Text;
         connection.stats.received += 1;
@@ -110,13 +116,16 @@ impl Frontend {
         let Ok(request) = ConnectRequest::decode(payload) else {
             return self.close(id, ConnectionEnd::BadHandshake);
         };
+        let (hello, attach) = (Hello::find(payload), request.session != SessionId::NONE);
+        if self.connections[id].is_surplus && !(attach && hello.is_some_and(|hello| hello.moved.is_some())) {
+            return self.refuse_surplus(id);
+        }
         self.count_received(id);
         self.stats.connect_requests.add(1);
         let connection = &mut self.connections[id];
         connection.refusals.wants_exact_errors =
             self.settings.admission.sends_exact_errors() || is_ostler_client(&request);
         let token = connection.token;
-        let attach = request.session != SessionId::NONE;
         if !self.settings.admission.connect_allowed(attach, now) {
             return self.close(id, ConnectionEnd::Throttled);
         }
@@ -134,9 +143,7 @@ impl Frontend {
             }
             return self.close(id, ConnectionEnd::LeaseOver);
         }
-        if let Some(Err(end)) =
-            Hello::find(payload).map(|hello| self.accept_hello(id, hello, request.session))
-        {
+        if let Some(Err(end)) = hello.map(|hello| self.accept_hello(id, hello, request.session)) {
             return self.close(id, end);
         }
         let connecting = |secret| Connecting {
@@ -337,7 +344,7 @@ impl Frontend {
         }
         .encode(connection.output.bytes());
         connection.output.skip_translation();
-        self.welcome_proxy(id, start);
+        self.welcome_proxy(id, start, state);
         self.connections.bind_session(id);
         // `cons` shows the handshake as an operation, as in ZooKeeper.
         self.answered(id, OpCode::CreateSession, Xid(0), zxid, connecting.received, now);

@@ -64,6 +64,12 @@ impl LongReplies {
     pub(super) fn len(&self) -> usize {
         self.queued.streams() + self.active.len()
     }
+
+    /// The connections whose next frame is a reply that has not begun to be sent.
+    pub(super) fn preparing(&self) -> impl Iterator<Item = ConnToken> {
+        let unsent = self.active.iter().filter(|active| !matches!(active.stage, Stage::Sending { .. }));
+        unsent.map(|active| active.request.connection)
+    }
 }
 
 /// A validated request.

@@ -9,10 +9,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ostler_recorder::{ENDS, end_index};
 use ostler_tree::State;
-use ostler_types::time::MonoTime;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{SessionId, Zxid};
 use ostler_wire::proxy::{
-    Hello, MAX_TICKET_BYTES, MemberAddress, MoveReason, Notice, Status, Traits, Welcome,
+    Hello, MAX_TICKET_BYTES, MemberAddress, MoveReason, Notice, ReplyWindow, Status, StatusDetails, Traits,
+    WatchModes, Welcome,
 };
 use subtle::ConstantTimeEq as _;
 
@@ -21,6 +22,9 @@ use super::connection::{Connection, ConnectionEnd, Phase};
 use super::login::Login;
 use super::replay::Replay;
 use crate::ConnId;
+
+/// A proxy whose requests wait gets a progress notice at least this often, so that it can tell a slow server from a dead connection.
+const KEEPALIVE_INTERVAL: Millis = Millis(250);
 
 /// A message authentication code.
 pub type Mac = [u8; 32];
@@ -82,6 +86,15 @@ pub(super) struct Resumable {
 impl Connection {
     pub(super) fn is_proxied(&self) -> bool {
         self.resumable.as_ref().is_some_and(|resumable| resumable.is_proxied)
+    }
+
+    /// Whether a proxy waits for replies that are not in the output yet, or whose requests have not been read.
+    fn needs_keepalive(&self) -> bool {
+        self.is_proxied()
+            && matches!(self.phase, Phase::Established)
+            && self.end.is_none()
+            && self.output.len() == 0
+            && (!self.queue().is_empty() || self.flow.paused().is_some() || !self.decoder.buffer().is_empty())
     }
 
     /// Returns the reason for a close by the peer or by a timeout. Neither is a failure if the peer has only polled the status.
@@ -147,6 +160,8 @@ impl Frontend {
         if ![0, self.proxy_support.ensemble].contains(&hello.ensemble) {
             return Err(ConnectionEnd::BadHandshake);
         }
+        // After a restart, sessions may take all connections before the proxy polls.
+        self.settings.admission.note_proxy(self.connections[id].peer.ip());
         if !hello.ticket.is_empty() {
             let user = self.proxy_support.verify_ticket(session, hello.ticket);
             let identities = user.and_then(|user| self.login_identities(user));
@@ -166,7 +181,7 @@ impl Frontend {
     }
 
     /// Extends the ConnectResponse that starts at offset `start` of a proxied connection's output.
-    pub(super) fn welcome_proxy(&mut self, id: ConnId, start: usize) {
+    pub(super) fn welcome_proxy(&mut self, id: ConnId, start: usize, state: &State) {
         let connection = &mut self.connections[id];
         if connection.is_proxied() {
             let welcome = Welcome {
@@ -176,6 +191,41 @@ impl Frontend {
                 max_frame: u32::try_from(self.settings.max_frame).unwrap_or(u32::MAX),
             };
             welcome.append_to(connection.output.bytes(), start);
+            let window = ReplyWindow(u32::try_from(state.reply_window()).unwrap_or(u32::MAX));
+            window.append_to(connection.output.bytes(), start);
+        }
+    }
+
+    /// Marks a new connection that exceeds `maxClientCnxns`. It can only carry a session that a proxy moves here.
+    pub fn restrict_to_moves(&mut self, id: ConnId) {
+        self.connections[id].is_surplus = true;
+    }
+
+    pub(super) fn refuse_surplus(&mut self, id: ConnId) {
+        self.settings.admission.surplus_refused(self.connections[id].peer);
+        self.close(id, ConnectionEnd::Throttled);
+    }
+
+    pub(super) fn send_keepalives(&mut self, now: MonoTime) {
+        if !self.replays.has_connections || now < self.replays.next_keepalive {
+            return;
+        }
+        self.replays.next_keepalive = now + KEEPALIVE_INTERVAL;
+        let waiting = self.connections.iter().filter(|connection| connection.needs_keepalive());
+        for id in waiting.map(|connection| connection.token.id).collect::<Vec<_>>() {
+            self.flush(id);
+        }
+        // A progress notice ahead of a long reply would cover the watches of its read. This one has no effect.
+        let empty = Notice::Unwatched { modes: WatchModes::default(), path: "".into() };
+        for token in self.long_replies.preparing().collect::<Vec<_>>() {
+            if let Some(connection) = self.connections.by_token_mut(token)
+                && connection.is_proxied()
+                && connection.end.is_none()
+                && connection.output.unsent().is_empty()
+            {
+                empty.encode(connection.output.front());
+                self.flush(token.id);
+            }
         }
     }
 
@@ -208,7 +258,15 @@ impl Frontend {
         };
         let connection = &mut self.connections[id];
         (connection.has_requested_status, connection.polls_status) = (true, true);
+        let own = membership.slot_of(self.settings.server).and_then(|slot| membership.members.get(&slot));
+        let voters = membership.members.values().filter(|member| member.spec.votes()).count();
+        let mut details = StatusDetails::default();
+        details.voters = u8::try_from(voters.max(1)).unwrap_or(u8::MAX);
+        details.is_voter = membership.members.is_empty() || own.is_some_and(|member| member.spec.votes());
+        details.is_at_limit = self.settings.admission.note_proxy(connection.peer.ip());
+        let start = connection.output.bytes().len();
         status.encode(connection.output.bytes());
+        details.append_to(connection.output.bytes(), start);
         self.flush(id);
     }
 }

@@ -19,7 +19,6 @@ use ostler_wire::proxy::{Notice, PROXY_XID};
 use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 
 use super::assessment::JAVA_REPLY_BYTES;
-use super::operation::Operation;
 use super::records::is_record;
 use super::refusals::LIMIT_REACHED;
 use super::request::{ClientRequest, Progress, RequestContext, Stop};
@@ -50,13 +49,9 @@ impl Frontend {
         if self.flow.is_over_output_limit(&self.settings) && !self.has_small_reply(request, cx.view) {
             return Err(Stop::Wait(Wait::OutputBudget));
         }
-        let names_record = || match request.operation {
-            Operation::ZooKeeper(op) => {
-                Request::path_of(op, &request.body).is_some_and(|path| is_record(&path))
-            }
-            Operation::Keeper(_) | Operation::Unknown(_) => false,
-        };
-        if let Some(pin) = connection.replay_pin().filter(|_| !names_record()) {
+        if let Some(replay) = connection.replay()
+            && let Some(pin) = self.replay_pin(cx, request, replay)?
+        {
             return Ok(Some(pin));
         }
         // The steps of a proxy's replay follow its attach, and are no reads of the client.
@@ -300,7 +295,7 @@ impl Frontend {
         self.count_watch(id, path);
         let connection = &mut self.connections[id];
         // At the start of a replay, the proxy sets the watches that it knows already.
-        if connection.is_proxied() && connection.replay().is_none_or(|replay| replay.pin.is_some()) {
+        if connection.is_proxied() && connection.replay().is_none_or(|replay| replay.reads.is_some()) {
             connection.notify_proxy(&Notice::Watched { modes: modes.into(), path: path.into() });
         }
         self.watching_changed();

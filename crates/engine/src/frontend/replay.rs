@@ -2,24 +2,32 @@
 //!
 //! During a replay the connection has a position in the past. Its watches are exempt from live events, and each step triggers them
 //! for the transactions that it passes. Reads are served from the pin at that position, so they set their watches there too.
+//!
+//! If the history or the pin is gone, a proxy's replay continues as far as the znodes prove that they are unchanged.
 
-use ostler_tree::{ChangeKind, Pin, State};
+use ostler_tree::{Aspect, ChangeKind, Pin, State, Unchanged};
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Stat, Zxid};
-use ostler_wire::proxy::PROXY_XID;
+use ostler_wire::keeper::{self, Read};
+use ostler_wire::proxy::{PROXY_XID, WatchModes};
 use ostler_wire::replay::ReplayStep;
-use ostler_wire::{OpCode, ReplyWriter, jute};
+use ostler_wire::{OpCode, ReplyWriter, Request, jute};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd};
 use super::flow_control::OUTPUT_HIGH_WATER;
-use super::request::{RequestContext, Stop};
+use super::records::is_record;
+use super::refusals::ErrorCodes;
+use super::request::{ClientRequest, RequestContext, Stop};
 use super::request_queue::Wait;
 use crate::ConnId;
+use crate::reply::translate_failure;
 
 /// Number of changes that a frontend replays in one iteration, which takes about a millisecond. A transaction is never split.
 const CHANGES_PER_ITERATION: usize = 16_384;
+/// Number of znodes that one proof may visit, which takes some tens of milliseconds.
+const MAX_VISITS: usize = 1 << 17;
 /// Idle connections with watches get a progress notice after the history has advanced by this fraction of its limit.
 const NOTICES_PER_HISTORY: usize = 8;
 /// They also get one at this interval if the history has advanced by this many bytes, which keeps their replays short.
@@ -30,8 +38,28 @@ const PERIODIC_NOTICE: (Millis, u64) = (Millis(1_000), 256 << 10);
 pub(super) struct Replay {
     /// The connection has all events up to this transaction, and no later one.
     pub(super) position: Zxid,
-    /// The state at that position, if reads are served there.
-    pub(super) pin: Option<Pin>,
+    /// Set while reads are served at that position.
+    pub(super) reads: Option<EarlierState>,
+    /// The connection's watches are proven to have no events up to this transaction.
+    quiet_through: Zxid,
+}
+
+/// The source of the reads in a replay.
+#[derive(Clone, Debug)]
+pub(super) enum EarlierState {
+    Pinned(Pin),
+    /// The current state, for the znodes that have not changed.
+    Unchanged,
+}
+
+/// Whether a watch with these modes has provably had no event.
+pub(super) fn misses_no_event(proof: &mut Unchanged<'_>, path: &str, modes: WatchModes) -> bool {
+    let aspects = [
+        (WatchModes::DATA.0 | WatchModes::PERSISTENT.0, Aspect::Data),
+        (WatchModes::CHILD.0 | WatchModes::PERSISTENT.0, Aspect::Children),
+        (WatchModes::RECURSIVE.0, Aspect::Subtree),
+    ];
+    aspects.into_iter().all(|(watching, aspect)| modes.0 & watching == 0 || proof.proves(path, aspect))
 }
 
 /// The replays of one frontend.
@@ -43,6 +71,7 @@ pub(super) struct Replays {
     pub(super) is_paused: bool,
     /// Set if a connection may receive progress notices.
     pub(super) has_connections: bool,
+    pub(super) next_keepalive: MonoTime,
     /// The time and [`State::history_appended`] at the last notice to idle connections.
     last_notice: (MonoTime, u64),
 }
@@ -64,15 +93,45 @@ impl Connection {
     fn replay_mut(&mut self) -> Result<&mut Replay, ErrorCode> {
         self.resumable.as_mut().and_then(|resumable| resumable.replay.as_mut()).ok_or(ErrorCode::BadArguments)
     }
-
-    /// The pin from which this connection's reads must be served.
-    #[inline]
-    pub(super) fn replay_pin(&self) -> Option<Pin> {
-        self.replay()?.pin.clone()
-    }
 }
 
 impl Frontend {
+    /// Returns the pin from which a read must be served, if it is part of a replay.
+    #[cold]
+    pub(super) fn replay_pin(
+        &self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+        replay: &Replay,
+    ) -> Result<Option<Pin>, Stop> {
+        let (state, op) = (cx.state, request.operation.nearest());
+        let names_record = || Request::path_of(op, &request.body).is_some_and(|path| is_record(&path));
+        match replay.reads.as_ref().filter(|_| request.operation.is_keeper() || !names_record()) {
+            None => Ok(None),
+            Some(EarlierState::Pinned(pin)) => Ok(Some(pin.clone())),
+            Some(EarlierState::Unchanged) if !state.is_settled() => Err(Stop::Wait(Wait::Command)),
+            Some(EarlierState::Unchanged) => {
+                let proof =
+                    &mut state.unchanged_since(replay.position, &self.connections[cx.id].auth, MAX_VISITS);
+                let mut proves = |read: Read<'_>| match &read {
+                    Read::List(list) if list.tells_of_children() => false,
+                    Read::ListRecursive { .. } => false,
+                    _ => proof.proves(read.path(), Aspect::Read),
+                };
+                let is_proven = match op {
+                    OpCode::Sync | OpCode::AddWatch | OpCode::CheckWatches | OpCode::RemoveWatches => true,
+                    _ => request.reads(self.settings.limits).iter().all(|read| read.is_ok_and(&mut proves)),
+                };
+                // The refusal has the current zxid, by which the proxy sees that the read was not served in its place.
+                if is_proven {
+                    Ok(Some(state.pin_as_of(replay.position)))
+                } else {
+                    Err(Stop::Refuse(ErrorCode::NoNode))
+                }
+            }
+        }
+    }
+
     /// Serves one step, or defers it if it needs more than this iteration.
     pub(super) fn serve_replay(&mut self, cx: RequestContext<'_>, step: ReplayStep) -> Result<(), Stop> {
         let RequestContext { id, xid, state, .. } = cx;
@@ -110,14 +169,19 @@ impl Frontend {
             ReplayStep::Writes => return self.reply_in_doubt(id, xid, state).map(|()| true),
             ReplayStep::From(position) => self.begin_replay(id, position, state)?,
             ReplayStep::Before(write) => {
-                let pin = state.pin_before(connection.session, write).ok_or(ErrorCode::NoNode)?;
-                if connection.replay_mut()?.position > pin.zxid() || state.view_at(pin).is_none() {
+                let pin =
+                    state.pin_before(connection.session, write).filter(|pin| state.view_at(pin).is_some());
+                let before = pin.map_or(Zxid(write.0 - 1), Pin::zxid);
+                if connection.replay_mut()?.position > before || write > state.last_zxid() {
                     return Err(ErrorCode::NoNode);
                 }
-                if !self.advance_replay(cx, pin.zxid())? {
+                if !self.advance_replay(cx, before)? {
                     return Ok(false);
                 }
-                self.connections[id].replay_mut()?.pin = Some(pin.clone());
+                let replay = self.connections[id].replay_mut()?;
+                replay.reads = Some(pin.cloned().map_or(EarlierState::Unchanged, EarlierState::Pinned));
+                // The reads may set watches.
+                replay.quiet_through = Zxid::ZERO;
             }
             ReplayStep::Write(write) => {
                 let reply = self.recorded_reply(cx, write)?;
@@ -156,7 +220,8 @@ impl Frontend {
         if position < state.history_floor() && !connection.is_proxied() {
             return Err(ErrorCode::NoNode);
         }
-        connection.resumable.get_or_insert_default().replay = Some(Replay { position, pin: None });
+        connection.resumable.get_or_insert_default().replay =
+            Some(Replay { position, reads: None, quiet_through: Zxid::ZERO });
         self.watches.set_suspended(id, true);
         Ok(())
     }
@@ -165,11 +230,12 @@ impl Frontend {
     fn advance_replay(&mut self, cx: RequestContext<'_>, through: Zxid) -> Result<bool, ErrorCode> {
         let RequestContext { id, state, now, .. } = cx;
         let replay = self.connections[id].replay_mut()?;
-        replay.pin = None;
+        replay.reads = None;
+        replay.position = replay.position.max(through.min(replay.quiet_through));
         let position = replay.position;
         if position < through && self.watches.paths_of(id) > 0 && position < state.history_floor() {
             if self.connections[id].is_proxied() {
-                return Err(ErrorCode::NoNode);
+                return self.skip_unchanged(cx, through);
             }
             // The client's watches are set, and only a new connection can restore them in another way.
             self.close(id, ConnectionEnd::Throttled);
@@ -201,27 +267,46 @@ impl Frontend {
         Ok(self.connections[id].end.is_none())
     }
 
-    /// Returns the frame that answered the session's write with this zxid, if the in-doubt record has all of it.
+    /// Like [`advance_replay`](Self::advance_replay), without the history. Fails unless the watches have provably had no event.
+    fn skip_unchanged(&mut self, cx: RequestContext<'_>, through: Zxid) -> Result<bool, ErrorCode> {
+        let RequestContext { id, state, .. } = cx;
+        if !state.is_settled() || self.replays.must_pause() {
+            return Ok(false);
+        }
+        let position = self.connections[id].replay_mut()?.position;
+        let mut proof = state.unchanged_since(position, &self.connections[id].auth, MAX_VISITS);
+        let is_proven =
+            self.watches.watches_of(id).all(|(path, modes)| misses_no_event(&mut proof, &path, modes.into()));
+        self.replays.replayed += MAX_VISITS - proof.visits_left();
+        if !is_proven {
+            return Err(ErrorCode::NoNode);
+        }
+        let replay = self.connections[id].replay_mut()?;
+        (replay.position, replay.quiet_through) = (through, state.last_zxid());
+        Ok(true)
+    }
+
+    /// Returns the frame that answered the session's write with this zxid, if this server has all of it.
     fn recorded_reply(&self, cx: RequestContext<'_>, write: Zxid) -> Result<Vec<u8>, ErrorCode> {
         let connection = &self.connections[cx.id];
         let record = cx.state.session(connection.session).and_then(|row| row.in_doubt.as_deref());
         let outcome = record.and_then(|record| record.outcomes().find(|outcome| outcome.zxid == write));
         let (error, body) = outcome
-            .and_then(|outcome| Some((outcome.error, outcome.reply.as_deref()?)))
+            .and_then(|outcome| Some((outcome.error, cx.state.reply_of(outcome)?)))
             .ok_or(ErrorCode::NoNode)?;
         let known = ErrorCode::from_code(error);
         if known.is_some_and(|error| connection.must_hide_outcome(error, cx.state)) {
             return Err(ErrorCode::NoNode);
         }
         let code = known.map_or(error, |error| connection.error_code(error));
-        // A failed multi has its codes in the body, which is recorded as ZooKeeper's clients expect it.
-        if !body.is_empty() && code != error {
-            return Err(ErrorCode::NoNode);
-        }
         // The write's own error would be indistinguishable from that of this request, so its reply is nested.
         let mut nested = Vec::new();
         jute::Writer::new(&mut nested).int(if body.is_empty() { code } else { 0 });
         nested.extend_from_slice(body);
+        // A failed multi has its codes in the body, which is recorded as ZooKeeper's clients expect it.
+        if let Some(known) = known.filter(|_| connection.error_codes() == ErrorCodes::Keeper) {
+            translate_failure(&mut nested[size_of::<i32>()..], error, keeper::error_code(known));
+        }
         let mut reply = Vec::new();
         ReplyWriter::begin(&mut reply, cx.xid, write, None).data_and_stat(Some(&nested), &Stat::default());
         Ok(reply)

@@ -22,7 +22,7 @@ impl Replica {
             pin_before,
             free_versions_at: _,
             has_versions_backlog: _,
-            age_write_pins_at: _,
+            age_unacknowledged_at: _,
             early,
             changes,
             published,

@@ -22,6 +22,7 @@ mod order;
 mod permissions;
 mod pipelined_reads;
 mod proxied_records;
+mod proxied_recovery;
 mod read_only;
 mod reconfig;
 mod records;

@@ -14,11 +14,11 @@ use crate::world::{Frame, Peer, World, code, create, delete, get, set};
 
 const TIMEOUT_MS: i32 = 40_000;
 
-fn step(step: ReplayStep) -> Request<'static> {
+pub fn step(step: ReplayStep) -> Request<'static> {
     Request::GetData { path: step.to_string().into(), watch: false }
 }
 
-fn streams(persistent: &[&'static str], recursive: &[&'static str]) -> Request<'static> {
+pub fn streams(persistent: &[&'static str], recursive: &[&'static str]) -> Request<'static> {
     let paths = |paths: &[&'static str]| paths.iter().map(|&path| path.into()).collect();
     Request::SetWatches2 {
         one_shot: SetWatches::default(),
@@ -28,7 +28,7 @@ fn streams(persistent: &[&'static str], recursive: &[&'static str]) -> Request<'
 }
 
 /// Events and replies, without notices.
-fn shown(frames: &[Frame]) -> Vec<String> {
+pub fn shown(frames: &[Frame]) -> Vec<String> {
     let show = |frame: &Frame| match (frame.event(), frame.err) {
         (Some((kind, path)), _) => format!("{kind:?} {path}"),
         (None, 0) => format!("#{}", frame.xid),
@@ -41,12 +41,12 @@ fn events(frames: Vec<Frame>) -> Vec<Frame> {
     frames.into_iter().filter(|frame| frame.event().is_some()).collect()
 }
 
-fn multi_set(path: &str, count: usize) -> Request<'_> {
+pub fn multi_set(path: &str, count: usize) -> Request<'_> {
     Request::Multi(vec![WriteOp::SetData { path: path.into(), data: None, version: -1 }; count])
 }
 
 impl World {
-    fn position(&self) -> Zxid {
+    pub fn position(&self) -> Zxid {
         self.state.read().last_zxid()
     }
 
@@ -78,7 +78,7 @@ impl World {
 }
 
 /// A world with the znode `/a`, and a connection for writes.
-fn world() -> (World, Peer) {
+pub fn world() -> (World, Peer) {
     let mut world = World::new();
     let writer = world.connect(0, TIMEOUT_MS).peer;
     world.must(writer, &create("/a", 0));

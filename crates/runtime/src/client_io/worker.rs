@@ -389,6 +389,9 @@ impl Worker {
         } else {
             self.frontend.open(peer, now)
         };
+        if place.is_surplus {
+            self.frontend.restrict_to_moves(id);
+        }
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.poll.registry().register(&mut stream, Token(id.0 as usize), interest) {
             if let Some(text) = log_rate_limit::due(Line::warning(

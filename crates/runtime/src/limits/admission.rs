@@ -17,6 +17,9 @@ use ostler_types::time::{Millis, MonoTime};
 use crate::faults::Faults;
 use crate::limits::memory::Memory;
 
+/// An address with a proxy may have this many times `maxClientCnxns`, so that one server can take its sessions from all others.
+const SURPLUS_FACTOR: usize = 8;
+
 /// Server-wide limits on connections and handshakes, and the disk and memory state that decides whether writes are
 /// accepted.
 #[derive(Debug)]
@@ -58,7 +61,20 @@ pub enum PortKind {
 #[derive(Debug, Default)]
 struct Connections {
     total: AtomicUsize,
-    by_address: Mutex<HashMap<IpAddr, usize>>,
+    by_address: Mutex<HashMap<IpAddr, AddressUse>>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct AddressUse {
+    connections: usize,
+    has_proxy: bool,
+}
+
+impl AddressUse {
+    /// The connection on which a proxy polls the status does not take the place of a client.
+    fn has_reached(self, limit: usize) -> bool {
+        self.connections >= limit + usize::from(self.has_proxy)
+    }
 }
 
 /// Counts an admitted connection against the limits until dropped.
@@ -67,6 +83,8 @@ pub struct ConnectionPermit {
     resources: Arc<ResourceLimits>,
     kind: PortKind,
     address: IpAddr,
+    /// Set if the connection exceeds `maxClientCnxns`, and may only carry a session that a proxy moves.
+    pub(crate) is_surplus: bool,
 }
 
 impl Drop for ConnectionPermit {
@@ -148,19 +166,23 @@ impl ResourceLimits {
 
     /// Admits a connection, unless it would exceed a limit.
     pub fn admit(self: &Arc<Self>, kind: PortKind, address: IpAddr) -> Result<ConnectionPermit, Refusal> {
-        self.try_acquire(kind, address).inspect_err(|&refusal| {
-            self.rejected.fetch_add(1, Ordering::Relaxed);
-            let (kind, limit) = match refusal {
-                Refusal::PerAddress(limit) => (BurstKind::TooManyFromAddress, limit),
-                Refusal::Total(limit) => (BurstKind::TooManyConnections, limit),
-                Refusal::Descriptors(limit) => (BurstKind::TooManyFiles, limit),
-            };
-            self.faults.count(kind, limit as u64, Some(address));
-        })?;
-        Ok(ConnectionPermit { resources: self.clone(), kind, address })
+        let is_surplus =
+            self.try_acquire(kind, address).inspect_err(|&refusal| self.count(refusal, address))?;
+        Ok(ConnectionPermit { resources: self.clone(), kind, address, is_surplus })
     }
 
-    fn try_acquire(&self, kind: PortKind, address: IpAddr) -> Result<(), Refusal> {
+    fn count(&self, refusal: Refusal, address: IpAddr) {
+        self.rejected.fetch_add(1, Ordering::Relaxed);
+        let (kind, limit) = match refusal {
+            Refusal::PerAddress(limit) => (BurstKind::TooManyFromAddress, limit),
+            Refusal::Total(limit) => (BurstKind::TooManyConnections, limit),
+            Refusal::Descriptors(limit) => (BurstKind::TooManyFiles, limit),
+        };
+        self.faults.count(kind, limit as u64, Some(address));
+    }
+
+    /// Returns whether the connection is a surplus one.
+    fn try_acquire(&self, kind: PortKind, address: IpAddr) -> Result<bool, Refusal> {
         let Connections { total, by_address } = &self.connections[kind as usize];
         if let Some(max) = self.max_total.filter(|&max| total.load(Ordering::Relaxed) >= max) {
             return Err(Refusal::Total(max));
@@ -169,16 +191,18 @@ impl ResourceLimits {
         if let Some(descriptors) = self.descriptors.filter(|&descriptors| all() >= descriptors) {
             return Err(Refusal::Descriptors(descriptors));
         }
+        let mut is_surplus = false;
         if let Some(max) = self.max_per_address {
             let mut by_address = by_address.lock().expect("the lock is not poisoned");
-            let count = by_address.entry(address).or_default();
-            if *count >= max {
+            let used = by_address.entry(address).or_default();
+            if used.has_reached(if used.has_proxy { max * SURPLUS_FACTOR } else { max }) {
                 return Err(Refusal::PerAddress(max));
             }
-            *count += 1;
+            is_surplus = used.has_reached(max);
+            used.connections += 1;
         }
         total.fetch_add(1, Ordering::Relaxed);
-        Ok(())
+        Ok(is_surplus)
     }
 
     fn release(&self, kind: PortKind, address: IpAddr) {
@@ -186,9 +210,9 @@ impl ResourceLimits {
         total.fetch_sub(1, Ordering::Relaxed);
         if self.max_per_address.is_some() {
             let mut by_address = by_address.lock().expect("the lock is not poisoned");
-            if let Some(count) = by_address.get_mut(&address) {
-                *count -= 1;
-                if *count == 0 {
+            if let Some(used) = by_address.get_mut(&address) {
+                used.connections -= 1;
+                if used.connections == 0 {
                     by_address.remove(&address);
                 }
             }
@@ -259,6 +283,26 @@ impl ResourceLimits {
 impl Admission for ResourceLimits {
     fn writes_allowed(&self) -> bool {
         self.log_space.writes_allowed()
+    }
+
+    fn note_proxy(&self, address: IpAddr) -> bool {
+        let Some(max) = self.max_per_address else { return false };
+        let mut is_at_limit = false;
+        for kind in [PortKind::Plain, PortKind::Secure] {
+            let mut by_address =
+                self.connections[kind as usize].by_address.lock().expect("the lock is not poisoned");
+            if let Some(used) = by_address.get_mut(&address) {
+                used.has_proxy = true;
+                is_at_limit |= used.has_reached(max);
+            }
+        }
+        is_at_limit
+    }
+
+    fn surplus_refused(&self, peer: SocketAddr) {
+        let refusal = Refusal::PerAddress(self.max_per_address.unwrap_or(0));
+        self.count(refusal, peer.ip());
+        refusal.log(peer);
     }
 
     fn awaits_space_reports(&self) -> bool {
@@ -342,6 +386,22 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn only_the_address_of_a_proxy_gets_surplus_connections_and_their_number_is_bounded() {
+        let config = ListenConfig { max_connections_per_address: NonZeroU32::new(2), ..listen() };
+        let resources = Arc::new(ResourceLimits::new(&config, None, MonoTime::ZERO));
+        let address: IpAddr = "10.0.0.1".parse().unwrap();
+        let admit_all =
+            || std::iter::from_fn(|| resources.admit(PortKind::Plain, address).ok()).collect::<Vec<_>>();
+        let first = admit_all();
+        assert_eq!((first.len(), resources.note_proxy(address)), (2, false));
+        let later = admit_all();
+        assert_eq!((later.len(), resources.note_proxy(address)), (2 * SURPLUS_FACTOR - 1, true));
+        assert_eq!(later.iter().filter(|permit| !permit.is_surplus).count(), 1);
+        drop((first, later));
+        assert_eq!(admit_all().len(), 2);
+    }
+
+    #[test]
     fn connections_are_counted_per_address_and_in_all() {
         let config = ListenConfig {
             max_connections_per_address: NonZeroU32::new(2),
@@ -359,12 +419,15 @@ pub(crate) mod tests {
         assert_eq!(resources.admit(PortKind::Secure, b).unwrap_err(), Refusal::Total(3));
         let [first, second] = descriptors;
         drop(first);
-        assert_eq!(resources.connections[PortKind::Plain as usize].by_address.lock().unwrap()[&a], 1);
+        assert_eq!(
+            resources.connections[PortKind::Plain as usize].by_address.lock().unwrap()[&a].connections,
+            1
+        );
         drop(second);
         drop([a, a].map(|address| admit(address).unwrap()));
         assert_eq!(
             *resources.connections[PortKind::Plain as usize].by_address.lock().unwrap(),
-            [(b, 1)].into()
+            [(b, AddressUse { connections: 1, has_proxy: false })].into()
         );
         assert_eq!(resources.rejected(), 3);
         resources.reset_counters();

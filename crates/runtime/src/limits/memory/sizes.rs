@@ -19,7 +19,7 @@ pub struct Sizes {
     pub pinned: usize,
     /// The change history.
     pub history: usize,
-    /// Old versions of znodes for reads that proxied sessions may have to repeat.
+    /// Old versions of znodes for reads that proxied sessions may have to repeat, and as much again for their long replies.
     pub write_pins: usize,
     /// Large replies over HTTP, and as much again for large requests.
     pub bodies: usize,

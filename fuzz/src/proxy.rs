@@ -7,7 +7,8 @@
 use ostler_proxy::machine::{Relay, RelayOptions, Servers, state};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, ServerId, SessionId, Zxid};
-use ostler_wire::proxy::{Hello, MoveReason, Status, Welcome};
+use ostler_wire::inquiry::{self, Inquiry};
+use ostler_wire::proxy::{Hello, MoveReason, ReplyWindow, Status, StatusDetails, Welcome};
 use ostler_wire::{ConnectRequest, ConnectResponse};
 
 use crate::pieces::Pieces;
@@ -17,7 +18,8 @@ const MAX_MEMORY: usize = 64 << 20;
 const FIRST_RELOADING_STEP: u8 = 240;
 
 pub fn proxy(data: &[u8]) {
-    let _ = (Hello::find(data), Status::decode(data));
+    let _ = (Hello::find(data), Status::decode(data), StatusDetails::find(data));
+    let _ = (ReplyWindow::find(data), Inquiry::decode(data));
     let _ = state::decode::<(Relay, Servers)>(
         &[&state::MAGIC[..], &state::VERSION.to_be_bytes(), data].concat()[..],
     );
@@ -28,7 +30,7 @@ pub fn proxy(data: &[u8]) {
     while !input.is_empty() {
         let has_ended = relay.close_reason().is_some();
         let step = input.byte();
-        match step % 12 {
+        match step % 17 {
             0 => relay.client_sent(&connect_request(), now),
             1 => relay.server_sent(&connect_response(input.byte()), now),
             2 => relay.client_sent(input.chunk(), now),
@@ -44,6 +46,11 @@ pub fn proxy(data: &[u8]) {
                 relay.tick(now);
             }
             11 => relay.client_closed(now),
+            12 => relay.candidate_sent(inquiry::CONFIRMED, now),
+            13 => relay.candidate_sent(&connect_response(input.byte()), now),
+            14 => relay.candidate_sent(input.chunk(), now),
+            15 => relay.candidate_closed(now),
+            16 => relay.set_allowance(input.word().into()),
             _ => {}
         }
         if step >= FIRST_RELOADING_STEP {
@@ -51,6 +58,11 @@ pub fn proxy(data: &[u8]) {
             relay = state::decode(&saved[..]).unwrap();
             assert!(encoded(&relay) == saved);
         }
+        relay.take_promotion();
+        if relay.wants_candidate().is_some() {
+            relay.candidate_connecting(now);
+        }
+        relay.wrote_to_candidate(relay.to_candidate().len());
         if relay.wants_server(now) {
             relay.connecting(Some(1), now);
         }
@@ -110,5 +122,8 @@ fn connect_response(generation: u8) -> Vec<u8> {
         max_frame: 1 << 20,
     }
     .append_to(&mut bytes, 0);
+    if generation.is_multiple_of(2) {
+        ReplyWindow(1 << 10).append_to(&mut bytes, 0);
+    }
     bytes
 }

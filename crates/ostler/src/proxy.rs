@@ -65,7 +65,7 @@ pub(crate) struct ProxyArgs {
     /// session after a restart, hands it to another process, or relays the connections of others.
     #[arg(long, value_name = "PROGRAM,...", value_delimiter = ',', value_parser = program)]
     close_on_exit: Vec<String>,
-    /// Limit for the buffers and watches of all clients, in MiB or with a unit. Above it, the connection that holds the most is closed.
+    /// Limit for the memory of the proxy, in MiB or with a unit. Near it, the proxy reads less ahead, and hides fewer failures.
     #[arg(long, value_name = "MIB", default_value = "256", value_parser = memory)]
     max_memory: usize,
     /// Shut down when standard input is closed.

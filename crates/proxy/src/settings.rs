@@ -17,7 +17,7 @@ pub struct Settings {
     pub tls: Option<TlsSettings>,
     /// The address for `/livez`, `/readyz` and `/metrics`.
     pub http: Option<ListenAddress>,
-    /// Limit for the buffers and watches of all clients, in bytes.
+    /// Limit for the resident memory, in bytes.
     pub max_memory: usize,
     /// The programs whose sessions are closed when their process exits.
     pub close_on_exit: Vec<String>,

@@ -4,7 +4,7 @@ use ostler_causes::{Circumstances, Interrupted};
 use ostler_diagnosis::{Cause, Life, Record, diagnose};
 use ostler_engine::ConnectionEnd;
 use ostler_types::SessionId;
-use ostler_wire::{ConnectResponse, frame};
+use ostler_wire::{ConnectResponse, frame, inquiry};
 
 use crate::Micros;
 use crate::faults::slow_minority::SLOWEST_US;
@@ -18,6 +18,7 @@ const INTERVAL_S: Micros = 10;
 impl World {
     /// Notes the response to a handshake, and a server's decision to close a connection.
     pub(crate) fn observe_output(&mut self, socket: usize, bytes: &[u8], end: Option<ConnectionEnd>) {
+        let bytes = bytes.strip_prefix(inquiry::CONFIRMED).unwrap_or(bytes);
         if !bytes.is_empty()
             && !std::mem::replace(&mut self.sockets[socket].is_answered, true)
             && let frame::Scan::Frame(range) = frame::scan(bytes, usize::MAX)

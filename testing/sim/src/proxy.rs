@@ -6,8 +6,8 @@ mod justification;
 
 use ostler_proxy::machine::{CloseReason, Event as RelayEvent, Relay, RelayOptions};
 use ostler_types::time::MonoTime;
-use ostler_wire::frame;
 use ostler_wire::proxy::{MoveReason, Welcome};
+use ostler_wire::{frame, inquiry};
 
 use crate::Micros;
 use crate::faults::Trigger;
@@ -28,6 +28,8 @@ pub(crate) struct Proxy {
     /// Number of the current timer event, and its time.
     turn: (u64, Micros),
     upstream: Option<Upstream>,
+    /// The second connection of a voluntary move.
+    candidate: Option<Upstream>,
     /// The server to try next, and the number of those tried since the session was last served.
     next_server: usize,
     tried: usize,
@@ -47,12 +49,18 @@ pub(crate) struct Proxy {
 /// A proxy's connection to a server.
 struct Upstream {
     socket: usize,
-    /// The start of the server's first frame, until that is complete.
+    /// The start of the server's input, until its ConnectResponse is complete.
     handshake: Option<Vec<u8>>,
     /// Set while input waits for the relay to read again.
     is_parked: bool,
     /// If set, the server's data is lost, and the connection is reset at this time.
     fails_at: Option<Micros>,
+}
+
+impl Proxy {
+    fn is_candidate(&self, socket: usize) -> bool {
+        self.candidate.as_ref().is_some_and(|candidate| candidate.socket == socket)
+    }
 }
 
 impl World {
@@ -73,6 +81,7 @@ impl World {
             is_closed: false,
             turn: (0, Micros::MAX),
             upstream: None,
+            candidate: None,
             next_server: server,
             tried: 0,
             detection_us: self.random.pick(&DETECTION_US),
@@ -110,51 +119,68 @@ impl World {
 
     /// Returns whether the proxy of this socket is between two servers.
     pub(crate) fn is_moving(&self, local: usize) -> bool {
-        self.proxies.get(&local).is_some_and(|proxy| proxy.moving.is_some())
+        self.proxies.get(&local).is_some_and(|proxy| proxy.moving.is_some() || proxy.candidate.is_some())
     }
 
     /// Ends the proxy of this socket together with its machine.
     pub(crate) fn proxy_vanishes(&mut self, local: usize) {
         let Some(proxy) = self.proxies.get_mut(&local) else { return };
         proxy.is_closed = true;
-        if let Some(upstream) = proxy.upstream.take() {
+        for upstream in [proxy.upstream.take(), proxy.candidate.take()].into_iter().flatten() {
             self.client_vanishes(upstream.socket);
         }
     }
 
     /// Returns whether a proxy leaves a server's data in the socket for now.
-    pub(crate) fn parks(&mut self, local: usize) -> bool {
+    pub(crate) fn parks(&mut self, local: usize, socket: usize) -> bool {
         let Proxy { relay, upstream: Some(upstream), .. } = self.proxy(local) else { return false };
-        upstream.is_parked = !relay.reads_server();
-        upstream.is_parked
+        upstream.is_parked |= upstream.socket == socket && !relay.reads_server();
+        upstream.socket == socket && !relay.reads_server()
     }
 
-    pub(crate) fn proxy_receives(&mut self, local: usize, bytes: &[u8]) {
+    pub(crate) fn proxy_receives(&mut self, local: usize, socket: usize, bytes: &[u8]) {
         let now = self.proxy_clock();
         let proxy = self.proxy(local);
-        let Some(upstream) = proxy.upstream.as_mut().filter(|it| it.fails_at.is_none()) else { return };
+        let is_candidate = proxy.is_candidate(socket);
+        let receiver = if is_candidate { &mut proxy.candidate } else { &mut proxy.upstream };
+        let Some(upstream) = receiver.as_mut().filter(|it| it.fails_at.is_none()) else { return };
         if let Some(handshake) = &mut upstream.handshake {
             handshake.extend_from_slice(bytes);
-            if let frame::Scan::Frame(payload) = frame::scan(handshake, usize::MAX) {
-                let generation = Welcome::find(&handshake[payload]).map(|it| it.generation.0 as usize);
+            let response = handshake.strip_prefix(inquiry::CONFIRMED).unwrap_or(handshake);
+            if let frame::Scan::Frame(payload) = frame::scan(response, usize::MAX) {
+                let generation = Welcome::find(&response[payload]).map(|it| it.generation.0 as usize);
                 (proxy.generation, upstream.handshake) = (generation.or(proxy.generation), None);
             }
         }
-        let socket = upstream.socket;
-        proxy.relay.server_sent(bytes, now);
-        if let Some(session) = proxy.relay.server().and(proxy.relay.session()) {
+        let was_attaching = proxy.relay.is_candidate_attaching();
+        if is_candidate {
+            proxy.relay.candidate_sent(bytes, now);
+        } else {
+            proxy.relay.server_sent(bytes, now);
+        }
+        let is_attaching = proxy.relay.is_candidate_attaching();
+        if let Some(session) = proxy.relay.server().and(proxy.relay.session())
+            && (!is_candidate || !proxy.relay.has_candidate() && was_attaching)
+        {
             self.sockets[socket].session = session;
+        }
+        if is_attaching && !was_attaching {
+            self.begin_attach(local, socket);
         }
         self.sockets[local].was_choked |= self.sockets[socket].was_choked;
         self.run_proxy(local);
     }
 
-    pub(crate) fn proxy_disconnected(&mut self, local: usize) {
+    pub(crate) fn proxy_disconnected(&mut self, local: usize, socket: usize) {
         let now = self.proxy_clock();
         let proxy = self.proxy(local);
-        proxy.losses += 1;
-        proxy.moving.iter_mut().for_each(justification::Move::interrupt);
-        proxy.relay.server_closed(now);
+        if proxy.is_candidate(socket) {
+            proxy.relay.candidate_closed(now);
+        } else {
+            proxy.losses += 1;
+            proxy.moving.iter_mut().for_each(justification::Move::interrupt);
+            proxy.relay.server_closed(now);
+        }
         self.run_proxy(local);
     }
 
@@ -178,8 +204,11 @@ impl World {
             let since = &mut self.proxy(local).silent_since[server];
             *since = is_silent.then(|| since.unwrap_or(at));
         }
-        if self.server_side(local).is_some_and(|socket| self.is_suspected(local, self.sockets[socket].server))
-        {
+        let is_silent = |upstream: &Upstream| self.is_suspected(local, self.sockets[upstream.socket].server);
+        let proxy = &self.proxies[&local];
+        if proxy.candidate.as_ref().is_some_and(is_silent) {
+            self.proxy(local).relay.candidate_closed(now);
+        } else if proxy.upstream.as_ref().is_some_and(is_silent) {
             self.proxy(local).relay.leave_server(MoveReason::ServerSilent, now);
         }
     }
@@ -203,8 +232,14 @@ impl World {
             .proxy_silence
             .without_server(for_client, self.proxies[&local].relay.to_client().len());
         self.check(result);
+        if self.proxy(local).relay.take_promotion() {
+            self.leave_upstream(local);
+            let proxy = self.proxy(local);
+            proxy.upstream = proxy.candidate.take();
+        }
         self.report_relay_events(local);
         self.replace_upstream(local);
+        self.replace_candidate(local);
         self.write_proxy_output(local);
         self.track_move(local);
 
@@ -263,16 +298,20 @@ impl World {
         }
     }
 
-    fn replace_upstream(&mut self, local: usize) {
-        let (now, servers) = (self.proxy_clock(), self.servers.len());
+    fn leave_upstream(&mut self, local: usize) {
         let proxy = self.proxy(local);
         let client = proxy.client;
-        if let Some(Upstream { socket, is_parked, .. }) =
-            proxy.upstream.take_if(|_| !proxy.relay.has_server())
-        {
+        if let Some(Upstream { socket, is_parked, .. }) = proxy.upstream.take() {
             self.note(format_args!("the proxy of c{client} leaves s{}", self.sockets[socket].server + 1));
             self.begin_move(local, self.sockets[socket].server);
             self.close_upstream(socket, is_parked);
+        }
+    }
+
+    fn replace_upstream(&mut self, local: usize) {
+        let (now, servers) = (self.proxy_clock(), self.servers.len());
+        if !self.proxies[&local].relay.has_server() {
+            self.leave_upstream(local);
         }
         while self.proxies[&local].relay.wants_server(now) {
             let proxy = self.proxy(local);
@@ -288,21 +327,53 @@ impl World {
         }
     }
 
-    fn open_upstream(&mut self, local: usize, server: usize) {
-        let (now, client) = (self.proxy_clock(), self.proxies[&local].client);
+    fn replace_candidate(&mut self, local: usize) {
+        let (now, servers) = (self.proxy_clock(), self.servers.len());
+        let proxy = self.proxy(local);
+        if let Some(Upstream { socket, .. }) = proxy.candidate.take_if(|_| !proxy.relay.has_candidate()) {
+            self.client_closes(socket);
+        }
+        if self.proxies[&local].relay.wants_candidate().is_none() {
+            return;
+        }
+        let first = self.proxies[&local].next_server;
+        let mut rotation = (first..first + servers).map(|server| server % servers);
+        let Some(server) = rotation.find(|&server| !self.is_suspected(local, server)) else {
+            return self.proxy(local).relay.candidate_closed(now);
+        };
+        let candidate = self.connect_upstream(local, server);
+        let (socket, proxy) = (candidate.socket, self.proxy(local));
+        (proxy.candidate, proxy.next_server) = (Some(candidate), (server + 1) % servers);
+        proxy.relay.candidate_connecting(now);
+        if proxy.relay.is_candidate_attaching() {
+            self.begin_attach(local, socket);
+        }
+    }
+
+    fn connect_upstream(&mut self, local: usize, server: usize) -> Upstream {
+        let client = self.proxies[&local].client;
         self.note(format_args!("the proxy of c{client} tries s{}", server + 1));
         let socket = self.connect(client, server);
         self.sockets[socket].route = Route::FromProxy { local };
-        let proxy = self.proxy(local);
-        proxy.upstream =
-            Some(Upstream { socket, handshake: Some(Vec::new()), is_parked: false, fails_at: None });
+        Upstream { socket, handshake: Some(Vec::new()), is_parked: false, fails_at: None }
+    }
+
+    fn open_upstream(&mut self, local: usize, server: usize) {
+        let (now, upstream) = (self.proxy_clock(), self.connect_upstream(local, server));
+        let (socket, proxy) = (upstream.socket, self.proxy(local));
+        proxy.upstream = Some(upstream);
         proxy.relay.connecting(Some(0), now);
         if proxy.relay.session().is_some() {
-            self.check_attach(local);
-            self.trigger(server, Trigger::Return);
-            self.record_step(Some(server), "a proxy moves a session");
-            self.may_interrupt_move(socket);
+            self.begin_attach(local, socket);
         }
+    }
+
+    fn begin_attach(&mut self, local: usize, socket: usize) {
+        let server = self.sockets[socket].server;
+        self.check_attach(local);
+        self.trigger(server, Trigger::Return);
+        self.record_step(Some(server), "a proxy moves a session");
+        self.may_interrupt_move(socket);
     }
 
     fn close_upstream(&mut self, socket: usize, is_parked: bool) {
@@ -325,6 +396,13 @@ impl World {
         self.sockets[local].was_choked |= is_choked;
         if fits > 0 {
             self.server_sends(local, bytes);
+        }
+        if let Proxy { relay, candidate: Some(candidate), .. } = self.proxy(local)
+            && !relay.to_candidate().is_empty()
+        {
+            let (socket, bytes) = (candidate.socket, relay.to_candidate().to_vec());
+            relay.wrote_to_candidate(bytes.len());
+            self.client_sends(socket, bytes);
         }
         let Proxy { relay, upstream: Some(upstream), .. } = self.proxy(local) else { return };
         let socket = upstream.socket;
@@ -350,7 +428,9 @@ impl World {
         self.check(result);
         let proxy = self.proxy(local);
         (proxy.is_closed, proxy.moving) = (true, None);
-        if let Some(Upstream { socket, is_parked, .. }) = proxy.upstream.take() {
+        for Upstream { socket, is_parked, .. } in
+            [proxy.upstream.take(), proxy.candidate.take()].into_iter().flatten()
+        {
             self.close_upstream(socket, is_parked);
         }
         self.server_closes(local);

@@ -3,6 +3,7 @@
 mod bad_input;
 mod exits;
 mod identities;
+mod limits;
 mod lost_replies;
 mod outages;
 mod reloads;

@@ -7,6 +7,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// An empty buffer keeps at most this capacity, so that an idle session takes little memory.
 const KEPT_BYTES: usize = 1 << 10;
+/// Most bytes that arrive at once.
+const READ_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Buffer {
@@ -38,6 +40,14 @@ impl Buffer {
 
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
+    }
+
+    /// Makes room for a frame that lacks `missing` bytes, and for the read that completes it.
+    pub(super) fn reserve_frame(&mut self, missing: usize) {
+        if self.bytes.capacity() - self.bytes.len() < missing {
+            // A series of short frames must not cause a copy for each.
+            self.bytes.reserve_exact(missing.max(self.len() / 4) + missing.min(READ_BYTES));
+        }
     }
 
     /// Removes the first `count` bytes.

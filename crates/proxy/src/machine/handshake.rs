@@ -3,7 +3,7 @@
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{SessionId, Zxid};
 use ostler_wire::keeper::{self, Transport};
-use ostler_wire::proxy::{Hello, Welcome};
+use ostler_wire::proxy::{Hello, MoveReason, ReplyWindow, Welcome};
 use ostler_wire::{ConnectRequest, ConnectResponse, frame};
 
 use super::link::Phase;
@@ -11,7 +11,7 @@ use super::relay::{Login, Session};
 use super::{CloseReason, Event, Relay};
 
 /// Largest handshake frame, as on a server.
-const MAX_HANDSHAKE_BYTES: usize = 1024;
+pub(super) const MAX_HANDSHAKE_BYTES: usize = 1024;
 
 /// The start of a client's connection.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -25,6 +25,7 @@ pub(super) enum Greeting {
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(super) struct ClientRequest {
     last_zxid_seen: Zxid,
+    /// Replaced by the negotiated timeout.
     pub(super) timeout_ms: i32,
     session: SessionId,
     password: Option<Box<[u8]>>,
@@ -58,9 +59,9 @@ impl Relay {
         }
     }
 
-    /// Sends the ConnectRequest on a new server connection.
-    pub(super) fn send_handshake(&mut self, ensemble: Option<u64>) {
-        let Some(Greeting::Connect(client)) = &self.greeting else { return };
+    /// Returns the ConnectRequest for a new server connection. `ensemble` applies to the client's own, and `moved` to later ones.
+    pub(super) fn connect_request(&self, ensemble: Option<u64>, moved: Option<MoveReason>) -> Vec<u8> {
+        let Some(Greeting::Connect(client)) = &self.greeting else { return Vec::new() };
         let mut request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: client.last_zxid_seen,
@@ -79,7 +80,6 @@ impl Relay {
                 read_only: Some(false),
                 ..request
             };
-            let moved = self.moving.as_ref().map(|moving| moving.reason);
             hello = Some(Hello { ensemble: session.ensemble, traits: self.traits, moved, ticket });
         }
         let mut frame = Vec::new();
@@ -87,7 +87,7 @@ impl Relay {
         if let Some(hello) = hello {
             hello.append_to(&mut frame);
         }
-        self.link.output.push(&frame);
+        frame
     }
 
     /// Handles the server's ConnectResponse, once it is complete.
@@ -103,6 +103,7 @@ impl Relay {
             return self.server_closed(now);
         };
         let welcome = Welcome::find(&payload);
+        self.link.reply_window = ReplyWindow::find(&payload).map(|window| window.0 as usize);
         let timeout = Millis(u64::try_from(response.timeout_ms).unwrap_or(0));
         match (&self.session, welcome) {
             (None, _) => self.establish(response, timeout, welcome, now),
@@ -125,7 +126,8 @@ impl Relay {
         welcome: Option<Welcome>,
         now: MonoTime,
     ) {
-        let Some(Greeting::Connect(client)) = &self.greeting else { return };
+        let Some(Greeting::Connect(client)) = &mut self.greeting else { return };
+        client.timeout_ms = response.timeout_ms;
         ConnectResponse {
             protocol_version: self.transport.as_ref().map_or(0, |transport| transport.version()),
             read_only: client.read_only.map(|_| response.read_only == Some(true)),

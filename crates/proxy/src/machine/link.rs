@@ -21,8 +21,10 @@ const STABLE: Millis = Millis(1_000);
 const MAX_REFUSALS: u32 = 3;
 /// Number of connections that may fail without an answer to the same request, which may be the cause.
 const MAX_FAILURES: u32 = 4;
-/// A voluntary move is abandoned if the requests in flight take longer than this, or than a twelfth of the session timeout.
-const DRAIN_TIMEOUT: Millis = Millis(1_000);
+/// A server is slow if it takes this long for a reply, and may have failed if it sends nothing for half as long.
+const SLOW: Millis = Millis(1_000);
+/// A client with a single address waits this long before it uses that address again.
+const RECONNECT_DELAY: Millis = Millis(1_100);
 /// An abandoned handshake may still arrive for this long, whatever the session timeout. Linux retransmits the data of a
 /// closed socket for about 100 s.
 const HANDSHAKE_LIFETIME: Millis = Millis(120_000);
@@ -34,7 +36,7 @@ pub(super) enum Phase {
     /// The session is attached, and its state is being restored.
     Resuming(Box<Resume>),
     Serving,
-    /// No further requests are sent, so that the session can move when those in flight are answered.
+    /// No further requests are sent, so that the session can be rebalanced without any in flight.
     Draining {
         until: MonoTime,
     },
@@ -47,6 +49,8 @@ pub(super) enum Phase {
 pub(super) struct Link {
     pub(super) phase: Phase,
     pub(super) welcome: Option<Welcome>,
+    /// `None` for Ostler 0.3, which also answers no inquiry and sends no keepalives.
+    pub(super) reply_window: Option<usize>,
     pub(super) input: Buffer,
     pub(super) output: Buffer,
     /// Length of the complete frames in `input` that are known to contain no progress notice.
@@ -62,6 +66,14 @@ pub(super) struct Link {
     pub(super) wrote: MonoTime,
     /// Time since which a request has waited without any input.
     pub(super) waiting_since: MonoTime,
+    /// Time since which the oldest request in flight has been the oldest.
+    pub(super) oldest_since: MonoTime,
+    /// The time of the first write since the last input.
+    pub(super) asked: Option<MonoTime>,
+    /// The arrival of the first bytes in `input`.
+    pub(super) held_since: MonoTime,
+    /// Set if the next request must be sent even if it cannot be recovered, to keep the session alive.
+    pub(super) is_overdue: bool,
 }
 
 impl Link {
@@ -69,6 +81,7 @@ impl Link {
         Link {
             phase,
             welcome: None,
+            reply_window: None,
             input: Buffer::default(),
             output: Buffer::default(),
             scanned: 0,
@@ -79,7 +92,16 @@ impl Link {
             heard: now,
             wrote: now,
             waiting_since: now,
+            oldest_since: now,
+            asked: None,
+            held_since: now,
+            is_overdue: false,
         }
+    }
+
+    /// Whether the server has answered the handshake.
+    pub(super) fn is_established(&self) -> bool {
+        !matches!(self.phase, Phase::Down | Phase::Handshake)
     }
 
     pub(super) fn is_serving(&self) -> bool {
@@ -108,6 +130,7 @@ pub(super) struct Move {
 pub(super) struct Attempts {
     count: u32,
     next_at: MonoTime,
+    pub(super) next_candidate: MonoTime,
     /// Number of connections that were lost with requests in flight since the last reply.
     pub(super) without_reply: u32,
     /// Number of abandoned handshakes that may still attach the session, and the time of the last one.
@@ -115,7 +138,7 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    fn abandon_handshake(&mut self, now: MonoTime) {
+    pub(super) fn abandon_handshake(&mut self, now: MonoTime) {
         self.abandoned = (self.abandoned_handshakes(now).saturating_add(1), now);
     }
 
@@ -149,7 +172,7 @@ impl Relay {
 
     /// An attach restarts the session's timeout, so it must not be made for a client that may be frozen (P3). A working client sends
     /// something in every third of its timeout, which may wait in its socket.
-    fn may_attach(&self, now: MonoTime) -> bool {
+    pub(super) fn may_attach(&self, now: MonoTime) -> bool {
         self.session.as_ref().is_none_or(|session| {
             now.since(self.client_heard) < session.timeout / 2
                 || self.has_unread_input && !self.reads_client() && self.output.is_empty()
@@ -164,7 +187,8 @@ impl Relay {
         debug_assert!(!self.has_server());
         self.link = Link::new(Phase::Handshake, now);
         self.attempts.count += 1;
-        self.send_handshake(ensemble);
+        let request = self.connect_request(ensemble, self.moving.as_ref().map(|moving| moving.reason));
+        self.link.output.push(&request);
         self.advance(now);
     }
 
@@ -184,35 +208,48 @@ impl Relay {
         self.lose_server(MoveReason::ConnectionLost, now);
     }
 
-    /// Leaves a server that appears to have failed, unless the session could not continue elsewhere.
+    /// Handles evidence that the server has failed. A working connection is left only for a [candidate](super::candidate).
     pub fn leave_server(&mut self, reason: MoveReason, now: MonoTime) {
-        if !matches!(self.link.phase, Phase::Plain) && (!self.link.is_serving() || self.obstacle().is_none())
-        {
-            self.lose_server(reason, now);
+        let timeout = self.session_timeout();
+        // A direct client would go to its next server at two thirds of the timeout, without that delay.
+        let reconnect_at =
+            self.client_told + (timeout * 2 / 3).saturating_sub(RECONNECT_DELAY).max(timeout / 3);
+        match self.link.phase {
+            Phase::Serving | Phase::Draining { .. } => self.seek_candidate(reason, now),
+            Phase::Plain if reason != MoveReason::ServerSilent || now < reconnect_at => {}
+            _ => self.lose_server(reason, now),
         }
     }
 
-    /// Moves the session when its client next sends something, so that the move does not prolong the session (P3).
-    pub fn rebalance(&mut self) {
-        self.is_rebalancing = matches!(self.link.phase, Phase::Serving);
+    /// Whether the session has lost its server, and no other has attached it yet.
+    pub fn is_detached(&self) -> bool {
+        self.moving.is_some() && !self.link.is_established()
     }
 
-    pub(super) fn begin_draining(&mut self, now: MonoTime) {
-        if matches!(self.link.phase, Phase::Serving) && self.obstacle().is_none() {
-            self.link.phase = Phase::Draining { until: now + DRAIN_TIMEOUT.min(self.session_timeout() / 12) };
-        }
+    /// Whether the server has sent nothing in response to recent output.
+    pub fn is_unanswered(&self, now: MonoTime) -> bool {
+        let asked = if matches!(self.link.phase, Phase::Handshake) {
+            Some(self.link.opened)
+        } else {
+            self.link.asked
+        };
+        asked.is_some_and(|asked| now.since(asked) >= SLOW / 2)
     }
 
-    pub(super) fn finish_draining(&mut self, now: MonoTime) {
-        if matches!(self.link.phase, Phase::Draining { .. }) && !self.requests.is_waiting() {
-            self.leave_server(MoveReason::Rebalanced, now);
-        }
+    /// Whether a responsive server takes long for a reply.
+    pub fn is_slow(&self, now: MonoTime) -> bool {
+        self.requests.sent() > 0
+            && self.reads_server()
+            && self.link.heard == now
+            && now.since(self.link.oldest_since) >= SLOW
     }
 
     /// The reason why the session could not continue if the connection were lost now.
     pub(super) fn obstacle(&self) -> Option<CloseReason> {
         if self.link.is_torn {
             Some(CloseReason::ReplyInterrupted)
+        } else if self.watches.are_forgotten() {
+            Some(CloseReason::MemoryLimit)
         } else if matches!(self.login, Login::Incomplete) || !self.requests.knows_identities() {
             Some(CloseReason::LoginLost)
         } else {
@@ -225,22 +262,18 @@ impl Relay {
         if self.close_reason.is_some() {
             return;
         }
+        let successor = self.candidate.take().filter(|candidate| candidate.is_attaching);
+        let (reason, started) = successor.as_ref().map_or((reason, now), |it| (it.reason, it.link.opened));
         match (&self.link.phase, &self.session) {
             (Phase::Down, _) => return,
             (Phase::Plain, _) if self.is_four_letter_word() => return self.close(CloseReason::Answered),
             (Phase::Plain, _) => return self.close(CloseReason::PlainRelay),
             (Phase::Handshake, _) => self.attempts.abandon_handshake(now),
             (Phase::Serving | Phase::Draining { .. }, Some(session)) => {
-                // A connection that the proxy closes on purpose may have been idle, but has not failed.
-                let heard = if reason == MoveReason::Rebalanced { now } else { self.link.heard };
-                let mut give_up_at = heard + session.timeout * 2 / 3;
-                if self.requests.has_unsent() {
-                    // The server may have had no input for much longer, and the client must not outlast its session (P3).
-                    give_up_at = give_up_at.min(self.link.wrote + session.timeout);
-                }
+                let give_up_at = self.link.heard + session.timeout * 2 / 3;
                 self.moving = Some(Move {
                     reason,
-                    started: now,
+                    started,
                     give_up_at,
                     refusals: 0,
                     failure: CloseReason::NoServer,
@@ -262,6 +295,13 @@ impl Relay {
             self.close(CloseReason::RepeatedFailure);
         }
         self.disconnect(now);
+        if let Some(successor) = successor {
+            (self.link, self.is_promoted) = (Link { heard: now, ..successor.link }, true);
+            self.attempts.count += 1;
+            if successor.is_outdated {
+                self.lose_server(reason, now);
+            }
+        }
     }
 
     /// Gives up a server that has attached the session but cannot continue it. Another one may have a longer history.
@@ -278,7 +318,7 @@ impl Relay {
 
     fn disconnect(&mut self, now: MonoTime) {
         self.link = Link::new(Phase::Down, now);
-        self.is_rebalancing = false;
+        (self.is_rebalancing, self.wanted_move) = (false, None);
         self.requests.disconnected();
         let delays = self.attempts.count.checked_sub(IMMEDIATE_ATTEMPTS).filter(|_| self.session.is_some());
         let backoff = delays.map_or(Millis::ZERO, |delays| (BACKOFF.0 * (1 << delays.min(8))).min(BACKOFF.1));
@@ -306,7 +346,7 @@ impl Relay {
     }
 
     /// The negotiated timeout, or before that the requested one.
-    fn session_timeout(&self) -> Millis {
+    pub(super) fn session_timeout(&self) -> Millis {
         match (&self.session, &self.greeting) {
             (Some(session), _) => session.timeout,
             (None, Some(Greeting::Connect(request))) => Millis(request.timeout_ms.max(0) as u64),
@@ -314,43 +354,34 @@ impl Relay {
         }
     }
 
-    /// The time at which the server counts as unresponsive.
+    /// The time that a server gets for a step of a move.
+    pub(super) fn patience(&self) -> Millis {
+        let (usual, timeout) =
+            (self.session.as_ref().map_or(Millis::ZERO, |it| it.handshake), self.session_timeout());
+        (usual * 3).clamp(timeout / 6, timeout / 3)
+    }
+
+    /// The time at which a server that does not serve the session yet counts as unresponsive.
     fn response_deadline(&self) -> MonoTime {
-        let (link, timeout) = (&self.link, self.session_timeout());
-        let deadline = match (&link.phase, &self.moving) {
-            _ if !self.reads_server() => return MonoTime::MAX,
-            (Phase::Handshake, None) => link.opened + (timeout / 3).clamp(FIRST_RESPONSE.0, FIRST_RESPONSE.1),
+        let link = &self.link;
+        match (&link.phase, &self.moving) {
+            _ if !self.reads_server() => MonoTime::MAX,
+            (Phase::Handshake, None) => {
+                link.opened + (self.session_timeout() / 3).clamp(FIRST_RESPONSE.0, FIRST_RESPONSE.1)
+            }
+            // An abandoned attach is still applied, and voids the next one. So a slow ensemble must get the time that it needs.
             (Phase::Handshake | Phase::Resuming(_), Some(moving)) => {
-                // An abandoned attach is still applied, and voids the next one. So a slow ensemble must get the time that it needs.
-                let usual = self.session.as_ref().map_or(Millis::ZERO, |session| session.handshake);
-                link.heard + (usual * 3).clamp(timeout / 6, timeout / 3) * (1 << moving.timeouts.min(2))
-            }
-            // The client's pings do not reach the server, but events may still reach the client. It would rely on a session that
-            // expires (P3).
-            (Phase::Serving | Phase::Draining { .. }, _) if self.holds_input_back() => {
-                link.wrote + timeout / 2
-            }
-            // An idle client sends its ping after a third of the timeout, and gives up after two thirds.
-            (Phase::Serving | Phase::Draining { .. }, _)
-                if self.requests.is_waiting() && self.obstacle().is_none() =>
-            {
-                (link.heard + timeout / 2).max(link.waiting_since + timeout / 6)
+                link.heard + self.patience() * (1 << moving.timeouts.min(2))
             }
             _ => MonoTime::MAX,
-        };
-        // A client that sends requests sends no pings, so its session would expire while those wait here for a slow series of replies.
-        let has_unsent = link.is_serving() && self.requests.has_unsent();
-        if has_unsent { deadline.min(link.wrote + timeout * 2 / 3) } else { deadline }
+        }
     }
 
     pub(super) fn link_deadline(&self) -> MonoTime {
-        let other = match self.link.phase {
-            Phase::Down if self.attempts.next_at > self.link.opened => self.attempts.next_at,
-            Phase::Draining { until } => until,
-            _ => MonoTime::MAX,
-        };
+        let is_backing_off = !self.has_server() && self.attempts.next_at > self.link.opened;
+        let retry_at = if is_backing_off { self.attempts.next_at } else { MonoTime::MAX };
         let give_up_at = self.moving.as_ref().map_or(MonoTime::MAX, |moving| moving.give_up_at);
-        self.response_deadline().min(other).min(give_up_at)
+        self.response_deadline().min(retry_at).min(give_up_at)
     }
 
     pub(super) fn tick_link(&mut self, now: MonoTime) {
@@ -361,8 +392,6 @@ impl Relay {
                 moving.timeouts += 1;
             }
             self.lose_server(MoveReason::ServerSilent, now);
-        } else if matches!(self.link.phase, Phase::Draining { until } if now >= until) {
-            self.link.phase = Phase::Serving;
         } else if !self.has_server() && now >= self.attempts.next_at {
             // The backoff is over. A silent client's next input triggers the attempt.
             self.link.opened = now;

@@ -8,6 +8,7 @@
 //! * **P4** The client has the identities that it has proven itself, and no others.
 
 mod buffer;
+mod candidate;
 mod close_reason;
 mod config_znode;
 mod handshake;
@@ -22,4 +23,4 @@ mod watches;
 
 pub use close_reason::CloseReason;
 pub use relay::{Event, Relay, RelayOptions};
-pub use servers::{Health, MonitorAction, Name, Server, ServerKey, Servers};
+pub use servers::{Health, MonitorAction, MonitorEnd, Name, Purpose, Server, ServerKey, Servers};

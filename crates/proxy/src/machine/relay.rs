@@ -10,16 +10,16 @@ use ostler_wire::proxy::{MoveReason, Traits};
 
 use super::CloseReason;
 use super::buffer::Buffer;
+use super::candidate::Candidate;
 use super::handshake::Greeting;
 use super::link::{Link, Move, Phase};
 use super::requests::Requests;
 use super::watches::Watches;
 
-/// One side is not read while this many bytes wait to be written to the other.
+/// Upper bound for [`Relay::high_water`].
 const HIGH_WATER: usize = 1 << 20;
-/// Largest request that is kept until its reply, and most bytes of a server that are held back until its progress notice. Beyond
-/// this, data passes through, and the loss of the server meanwhile closes the client's connection.
-const MAX_HELD_BYTES: usize = 8 << 20;
+/// The default for [`Relay::set_allowance`], and the limit for a client's unanswered requests, in bytes.
+const QUEUE_BYTES: usize = 8 << 20;
 /// Time within which a client must send its handshake, as on a server.
 const GREETING_TIMEOUT: Millis = Millis(10_000);
 /// The simulator shrinks both limits, but not below the length of a handshake, in bytes.
@@ -72,11 +72,12 @@ pub(super) enum Login {
 ///
 /// After any call, the caller must:
 ///
-/// 1. close its server connection unless [`has_server`](Self::has_server);
-/// 2. open one and call [`connecting`](Self::connecting) if [`wants_server`](Self::wants_server);
-/// 3. write [`to_server`](Self::to_server) and [`to_client`](Self::to_client);
-/// 4. close both connections after that if there is a [`close_reason`](Self::close_reason);
-/// 5. call [`tick`](Self::tick) at the [`deadline`](Self::deadline), after it has read all available input.
+/// 1. replace its server connection by the candidate if [`take_promotion`](Self::take_promotion);
+/// 2. close them unless [`has_server`](Self::has_server) and [`has_candidate`](Self::has_candidate);
+/// 3. open one if [`wants_server`](Self::wants_server) or [`wants_candidate`](Self::wants_candidate);
+/// 4. write [`to_server`](Self::to_server), [`to_candidate`](Self::to_candidate) and [`to_client`](Self::to_client);
+/// 5. close all connections after that if there is a [`close_reason`](Self::close_reason);
+/// 6. call [`tick`](Self::tick) at the [`deadline`](Self::deadline), after it has read all available input.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct Relay {
     pub(super) options: RelayOptions,
@@ -87,6 +88,10 @@ pub struct Relay {
     pub(super) input: Buffer,
     pub(super) output: Buffer,
     pub(super) client_heard: MonoTime,
+    /// The time of the last write to the client.
+    pub(super) client_told: MonoTime,
+    /// See [`set_allowance`](Self::set_allowance).
+    pub(super) allowance: usize,
     /// Whether input from the client waits in its socket.
     pub(super) has_unread_input: bool,
     pub(super) opened: MonoTime,
@@ -104,6 +109,10 @@ pub struct Relay {
     pub(super) moving: Option<Move>,
     /// Set if the session is to move when the client next sends something.
     pub(super) is_rebalancing: bool,
+    /// Set while the caller is to open a candidate.
+    pub(super) wanted_move: Option<MoveReason>,
+    pub(super) candidate: Option<Box<Candidate>>,
+    pub(super) is_promoted: bool,
     pub(super) attempts: super::link::Attempts,
 
     pub(super) events: VecDeque<Event>,
@@ -121,6 +130,8 @@ impl Relay {
             input: Buffer::default(),
             output: Buffer::default(),
             client_heard: now,
+            client_told: now,
+            allowance: queue_bytes(),
             has_unread_input: false,
             opened: now,
             session: None,
@@ -132,11 +143,20 @@ impl Relay {
             link: Link::new(Phase::Down, now),
             moving: None,
             is_rebalancing: false,
+            wanted_move: None,
+            candidate: None,
+            is_promoted: false,
             attempts: Default::default(),
             events: VecDeque::new(),
             close_reason: None,
             server_reason: None,
         }
+    }
+
+    /// Sets the size to which each buffer may grow, in bytes. A longer request or reply passes through, and the loss of the server
+    /// meanwhile closes the client's connection. A frame that has begun to arrive keeps its memory.
+    pub fn set_allowance(&mut self, bytes: usize) {
+        self.allowance = bytes.max(SMALLEST_LIMIT);
     }
 
     /// Whether the client's socket should be read.
@@ -192,19 +212,26 @@ impl Relay {
             // The server's silence means nothing while its socket is not read.
             self.link.heard = now;
         }
+        if count > 0 {
+            self.client_told = now;
+        }
         self.output.consume(count);
     }
 
     /// Whether the server's socket should be read.
     pub fn reads_server(&self) -> bool {
-        self.output.len() < high_water()
+        self.output.len() < self.high_water()
     }
 
     /// Handles bytes from the server.
     pub fn server_sent(&mut self, bytes: &[u8], now: MonoTime) {
         if self.has_server() && self.close_reason.is_none() {
-            (self.link.heard, self.link.waiting_since) = (now, now);
+            (self.link.heard, self.link.waiting_since, self.link.asked) = (now, now, None);
+            if self.link.input.is_empty() {
+                self.link.held_since = now;
+            }
             self.link.input.push(bytes);
+            self.server_responded(now);
             self.read_server(now);
             self.advance(now);
         }
@@ -216,12 +243,12 @@ impl Relay {
     }
 
     pub fn wrote_to_server(&mut self, count: usize, now: MonoTime) {
-        let was_full = self.link.output.len() >= high_water();
         self.link.output.consume(count);
         if count > 0 {
-            self.link.wrote = now;
+            (self.link.wrote, self.link.is_overdue) = (now, false);
+            self.link.asked.get_or_insert(now);
         }
-        if was_full {
+        if !self.input.is_empty() || self.requests.has_unsent() || self.transport.is_some() {
             self.advance(now);
         }
     }
@@ -259,13 +286,24 @@ impl Relay {
         self.close_reason.get_or_insert(reason);
     }
 
-    /// Approximate memory that depends on the client's behaviour, in bytes.
+    /// Approximate memory of the buffers, in bytes.
     pub fn memory(&self) -> usize {
-        let buffers = [&self.input, &self.output, &self.link.input, &self.link.output];
+        // A request is copied twice, for the server and for a repetition.
+        let buffers = [&self.input, &self.input, &self.output, &self.link.input, &self.link.output];
         buffers.into_iter().map(Buffer::capacity).sum::<usize>()
             + self.transport.as_ref().map_or(0, |transport| transport.kept())
+            + self.candidate.as_ref().map_or(0, |candidate| candidate.link.output.capacity())
             + self.requests.memory()
-            + self.watches.bytes()
+    }
+
+    /// Approximate memory of the watches, in bytes.
+    pub fn watch_memory(&self) -> usize {
+        self.watches.bytes()
+    }
+
+    /// Frees that memory. The watches still work, but the session can no longer move.
+    pub fn forget_watches(&mut self) {
+        self.watches.forget();
     }
 
     /// The next time at which [`tick`](Self::tick) has work, or [`wants_server`](Self::wants_server) becomes true.
@@ -273,7 +311,7 @@ impl Relay {
         match self.greeting {
             _ if self.close_reason.is_some() => MonoTime::MAX,
             None => self.opened + GREETING_TIMEOUT,
-            Some(_) => self.link_deadline(),
+            Some(_) => self.link_deadline().min(self.candidate_deadline()).min(self.renewal_deadline()),
         }
     }
 
@@ -283,6 +321,8 @@ impl Relay {
             None => self.close(CloseReason::BadRequest),
             Some(_) => {
                 self.tick_link(now);
+                self.tick_candidate(now);
+                self.link.is_overdue |= now >= self.renewal_deadline();
                 self.advance(now);
             }
         }
@@ -310,14 +350,19 @@ impl Relay {
             None => self.output.push(frames),
         }
     }
+
+    /// One side is not read while this many bytes wait to be written to the other.
+    pub(super) fn high_water(&self) -> usize {
+        high_water().min(self.allowance)
+    }
 }
 
-pub(super) fn high_water() -> usize {
+fn high_water() -> usize {
     scaled(HIGH_WATER).max(SMALLEST_LIMIT)
 }
 
-pub(super) fn max_held_bytes() -> usize {
-    scaled(MAX_HELD_BYTES).max(SMALLEST_LIMIT)
+pub(super) fn queue_bytes() -> usize {
+    scaled(QUEUE_BYTES).max(SMALLEST_LIMIT)
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@ use ostler_types::time::MonoTime;
 use ostler_types::{Xid, Zxid};
 use ostler_wire::frame::{self, LENGTH_BYTES};
 use ostler_wire::proxy::{MoveReason, NOTICE_XID, Notice, PROXY_XID, WatchModes};
-use ostler_wire::{ReplyHeader, WatchEvent};
+use ostler_wire::{ReplyHeader, ReplyWriter, WatchEvent};
 
 use super::link::Phase;
-use super::relay::{Login, max_held_bytes};
+use super::relay::{Login, queue_bytes};
 use super::requests::append;
 use super::{CloseReason, Relay, config_znode};
 
@@ -32,19 +32,28 @@ impl Relay {
                 self.read_handshake(now);
             }
         }
-        if matches!(self.link.phase, Phase::Down | Phase::Handshake) || self.close_reason.is_some() {
+        if !self.link.is_established() || self.close_reason.is_some() {
             return;
         }
         let mut input = std::mem::take(&mut self.link.input);
         self.output.tail().reserve(input.len().min(64 << 10));
+        // An attach cannot be undone, so the session must stay movable until it is complete.
+        let least = if self.is_candidate_attaching() { queue_bytes() } else { 0 };
+        let limit = self.allowance.max(input.capacity()).max(least);
         let result = match self.link.phase {
             Phase::Plain => self.pass_plain(input.as_slice()),
-            _ => self.pass_frames(input.as_slice(), now),
+            _ => self.pass_frames(input.as_slice(), limit, now),
         };
         match result {
             Err(reason) => self.close(reason),
-            Ok(taken) if self.has_server() => {
+            Ok(taken) if self.link.is_established() => {
                 input.consume(taken);
+                if let Ok(Some((_, len))) =
+                    head(input.as_slice().get(self.link.scanned..).unwrap_or_default())
+                {
+                    let missing = (self.link.scanned + len).saturating_sub(input.len());
+                    input.reserve_frame(missing.min(self.allowance));
+                }
                 self.link.input = input;
             }
             Ok(_) => {}
@@ -63,8 +72,8 @@ impl Relay {
         Ok(taken)
     }
 
-    /// Returns the number of bytes consumed.
-    fn pass_frames(&mut self, input: &[u8], now: MonoTime) -> Result<usize, CloseReason> {
+    /// Holds back at most `limit` bytes. Returns the number of bytes consumed.
+    fn pass_frames(&mut self, input: &[u8], limit: usize, now: MonoTime) -> Result<usize, CloseReason> {
         let mut taken = self.link.reply_left.min(input.len());
         self.link.reply_left -= taken;
         self.emit(&input[..taken]);
@@ -82,33 +91,31 @@ impl Relay {
                 }
                 _ => continue,
             }
-            taken = scanned;
-            if !self.has_server() || self.close_reason.is_some() {
+            (taken, self.link.held_since) = (scanned, now);
+            if !self.link.is_established() || self.close_reason.is_some() {
                 return Ok(taken);
             }
         }
-        if self.link.is_torn || input.len() - taken > max_held_bytes() {
+        // On a slow link, the client must see its reply arrive.
+        let is_slow = self.link.is_serving() && now.since(self.link.held_since) >= self.session_timeout() / 4;
+        let (limit, partial) = (if is_slow { 0 } else { limit }, head(&input[scanned..])?);
+        if self.link.is_torn || scanned - taken + partial.map_or(0, |(_, len)| len) > limit {
             self.link.is_torn = true;
             self.handle_frames(&input[taken..scanned], now)?;
-            scanned += self.begin_long_reply(&input[scanned..], now)?;
+            if let Some((header, len)) = partial.filter(|&(_, len)| len > limit && self.link.is_established())
+                && self
+                    .requests
+                    .oldest()
+                    .is_some_and(|request| request.xid == header.xid && !request.tracks_members)
+            {
+                self.link.reply_left = scanned + len - input.len();
+                self.handle_reply(header, &input[scanned..], now)?;
+                scanned = input.len();
+            }
             taken = scanned;
         }
-        self.link.scanned = if self.has_server() { scanned - taken } else { 0 };
+        self.link.scanned = if self.link.is_established() { scanned - taken } else { 0 };
         Ok(taken)
-    }
-
-    /// Passes on the start of an incomplete reply, if it is too long to keep. Returns the number of bytes consumed.
-    fn begin_long_reply(&mut self, start: &[u8], now: MonoTime) -> Result<usize, CloseReason> {
-        match head(start)? {
-            Some((header, len))
-                if len > max_held_bytes() && self.requests.oldest().is_some_and(|r| r.xid == header.xid) =>
-            {
-                self.link.reply_left = len - start.len();
-                self.handle_reply(header, start, now)?;
-                Ok(start.len())
-            }
-            _ => Ok(0),
-        }
     }
 
     /// Handles the server's announcement of a close. `frames` are those since its last progress notice.
@@ -116,7 +123,9 @@ impl Relay {
         let moves = match reason {
             "shutdown" => MoveReason::ServerStopped,
             "lease_over" | "snapshot_installed" => MoveReason::ServerNotServing,
-            "moved" if self.attempts.take_abandoned_handshake(now) => MoveReason::ConnectionLost,
+            "moved" if self.is_candidate_attaching() || self.attempts.take_abandoned_handshake(now) => {
+                MoveReason::ConnectionLost
+            }
             _ => {
                 self.handle_frames(frames, now)?;
                 self.server_reason = Some(reason.to_owned());
@@ -134,7 +143,7 @@ impl Relay {
     /// Handles complete frames, until one of them ends the server connection.
     fn handle_frames(&mut self, mut frames: &[u8], now: MonoTime) -> Result<(), CloseReason> {
         while let frame::Scan::Frame(payload) = frame::scan(frames, usize::MAX)
-            && self.has_server()
+            && self.link.is_established()
             && self.close_reason.is_none()
         {
             let (frame, rest) = frames.split_at(payload.end);
@@ -158,6 +167,10 @@ impl Relay {
     }
 
     fn handle_notice(&mut self, notice: Notice<'_>) {
+        if let Some(candidate) = &mut self.candidate {
+            candidate.is_outdated |= matches!(notice, Notice::LoggedIn { .. })
+                || matches!(notice, Notice::Progress { traits, .. } if traits != self.traits);
+        }
         match notice {
             Notice::Progress { zxid, traits } => {
                 (self.traits, self.link.is_torn) = (traits, false);
@@ -180,8 +193,15 @@ impl Relay {
                 .requests
                 .overtaking_answered(header.xid, header.err == 0)
                 .ok_or(CloseReason::BadReply)?;
-            self.advance_position(header.zxid);
-            self.emit_reply(frame, xid);
+            if header.xid == Xid::PING && !self.link.is_serving() {
+                // The server is ahead of the events that the replay has delivered.
+                let mut reply = Vec::new();
+                ReplyWriter::begin(&mut reply, xid, self.position, None);
+                self.emit(&reply);
+            } else {
+                self.advance_position(header.zxid);
+                self.emit_reply(frame, xid);
+            }
             return Ok(());
         };
         if !self.accept_replayed_read(header.zxid) {
@@ -199,7 +219,7 @@ impl Relay {
     pub(super) fn answer_oldest(&mut self, frame: &[u8], zxid: Zxid) {
         let Some(request) = self.requests.oldest() else { return };
         self.requests.answered(zxid);
-        self.attempts.without_reply = 0;
+        (self.attempts.without_reply, self.link.oldest_since) = (0, self.link.heard);
         self.advance_position(zxid);
         self.emit_reply(frame, request.client_xid);
     }

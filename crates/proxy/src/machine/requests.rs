@@ -6,12 +6,12 @@ use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
 use ostler_types::{Generation, Xid, Zxid};
 use ostler_wire::frame::{self, LENGTH_BYTES};
-use ostler_wire::keeper::KeeperOp;
-use ostler_wire::{OpCode, Request, RequestHeader, in_doubt, proxy};
+use ostler_wire::keeper::{KeeperOp, Writes};
+use ostler_wire::{Limits, OpCode, Request, RequestHeader, in_doubt, proxy};
 
 use super::buffer::Buffer;
 use super::link::Phase;
-use super::relay::{Login, high_water, max_held_bytes};
+use super::relay::{Login, queue_bytes};
 use super::{CloseReason, Relay, config_znode};
 
 /// Length, xid and opcode.
@@ -20,6 +20,10 @@ const HEAD_BYTES: usize = LENGTH_BYTES + RequestHeader::BYTES;
 const MAX_REQUESTS: usize = 4_096;
 /// Total length of the auth requests that are kept for the next server. A server accepts 16 KiB of identities.
 const MAX_IDENTITY_BYTES: usize = 64 << 10;
+/// The total length of the replies that every server keeps for a session, in bytes.
+const LEAST_REPLY_WINDOW: usize = 64 << 10;
+/// Length of the result of one write without its path, at most.
+const RESULT_BYTES: usize = 96;
 /// The xid with which SASL tokens are sent.
 const SASL_XID: Xid = Xid(-5);
 /// The subtree of virtual znodes, whose contents no pin covers and whose writes have no ordinary outcome.
@@ -44,6 +48,10 @@ pub(super) struct Pending {
     /// The length of its frame, or 0 if that was too long to keep.
     pub(super) len: usize,
     pub(super) recovery: Recovery,
+    /// An upper bound for the length of a write's reply.
+    reply_bytes: usize,
+    /// Set if the next request was sent although it should have waited for this one.
+    was_not_awaited: bool,
     /// Set if it cannot be repeated for an earlier state, so that later writes must wait for its reply.
     blocks_writes: bool,
     pub(super) tracks_members: bool,
@@ -70,9 +78,25 @@ impl Pending {
             xid: header.xid,
             len,
             recovery,
+            reply_bytes: if recovery == Recovery::Record { longest_reply(op, body) } else { 0 },
+            was_not_awaited: false,
             blocks_writes: !is_pinnable || len - LENGTH_BYTES > max_frame,
             tracks_members: op == Some(GetData) && config_znode::is_tracking(body),
         }
+    }
+}
+
+fn longest_reply(op: Option<OpCode>, body: &[u8]) -> usize {
+    if op != Some(OpCode::Multi) {
+        let path = body.first_chunk().map_or(0, |len| u32::from_be_bytes(*len) as usize);
+        return RESULT_BYTES + path.min(body.len());
+    }
+    // The shortest setData has 23 bytes, and its result 77. Only for a long multi is a closer bound worth the decoding.
+    match (body.len() > 512)
+        .then(|| Writes::decode(KeeperOp::Multi, body, Limits { max_field_bytes: usize::MAX }))
+    {
+        Some(Ok(Writes::Multi(writes))) => writes.iter().map(|write| RESULT_BYTES + write.path().len()).sum(),
+        _ => 4 * body.len(),
     }
 }
 
@@ -104,6 +128,8 @@ pub(super) struct Requests {
     /// Numbers of sent requests with [`Recovery::Record`], and with `blocks_writes`.
     writes: usize,
     blockers: usize,
+    /// The sum of `reply_bytes` of the sent requests.
+    reply_bytes: usize,
     pub(super) written_in: Generation,
     /// The largest zxid of a reply in order. Every unanswered write has a larger one.
     pub(super) answered_through: Zxid,
@@ -120,9 +146,8 @@ impl Requests {
         self.sent
     }
 
-    /// Whether requests are queued behind those in flight.
     pub(super) fn has_unsent(&self) -> bool {
-        self.sent > 0 && self.in_order.len() > self.sent
+        self.in_order.len() > self.sent || self.overtaking.iter().any(|request| !request.is_sent)
     }
 
     /// Whether any request is in flight.
@@ -136,7 +161,19 @@ impl Requests {
 
     pub(super) fn are_repeatable(&self) -> bool {
         self.blockers == 0
-            || self.in_order.range(..self.sent).all(|r| r.recovery != Recovery::Impossible && r.len > 0)
+            || self
+                .in_order
+                .range(..self.sent)
+                .all(|r| r.recovery != Recovery::Impossible && r.len > 0 && !r.was_not_awaited)
+    }
+
+    /// The xids of the writes in flight. Each is marked if it needs the state before it for an unanswered read.
+    pub(super) fn unanswered_writes(&self) -> Vec<Xid> {
+        let writes =
+            self.in_order.range(..self.sent).enumerate().filter(|(_, it)| it.recovery == Recovery::Record);
+        let xids =
+            writes.map(|(index, write)| if index == 0 { proxy::unmarked(write.xid) } else { write.xid });
+        xids.take(Xid::MOST_UNANSWERED).collect()
     }
 
     pub(super) fn in_doubt(&self) -> impl Iterator<Item = &Pending> {
@@ -156,16 +193,16 @@ impl Requests {
             + self.identity_bytes
     }
 
-    fn is_full(&self) -> bool {
+    fn is_full(&self, allowance: usize) -> bool {
         // Overtaking requests are answered at once, so a working client has few.
         self.in_order.len() >= scaled(MAX_REQUESTS)
-            || self.frames.len() >= max_held_bytes()
+            || self.frames.len() >= allowance.min(queue_bytes())
             || self.overtaking.len() >= 16
     }
 
     pub(super) fn disconnected(&mut self) {
         self.in_doubt = self.in_doubt.max(self.sent);
-        (self.sent, self.sent_bytes, self.writes, self.blockers) = (0, 0, 0, 0);
+        (self.sent, self.sent_bytes, self.writes, self.blockers, self.reply_bytes) = (0, 0, 0, 0, 0);
         for request in &mut self.overtaking {
             request.was_sent |= std::mem::take(&mut request.is_sent);
         }
@@ -188,12 +225,21 @@ impl Requests {
         self.identities.len()
     }
 
+    pub(super) fn send_pings(&mut self, out: &mut Vec<u8>) {
+        for ping in self.overtaking.iter_mut().filter(|request| request.xid == Xid::PING && !request.is_sent)
+        {
+            out.extend_from_slice(&ping.frame);
+            ping.is_sent = true;
+        }
+    }
+
     /// Counts the next request as sent with `xid`, and returns its frame.
     pub(super) fn mark_sent(&mut self, xid: Xid) -> &[u8] {
         let request = &mut self.in_order[self.sent];
         request.xid = xid;
         self.writes += usize::from(request.recovery == Recovery::Record);
         self.blockers += usize::from(request.blocks_writes);
+        self.reply_bytes += request.reply_bytes;
         self.sent += 1;
         self.sent_bytes += request.len;
         &self.frames.as_slice()[self.sent_bytes - request.len..self.sent_bytes]
@@ -213,8 +259,23 @@ impl Requests {
         if recovery == Recovery::Record && follows_read { proxy::after_read(xid) } else { xid }
     }
 
-    fn may_send(&self, request: &Pending) -> bool {
+    /// Whether the requests in flight could still be told apart and repeated in their places if this one were added.
+    fn keeps_order(&self, request: &Pending) -> bool {
         request.recovery == Recovery::Repeat || self.blockers == 0 && self.writes < Xid::MOST_UNANSWERED
+    }
+
+    fn fits(&self, request: &Pending, reply_window: usize) -> bool {
+        self.reply_bytes == 0
+            || request.reply_bytes == 0
+            || self.reply_bytes + request.reply_bytes <= reply_window
+    }
+
+    /// Makes the session immovable until the requests in flight are answered.
+    fn stop_awaiting(&mut self) {
+        if let Some(newest) = self.in_order.range_mut(..self.sent).next_back() {
+            self.blockers += usize::from(!newest.blocks_writes);
+            (newest.was_not_awaited, newest.blocks_writes) = (true, true);
+        }
     }
 
     /// Removes the oldest request in flight, whose reply has `zxid`.
@@ -226,6 +287,7 @@ impl Requests {
         self.sent_bytes -= request.len;
         self.frames.consume(request.len);
         self.writes -= usize::from(request.recovery == Recovery::Record);
+        self.reply_bytes -= request.reply_bytes;
         self.blockers -= usize::from(request.blocks_writes);
         self.answered_through = self.answered_through.max(zxid);
         if self.in_order.is_empty() {
@@ -256,33 +318,78 @@ pub(super) fn append(out: &mut Vec<u8>, frame: &[u8], xid: Xid) {
 impl Relay {
     /// Whether there is capacity for more input.
     pub(super) fn takes_input(&self) -> bool {
-        let awaits_rest = self.link.request_left == 0
-            && self.session.is_some()
-            && matches!(frame::scan(self.input.as_slice(), max_held_bytes()), frame::Scan::NeedMore(_));
-        let has_capacity = self.link.request_left > 0 || !self.requests.is_full();
-        has_capacity && (awaits_rest || self.input.len() < high_water())
+        let has_capacity = self.link.request_left > 0 || !self.is_queue_full();
+        has_capacity && (self.input.len() < self.high_water() || self.missing_bytes().is_some())
     }
 
-    /// Whether the client's input cannot be passed on until a reply arrives.
-    pub(super) fn holds_input_back(&self) -> bool {
-        let is_long =
-            matches!(frame::scan(self.input.as_slice(), max_held_bytes()), frame::Scan::TooLong { .. });
-        self.requests.is_waiting() && self.link.request_left == 0 && (is_long || self.requests.is_full())
+    fn is_queue_full(&self) -> bool {
+        self.requests.is_full(self.allowance) && (!self.must_send() || self.requests.has_unsent())
+    }
+
+    fn must_send(&self) -> bool {
+        self.link.is_overdue && self.link.output.is_empty()
+    }
+
+    fn max_frame(&self) -> usize {
+        self.link.welcome.map_or(frame::DEFAULT_MAX_BUFFER, |welcome| welcome.max_frame as usize)
+    }
+
+    /// The longest request that is kept until its reply.
+    fn max_kept(&self) -> usize {
+        self.allowance.min(queue_bytes().max(self.max_frame())).max(self.input.capacity())
+    }
+
+    /// Whether a frame of this length has credentials. They are needed for every later move, so they are kept at any allowance.
+    fn is_login(&self, frame: &[u8], len: usize) -> bool {
+        let op = RequestHeader::decode(&frame[LENGTH_BYTES..])
+            .ok()
+            .and_then(|(header, _)| OpCode::from_code(header.op));
+        len <= self.max_frame() && matches!(op, Some(OpCode::Auth | OpCode::Sasl))
+    }
+
+    /// The rest of a request that has begun to arrive and will be kept.
+    fn missing_bytes(&self) -> Option<usize> {
+        let input = self.input.as_slice();
+        let len = u32::from_be_bytes(*input.first_chunk()?) as usize;
+        let fits = len <= self.max_kept() || self.is_login(input, len);
+        let is_kept = self.session.is_some() && self.link.request_left == 0 && fits;
+        (LENGTH_BYTES + len).checked_sub(input.len()).filter(|&missing| is_kept && missing > 0)
+    }
+
+    /// The time by which the server must get some of the input that is held back. A client that sends requests sends no pings, and
+    /// would rely on a session that expires (P3). If the server is silent, the client notices that itself.
+    pub(super) fn renewal_deadline(&self) -> MonoTime {
+        let link = &self.link;
+        let is_client_active = self.client_heard > link.wrote || self.has_unread_input;
+        let holds_input = self.requests.has_unsent() || !self.input.is_empty() || self.has_unread_input;
+        let is_due = matches!(link.phase, Phase::Serving) && !link.is_overdue && link.output.is_empty();
+        let deadline = link.wrote + self.session_timeout() / 4;
+        let is_responsive = self.reads_server() && deadline < self.silent_at();
+        let is_blocked = self.requests.is_waiting() || self.is_candidate_attaching();
+        if is_due && is_client_active && holds_input && is_blocked && is_responsive {
+            deadline
+        } else {
+            MonoTime::MAX
+        }
     }
 
     /// Moves complete requests from the input into the queues.
     pub(super) fn take_requests(&mut self, now: MonoTime) {
+        let max_kept = self.max_kept();
         let mut input = std::mem::take(&mut self.input);
         let mut taken = 0;
-        while let Some(len) = self.take_request(&input.as_slice()[taken..], now) {
+        while let Some(len) = self.take_request(&input.as_slice()[taken..], max_kept, now) {
             taken += len;
         }
         input.consume(taken);
         self.input = input;
+        if let Some(missing) = self.missing_bytes().filter(|_| !self.is_queue_full()) {
+            self.input.reserve_frame(missing);
+        }
     }
 
     /// Returns the number of bytes consumed, or `None` if no progress is possible.
-    fn take_request(&mut self, input: &[u8], now: MonoTime) -> Option<usize> {
+    fn take_request(&mut self, input: &[u8], max_kept: usize, now: MonoTime) -> Option<usize> {
         if input.is_empty() || self.close_reason.is_some() {
             return None;
         }
@@ -299,26 +406,25 @@ impl Relay {
             } else {
                 self.link.request_left.min(input.len())
             };
-            if self.link.output.len() >= high_water() {
+            if self.link.output.len() >= self.high_water() {
                 return None;
             }
             self.link.output.push(&input[..len]);
             self.link.request_left = self.link.request_left.saturating_sub(len);
             return Some(len);
         }
-        if self.session.is_none() || self.requests.is_full() {
+        if self.session.is_none() || self.is_queue_full() {
             return None;
         }
-        let max_frame =
-            self.link.welcome.map_or(frame::DEFAULT_MAX_BUFFER, |welcome| welcome.max_frame as usize);
-        match frame::scan(input, max_held_bytes()) {
+        match frame::scan(input, max_kept) {
             frame::Scan::NeedMore(_) => None,
             frame::Scan::Frame(payload)
                 if let Ok((header, body)) = RequestHeader::decode(&input[payload.clone()]) =>
             {
-                self.queue_request(header, body, &input[..payload.end], max_frame);
+                self.queue_request(header, body, &input[..payload.end], self.max_frame());
                 Some(payload.end)
             }
+            frame::Scan::TooLong { len } if self.is_login(input, len) => None,
             frame::Scan::TooLong { len } => self.begin_long_request(input.first_chunk()?, len, now),
             frame::Scan::Frame(_) | frame::Scan::Negative(_) => {
                 self.send_remaining_requests(now);
@@ -359,7 +465,9 @@ impl Relay {
     /// Sends the head of a request that is too long to keep, once all earlier requests are answered.
     fn begin_long_request(&mut self, head: &[u8; HEAD_BYTES], len: usize, now: MonoTime) -> Option<usize> {
         self.send_requests(now);
-        if !matches!(self.link.phase, Phase::Serving) || !self.requests.in_order.is_empty() {
+        let is_idle = self.requests.in_order.is_empty() && !self.is_candidate_attaching();
+        let is_next = !self.requests.has_unsent() && (is_idle || self.must_send());
+        if !matches!(self.link.phase, Phase::Serving) || !is_next {
             return None;
         }
         let (header, _) = RequestHeader::decode(&head[LENGTH_BYTES..]).ok()?;
@@ -406,44 +514,59 @@ impl Relay {
         if !self.requests.is_waiting() {
             self.link.waiting_since = now;
         }
+        if self.requests.sent == 0 {
+            self.link.oldest_since = now;
+        }
         let unsent_bytes = self.requests.frames.len() - self.requests.sent_bytes;
-        self.link.output.tail().reserve(unsent_bytes.min(64 << 10));
-        while self.send_credentials(is_final)
+        self.link.output.tail().reserve(unsent_bytes.min(self.allowance).min(64 << 10));
+        let reply_window = self.link.reply_window.unwrap_or(LEAST_REPLY_WINDOW);
+        while self.send_overtaking(is_final)
             && let Some(request) = self.requests.in_order.get(self.requests.sent)
         {
+            let keeps_order = self.requests.keeps_order(request);
             let may_send = if is_final {
                 // Beyond this count, the record would drop outcomes that a client with its own xids may still query.
                 self.requests.writes < Xid::MOST_UNANSWERED
             } else {
-                self.link.output.len() < high_water() && self.requests.may_send(request)
+                let has_room = self.link.output.len() < self.high_water();
+                let spoils_move = request.recovery == Recovery::Impossible && self.is_candidate_attaching();
+                has_room && !spoils_move && keeps_order && self.requests.fits(request, reply_window)
+                    || self.must_send()
             };
             if !may_send {
                 break;
+            }
+            if !keeps_order {
+                self.requests.stop_awaiting();
             }
             self.requests.written_in = welcome.generation;
             let xid = self.requests.next_xid(self.traits.queries_outcomes);
             append(self.link.output.tail(), self.requests.mark_sent(xid), xid);
         }
-        // Pings go last. Ahead of a setWatches, the reply would show the client a zxid whose events it has not received.
-        for ping in self.requests.overtaking.iter_mut().filter(|request| request.xid == Xid::PING) {
-            if !std::mem::replace(&mut ping.is_sent, true) {
-                self.link.output.push(&ping.frame);
-            }
-        }
+        // Pings do not wait for requests that are held back.
+        self.requests.send_pings(self.link.output.tail());
     }
 
-    /// Sends the authentication requests that are due. Returns whether the next request in order may follow.
+    /// Sends the pings and authentication requests that are next. Returns whether the next request in order may follow.
     ///
-    /// They wait for the replies to earlier requests, which would otherwise be repeated with identities that they did not have (P4).
-    fn send_credentials(&mut self, is_final: bool) -> bool {
-        let Requests { overtaking, sent, .. } = &mut self.requests;
-        for request in overtaking.iter_mut().filter(|request| !request.is_sent && request.xid != Xid::PING) {
-            if request.follows > if is_final { *sent } else { 0 } {
-                return request.follows > *sent;
+    /// Credentials wait for the replies to earlier requests, which would otherwise be repeated with identities that they did not
+    /// have (P4).
+    fn send_overtaking(&mut self, is_final: bool) -> bool {
+        while let Some(index) = self.requests.overtaking.iter().position(|request| !request.is_sent) {
+            let Overtaking { follows, xid, .. } = self.requests.overtaking[index];
+            if follows > self.requests.sent {
+                break;
             }
+            if follows > 0 && xid != Xid::PING || xid == SASL_XID && self.is_candidate_attaching() {
+                if !is_final && !self.must_send() {
+                    return false;
+                }
+                self.requests.stop_awaiting();
+            }
+            let request = &mut self.requests.overtaking[index];
             self.link.output.push(&request.frame);
             request.is_sent = true;
-            if request.xid == SASL_XID {
+            if xid == SASL_XID {
                 self.login = Login::Incomplete;
             }
         }

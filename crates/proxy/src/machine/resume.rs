@@ -84,6 +84,8 @@ impl Relay {
         if applied.is_empty() && self.watches.is_empty() {
             return;
         }
+        // Replies to later requests must not overtake these.
+        self.requests.send_pings(out);
         resume.send(ReplayStep::From(self.position), out);
         resume.expect_acknowledgements(self.watches.encode(out));
         let in_doubt: Vec<_> = self.requests.in_doubt().copied().collect();

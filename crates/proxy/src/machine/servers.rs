@@ -1,7 +1,9 @@
-//! The servers that a proxy knows: their addresses, health and load, and the choice among them.
+//! The servers that a proxy knows: their addresses, health and load.
 //!
 //! Each address has a *monitor*, a connection without a session on which the proxy polls the server's [`Status`].
 
+mod choice;
+mod ensemble;
 mod reload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +13,9 @@ use std::net::SocketAddr;
 use ostler_types::ServerId;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::frame;
-use ostler_wire::proxy::{MemberAddress, MoveReason, Status};
+use ostler_wire::proxy::{MemberAddress, MoveReason, Status, StatusDetails};
+
+pub use choice::Purpose;
 
 /// Intervals between polls: of a server with sessions of this proxy or while another has failed, and otherwise.
 const POLL: (Millis, Millis) = (Millis(200), Millis(2_000));
@@ -26,10 +30,6 @@ const CONFIRMATION: Millis = Millis(300);
 const RETRY: (Millis, Millis) = (Millis(250), Millis(1_000));
 /// The longest delay for a server without a status, which may log every attempt.
 const UNSUPPORTED_RETRY: Millis = Millis(30_000);
-/// A server receives sessions from working ones only after it has served for this long.
-const SETTLING: Millis = Millis(3_000);
-/// A server keeps its sessions unless it has this much more than the average, in percent.
-const TOLERANCE_PERCENT: u64 = 10;
 /// Largest status frame: 254 members with names of the maximum length.
 const MAX_STATUS_BYTES: usize = 128 << 10;
 
@@ -101,6 +101,18 @@ pub enum MonitorAction {
     Close,
 }
 
+/// The way in which a monitor's connection has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MonitorEnd {
+    /// The server has closed it, or has sent something other than a status.
+    Closed,
+    /// It was established, and then failed.
+    Reset,
+    Refused,
+    /// It could not be established for another reason.
+    Failed,
+}
+
 /// One address of a server.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub struct Server {
@@ -109,9 +121,16 @@ pub struct Server {
     pub health: Health,
     /// The last status. It stays while the server is down.
     pub status: Option<Status>,
+    details: Option<StatusDetails>,
+    /// The shortest time that a poll has taken.
+    round_trip: Option<Millis>,
+    /// Set from the end of the server's process, for as long as its host shows that no other has taken its place.
+    has_exited: bool,
+    /// Set if it has accepted a session since it stopped sending a status.
+    has_relayed: bool,
     /// Number of this proxy's clients that use the address.
     pub clients: usize,
-    /// The start of the current health, and the time of the last status.
+    /// The start of the current health, and the time of the last response to a poll.
     since: MonoTime,
     answered: MonoTime,
     /// Sessions that this proxy has added since the last status, less those that it has removed.
@@ -130,11 +149,20 @@ impl Server {
         self.status.as_ref().map(|status| status.server)
     }
 
-    fn load(&self) -> u64 {
-        self.status
-            .as_ref()
-            .map_or(0, |status| u64::from(status.sessions))
-            .saturating_add_signed(self.assigned)
+    /// Whether it is likely to accept a session.
+    fn is_usable(&self) -> bool {
+        match self.health {
+            Health::Serving => true,
+            Health::Unsupported => self.is_plain(),
+            _ => false,
+        }
+    }
+
+    /// Whether it is not expected to send a status. A member sends none while it starts, or after ZooKeeper has replaced it.
+    fn is_plain(&self) -> bool {
+        self.status.is_none()
+            || self.has_relayed
+            || self.health == Health::Unsupported && self.answered.since(self.since) > UNSUPPORTED_RETRY
     }
 
     fn set_health(&mut self, health: Health, since: MonoTime) {
@@ -160,6 +188,11 @@ pub struct Servers {
     removed: Vec<ServerKey>,
     last_key: usize,
     ensemble: Option<u64>,
+    /// Set once most seeds have belonged to `ensemble`, or it has had a session.
+    is_confirmed: bool,
+    /// Number of this proxy's sessions.
+    sessions: usize,
+    rebalances_from: MonoTime,
     #[serde(skip, default = "reload::unseeded")]
     random: fastrand::Rng,
 }
@@ -175,6 +208,9 @@ impl Servers {
             removed: Vec::new(),
             last_key: 0,
             ensemble: None,
+            is_confirmed: false,
+            sessions: 0,
+            rebalances_from: MonoTime::ZERO,
             random: fastrand::Rng::with_seed(seed),
         }
     }
@@ -187,15 +223,35 @@ impl Servers {
         self.servers.get(&key)
     }
 
-    /// The ensemble of most seeds, once one of them has sent a status.
+    /// The ensemble that the proxy serves, once a seed has sent a status.
     pub fn ensemble(&self) -> Option<u64> {
         self.ensemble
     }
 
     /// Whether a new client can expect a session.
     pub fn is_ready(&self) -> bool {
-        let usable = if self.ensemble.is_some() { Health::Serving } else { Health::Unsupported };
-        self.servers.values().any(|server| server.health == usable)
+        self.servers.values().any(Server::is_usable)
+    }
+
+    /// Records that a server has accepted a client's handshake. `is_plain` is set if that session cannot move.
+    pub fn note_session(&mut self, key: ServerKey, is_plain: bool) {
+        let Some(server) = self.servers.get_mut(&key).filter(|server| !server.has_answered) else { return };
+        server.has_relayed = is_plain;
+        if !is_plain {
+            server.retry_at = MonoTime::ZERO;
+        }
+    }
+
+    /// Whether clients use a server that sends no status, and is therefore polled only by [`probe`](Self::probe).
+    pub fn has_plain_clients(&self) -> bool {
+        self.servers.values().any(|server| server.clients > 0 && server.is_plain())
+    }
+
+    /// Polls the servers without a status soon, because a client waits for one of them. They log each attempt.
+    pub fn probe(&mut self) {
+        for server in self.servers.values_mut().filter(|server| server.health == Health::Unsupported) {
+            server.retry_at = server.retry_at.min(server.answered + SILENCE);
+        }
     }
 
     /// The names to resolve: the seeds, and the members that no seed reaches.
@@ -222,6 +278,10 @@ impl Servers {
                     address,
                     health: Health::Unknown,
                     status: None,
+                    details: None,
+                    round_trip: None,
+                    has_exited: false,
+                    has_relayed: false,
                     clients: 0,
                     since: MonoTime::ZERO,
                     answered: MonoTime::ZERO,
@@ -250,17 +310,24 @@ impl Servers {
         let names = self.names();
         self.remove(|server| !names.contains(&server.name));
         let mut actions: Vec<_> = self.removed.drain(..).map(|key| (key, MonitorAction::Close)).collect();
-        let is_alarmed = self.servers.values().any(|server| server.clients > 0 && server.is_suspect(now));
+        let is_alarmed = self
+            .servers
+            .values()
+            .any(|server| (server.clients > 0 || self.sessions > 0) && server.is_suspect(now));
         for (&key, server) in &mut self.servers {
             let is_urgent = is_alarmed || server.clients > 0 || server.health == Health::NotServing;
+            // After a reload, the first poll competes with the handshakes of all TLS sessions.
+            let patience =
+                if server.health == Health::Serving && !server.has_answered { REOPEN } else { SILENCE };
+            if let Some(asked) = server.asked.filter(|&asked| now.since(asked) >= patience)
+                && server.health != Health::Foreign
+            {
+                server.set_health(Health::Silent, asked);
+                server.has_exited = false;
+            }
             let action = match server.asked {
                 Some(asked) if now.since(asked) >= REOPEN => MonitorAction::Open,
-                Some(asked) => {
-                    if now.since(asked) >= SILENCE && server.health != Health::Foreign {
-                        server.set_health(Health::Silent, asked);
-                    }
-                    continue;
-                }
+                Some(_) => continue,
                 None if !server.is_open && now >= server.retry_at => MonitorAction::Open,
                 None if server.is_open
                     && now.since(server.answered) >= if is_urgent { POLL.0 } else { POLL.1 } =>
@@ -289,15 +356,20 @@ impl Servers {
     pub fn monitor_received(&mut self, key: ServerKey, bytes: &[u8], now: MonoTime) -> bool {
         let Some(server) = self.servers.get_mut(&key) else { return false };
         server.input.extend_from_slice(bytes);
-        let status = match frame::scan(&server.input, MAX_STATUS_BYTES) {
+        let payload = match frame::scan(&server.input, MAX_STATUS_BYTES) {
             frame::Scan::NeedMore(_) => return true,
-            frame::Scan::Frame(payload) => Status::decode(&server.input[payload]).ok(),
-            frame::Scan::Negative(_) | frame::Scan::TooLong { .. } => None,
+            frame::Scan::Frame(payload) => &server.input[payload],
+            frame::Scan::Negative(_) | frame::Scan::TooLong { .. } => return false,
         };
-        let Some(status) = status else { return false };
+        let Ok(status) = Status::decode(payload) else { return false };
+        (server.details, server.has_exited, server.has_relayed) =
+            (StatusDetails::find(payload), false, false);
+        // The first poll includes the handshakes, and counts only as an upper bound.
+        server.round_trip =
+            server.round_trip.into_iter().chain(server.asked.map(|asked| now.since(asked))).min();
         (server.status, server.answered, server.input) = (Some(status), now, Vec::new());
         (server.asked, server.has_answered, server.failures, server.assigned) = (None, true, 0, 0);
-        self.elect_ensemble();
+        self.elect_ensemble(now);
         for (&other, server) in &mut self.servers {
             let Some(status) = server.status.as_ref().filter(|_| other == key || server.has_answered) else {
                 continue;
@@ -312,12 +384,21 @@ impl Servers {
         true
     }
 
-    /// Handles the end of a monitor. `was_connected` is set if the server had accepted the connection.
-    pub fn monitor_closed(&mut self, key: ServerKey, was_connected: bool, now: MonoTime) {
+    pub fn monitor_closed(&mut self, key: ServerKey, end: MonitorEnd, now: MonoTime) {
         let Some(server) = self.servers.get_mut(&key) else { return };
-        let is_unsupported = was_connected && !server.has_answered;
+        let is_unsupported = matches!(end, MonitorEnd::Closed | MonitorEnd::Reset) && !server.has_answered;
+        // A firewall can reset and refuse connections, but it closes none in order.
+        let has_seen_exit =
+            end == MonitorEnd::Closed && server.has_answered || server.address.ip().is_loopback();
+        server.has_exited =
+            end != MonitorEnd::Failed && (server.has_exited || has_seen_exit) && !server.has_relayed;
+        if is_unsupported {
+            server.answered = now;
+        } else {
+            server.has_relayed = false;
+        }
         // A server that was an Ostler server a moment ago is most likely restarting.
-        let longest = if is_unsupported && server.status.is_none() && self.ensemble.is_none() {
+        let longest = if is_unsupported && (self.ensemble.is_none() || server.has_relayed) {
             UNSUPPORTED_RETRY
         } else {
             RETRY.1
@@ -326,25 +407,6 @@ impl Servers {
         server.retry_at = now + (RETRY.0 * (1 << server.failures.min(8))).min(longest);
         (server.is_open, server.has_answered, server.asked) = (false, false, None);
         server.failures += 1;
-    }
-
-    /// Chooses the ensemble that most seeds last belonged to, and on a tie that of the first. An outage does not change it.
-    fn elect_ensemble(&mut self) {
-        let of_seed = |seed: &Name| {
-            let seed = seed.clone();
-            self.servers.values().filter(move |server| server.name == seed)
-        };
-        let votes: Vec<u64> = self
-            .seeds
-            .iter()
-            .flat_map(of_seed)
-            .filter_map(|server| Some(server.status.as_ref()?.ensemble))
-            .collect();
-        let count = |ensemble: &u64| votes.iter().filter(|&vote| vote == ensemble).count();
-        let elected = votes.iter().rev().copied().max_by_key(count).or(self.ensemble);
-        if std::mem::replace(&mut self.ensemble, elected) != elected {
-            self.members.clear();
-        }
     }
 
     fn learn_members(&mut self, key: ServerKey) {
@@ -365,44 +427,9 @@ impl Servers {
         self.members = status.members.iter().map(|member| (member.server, name(member))).collect();
     }
 
-    /// Chooses an address that is not in `tried`: the healthiest, and among those at random with a bias towards low load.
-    /// [`release`](Self::release) must follow.
-    pub fn acquire(&mut self, tried: &[ServerKey], is_rebalancing: bool) -> Option<ServerKey> {
-        // An attempt at a silent server takes long, and is made only if no other is left.
-        let is_any_better = self.servers.values().any(|server| server.health < Health::Unreachable);
-        let worst = if is_any_better { Health::Unreachable } else { Health::Silent };
-        let candidates =
-            || self.servers.iter().filter(|(key, server)| !tried.contains(key) && server.health <= worst);
-        let best = candidates().map(|(_, server)| server.health).min()?;
-        let loads: Vec<_> = candidates()
-            .filter(|(_, server)| server.health == best)
-            .map(|(&key, server)| (key, server.load()))
-            .collect();
-        let (least, most) =
-            (loads.iter().map(|&(_, load)| load).min()?, loads.iter().map(|&(_, load)| load).max()?);
-        // Many proxies choose at the same time with the same figures, so they must not all take the least loaded.
-        let weight =
-            |load| if is_rebalancing { u64::from(load == least) } else { most - load + 1 + least / 4 };
-        let mut ticket = self.random.u64(..loads.iter().map(|&(_, load)| weight(load)).sum::<u64>());
-        let &(key, _) = loads
-            .iter()
-            .find(|&&(_, load)| ticket.checked_sub(weight(load)).map(|rest| ticket = rest).is_none())?;
-        let server = self.servers.get_mut(&key)?;
-        server.clients += 1;
-        server.assigned += 1;
-        Some(key)
-    }
-
-    pub fn release(&mut self, key: ServerKey) {
-        if let Some(server) = self.servers.get_mut(&key) {
-            server.clients -= 1;
-            server.assigned -= 1;
-        }
-    }
-
     /// The addresses in use whose sessions should move, with the server that last answered there.
     pub fn failed(&self) -> Vec<(ServerKey, Option<ServerId>, MoveReason)> {
-        let serving = || self.servers.values().filter(|server| server.health == Health::Serving);
+        let serving = || self.servers.values().filter(|server| server.is_usable());
         let failed = self.iter().filter(|(_, server)| server.clients > 0).filter_map(|(key, server)| {
             let confirmed_at = server.since + CONFIRMATION;
             let reason = match server.health {
@@ -413,27 +440,6 @@ impl Servers {
             serving().any(|other| other.answered >= confirmed_at).then_some((key, server.id(), reason))
         });
         failed.collect()
-    }
-
-    /// Decides whether one session should leave `server`. Each does so with the probability that removes the server's surplus, so
-    /// that proxies need not know of each other.
-    pub fn should_rebalance(&mut self, server: ServerId, now: MonoTime) -> bool {
-        let lacks_history =
-            |server: &Server| server.status.as_ref().is_some_and(|status| !status.has_history);
-        if self.servers.values().any(|server| server.health == Health::Serving && lacks_history(server)) {
-            return false;
-        }
-        let settled = self
-            .servers
-            .values()
-            .filter(|server| server.health == Health::Serving && now.since(server.since) >= SETTLING);
-        let loads: BTreeMap<_, _> =
-            settled.filter_map(|server| Some((server.id()?, server.load()))).collect();
-        let (Some(&own), Some(&least)) = (loads.get(&server), loads.values().min()) else { return false };
-        let (scaled, total) = (own * loads.len() as u64, loads.values().sum::<u64>());
-        own >= least + 2
-            && scaled * 100 > total * (100 + TOLERANCE_PERCENT)
-            && self.random.u64(..scaled) >= total
     }
 }
 

@@ -15,6 +15,8 @@ const BATCH_BYTES: usize = 32 << 10;
 pub(super) struct Watches {
     by_path: BTreeMap<Box<str>, WatchModes>,
     bytes: usize,
+    /// Set if the watches were dropped for lack of memory.
+    are_forgotten: bool,
 }
 
 impl Watches {
@@ -27,10 +29,26 @@ impl Watches {
         self.bytes
     }
 
+    pub(super) fn forget(&mut self) {
+        *self = Watches { are_forgotten: true, ..Watches::default() };
+    }
+
+    pub(super) fn are_forgotten(&self) -> bool {
+        self.are_forgotten
+    }
+
+    /// All watches, unless their encoding would exceed `max_bytes`.
+    pub(super) fn list(&self, max_bytes: usize) -> Option<Vec<(WatchModes, Cow<'_, str>)>> {
+        let encoded =
+            self.bytes - self.by_path.len() * (ENTRY_BYTES - size_of::<WatchModes>() - size_of::<i32>());
+        (encoded <= max_bytes)
+            .then(|| self.by_path.iter().map(|(path, &modes)| (modes, Cow::Borrowed(&**path))).collect())
+    }
+
     pub(super) fn add(&mut self, path: &str, modes: WatchModes) {
         if let Some(held) = self.by_path.get_mut(path) {
             held.0 |= modes.0;
-        } else {
+        } else if !self.are_forgotten {
             self.by_path.insert(path.into(), modes);
             self.bytes += ENTRY_BYTES + path.len();
         }

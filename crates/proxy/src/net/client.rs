@@ -14,15 +14,19 @@ use ostler_types::{ServerId, SessionId};
 use ostler_wire::proxy::MoveReason;
 
 use super::event_loop::{Context, Source};
+use super::memory::Usage;
 use super::owner::{Answer, Query};
 use super::socket::{Input, Socket};
-use crate::machine::{CloseReason, Event, Relay, ServerKey};
+use crate::machine::{CloseReason, Event, Health, Purpose, Relay, ServerKey};
 
 /// Time for the last output of a closing connection, and for its peers to close theirs. Closing a socket with unread input would
 /// reset it, which can destroy that output.
 const LINGER: Millis = Millis(2_000);
 /// Interval at which each session considers a move to a server with fewer sessions.
 const BALANCE_INTERVAL: Millis = Millis(3_000);
+
+/// Approximate memory of a TLS session, in bytes.
+const TLS_BYTES: usize = 32 << 10;
 
 /// The knowledge about a client's process, for `--close-on-exit`.
 enum Process {
@@ -49,6 +53,8 @@ pub(super) struct Client {
     /// Set if the sender of a four-letter word has closed its side.
     has_input_ended: bool,
     server: Option<(ServerKey, Socket)>,
+    /// It shares the token of `server`. A spurious event only causes an attempt that would block.
+    candidate: Option<(ServerKey, Socket)>,
     /// The addresses that have failed in the current round of attempts.
     tried: Vec<ServerKey>,
     /// Set after a round in which no server accepted the proxy's extension of the handshake.
@@ -56,11 +62,10 @@ pub(super) struct Client {
     pub(super) session: Option<SessionId>,
     process: Process,
     balance_at: MonoTime,
-    is_rebalancing: bool,
     /// Set once the relay has ended.
     drop_at: Option<MonoTime>,
     /// This client's part of the total memory.
-    pub(super) memory: usize,
+    pub(super) memory: Usage,
     /// Whether the client is in the event loop's ready queue.
     pub(super) is_queued: bool,
 }
@@ -79,27 +84,47 @@ impl Client {
             socket: Some(socket),
             has_input_ended: false,
             server: None,
+            candidate: None,
             tried: Vec::new(),
             omits_hello: false,
             session: None,
             process: Process::NotSearched,
             balance_at: now + BALANCE_INTERVAL,
-            is_rebalancing: false,
             drop_at: None,
-            memory: 0,
+            memory: Usage::default(),
             is_queued: false,
         }
     }
 
     pub(super) fn note(&mut self, source: Source, event: &Readiness) {
-        match (source, &mut self.socket, &mut self.server) {
-            (Source::Client(_), Some(socket), _) | (Source::Server(_), _, Some((_, socket))) => {
-                socket.note(event)
+        match source {
+            Source::Client(_) => self.socket.iter_mut().for_each(|socket| socket.note(event)),
+            Source::Server(_) => {
+                self.server.iter_mut().chain(&mut self.candidate).for_each(|(_, socket)| socket.note(event))
             }
-            (Source::Process(_), ..) if matches!(self.process, Process::Running { .. }) => {
+            Source::Process(_) if matches!(self.process, Process::Running { .. }) => {
                 self.process = Process::Exited
             }
             _ => {}
+        }
+    }
+
+    pub(super) fn usage(&self, has_tls: bool) -> Usage {
+        let tls = if has_tls { self.server.iter().chain(&self.candidate).count() * TLS_BYTES } else { 0 };
+        Usage {
+            buffers: self.relay.memory(),
+            watches: self.relay.watch_memory(),
+            fixed: size_of::<Client>() + tls,
+        }
+    }
+
+    pub(super) fn forget_watches(&mut self) {
+        self.relay.forget_watches();
+        let line = Line::warning(
+            "a session has too many watches to move to another server; remedy: raise --max-memory",
+        );
+        if let Some(text) = log_rate_limit::due(line) {
+            tracing::warn!(client = %self.peer, session = self.session.map(display), "{text}");
         }
     }
 
@@ -172,6 +197,7 @@ impl Client {
         reads_client && self.socket.as_ref().is_some_and(Socket::is_readable)
             || (is_closing || self.relay.reads_server())
                 && self.server.as_ref().is_some_and(|(_, socket)| socket.is_readable())
+            || self.candidate.as_ref().is_some_and(|(_, socket)| socket.is_readable())
     }
 
     /// Whether both connections are closed, or their time is up.
@@ -186,6 +212,10 @@ impl Client {
         now: MonoTime,
     ) -> bool {
         let Some((used, _)) = self.server else { return false };
+        if self.candidate.as_ref().is_some_and(|(other, _)| failed.iter().any(|(key, ..)| key == other)) {
+            self.relay.candidate_closed(now);
+            return true;
+        }
         // Behind a load balancer, the monitor of an address may have reached another server than this session.
         let is_own =
             |id: Option<ServerId>| self.relay.server().zip(id).is_none_or(|(own, failed)| own == failed);
@@ -194,11 +224,14 @@ impl Client {
         reason.inspect(|&reason| self.relay.leave_server(reason, now)).is_some()
     }
 
-    /// Reads once from each socket, and writes all that they take.
-    pub(super) fn serve(&mut self, cx: &mut Context, now: MonoTime) {
+    /// Reads once from each socket, and writes all that they take. Each buffer may grow to `allowance` bytes.
+    pub(super) fn serve(&mut self, cx: &mut Context, allowance: usize, now: MonoTime) {
+        self.relay.set_allowance(allowance);
         if self.drop_at.is_none() {
-            self.read_server(cx, now);
-            self.read_client(cx, now);
+            let read_bytes = allowance.min(cx.scratch.len());
+            self.read_server(cx, read_bytes, now);
+            self.read_candidate(cx, now);
+            self.read_client(cx, read_bytes, now);
             if !self.has_input(cx) {
                 self.relay.tick(now);
             }
@@ -206,6 +239,7 @@ impl Client {
                 self.relay.close(CloseReason::ProxyStopped);
             }
             self.update_server(cx, now);
+            self.update_candidate(cx, now);
             self.report(cx, now);
         } else {
             self.discard_input(cx);
@@ -214,9 +248,9 @@ impl Client {
         self.write(now);
     }
 
-    fn read_server(&mut self, cx: &mut Context, now: MonoTime) {
+    fn read_server(&mut self, cx: &mut Context, read_bytes: usize, now: MonoTime) {
         let Some((_, socket)) = self.server.as_mut().filter(|_| self.relay.reads_server()) else { return };
-        match socket.read(&mut cx.scratch) {
+        match socket.read(&mut cx.scratch[..read_bytes]) {
             Input::Bytes(count) => self.relay.server_sent(&cx.scratch[..count], now),
             Input::Blocked => {}
             Input::Ended(error) => {
@@ -225,9 +259,30 @@ impl Client {
                 self.disconnect(cx);
             }
         }
+        if self.relay.is_slow(now) {
+            cx.servers.note_slow(now);
+        }
+        self.promote_candidate(cx);
     }
 
-    fn read_client(&mut self, cx: &mut Context, now: MonoTime) {
+    fn read_candidate(&mut self, cx: &mut Context, now: MonoTime) {
+        let Some((_, socket)) = &mut self.candidate else { return };
+        match socket.read(&mut cx.scratch) {
+            Input::Bytes(count) => self.relay.candidate_sent(&cx.scratch[..count], now),
+            Input::Blocked => {}
+            Input::Ended(_) => self.relay.candidate_closed(now),
+        }
+        self.promote_candidate(cx);
+    }
+
+    fn promote_candidate(&mut self, cx: &mut Context) {
+        if self.relay.take_promotion() {
+            self.disconnect(cx);
+            self.server = self.candidate.take();
+        }
+    }
+
+    fn read_client(&mut self, cx: &mut Context, read_bytes: usize, now: MonoTime) {
         if !self.relay.reads_client() && self.socket.as_ref().is_some_and(Socket::is_readable) {
             self.relay.client_has_input();
         }
@@ -235,13 +290,11 @@ impl Client {
         else {
             return;
         };
-        match socket.read(&mut cx.scratch) {
+        match socket.read(&mut cx.scratch[..read_bytes]) {
             Input::Bytes(count) => {
                 if now >= self.balance_at && cx.settings.rebalances {
                     self.balance_at = now + BALANCE_INTERVAL;
-                    self.is_rebalancing =
-                        self.relay.server().is_some_and(|server| cx.servers.should_rebalance(server, now));
-                    if self.is_rebalancing {
+                    if self.relay.server().is_some_and(|server| cx.servers.should_rebalance(server, now)) {
                         self.relay.rebalance();
                     }
                 }
@@ -270,36 +323,79 @@ impl Client {
         if !self.relay.has_server() {
             self.disconnect(cx);
         }
+        let health =
+            self.server.as_ref().and_then(|&(key, _)| cx.servers.get(key)).map(|server| server.health);
+        if self.relay.is_detached() && health.is_none_or(|health| health == Health::Silent) {
+            // The monitors may not know a server that the first round of attempts reaches, such as behind a load balancer.
+            let has_tried = health.is_some() || !self.relay.wants_server(now);
+            if has_tried && cx.servers.is_cut_off() {
+                self.relay.close(CloseReason::CutOff);
+            }
+        }
         while self.relay.wants_server(now) && !self.search_process(cx) {
-            let Some(key) = cx.servers.acquire(&self.tried, std::mem::take(&mut self.is_rebalancing)) else {
+            let purpose = if self.relay.session().is_some() { Purpose::Resume } else { Purpose::Connect };
+            let Some(key) = cx.servers.acquire(&self.tried, purpose) else {
                 self.end_round(cx, now);
                 continue;
             };
             let ensemble = cx.servers.ensemble().or((!self.omits_hello).then_some(0));
             self.relay.connecting(ensemble, now);
-            match cx.connect(key, Source::Server(self.index)) {
-                Ok(socket) => self.server = Some((key, socket)),
-                Err(error) => {
-                    if let Some(text) =
-                        log_rate_limit::due(Line::warning("cannot open a connection to a server"))
-                    {
-                        tracing::warn!(server = cx.servers.get(key).map(|server| display(server.address)), %error, "{text}");
-                    }
-                    self.relay.server_closed(now);
-                    self.tried.push(key);
-                    cx.servers.release(key);
-                }
+            self.server = self.connect(key, cx);
+            if self.server.is_none() {
+                self.relay.server_closed(now);
+                self.tried.push(key);
             }
         }
     }
 
+    /// Closes the candidate that the relay has given up, and opens the next.
+    fn update_candidate(&mut self, cx: &mut Context, now: MonoTime) {
+        if !self.relay.has_candidate() || self.relay.close_reason().is_some() {
+            self.close_candidate(cx);
+        }
+        let Some(reason) = self.relay.wants_candidate() else { return };
+        let current: Vec<_> = self.server.iter().map(|&(key, _)| key).collect();
+        let key = if reason == MoveReason::Rebalanced {
+            cx.servers.acquire(&current, Purpose::Rebalance)
+        } else {
+            // If only the connection has failed, its server can take the session again.
+            cx.servers.acquire(&current, Purpose::Escape).or_else(|| cx.servers.acquire(&[], Purpose::Escape))
+        };
+        self.candidate = key.and_then(|key| self.connect(key, cx));
+        match self.candidate {
+            Some(_) => self.relay.candidate_connecting(now),
+            None => self.relay.candidate_closed(now),
+        }
+    }
+
+    /// Opens a connection to an address that has been acquired, or releases it.
+    fn connect(&self, key: ServerKey, cx: &mut Context) -> Option<(ServerKey, Socket)> {
+        let socket = cx.connect(key, Source::Server(self.index)).inspect_err(|error| {
+            if let Some(text) = log_rate_limit::due(Line::warning("cannot open a connection to a server")) {
+                tracing::warn!(server = cx.servers.get(key).map(|server| display(server.address)), %error, "{text}");
+            }
+            cx.servers.release(key);
+        });
+        Some((key, socket.ok()?))
+    }
+
     /// Handles the failure of all servers. ClickHouse Keeper rejects the proxy's handshake, and gets a second chance without it.
     fn end_round(&mut self, cx: &Context, now: MonoTime) {
-        let may_be_keeper =
-            cx.servers.ensemble().is_none() && self.relay.session().is_none() && !self.tried.is_empty();
+        let has_session = self.relay.session().is_some();
+        let may_be_keeper = cx.servers.ensemble().is_none() && !has_session && !self.tried.is_empty();
         self.tried.clear();
-        if !may_be_keeper || std::mem::replace(&mut self.omits_hello, true) {
+        if has_session && cx.servers.is_cut_off() {
+            self.relay.close(CloseReason::CutOff);
+        } else if !has_session && cx.servers.iter().any(|(_, server)| server.is_at_limit()) {
+            self.relay.close(CloseReason::ConnectionLimit);
+        } else if !may_be_keeper || std::mem::replace(&mut self.omits_hello, true) {
             self.relay.no_server(now);
+        }
+    }
+
+    pub(super) fn close_candidate(&mut self, cx: &mut Context) {
+        if let Some((key, _)) = self.candidate.take() {
+            cx.servers.release(key);
         }
     }
 
@@ -312,6 +408,9 @@ impl Client {
     }
 
     fn write(&mut self, now: MonoTime) {
+        if let Some((_, socket)) = &mut self.candidate {
+            self.relay.wrote_to_candidate(socket.write(self.relay.to_candidate()));
+        }
         if let Some((_, socket)) = &mut self.server {
             // A write may release further requests.
             while let count @ 1.. = socket.write(self.relay.to_server()) {
@@ -336,10 +435,13 @@ impl Client {
     }
 
     /// Logs and counts the relay's events and its end.
-    pub(super) fn report(&mut self, cx: &Context, now: MonoTime) {
+    fn report(&mut self, cx: &mut Context, now: MonoTime) {
         let (client, metrics) = (self.peer, &cx.metrics);
         while let Some(event) = self.relay.next_event() {
             self.tried.clear();
+            if let (Event::Established { server, .. }, Some((key, _))) = (&event, &self.server) {
+                cx.servers.note_session(*key, server.is_none());
+            }
             let session = self.session.map(display);
             match event {
                 Event::Established { session, server: Some(server) } => {

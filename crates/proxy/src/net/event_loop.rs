@@ -19,6 +19,7 @@ use slab::Slab;
 
 use super::client::Client;
 use super::lookup::Lookups;
+use super::memory::{Memory, Usage};
 use super::monitors::Monitors;
 use super::owner::Owners;
 use super::reload::Reloads;
@@ -49,7 +50,7 @@ pub(super) enum Source {
     Monitor(ServerKey),
     /// The client's own connection, by its index.
     Client(usize),
-    /// That client's server connection.
+    /// That client's server connection or its candidate.
     Server(usize),
     /// That client's process.
     Process(usize),
@@ -119,7 +120,7 @@ pub(super) struct EventLoop {
     sessions: BTreeMap<SessionId, usize>,
     /// Clients with work to do.
     ready: VecDeque<usize>,
-    memory: usize,
+    memory: Memory,
     monitors: Monitors,
     lookups: Lookups,
     /// The earliest deadline of any client, or earlier.
@@ -140,6 +141,7 @@ impl EventLoop {
             poll.registry().register(listener, Source::Listener.token(), Interest::READABLE)?;
         }
         let servers = Servers::new(settings.servers.clone(), settings.follows_members, random::random_id());
+        let memory = Memory::new(settings.max_memory);
         let (registry, scratch) = (poll.registry().try_clone()?, vec![0; READ_BYTES].into());
         Ok(EventLoop {
             poll,
@@ -150,7 +152,7 @@ impl EventLoop {
             clients: Slab::new(),
             sessions: BTreeMap::new(),
             ready: VecDeque::new(),
-            memory: 0,
+            memory,
             monitors: Monitors::default(),
             lookups,
             next_timer: MonoTime::MAX,
@@ -263,6 +265,12 @@ impl EventLoop {
         if let Some(tls) = self.lookups.poll(&mut cx.servers, now) {
             cx.tls = Some(tls);
         }
+        cx.servers.set_sessions(self.sessions.len());
+        if cx.servers.has_plain_clients()
+            && self.clients.iter().any(|(_, client)| client.relay.is_unanswered(now))
+        {
+            cx.servers.probe();
+        }
         self.monitors.tick(cx, now);
         for (query, answer) in cx.owners.iter().flat_map(|owners| owners.answers.try_iter()) {
             if let Some(client) = self.clients.get_mut(query.index) {
@@ -277,8 +285,11 @@ impl EventLoop {
         cx.metrics.is_ready.store(is_ready, Ordering::Relaxed);
         cx.metrics.alive_at.store(now.get(), Ordering::Relaxed);
         cx.metrics.clients.set(self.clients.len() as i64);
-        cx.metrics.memory.set(self.memory as i64);
-        let failed = cx.servers.failed();
+        cx.metrics.memory.set(self.memory.buffers_and_watches() as i64);
+        let (failed, is_cut_off) = (cx.servers.failed(), cx.servers.is_cut_off());
+        if is_cut_off {
+            self.enqueue_where(|client| client.relay.is_detached());
+        }
         if !failed.is_empty() {
             self.enqueue_where(|client| client.leave_if_failed(&failed, now));
         }
@@ -304,10 +315,11 @@ impl EventLoop {
 
     fn serve_next(&mut self, now: MonoTime) {
         let Some(index) = self.ready.pop_front() else { return };
+        let allowance = self.memory.allowance(self.clients.len());
         let Some(client) = self.clients.get_mut(index) else { return };
         client.is_queued = false;
         let had_session = client.session.is_some();
-        client.serve(&mut self.cx, now);
+        client.serve(&mut self.cx, allowance, now);
         if let Some(session) = client.session.filter(|_| !had_session)
             && let Some(older) = self.sessions.insert(session, index)
         {
@@ -323,21 +335,22 @@ impl EventLoop {
             enqueue(&mut self.ready, index, client);
         }
         self.next_timer = self.next_timer.min(client.deadline().max(now + TIMER_RESOLUTION));
-        let memory = client.relay.memory();
-        self.memory = self.memory + memory - std::mem::replace(&mut client.memory, memory);
-        while self.memory > self.cx.settings.max_memory
-            && let Some((largest, client)) = self.clients.iter_mut().max_by_key(|(_, client)| client.memory)
+        let usage = client.usage(self.cx.tls.is_some());
+        self.memory.update(&mut client.memory, usage);
+        while self.memory.has_too_many_watches()
+            && let Some((_, client)) = self.clients.iter_mut().max_by_key(|(_, client)| client.memory.watches)
         {
-            client.relay.close(CloseReason::MemoryLimit);
-            client.report(&self.cx, now);
-            self.remove(largest);
+            client.forget_watches();
+            let usage = Usage { watches: 0, ..client.memory };
+            self.memory.update(&mut client.memory, usage);
         }
     }
 
     fn remove(&mut self, index: usize) {
         let mut client = self.clients.remove(index);
         client.disconnect(&mut self.cx);
-        self.memory -= client.memory;
+        client.close_candidate(&mut self.cx);
+        self.memory.update(&mut client.memory, Usage::default());
         if let Some(session) = client.session.filter(|session| self.sessions.get(session) == Some(&index)) {
             self.sessions.remove(&session);
         }

@@ -4,6 +4,7 @@ mod client;
 mod event_loop;
 mod http;
 mod lookup;
+mod memory;
 mod monitors;
 mod owner;
 mod port;

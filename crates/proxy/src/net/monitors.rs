@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 
 use mio::event::Event;
+use ostler_platform::log_rate_limit::{self, Line};
 use ostler_types::time::MonoTime;
 use ostler_wire::proxy::STATUS_REQUEST;
 
 use super::event_loop::{Context, Source};
 use super::socket::{Input, Socket};
-use crate::machine::{Health, MonitorAction, Server, ServerKey};
+use crate::machine::{Health, MonitorAction, MonitorEnd, Server, ServerKey};
 
 #[derive(Default)]
 struct Monitor {
@@ -18,6 +19,7 @@ struct Monitor {
     /// The cause of the last failure.
     error: Option<io::Error>,
     logged: Option<Health>,
+    was_at_limit: bool,
 }
 
 #[derive(Default)]
@@ -45,6 +47,15 @@ impl Monitors {
             let monitor = self.0.entry(key).or_default();
             if monitor.logged.replace(server.health) != Some(server.health) {
                 log_health(server, monitor.error.as_ref());
+            }
+            let line = Line::warning(
+                "the server accepts no more sessions from this host; remedy: raise its maxClientCnxns",
+            );
+            if !std::mem::replace(&mut monitor.was_at_limit, server.is_at_limit())
+                && monitor.was_at_limit
+                && let Some(text) = log_rate_limit::due(line)
+            {
+                tracing::warn!(server = %server.name, "{text}");
             }
         }
         for health in Health::ALL {
@@ -77,10 +88,17 @@ impl Monitor {
     }
 
     fn fail(&mut self, key: ServerKey, error: Option<io::Error>, cx: &mut Context, now: MonoTime) {
-        let is_tls_failure = error.as_ref().is_some_and(|error| error.kind() == io::ErrorKind::InvalidData);
-        let was_connected = self.socket.take().is_some_and(|socket| socket.is_connected) && !is_tls_failure;
+        let was_connected = self.socket.take().is_some_and(|socket| socket.is_connected);
+        let end = match error.as_ref().map(io::Error::kind) {
+            Some(io::ErrorKind::ConnectionRefused) => MonitorEnd::Refused,
+            None if was_connected => MonitorEnd::Closed,
+            // The error of a failed TLS handshake.
+            Some(io::ErrorKind::InvalidData) => MonitorEnd::Failed,
+            _ if was_connected => MonitorEnd::Reset,
+            _ => MonitorEnd::Failed,
+        };
         self.error = error;
-        cx.servers.monitor_closed(key, was_connected, now);
+        cx.servers.monitor_closed(key, end, now);
     }
 }
 
@@ -109,7 +127,7 @@ fn log_health(server: &Server, error: Option<&io::Error>) {
         Health::Foreign => tracing::warn!(
             server = %name,
             %address,
-            "the server belongs to another ensemble than the other listed servers and is not used; remedy: remove it from the list"
+            "the server belongs to another ensemble than the proxy's and is not used; remedy: remove it from the list, or restart the proxy to change its ensemble"
         ),
     }
 }

@@ -7,9 +7,6 @@ use crate::Micros;
 use crate::promises::model::Model;
 use crate::promises::proxy_moves::Unanswered;
 
-/// Length of a request whose reply may exceed the 1 KiB that servers retain of a failed write.
-const LONG_BYTES: usize = 1 << 10;
-
 impl Client {
     /// The time at which the client abandons its connection, unless it receives something.
     pub(crate) fn gives_up_at(&self) -> Micros {
@@ -29,15 +26,13 @@ impl Client {
         let writes = || self.pending.iter().filter(|sent| in_doubt::is_remembered(sent.op));
         let is_virtual =
             |sent: &Sent| sent.body.get(4..).is_some_and(|path| path.starts_with(b"/zookeeper/ostler"));
-        // The record has the quota error of a multi only in ZooKeeper's form.
-        let is_translated =
-            |sent: &Sent| sent.op == OpCode::Multi && self.keeper.is_some() && model.rules.enforces_quota;
+        let oldest_us = self.pending.front().map_or(0, |sent| now - sent.at);
         Unanswered {
-            oldest_us: self.pending.front().map_or(0, |sent| now - sent.at),
+            oldest_us,
+            is_overdue: self.pending.len() > 1 && oldest_us + 1_000 >= self.timeout_us() / 4,
             has_unrepeatable: self.pending.iter().any(|sent| sent.op == OpCode::Reconfig)
                 || writes().any(is_virtual),
             has_rejected: writes().any(|sent| matches!(sent.what, Purpose::Refused(_)) || sent.is_metered()),
-            has_unrecorded: writes().any(|sent| sent.body.len() > LONG_BYTES || is_translated(sent)),
             written_since: model
                 .transactions
                 .range(self.shown + 1..)

@@ -456,7 +456,7 @@ impl World {
             }
             // A proxy keeps reading while its client does not, until its buffer is full.
             let proxy = Some(self.client_side(socket)).filter(|&local| local != socket && at_client);
-            if proxy.is_some_and(|local| self.parks(local)) {
+            if proxy.is_some_and(|local| self.parks(local, socket)) {
                 return;
             }
             let is_deaf = at_client && proxy.is_none();
@@ -476,7 +476,7 @@ impl World {
                     // Data that waited at the server for the window may be of any age.
                     self.arrived = if was_choked { 0 } else { at.max(blocked_until) };
                     if let Some(local) = proxy {
-                        self.proxy_receives(local, &bytes);
+                        self.proxy_receives(local, socket, &bytes);
                     } else if at_client {
                         self.client_receives(socket, &bytes);
                     }
@@ -485,7 +485,7 @@ impl World {
                 Packet::End { .. } if at_client => {
                     self.sockets[socket].at_client = false;
                     match proxy {
-                        Some(local) => self.proxy_disconnected(local),
+                        Some(local) => self.proxy_disconnected(local, socket),
                         None => self.client_disconnected(socket),
                     }
                 }

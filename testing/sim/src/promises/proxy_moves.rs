@@ -26,8 +26,8 @@ pub(crate) struct Unanswered {
     pub(crate) has_unrepeatable: bool,
     /// A write that servers reject without a transaction.
     pub(crate) has_rejected: bool,
-    /// A write whose reply the servers may not retain.
-    pub(crate) has_unrecorded: bool,
+    /// Whether several are unanswered, the first for a quarter of the timeout. The proxy then no longer holds the others back.
+    pub(crate) is_overdue: bool,
     /// Bytes that all clients have written since the last zxid that this one has seen.
     pub(crate) written_since: usize,
 }
@@ -104,12 +104,11 @@ impl ProxyMoves {
 impl Circumstances {
     fn justify(&self, reason: CloseReason) -> bool {
         use CloseReason::*;
-        let Unanswered { oldest_us, has_unrepeatable, has_rejected, has_unrecorded, written_since } =
+        let Unanswered { oldest_us, has_unrepeatable, has_rejected, is_overdue, written_since } =
             self.unanswered;
         match reason {
-            BadRequest | LoginLost | TimeoutReduced | BadReply | Answered | MemoryLimit | ProxyStopped => {
-                false
-            }
+            BadRequest | LoginLost | TimeoutReduced | BadReply | Answered | MemoryLimit | ProxyStopped
+            | CutOff | ConnectionLimit => false,
             // The requests of an abandoned connection are unknown.
             _ if !self.is_current => true,
             ClientClosed => false,
@@ -128,12 +127,12 @@ impl Circumstances {
             Superseded => self.has_rival,
             PlainRelay => self.is_read_only,
             ReplyInterrupted => self.has_small_limits,
-            RequestNotRepeatable => has_unrepeatable || self.has_small_limits,
+            RequestNotRepeatable => has_unrepeatable || is_overdue || self.has_small_limits,
             OutcomeUnknown => has_rejected || self.may_refuse_writes || self.has_rival,
             HistoryUnavailable => {
                 let may_lack_pin =
                     oldest_us > PINNED_US || written_since > 256 << 10 || self.has_small_limits;
-                self.lacks_history || has_unrecorded || may_lack_pin && oldest_us > 0
+                self.lacks_history || may_lack_pin && oldest_us > 0
             }
             RepeatedFailure => self.losses >= REPEATED,
         }

@@ -7,7 +7,9 @@ use crate::world::{Event, World};
 /// Range of the time between two disturbances of one connection.
 const PAUSE_US: (Micros, Micros) = (100_000, 3_000_000);
 /// Upper bounds for the time in which a failing connection still delivers requests, but no replies.
-const ONE_WAY_US: [Micros; 3] = [3_000, 30_000, 300_000];
+const ONE_WAY_US: [Micros; 4] = [3_000, 30_000, 300_000, 3_000_000];
+/// Bytes that each buffer of a relay may take.
+const ALLOWANCES: [usize; 3] = [0, 8 << 10, 1 << 20];
 /// Upper bounds for the lifetime of a connection that fails during a move. A handshake and a replay take a few milliseconds.
 const INTERRUPTION_US: [Micros; 2] = [3_000, 20_000];
 
@@ -28,7 +30,7 @@ impl World {
             self.note(format_args!("the server connection of c{client} is reset"));
             self.reset(socket);
             self.sockets[socket].at_client = false;
-            return self.proxy_disconnected(local);
+            return self.proxy_disconnected(local, socket);
         }
         if self.proxies[&local].next_fault > now || self.is_quiet {
             return;
@@ -36,6 +38,9 @@ impl World {
         self.proxy(local).next_fault = self.next_proxy_fault();
         if self.has_faults() && self.random.chance(70) {
             self.fail_upstream(local);
+        } else if self.options.is_tight && self.random.chance(30) {
+            let allowance = self.random.pick(&ALLOWANCES);
+            self.proxy(local).relay.set_allowance(allowance);
         } else {
             self.proxy(local).relay.rebalance();
         }

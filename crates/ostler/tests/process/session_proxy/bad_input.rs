@@ -50,19 +50,6 @@ fn words_pass_through_and_garbage_and_floods_harm_only_their_sender() {
     });
 }
 
-#[test]
-fn the_largest_client_is_closed_at_the_memory_limit() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), "");
-    let proxy = SessionProxy::ready(&[server.address], &["--max-memory", "1"]);
-    block_on(async {
-        let ((small, _), (large, _)) = (proxy.connect().await, proxy.connect().await);
-        assert!(large.set_data("/", &[0; 3 << 20], -1).await.is_err());
-        small.exists("/", false).await.unwrap();
-    });
-    assert_eq!(proxy.closes("memory_limit"), 1);
-}
-
 /// Like ClickHouse Keeper, the server accepts only handshakes of the standard length. It answers one request, and fails.
 #[test]
 fn a_server_without_the_extension_gets_a_plain_relay() {

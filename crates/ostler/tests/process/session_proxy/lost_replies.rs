@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use ostler_client::connection::{Client, Error};
 use ostler_types::{AddWatchMode, ErrorCode, EventType};
+use ostler_wire::multi::WriteOp;
 use ostler_wire::{Request, Response};
 
 use super::{SessionProxy, create};
@@ -161,7 +162,7 @@ fn data_beyond_the_limit_for_holding_passes_through_and_the_session_can_move_aft
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "jute.maxbuffer=12000000");
     let link = LossyLink::start(server.address);
-    let proxy = SessionProxy::ready(&[link.address], &[]);
+    let proxy = SessionProxy::ready(&[link.address], &["--max-memory", "64"]);
     block_on(async {
         let (client, _) = proxy.connect().await;
         create(&client, "/a").await;
@@ -175,6 +176,29 @@ fn data_beyond_the_limit_for_holding_passes_through_and_the_session_can_move_aft
         assert_eq!(client.exists("/a", false).await.unwrap().unwrap().version, 1);
     });
     wait_for("the buffers to be freed", || proxy.metric("memory_bytes") < 10_000);
+}
+
+#[test]
+fn a_session_leaves_a_silent_connection_with_the_replies_to_long_multis() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), "");
+    let link = LossyLink::start(server.address);
+    let proxy = SessionProxy::ready(&[link.address], &[]);
+    block_on(async {
+        let (client, _) = proxy.connect().await;
+        create(&client, "/a").await;
+        link.discarded.store(link.sockets.lock().unwrap().len() / 2, Ordering::SeqCst);
+        let multi =
+            Request::Multi(vec![WriteOp::SetData { path: "/a".into(), data: None, version: -1 }; 3_000]);
+        let pending = [client.start(&multi).await, client.start(&multi).await];
+        for reply in pending {
+            assert!(
+                matches!(reply.await.unwrap().response, Response::Multi { results } if results.len() == 3_000)
+            );
+        }
+        assert_eq!(client.exists("/a", false).await.unwrap().unwrap().version, 6_000);
+    });
+    assert!(proxy.metric("moves_total{reason=\"server_silent\"}") > 0);
 }
 
 #[test]

@@ -1,5 +1,8 @@
+mod candidates;
+mod limits;
+
 use ostler_types::{Generation, Xid};
-use ostler_wire::proxy::{Notice, Welcome};
+use ostler_wire::proxy::{Notice, ReplyWindow, Welcome};
 use ostler_wire::{
     ConnectRequest, ConnectResponse, OpCode, ReplyWriter, Request, RequestHeader, SetWatches, frame,
 };
@@ -7,6 +10,7 @@ use ostler_wire::{
 use super::*;
 
 const TIMEOUT_MS: i32 = 6_000;
+const WINDOW: u32 = 64 << 10;
 const NOW: MonoTime = MonoTime(1_000);
 
 /// Returns a relay whose session was established at [`NOW`], by a handshake that began at `opened`.
@@ -25,15 +29,21 @@ fn established(opened: MonoTime) -> Relay {
 
 /// Performs a handshake that begins at `opened` and ends at `now`.
 fn connect(relay: &mut Relay, opened: MonoTime, now: MonoTime) {
+    relay.connecting(Some(0), opened);
+    relay.wrote_to_server(relay.to_server().len(), opened);
+    relay.server_sent(&welcome(), now);
+    relay.wrote_to_client(relay.to_client().len(), now);
+}
+
+fn welcome() -> Vec<u8> {
     let (mut response, password, timeout_ms, read_only) =
         (Vec::new(), Some(&[7; 16][..]), TIMEOUT_MS, Some(false));
     ConnectResponse { protocol_version: 0, timeout_ms, session: SessionId(9), password, read_only }
         .encode(&mut response);
     Welcome { ensemble: 1, server: ServerId::from(1_u8), generation: Generation(1), max_frame: 1 << 20 }
         .append_to(&mut response, 0);
-    relay.connecting(Some(0), opened);
-    relay.wrote_to_server(relay.to_server().len(), opened);
-    relay.server_sent(&response, now);
+    ReplyWindow(WINDOW).append_to(&mut response, 0);
+    response
 }
 
 /// Passes requests to the relay in one piece.
@@ -54,9 +64,21 @@ fn forwarded(relay: &mut Relay) -> (Vec<Xid>, Vec<OpCode>) {
     headers.into_iter().unzip()
 }
 
+/// Returns empty replies with a progress notice.
+fn replies(xids: &[Xid]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    xids.iter().for_each(|&xid| drop(ReplyWriter::begin(&mut bytes, xid, Zxid(5), None)));
+    Notice::Progress { zxid: Zxid(5), traits: Traits::default() }.encode(&mut bytes);
+    bytes
+}
+
+fn delete() -> Request<'static> {
+    Request::Delete { path: "/a".into(), version: -1 }
+}
+
 fn write_login_read() -> [Request<'static>; 3] {
     [
-        Request::Delete { path: "/a".into(), version: -1 },
+        delete(),
         Request::Auth { scheme: Some("digest".into()), auth: Some(b"user:pass") },
         Request::GetData { path: "/b".into(), watch: false },
     ]
@@ -69,10 +91,7 @@ fn credentials_wait_for_earlier_replies_and_precede_later_requests() {
     let (xids, operations) = forwarded(&mut relay);
     assert_eq!(operations, [OpCode::Delete]);
 
-    let mut reply = Vec::new();
-    ReplyWriter::begin(&mut reply, xids[0], Zxid(5), None);
-    Notice::Progress { zxid: Zxid(5), traits: Traits::default() }.encode(&mut reply);
-    relay.server_sent(&reply, NOW);
+    relay.server_sent(&replies(&xids), NOW);
     assert_eq!(forwarded(&mut relay).1, [OpCode::Auth, OpCode::GetData]);
 }
 
@@ -85,10 +104,10 @@ fn the_last_requests_of_a_client_keep_their_order() {
 }
 
 #[test]
-fn a_ping_does_not_overtake_restored_watches() {
+fn a_ping_keeps_its_place_among_the_requests() {
     let mut relay = established(NOW);
-    send(&mut relay, &[Request::SetWatches(SetWatches::default()), Request::Ping]);
-    assert_eq!(forwarded(&mut relay).1, [OpCode::SetWatches, OpCode::Ping]);
+    send(&mut relay, &[Request::SetWatches(SetWatches::default()), Request::Ping, Request::WhoAmI]);
+    assert_eq!(forwarded(&mut relay).1, [OpCode::SetWatches, OpCode::Ping, OpCode::WhoAmI]);
 }
 
 #[test]
@@ -102,37 +121,8 @@ fn a_slow_ensemble_gets_more_time_for_an_attach() {
 }
 
 #[test]
-fn events_do_not_keep_a_connection_whose_pings_are_held_back() {
-    let mut relay = established(NOW);
-    send(&mut relay, &vec![Request::Sync { path: Some("/".into()) }; 5_000]);
-    send(&mut relay, &[Request::Ping]);
-    assert!(!forwarded(&mut relay).1.contains(&OpCode::Ping));
-    assert_event_does_not_keep_server(&mut relay, NOW + Millis(3_000));
-}
-
-#[test]
-fn events_do_not_keep_a_connection_whose_requests_are_held_back() {
-    let mut relay = established(NOW);
-    send(&mut relay, &[Request::WhoAmI, Request::Delete { path: "/a".into(), version: -1 }]);
-    assert_eq!(forwarded(&mut relay).1, [OpCode::WhoAmI]);
-    assert_event_does_not_keep_server(&mut relay, NOW + Millis(4_000));
-    relay.tick(NOW + Millis(TIMEOUT_MS as u64));
-    assert_eq!(relay.close_reason, Some(CloseReason::NoServer), "the session may have expired");
-}
-
-fn assert_event_does_not_keep_server(relay: &mut Relay, later: MonoTime) {
-    let mut event = Vec::new();
-    ostler_wire::event::encode(&mut event, Zxid(5), ostler_types::EventType::NodeCreated, "/a");
-    Notice::Progress { zxid: Zxid(5), traits: Traits::default() }.encode(&mut event);
-    relay.server_sent(&event, later);
-    relay.tick(later);
-    assert!(!relay.has_server());
-}
-
-#[test]
 fn a_client_with_a_full_queue_is_attached_only_while_it_sends() {
     let mut relay = established(NOW);
-    relay.wrote_to_client(relay.to_client().len(), NOW);
     send(&mut relay, &vec![Request::GetData { path: "/a".into(), watch: false }; 4_096]);
     assert!(!relay.reads_client());
     let later = NOW + Millis(TIMEOUT_MS as u64 / 2);

@@ -26,6 +26,10 @@ fn status(number: u8) -> Status {
 struct World {
     servers: Servers,
     statuses: BTreeMap<u8, Option<Status>>,
+    /// The servers whose monitors fail in this way instead.
+    ends: BTreeMap<u8, MonitorEnd>,
+    /// The servers that take 20 ms for a status.
+    remote: Vec<u8>,
     now: MonoTime,
 }
 
@@ -34,7 +38,9 @@ impl World {
         let servers = Servers::new(seeds.iter().copied().map(name).collect(), true, 1);
         World {
             servers,
-            statuses: (1..=4).map(|number| (number, Some(status(number)))).collect(),
+            statuses: (1..=5).map(|number| (number, Some(status(number)))).collect(),
+            ends: BTreeMap::new(),
+            remote: Vec::new(),
             now: START,
         }
     }
@@ -50,10 +56,14 @@ impl World {
                 self.servers.resolved(&name, &[address(&name)]);
             }
             for (key, _) in self.servers.tick(self.now) {
-                if let Some(status) = self.number(key).and_then(|number| self.statuses[&number].as_ref()) {
+                let Some(number) = self.number(key) else { continue };
+                if let Some(&end) = self.ends.get(&number) {
+                    self.servers.monitor_closed(key, end, self.now);
+                } else if let Some(status) = &self.statuses[&number] {
+                    let now = self.now + Millis(if self.remote.contains(&number) { 20 } else { 0 });
                     let mut bytes = Vec::new();
                     status.encode(&mut bytes);
-                    assert!(bytes.chunks(5).all(|part| self.servers.monitor_received(key, part, self.now)));
+                    assert!(bytes.chunks(5).all(|part| self.servers.monitor_received(key, part, now)));
                 }
             }
         }
@@ -67,7 +77,7 @@ impl World {
     fn use_server(&mut self, number: u8) -> ServerKey {
         let others: Vec<_> =
             self.servers.iter().map(|(key, _)| key).filter(|&key| self.number(key) != Some(number)).collect();
-        self.servers.acquire(&others, false).unwrap()
+        self.servers.acquire(&others, Purpose::Connect).unwrap()
     }
 
     fn health(&self) -> BTreeMap<u8, Health> {
@@ -107,7 +117,7 @@ fn a_server_of_another_ensemble_is_never_used() {
     world.run(10_000);
     assert!(!world.servers.is_ready());
     let mut tried = Vec::new();
-    while let Some(key) = world.servers.acquire(&tried, false) {
+    while let Some(key) = world.servers.acquire(&tried, Purpose::Connect) {
         tried.push(key);
     }
     assert!(tried.len() == 3 && tried.iter().all(|&key| world.number(key) != Some(4)));
@@ -124,7 +134,7 @@ fn sessions_leave_a_silent_server_within_about_a_second() {
     assert_eq!(world.servers.failed(), []);
     world.run(300);
     assert_eq!(world.servers.failed(), [(key, Some(2.into()), MoveReason::ServerSilent)]);
-    assert!((0..20).all(|_| world.servers.acquire(&[], false) != Some(key)));
+    assert!((0..20).all(|_| world.servers.acquire(&[], Purpose::Connect) != Some(key)));
 }
 
 #[test]
@@ -165,7 +175,7 @@ fn sessions_spread_out_and_then_stay() {
                 let from = world.number(*session).unwrap();
                 if world.servers.should_rebalance(from.into(), world.now) {
                     world.servers.release(*session);
-                    *session = world.servers.acquire(&[*session], true).unwrap();
+                    *session = world.servers.acquire(&[*session], Purpose::Rebalance).unwrap();
                     let to = world.number(*session).unwrap();
                     world.status(from).sessions -= 1;
                     world.status(to).sessions += 1;
@@ -188,7 +198,7 @@ fn a_server_without_a_status_is_polled_rarely() {
         for (key, _) in servers.tick(now) {
             attempts += 1;
             assert!(!servers.monitor_received(key, b"\0\0\0\x02no", now));
-            servers.monitor_closed(key, true, now);
+            servers.monitor_closed(key, MonitorEnd::Closed, now);
         }
     }
     assert!(servers.is_ready() && attempts <= 11, "{attempts}");
@@ -202,4 +212,176 @@ fn sessions_are_not_rebalanced_if_a_server_has_no_history() {
         world.run(10_000);
         assert_eq!((0..100).any(|_| world.servers.should_rebalance(1.into(), world.now)), has_history);
     }
+}
+
+/// Five members, of which the proxy lists three. Then the first two are replaced by standalone servers.
+fn with_reinstalled_seeds() -> World {
+    let mut world = World::new(&[1, 2, 3]);
+    let member = |number: u8| MemberAddress { server: number.into(), host: name(number).host, port: 2181 };
+    (1..=5).for_each(|number| world.status(number).members = [1, 2, 3, 4, 5].map(member).into());
+    world.run(200);
+    for number in [1, 2] {
+        *world.status(number) = Status { ensemble: 7 + u64::from(number), members: Vec::new(), ..status(1) };
+    }
+    world
+}
+
+#[test]
+fn a_running_proxy_keeps_its_ensemble_while_it_has_sessions_or_a_member_answers() {
+    let mut world = with_reinstalled_seeds();
+    world.statuses.insert(3, None);
+    *world.status(2) = world.status(1).clone();
+    world.run(60_000);
+    assert_eq!((world.servers.ensemble(), world.health()[&1]), (Some(7), Health::Foreign));
+
+    world.servers.set_sessions(1);
+    (4..=5).for_each(|number| drop(world.statuses.insert(number, None)));
+    world.run(60_000);
+    assert_eq!(world.servers.ensemble(), Some(7));
+    world.servers.set_sessions(0);
+    world.run(3_000);
+    assert_eq!(world.servers.ensemble(), Some(8));
+}
+
+#[test]
+fn a_new_proxy_prefers_the_largest_ensemble_among_its_seeds() {
+    let mut world = with_reinstalled_seeds();
+    world.servers = World::new(&[1, 2, 3]).servers;
+    world.run(200);
+    assert_eq!(world.servers.ensemble(), Some(7));
+}
+
+#[test]
+fn a_proxy_without_sessions_follows_its_only_server_to_a_new_ensemble() {
+    let mut world = World::new(&[1]);
+    world.status(1).members.clear();
+    world.run(200);
+    world.status(1).ensemble = 8;
+    world.run(2_100);
+    assert_eq!(world.health()[&1], Health::Serving);
+}
+
+#[test]
+fn a_proxy_is_cut_off_unless_it_can_account_for_a_member_of_every_quorum() {
+    use MonitorEnd::*;
+    // The first server has no quorum. The monitors of the others end in these ways, or are silent without any.
+    for (ends, is_cut_off) in [
+        (&[][..], true),
+        (&[Failed], true),
+        (&[Reset, Refused], true),
+        (&[Closed, Refused], false),
+        (&[Closed, Refused, Closed], false),
+        (&[Closed, Refused, Failed], true),
+    ] {
+        let mut world = World::new(&[1, 2, 3]);
+        world.servers.set_sessions(1);
+        world.run(200);
+        world.status(1).is_serving = false;
+        (2..=3).for_each(|number| drop(world.statuses.insert(number, None)));
+        for &end in ends {
+            world.ends = [(2, end), (3, end)].into();
+            world.run(2_100);
+        }
+        world.run(3_000);
+        assert_eq!(world.servers.is_cut_off(), is_cut_off, "{ends:?}");
+    }
+}
+
+#[test]
+fn an_election_after_the_silence_of_the_leader_is_no_cut_off() {
+    let mut world = World::new(&[1, 2, 3]);
+    world.servers.set_sessions(1);
+    world.run(200);
+    world.statuses.insert(3, None);
+    (1..=2).for_each(|number| world.status(number).is_serving = false);
+    for _ in 0..100 {
+        world.run(50);
+        assert!(!world.servers.is_cut_off());
+    }
+}
+
+#[test]
+fn a_remote_server_has_sessions_only_while_no_listed_one_serves() {
+    let mut world = World::new(&[1]);
+    world.remote = vec![2, 3];
+    world.status(1).sessions = 900;
+    world.run(5_000);
+    for purpose in [Purpose::Connect, Purpose::Resume, Purpose::Rebalance].repeat(20) {
+        let key = world.servers.acquire(&[], purpose).unwrap();
+        assert!(world.number(key) == Some(1) && !world.servers.should_rebalance(1.into(), world.now));
+    }
+    world.status(1).is_serving = false;
+    world.run(500);
+    let key = world.servers.acquire(&[], Purpose::Resume).unwrap();
+    let remote = world.number(key).unwrap();
+    assert!(remote != 1 && !world.servers.should_rebalance(remote.into(), world.now));
+    world.status(1).is_serving = true;
+    world.run(4_000);
+    assert!(world.servers.should_rebalance(remote.into(), world.now));
+}
+
+#[test]
+fn sessions_are_not_rebalanced_while_requests_are_slow() {
+    let mut world = World::new(&[1, 2, 3]);
+    world.status(1).sessions = 900;
+    world.run(5_000);
+    world.servers.note_slow(world.now);
+    assert!((0..100).all(|_| !world.servers.should_rebalance(1.into(), world.now)));
+}
+
+#[test]
+fn a_probe_finds_the_silent_one_among_servers_without_a_status() {
+    let mut world = World::new(&[1, 2]);
+    world.ends = [(1, MonitorEnd::Closed), (2, MonitorEnd::Closed)].into();
+    world.run(40_000);
+    let key = world.use_server(1);
+    world.ends.remove(&1);
+    world.statuses.insert(1, None);
+    for _ in 0..20 {
+        world.servers.probe();
+        world.run(50);
+    }
+    assert_eq!(world.servers.failed(), [(key, None, MoveReason::ServerSilent)]);
+    assert!((0..20).all(|_| world.servers.acquire(&[], Purpose::Connect) != Some(key)));
+}
+
+#[test]
+fn the_proxy_is_ready_again_after_zookeeper_has_replaced_its_servers() {
+    for has_client in [true, false] {
+        let mut world = World::new(&[1]);
+        world.status(1).members.clear();
+        world.run(200);
+        world.ends.insert(1, MonitorEnd::Closed);
+        world.run(5_000);
+        assert!(!world.servers.is_ready(), "it may be starting");
+        if has_client {
+            let key = world.use_server(1);
+            world.servers.note_session(key, true);
+        } else {
+            world.run(30_000);
+        }
+        assert!(world.servers.is_ready());
+    }
+}
+
+#[test]
+fn a_standalone_server_among_zookeepers_is_not_used() {
+    let mut world = World::new(&[1, 2, 3]);
+    world.ends = [2, 3].map(|number| (number, MonitorEnd::Closed)).into();
+    world.status(1).members.clear();
+    world.run(5_000);
+    assert_eq!((world.servers.ensemble(), world.health()[&1]), (None, Health::Foreign));
+}
+
+#[test]
+fn the_first_poll_after_a_reload_may_take_longer() {
+    let mut world = World::new(&[1, 2, 3]);
+    world.run(200);
+    let earlier = std::mem::replace(&mut world.servers, World::new(&[1, 2, 3]).servers);
+    world.servers.continue_from(earlier);
+    world.statuses.values_mut().for_each(|status| *status = None);
+    world.run(2_900);
+    assert!(!world.servers.is_cut_off());
+    world.run(200);
+    assert!(world.servers.is_cut_off());
 }

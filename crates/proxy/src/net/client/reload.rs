@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{Client, Process};
 use crate::machine::{Relay, ServerKey};
 use crate::net::event_loop::{Context, Source};
+use crate::net::memory::Usage;
 use crate::net::reload::parcel::{Incoming, Outgoing, Slot};
 use crate::net::socket::reload::SocketState;
 
@@ -30,7 +31,6 @@ pub(in crate::net) struct ClientState<R> {
     session: Option<SessionId>,
     process: ProcessState,
     balance_at: MonoTime,
-    is_rebalancing: bool,
     drop_at: Option<MonoTime>,
 }
 
@@ -70,7 +70,6 @@ impl Client {
                 Process::Unknown => ProcessState::Unknown,
             },
             balance_at: self.balance_at,
-            is_rebalancing: self.is_rebalancing,
             drop_at: self.drop_at,
         }
     }
@@ -94,6 +93,9 @@ impl ClientState<Relay> {
     ) -> io::Result<Client> {
         let (mut relay, registry) = (self.relay, &cx.registry);
         relay.set_options(cx.settings.relay);
+        if relay.has_candidate() {
+            relay.candidate_closed(now);
+        }
         let socket =
             self.socket.map(|socket| socket.restore(descriptors, registry, Source::Client(index).token()));
         let server = match self.server {
@@ -131,14 +133,14 @@ impl ClientState<Relay> {
             socket: socket.transpose()?,
             has_input_ended: self.has_input_ended,
             server,
+            candidate: None,
             tried: self.tried,
             omits_hello: self.omits_hello,
             session: self.session,
             process,
             balance_at: self.balance_at,
-            is_rebalancing: self.is_rebalancing,
             drop_at: self.drop_at,
-            memory: 0,
+            memory: Usage::default(),
             is_queued: false,
         })
     }

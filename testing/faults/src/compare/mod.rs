@@ -7,7 +7,6 @@ mod condition;
 mod deployment;
 mod injector;
 mod judge;
-mod known;
 mod links;
 mod load;
 mod monitor;

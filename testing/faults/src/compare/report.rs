@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use super::judge::{Finding, Measure, judge, rounded};
-use super::known;
 use super::outcome::{Outcome, Probe};
 use super::plan::{Plan, System, name};
 
@@ -21,8 +20,6 @@ pub struct Report {
     pub failures: Vec<Finding>,
     /// Findings that occurred only in some attempts.
     pub unconfirmed: Vec<Finding>,
-    /// Findings by their known cause.
-    pub known: BTreeMap<&'static str, Vec<Finding>>,
     /// The reason why the run could not be carried out.
     pub error: Option<String>,
     /// The directory with the logs, if it was kept.
@@ -31,8 +28,8 @@ pub struct Report {
 
 impl Report {
     pub fn new(name: String, plan: Plan) -> Report {
-        let (attempts, failures, unconfirmed, known) = Default::default();
-        Report { name, plan, attempts, failures, unconfirmed, known, error: None, dir: None }
+        let (attempts, failures, unconfirmed) = Default::default();
+        Report { name, plan, attempts, failures, unconfirmed, error: None, dir: None }
     }
 
     /// Judges an attempt.
@@ -44,9 +41,7 @@ impl Report {
         let is_gone = |old: &mut Finding| old.measure != Measure::Guarantee && !is_among(old, &findings);
         self.unconfirmed.extend(self.failures.extract_if(.., is_gone));
         for finding in findings {
-            if let Some(cause) = known::cause(&self.plan, &finding) {
-                self.known.entry(cause).or_default().push(finding);
-            } else if self.attempts.is_empty() || finding.measure == Measure::Guarantee {
+            if self.attempts.is_empty() || finding.measure == Measure::Guarantee {
                 self.failures.push(finding);
             } else if !is_among(&finding, &self.failures) {
                 self.unconfirmed.push(finding);
@@ -81,7 +76,6 @@ impl fmt::Display for Report {
         };
         list("FAILED", &self.failures)?;
         list("unconfirmed", &self.unconfirmed)?;
-        self.known.iter().try_for_each(|(cause, findings)| list(&format!("known ({cause})"), findings))?;
         self.error.iter().try_for_each(|error| writeln!(f, "  error: {error}"))?;
         self.dir.iter().try_for_each(|dir| writeln!(f, "  logs: {}", dir.display()))
     }

@@ -39,7 +39,6 @@ pub fn run(arguments: &Arguments) -> Result<bool> {
         }
         names.len()
     };
-    list("with known defects", |report| !report.known.is_empty());
     list("with unconfirmed findings", |report| !report.unconfirmed.is_empty());
     let failed = list("failed", |report| !report.failures.is_empty());
     let not_run = list("not run", |report| report.failures.is_empty() && report.error.is_some());

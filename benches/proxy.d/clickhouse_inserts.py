@@ -1,7 +1,8 @@
-"""ClickHouse's part of benches/proxy: `clickhouse_inserts.py SERVERS TIMEOUT_MS`. benches/lib/survival.py describes the output.
+"""ClickHouse's part of benches/proxy: `clickhouse_inserts.py [large] SERVERS TIMEOUT_MS`. benches/lib/survival.py describes the output.
 
 Threads insert into a KeeperMap table, without retries; the replicated tables of the Python package are read-only. Each thread alternates
-between a new row and a row of its own, whose version shows how often the inserts were applied.
+between a new row and a row of its own, whose version shows how often the inserts were applied. With `large`, the first thread also
+inserts thousands of rows at a time into a second table.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ CONFIG = """<clickhouse>
   <keeper_map_path_prefix>/clickhouse</keeper_map_path_prefix>
 </clickhouse>
 """
-INSERT = "insert into d.m settings insert_keeper_max_retries=0, keeper_max_retries=0, async_insert=0 values ({key}, '')"
+NO_RETRIES = "settings insert_keeper_max_retries=0, keeper_max_retries=0, async_insert=0"
+INSERT = f"insert into d.m {NO_RETRIES} values ({{key}}, '')"
+LARGE_INSERT = f"insert into d.large {NO_RETRIES} select number, '' from numbers({{rows}})"
+LARGE_ROWS = (2_000, 10_000)
 
 
 def say(line: str) -> None:
@@ -45,6 +49,8 @@ def insert(thread: int, connection: session.Session) -> tuple[collections.Counte
             connection.query(INSERT.format(key=key))
             acknowledged[key] += 1
             if thread == 0:
+                if sys.argv[1] == "large":
+                    connection.query(LARGE_INSERT.format(rows=LARGE_ROWS[step % 2]))
                 say("progress")
         except RuntimeError as error:
             say(f"noticed {str(error).splitlines()[0]}")
@@ -53,13 +59,14 @@ def insert(thread: int, connection: session.Session) -> tuple[collections.Counte
 
 def main() -> None:
     """Starts ClickHouse in the current directory."""
-    hosts = (address.rsplit(":", 1) for address in sys.argv[1].split(","))
+    hosts = (address.rsplit(":", 1) for address in sys.argv[-2].split(","))
     nodes = "".join(f"<node><host>{host}</host><port>{port}</port></node>" for host, port in hosts)
-    Path("config.xml").write_text(CONFIG.format(nodes=nodes, timeout_ms=sys.argv[2]))
+    Path("config.xml").write_text(CONFIG.format(nodes=nodes, timeout_ms=sys.argv[-1]))
     # All connections belong to one ClickHouse, which has one session.
     connections = [session.Session(f"file:{Path.cwd()}/data?config-file={Path.cwd()}/config.xml") for _ in range(THREADS)]
     connections[0].query("create database d engine=Atomic")
-    connections[0].query("create table d.m (k UInt64, v String) engine=KeeperMap('/m') primary key k")
+    for table in ("m", "large"):
+        connections[0].query(f"create table d.{table} (k UInt64, v String) engine=KeeperMap('/{table}') primary key k")
     say("started")
     with ThreadPoolExecutor(THREADS) as pool:
         results = list(pool.map(insert, range(THREADS), connections))

@@ -87,6 +87,8 @@ pub(crate) struct Client {
     timeout_ms: u32,
     is_linearizable: bool,
     credential: Option<usize>,
+    /// The time at which it last sent that.
+    identified_at: Micros,
     session: Option<Session>,
     /// Whether the client accepts a read-only session.
     may_read_only: bool,
@@ -141,6 +143,7 @@ impl Client {
             timeout_ms,
             is_linearizable,
             credential,
+            identified_at: 0,
             may_read_only: number % 2 == 1 && !is_linearizable,
             is_read_only: false,
             read_only: None,
@@ -624,6 +627,7 @@ impl World {
             let is_lost = self.options.plant == Some(Plant::IdentityLost);
             let auth = if is_lost { "somebody:else" } else { CREDENTIALS[at].0 };
             let auth = Request::Auth { scheme: Some("digest".into()), auth: Some(auth.as_bytes()) };
+            self.clients[client].identified_at = self.now;
             self.send(client, Xid::AUTH.0, &auth);
         }
     }

@@ -27,9 +27,13 @@ impl Client {
         let is_virtual =
             |sent: &Sent| sent.body.get(4..).is_some_and(|path| path.starts_with(b"/zookeeper/ostler"));
         let oldest_us = self.pending.front().map_or(0, |sent| now - sent.at);
+        // Neither credentials nor the writes that follow a closeSession are among the pending requests.
+        let has_later = self.pending.len() > 1
+            || self.identified_at + oldest_us >= now
+            || self.pending.iter().any(|sent| sent.op == OpCode::CloseSession);
         Unanswered {
             oldest_us,
-            is_overdue: self.pending.len() > 1 && oldest_us + 1_000 >= self.timeout_us() / 4,
+            is_overdue: has_later && oldest_us + 1_000 >= self.timeout_us() / 4,
             has_unrepeatable: self.pending.iter().any(|sent| sent.op == OpCode::Reconfig)
                 || writes().any(is_virtual),
             has_rejected: writes().any(|sent| matches!(sent.what, Purpose::Refused(_)) || sent.is_metered()),

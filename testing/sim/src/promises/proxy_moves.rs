@@ -26,7 +26,7 @@ pub(crate) struct Unanswered {
     pub(crate) has_unrepeatable: bool,
     /// A write that servers reject without a transaction.
     pub(crate) has_rejected: bool,
-    /// Whether several are unanswered, the first for a quarter of the timeout. The proxy then no longer holds the others back.
+    /// Whether others follow a request that has waited for a quarter of the timeout. The proxy then sends them regardless.
     pub(crate) is_overdue: bool,
     /// Bytes that all clients have written since the last zxid that this one has seen.
     pub(crate) written_since: usize,

@@ -14,6 +14,7 @@ use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
 
 use super::event_loop::{Context, Source};
+use super::handshakes::Share;
 use super::memory::Usage;
 use super::owner::{Answer, Query};
 use super::socket::{Input, Socket};
@@ -66,6 +67,7 @@ pub(super) struct Client {
     drop_at: Option<MonoTime>,
     /// This client's part of the total memory.
     pub(super) memory: Usage,
+    pub(super) handshakes: Share,
     /// Whether the client is in the event loop's ready queue.
     pub(super) is_queued: bool,
 }
@@ -92,6 +94,7 @@ impl Client {
             balance_at: now + BALANCE_INTERVAL,
             drop_at: None,
             memory: Usage::default(),
+            handshakes: Share::default(),
             is_queued: false,
         }
     }
@@ -227,6 +230,9 @@ impl Client {
         }
         self.handle_exit(cx);
         self.write(now);
+        let handshakes =
+            self.server.iter().chain(&self.candidate).filter(|(_, socket)| socket.is_in_tls_handshake());
+        cx.handshakes.update(&mut self.handshakes, handshakes.count());
     }
 
     fn read_server(&mut self, cx: &mut Context, read_bytes: usize, now: MonoTime) {

@@ -18,6 +18,7 @@ use ostler_types::time::{Millis, MonoTime};
 use slab::Slab;
 
 use super::client::Client;
+use super::handshakes::Handshakes;
 use super::lookup::Lookups;
 use super::memory::{Memory, Usage};
 use super::monitors::Monitors;
@@ -86,6 +87,7 @@ impl Source {
 pub(super) struct Context {
     pub(super) settings: Settings,
     pub(super) servers: Servers,
+    pub(super) handshakes: Handshakes,
     pub(super) metrics: Arc<Metrics>,
     pub(super) scratch: Box<[u8]>,
     pub(super) is_stopping: bool,
@@ -148,7 +150,17 @@ impl EventLoop {
             listeners,
             accept_at: None,
             starting_until: Some(clock::now() + STARTUP),
-            cx: Context { settings, servers, metrics, scratch, is_stopping: false, owners, registry, tls },
+            cx: Context {
+                settings,
+                servers,
+                handshakes: Handshakes::default(),
+                metrics,
+                scratch,
+                is_stopping: false,
+                owners,
+                registry,
+                tls,
+            },
             clients: Slab::new(),
             sessions: BTreeMap::new(),
             ready: VecDeque::new(),
@@ -188,6 +200,12 @@ impl EventLoop {
             }
             for _ in 0..self.ready.len() {
                 self.serve_next(now);
+            }
+            for index in self.cx.handshakes.take_due() {
+                if let Some(client) = self.clients.get_mut(index) {
+                    client.handshakes.end_wait();
+                    enqueue(&mut self.ready, index, client);
+                }
             }
             self.advance_reload(reloads, now);
         }
@@ -350,6 +368,7 @@ impl EventLoop {
         let mut client = self.clients.remove(index);
         client.disconnect(&mut self.cx);
         client.close_candidate(&mut self.cx);
+        self.cx.handshakes.update(&mut client.handshakes, 0);
         self.memory.update(&mut client.memory, Usage::default());
         if let Some(session) = client.session.filter(|session| self.sessions.get(session) == Some(&index)) {
             self.sessions.remove(&session);

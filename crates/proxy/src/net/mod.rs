@@ -2,6 +2,7 @@
 
 mod client;
 mod event_loop;
+mod handshakes;
 mod http;
 mod lookup;
 mod memory;

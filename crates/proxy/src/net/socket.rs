@@ -87,6 +87,10 @@ impl Socket {
         self.is_readable && !self.is_held
     }
 
+    pub(super) fn is_in_tls_handshake(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.is_handshaking())
+    }
+
     /// Whether the peer has closed the connection. Input may still be unread.
     pub(super) fn is_hung_up(&self) -> bool {
         self.may_have_ended

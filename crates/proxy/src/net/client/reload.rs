@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{Client, Process};
 use crate::machine::{Relay, ServerKey};
 use crate::net::event_loop::{Context, Source};
+use crate::net::handshakes::Share;
 use crate::net::memory::Usage;
 use crate::net::reload::parcel::{Incoming, Outgoing, Slot};
 use crate::net::socket::reload::SocketState;
@@ -141,6 +142,7 @@ impl ClientState<Relay> {
             balance_at: self.balance_at,
             drop_at: self.drop_at,
             memory: Usage::default(),
+            handshakes: Share::default(),
             is_queued: false,
         })
     }

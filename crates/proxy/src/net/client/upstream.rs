@@ -51,7 +51,10 @@ impl Client {
                 self.relay.close(CloseReason::CutOff);
             }
         }
-        while self.relay.wants_server(now) && !self.search_process(cx) {
+        while self.relay.wants_server(now)
+            && !self.search_process(cx)
+            && cx.handshakes.admit(self.index, &mut self.handshakes)
+        {
             let purpose = if self.relay.session().is_some() { Purpose::Resume } else { Purpose::Connect };
             let Some(key) = cx.servers.acquire(&self.tried, purpose) else {
                 self.end_round(cx, now);
@@ -73,6 +76,9 @@ impl Client {
             self.close_candidate(cx);
         }
         let Some(reason) = self.relay.wants_candidate() else { return };
+        if !cx.handshakes.admit(self.index, &mut self.handshakes) {
+            return;
+        }
         let current: Vec<_> = self.server.iter().map(|&(key, _)| key).collect();
         let key = if reason == MoveReason::Rebalanced {
             cx.servers.acquire(&current, Purpose::Rebalance)

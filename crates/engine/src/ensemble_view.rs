@@ -9,12 +9,22 @@ use ostler_fairness::Sharing;
 pub struct EnsembleView {
     sharing: Sharing,
     lacks_any_id: AtomicBool,
+    is_degraded: AtomicBool,
 }
 
 impl EnsembleView {
     /// The load of clients and tenants.
     pub fn sharing(&self) -> &Sharing {
         &self.sharing
+    }
+
+    /// Whether clients would be served much better by another server.
+    pub fn is_degraded(&self) -> bool {
+        self.is_degraded.load(Ordering::Relaxed)
+    }
+
+    pub fn set_degraded(&self, is_degraded: bool) {
+        self.is_degraded.store(is_degraded, Ordering::Relaxed);
     }
 
     /// Whether every participating server is believed to support server ids outside 1 to 254.

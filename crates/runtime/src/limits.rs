@@ -1,4 +1,5 @@
 //! Limits on connections, handshakes, the log and memory.
 
 pub mod admission;
+mod cgroups;
 pub mod memory;

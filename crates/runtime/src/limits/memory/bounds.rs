@@ -10,6 +10,8 @@ use std::{fmt, fs};
 
 use ostler_config::MemoryLimit;
 
+use crate::limits::cgroups::{Cgroup, CgroupVersion};
+
 /// A memory limit and the usage that counts towards it, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryUsage {
@@ -67,18 +69,6 @@ impl fmt::Display for LimitSource {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CgroupVersion {
-    V1,
-    V2,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Cgroup {
-    directory: PathBuf,
-    version: CgroupVersion,
-}
-
 /// All memory limits of this process. Their values may change at run time.
 #[derive(Debug)]
 pub(crate) struct MemoryLimits {
@@ -101,11 +91,7 @@ impl MemoryLimits {
     }
 
     fn find(root: &Path, setting: Option<NonZeroU64>) -> MemoryLimits {
-        let read = |file: &str| fs::read_to_string(root.join(file)).unwrap_or_default();
-        let own = read("proc/self/cgroup");
-        let mounts = read("proc/self/mountinfo");
-        let groups = mounts.lines().filter_map(Mount::read).flat_map(|mount| mount.groups(root, &own));
-        MemoryLimits { root: root.to_owned(), setting, groups: groups.collect() }
+        MemoryLimits { root: root.to_owned(), setting, groups: Cgroup::find(root, "memory") }
     }
 
     /// Returns the limit that will be reached first, or `None` if none can be read.
@@ -141,50 +127,6 @@ impl MemoryLimits {
 /// from growing.
 fn uses_majority(own: u64, limit: u64) -> bool {
     own > limit / 2
-}
-
-/// A `mountinfo` line for a cgroup hierarchy that can limit memory.
-struct Mount<'a> {
-    /// The cgroup at the mount point.
-    top: &'a str,
-    point: &'a str,
-    version: CgroupVersion,
-}
-
-impl Mount<'_> {
-    fn read(line: &str) -> Option<Mount<'_>> {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let mut fields = mount.split(' ').skip(3);
-        let (top, point) = (fields.next()?, fields.next()?);
-        let mut fields = file_system.split(' ');
-        let (kind, _, options) = (fields.next()?, fields.next()?, fields.next()?);
-        let version = match kind {
-            "cgroup2" => CgroupVersion::V2,
-            "cgroup" if options.split(',').any(|option| option == "memory") => CgroupVersion::V1,
-            _ => return None,
-        };
-        Some(Mount { top, point, version })
-    }
-
-    /// Returns the process's cgroup in this hierarchy and its ancestors. `own` is the content of `/proc/self/cgroup`.
-    fn groups(&self, root: &Path, own: &str) -> Vec<Cgroup> {
-        let of_line = |line: &str| {
-            let mut fields = line.splitn(3, ':').skip(1);
-            let (controllers, path) = (fields.next()?, fields.next()?);
-            let is_here = match self.version {
-                CgroupVersion::V1 => controllers.split(',').any(|controller| controller == "memory"),
-                CgroupVersion::V2 => controllers.is_empty(),
-            };
-            is_here.then(|| path.to_owned())
-        };
-        let point = root.join(self.point.trim_start_matches('/'));
-        let path = own.lines().find_map(of_line).unwrap_or_default();
-        // In a container, the mount point may be the container's own cgroup while the path is the host's.
-        let below = Path::new(&path).strip_prefix(self.top).unwrap_or(Path::new(""));
-        let below = if point.join(below).is_dir() { below } else { Path::new("") };
-        let group = |path: &Path| Cgroup { directory: point.join(path), version: self.version };
-        below.ancestors().map(group).collect()
-    }
 }
 
 impl Cgroup {

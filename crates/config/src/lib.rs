@@ -37,9 +37,9 @@ pub use model::{
     AUDIT_FILE_LEAST, AdminConfig, AdminTls, AuditConfig, AuditFormat, AuthConfig, BackupConfig,
     ChangeHistoryConfig, CleanerConfig, ClientTls, ConnectionThrottle, DataConfig, DigestAlgorithm,
     DigestAuth, ElectionTiming, EnsembleConfig, ExpiryConfig, HiddenPassword, ListenConfig, Loaded,
-    MemoryLimit, MetricsConfig, NameCheck, NameChecks, PrometheusEndpoint, QuorumLogins, QuorumSecurity,
-    RecordsConfig, RequestLimits, SaslConfig, ServerConfig, SessionConfig, SessionTimeouts, SuperDigest,
-    TreeRules,
+    MemoryLimit, MetricsConfig, NameCheck, NameChecks, PlacementConfig, PrometheusEndpoint, QuorumLogins,
+    QuorumSecurity, RecordsConfig, RequestLimits, SaslConfig, ServerConfig, SessionConfig, SessionTimeouts,
+    SuperDigest, TreeRules,
 };
 pub use ostler_platform::address::ListenAddress;
 pub use ostler_types::ServerId;
@@ -48,7 +48,7 @@ pub use problem::{ConfigError, Note, Problem};
 pub use reader::ReadFile;
 pub use summary::settings as shown;
 pub use table::{Class, Setting, find, sections};
-pub use word::{Effect, TELNET_CLOSE, Whitelist, Word};
+pub use word::{Effect, LeaderWord, TELNET_CLOSE, Whitelist, Word};
 pub use zookeeper_settings::{Difference, Release, ZooKeeperSettings};
 
 use std::fs::File;

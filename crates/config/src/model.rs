@@ -70,8 +70,9 @@ pub struct ServerConfig {
     /// `readonlymode.enabled`: without a quorum, serve read-only sessions to clients that allow it. A standalone server
     /// never becomes read-only.
     pub read_only_mode: bool,
-    /// `ostler.availabilityZone`: this server's zone, reported to ClickHouse Keeper clients.
+    /// `ostler.availabilityZone`: this server's zone.
     pub availability_zone: Option<String>,
+    pub placement: PlacementConfig,
     /// `reconfigEnabled`: whether `reconfig` may change the membership and write it back to the configuration files.
     /// Otherwise it fails with RECONFIGDISABLED.
     pub reconfig_enabled: bool,
@@ -90,6 +91,20 @@ pub struct ServerConfig {
     /// `ostler.test.peerVersions`: restricts the supported versions of the peer protocol, for upgrade tests. `None` is
     /// all versions.
     pub peer_versions: Option<RangeInclusive<u16>>,
+}
+
+/// The placement of the leader, and the health that it depends on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PlacementConfig {
+    /// `ostler.leaderPriority`.
+    pub priority: u32,
+    /// `ostler.avoidBadLeader`.
+    pub avoids_bad_leader: bool,
+    /// `ostler.slowRequestTime`.
+    pub slow_request: Duration,
+    /// Those that `4lw.commands.whitelist` names.
+    pub words: Vec<crate::LeaderWord>,
 }
 
 impl ServerConfig {

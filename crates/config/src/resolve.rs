@@ -23,7 +23,7 @@ use ostler_values::size;
 pub(crate) use self::ensemble::ResolveContext;
 use crate::model::*;
 use crate::reader::{Reader, common_mistakes, printable};
-use crate::{ListenAddress, Whitelist, Word};
+use crate::{LeaderWord, ListenAddress, Whitelist, Word};
 
 pub(crate) const INT: RangeInclusive<i64> = i32::MIN as i64..=i32::MAX as i64;
 const POSITIVE: RangeInclusive<i64> = 1..=i32::MAX as i64;
@@ -63,7 +63,13 @@ pub(crate) fn resolve(reader: &mut Reader, context: &ResolveContext<'_>) -> Opti
     let metrics = metrics(reader);
     let audit = audit::resolve(reader, data.as_ref().map(|data| &*data.data_dir));
     let backup = backup::resolve(reader, data.as_ref().map(|data| &*data.data_dir));
-    let words = whitelist(reader, read_only_mode);
+    let (words, leader_words) = whitelist(reader, read_only_mode);
+    let placement = crate::PlacementConfig {
+        priority: reader.number("ostler.leaderPriority", NOT_NEGATIVE) as u32,
+        avoids_bad_leader: reader.switch("ostler.avoidBadLeader"),
+        slow_request: millis(reader.number("ostler.slowRequestTime", 10..=3_600_000)),
+        words: leader_words,
+    };
     let elections = elections(reader);
     let availability_zone = reader.text("ostler.availabilityZone").filter(|zone| !zone.is_empty());
     let snapshot_rate = reader.number("ostler.snapshotBytesPerSecond", 0..=i64::MAX).unsigned_abs();
@@ -100,6 +106,7 @@ pub(crate) fn resolve(reader: &mut Reader, context: &ResolveContext<'_>) -> Opti
         words,
         read_only_mode,
         availability_zone,
+        placement,
         reconfig_enabled,
         standalone_enabled,
         ensemble,
@@ -604,17 +611,19 @@ fn metrics(reader: &mut Reader) -> Option<MetricsConfig> {
 
 /// Returns the configured words plus those that `FourLetterCommands.isEnabled` always adds for ZooKeeper's own scripts
 /// and servers: `srvr`, and `isro` in read-only mode.
-fn whitelist(reader: &mut Reader, read_only_mode: bool) -> Whitelist {
+fn whitelist(reader: &mut Reader, read_only_mode: bool) -> (Whitelist, Vec<LeaderWord>) {
     let name = "4lw.commands.whitelist";
     let mut words = vec![Word::Srvr];
     words.extend(read_only_mode.then_some(Word::Isro));
     let list = reader.text(name).unwrap_or_default();
+    let items = || list.split(',').map(str::trim).filter(|item| !item.is_empty());
+    let leader_words = items().filter_map(|item| LeaderWord::from_bytes(item.as_bytes())).collect();
     let mut others = Vec::new();
-    for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+    for item in items().filter(|item| LeaderWord::from_bytes(item.as_bytes()).is_none()) {
         let bytes = <[u8; 4]>::try_from(item.as_bytes()).ok();
         match bytes.and_then(Word::from_bytes) {
             Some(word) => words.push(word),
-            None if item == "*" => return Whitelist::all(),
+            None if item == "*" => return (Whitelist::all(), leader_words),
             None => others.push(format!("`{}`", printable(item))),
         }
     }
@@ -623,7 +632,7 @@ fn whitelist(reader: &mut Reader, read_only_mode: bool) -> Whitelist {
         [one] => reader.note(name, format!("{name}: {one} is not a four-letter word")),
         _ => reader.note(name, format!("{name}: {} are not four-letter words", others.join(", "))),
     }
-    words.into_iter().collect()
+    (words.into_iter().collect(), leader_words)
 }
 
 /// Converts a limit; 0 or less means no limit.

@@ -43,6 +43,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
         words,
         read_only_mode,
         availability_zone,
+        placement: crate::PlacementConfig { priority, avoids_bad_leader, slow_request, words: leader_words },
         reconfig_enabled,
         standalone_enabled,
         ensemble,
@@ -71,9 +72,14 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
     all.extend(backup_settings(backup.as_ref()));
     all.extend(metrics_settings(metrics));
     all.extend(admin_settings(admin.as_ref()));
-    all.push(("4lw.commands.whitelist", json!(words.to_string())));
+    let words =
+        leader_words.iter().fold(words.to_string(), |list, word| format!("{list}, {}", word.as_str()));
+    all.push(("4lw.commands.whitelist", json!(words)));
     all.push(("readonlymode.enabled", json!(read_only_mode)));
     all.push(("ostler.availabilityZone", json!(availability_zone)));
+    all.push(("ostler.leaderPriority", json!(priority)));
+    all.push(("ostler.avoidBadLeader", json!(avoids_bad_leader)));
+    all.push(("ostler.slowRequestTime", json!(slow_request.as_millis() as u64)));
     all.push(("reconfigEnabled", json!(reconfig_enabled)));
     all.push(("standaloneEnabled", json!(standalone_enabled)));
     all.extend(ensemble_settings(ensemble.as_ref().filter(|_| !config.is_standalone())));

@@ -74,6 +74,28 @@ words! {
     Wchs = "wchs",
 }
 
+/// ClickHouse Keeper's words that move the leader. They have no login, so only their own names in the whitelist enable them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LeaderWord {
+    /// Make this server the leader.
+    Rqld,
+    /// Give up leadership.
+    Ydld,
+}
+
+impl LeaderWord {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            LeaderWord::Rqld => "rqld",
+            LeaderWord::Ydld => "ydld",
+        }
+    }
+
+    pub fn from_bytes(bytes: &[u8]) -> Option<LeaderWord> {
+        [LeaderWord::Rqld, LeaderWord::Ydld].into_iter().find(|word| word.as_str().as_bytes() == bytes)
+    }
+}
+
 /// Side effects of a word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {

@@ -184,6 +184,7 @@ impl Server {
         let replicator = Replicator::new(ConsensusSettings::new(NodeId(1)), Recovered::default(), &alone)
             .expect("a new log is a valid starting point");
         let settings = CoreSettings {
+            placement: Default::default(),
             replicated: Settings::default(),
             cleaner: CleanerSettings::default(),
             own_members: Default::default(),

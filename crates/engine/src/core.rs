@@ -21,9 +21,11 @@ mod leadership;
 mod leak_check;
 mod log_syncs;
 mod memory;
+mod placement;
 mod prospects;
 mod removal;
 mod scheduling;
+mod service;
 mod session_reports;
 mod silences;
 
@@ -44,6 +46,7 @@ use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 use crate::group_commit::GroupCommit;
 use crate::leader::Leader;
 use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame, RECEIPTS_VERSION};
+use crate::placement::{PlacementSettings, TransferReason};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd, SlowCommands};
 use crate::stalls::StallDetector;
 use crate::{BetweenSteps, EnsembleView, FrontendId, Lease};
@@ -87,6 +90,7 @@ pub struct CoreSettings {
     /// Capacity of the send queue to each other server, in bytes.
     pub queue_bytes: usize,
     pub ensemble: std::sync::Arc<EnsembleView>,
+    pub placement: PlacementSettings,
 }
 
 /// An action that the server must perform. Effects must be performed in order.
@@ -198,6 +202,12 @@ pub enum CoreNotice {
         /// Duration of the stall in milliseconds.
         for_ms: Millis,
     },
+    /// This server has transferred leadership to `to`, which leads in `term`.
+    Transferred {
+        to: ServerId,
+        term: Term,
+        reason: TransferReason,
+    },
     /// A membership entry was applied. Holds the new voters and learners.
     Nodes(Nodes),
 }
@@ -286,6 +296,7 @@ struct Link {
     /// The node's match index at its last failed snapshot fetch, and the number of failures at that index.
     failed_fetches: (LogIndex, u64),
     sync: log_syncs::LogSync,
+    service: service::PeerService,
 }
 
 /// The consensus state machine of one server. See the module documentation.
@@ -340,6 +351,8 @@ pub struct Core {
     reconfiguring: leadership::ReconfigProgress,
     edited_lines: edited_lines::EditedLines,
     prospects: prospects::Prospects,
+    service: service::Measurements,
+    placement: placement::Placement,
     /// Whether the leader's own tasks must run in this iteration.
     has_leader_work: bool,
     applied: LogIndex,
@@ -402,6 +415,8 @@ impl Core {
             reconfiguring: leadership::ReconfigProgress::default(),
             edited_lines: Default::default(),
             prospects: Default::default(),
+            service: Default::default(),
+            placement: Default::default(),
             has_leader_work: false,
             applied: LogIndex(0),
             committed: VecDeque::new(),
@@ -413,6 +428,7 @@ impl Core {
         core.applied = core.replica.state().read().applied_index();
         core.note_membership();
         core.measure_state();
+        core.publish_service(now);
         if core.replicator.is_alone() {
             core.replicator.campaign();
         }
@@ -450,6 +466,7 @@ impl Core {
         self.announce_detached(now);
         self.share_load(now);
         self.forget_added_prospects();
+        self.measure_service(now);
     }
 
     /// Whether nothing waits for the next tick, so that it may be performed as late as just before the next event.
@@ -460,6 +477,7 @@ impl Core {
     /// Marks round `number` and all earlier rounds as durable.
     pub fn persisted(&mut self, number: u64) {
         let durable = self.rounds.persisted(number);
+        self.service.persisted();
         self.finish_install(durable);
         self.replicator.persisted(durable);
     }
@@ -467,6 +485,8 @@ impl Core {
     /// Handles a new link to `node`, which belongs to `server`. `version` is the negotiated peer protocol version.
     pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: MonoTime) {
         let failed_fetches = (LogIndex(0), 0);
+        let service = service::PeerService::new(self.links.remove(&node), now);
+        self.service.report_soon();
         self.links.insert(
             node,
             Link {
@@ -478,6 +498,7 @@ impl Core {
                 was_up: now,
                 failed_fetches,
                 sync: Default::default(),
+                service,
             },
         );
         self.compare_software();
@@ -623,6 +644,7 @@ impl Core {
             PeerFrame::Detached { applied, sessions } => self.handle_detached(applied, &sessions, now),
             PeerFrame::EditedLines(lines) => self.edited_lines.record(node, lines, now),
             PeerFrame::Prospective(server) => self.prospective_peer(server, node, now),
+            PeerFrame::Service(frame) => self.handle_service_report(node, *frame, now),
             PeerFrame::Findings(all) => self.handle_findings(all, now),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }
@@ -671,6 +693,7 @@ impl Core {
     ) -> Result<(), CoreError> {
         self.detect_stall(now);
         self.replica.recorder().observe(now, wall_ms);
+        self.observe_disk(now);
         self.campaign_if_due(now);
         self.has_leader_work = true;
         self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);
@@ -696,6 +719,7 @@ impl Core {
             self.perform(output, now);
             self.apply(now, between_steps)?;
         }
+        self.observe_stages(now);
         self.replica.publish_now(&mut self.woken);
         self.replica.free_old_versions(now);
         self.share_findings(now);
@@ -861,6 +885,10 @@ impl Core {
             self.batch.clear();
             (self.schedule, self.applied_commands) = Default::default();
             self.agreement.restart();
+            self.service.leader_changed(now);
+            if let (Some(leader), term) = known {
+                self.finish_transfer(leader, term, now);
+            }
             self.contact.restart();
             // A leader that was only silent for a while has lost nothing.
             if let (Some(leader), term) = known
@@ -944,6 +972,7 @@ impl Core {
             .collect();
         if needs_disk || (!then_send.is_empty() && !self.rounds.are_durable()) {
             self.rounds.sent(number, self.replicator.last().0, now);
+            self.service.submitted(&append, now);
             let entries = append;
             let persist = Persist { number, install, entries, hard_state, must_sync, then_send };
             self.effects.push(CoreEffect::Persist(persist));
@@ -1008,6 +1037,7 @@ impl Core {
         }
         let Some((term, index)) = last else { return Ok(()) };
         self.applied = index;
+        self.service.applied();
         self.clock.applied(&self.replica.state().read(), self.replicator.is_leader(), now);
         self.replicator.applied(index);
         if self.replicator.is_behind() {

@@ -1,8 +1,18 @@
 //! Information about the ensemble that is not part of the replicated state.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ostler_fairness::Sharing;
+use ostler_types::time::Millis;
+use parking_lot::Mutex;
+
+use crate::service::ServiceView;
+
+/// The scheduling delay is a moving average over about this many samples.
+const SCHEDULING_SAMPLES: u64 = 16;
+/// A longer delay is a stall, which must not outweigh the other samples.
+const LONGEST_SCHEDULING_DELAY: Millis = Millis(250);
 
 /// The load and the capabilities of all servers. The core and the frontends of a server must share one instance.
 #[derive(Debug, Default)]
@@ -10,12 +20,34 @@ pub struct EnsembleView {
     sharing: Sharing,
     lacks_any_id: AtomicBool,
     is_degraded: AtomicBool,
+    service: Mutex<Arc<ServiceView>>,
+    scheduling_delay_us: AtomicU64,
 }
 
 impl EnsembleView {
     /// The load of clients and tenants.
     pub fn sharing(&self) -> &Sharing {
         &self.sharing
+    }
+
+    /// Returns the measurements of all members. The core replaces them once a second.
+    pub fn service(&self) -> Arc<ServiceView> {
+        self.service.lock().clone()
+    }
+
+    pub(crate) fn set_service(&self, view: ServiceView) {
+        *self.service.lock() = Arc::new(view);
+    }
+
+    /// Records by how much a sleep of random length was exceeded. Only one thread may call this, about twice a second.
+    pub fn record_scheduling_delay(&self, delay: std::time::Duration) {
+        let sample_us = delay.min(LONGEST_SCHEDULING_DELAY.to_duration()).as_micros() as u64;
+        let sum_us = self.scheduling_delay_us.load(Ordering::Relaxed) * (SCHEDULING_SAMPLES - 1) + sample_us;
+        self.scheduling_delay_us.store(sum_us / SCHEDULING_SAMPLES, Ordering::Relaxed);
+    }
+
+    pub(crate) fn scheduling_delay(&self) -> Millis {
+        Millis(self.scheduling_delay_us.load(Ordering::Relaxed) / 1_000)
     }
 
     /// Whether clients would be served much better by another server.

@@ -97,6 +97,8 @@ pub struct Publication {
 #[derive(Debug, Default)]
 pub struct Inbox {
     waiting: AtomicBool,
+    /// Whether the waiting publications were already there at the last [check](Self::is_unread).
+    is_checked: AtomicBool,
     watching: AtomicBool,
     queue: Mutex<VecDeque<Publication>>,
     /// The frontend takes the state's read lock through this.
@@ -115,6 +117,7 @@ impl Inbox {
     pub(crate) fn take(&self) -> VecDeque<Publication> {
         let mut queue = self.queue.lock();
         self.waiting.store(false, Ordering::Release);
+        self.is_checked.store(false, Ordering::Relaxed);
         std::mem::take(&mut *queue)
     }
 
@@ -126,6 +129,12 @@ impl Inbox {
 
     pub(crate) fn set_watching(&self, watching: bool) {
         self.watching.store(watching, Ordering::Relaxed);
+    }
+
+    /// Whether the publications that were pending at the previous call still are.
+    pub(crate) fn is_unread(&self) -> bool {
+        let _queue = self.queue.lock();
+        self.is_checked.swap(self.is_waiting(), Ordering::Relaxed)
     }
 
     /// Whether publications are pending.

@@ -26,7 +26,9 @@ pub struct Lease {
     election_scale: AtomicU64,
     /// Whether the applied entries count this server among the voters or learners.
     is_node: AtomicBool,
-    is_draining: AtomicBool,
+    /// The reasons for sending the clients to other servers.
+    is_out_of_space: AtomicBool,
+    is_drained: AtomicBool,
 }
 
 /// The state of an established connection's lease.
@@ -60,7 +62,8 @@ impl Lease {
             is_quorum_stopped: AtomicBool::new(false),
             election_scale,
             is_node: AtomicBool::new(true),
-            is_draining: AtomicBool::new(false),
+            is_out_of_space: AtomicBool::new(false),
+            is_drained: AtomicBool::new(false),
         }
     }
 
@@ -153,12 +156,26 @@ impl Lease {
 
     /// Whether the lease is suspended so that clients move to servers that can accept their writes.
     pub fn is_draining(&self) -> bool {
-        self.is_draining.load(Ordering::Relaxed)
+        self.is_out_of_space() || self.is_drained()
+    }
+
+    /// Whether the server is draining because its log cannot grow.
+    pub fn is_out_of_space(&self) -> bool {
+        self.is_out_of_space.load(Ordering::Relaxed)
+    }
+
+    /// Whether the server is draining for maintenance.
+    pub fn is_drained(&self) -> bool {
+        self.is_drained.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_drained(&self, is_drained: bool) {
+        self.is_drained.store(is_drained, Ordering::Relaxed);
     }
 
     /// Returns whether the value changed.
-    pub(crate) fn set_draining(&self, is_draining: bool) -> bool {
-        self.is_draining.swap(is_draining, Ordering::Relaxed) != is_draining
+    pub(crate) fn set_out_of_space(&self, is_out: bool) -> bool {
+        self.is_out_of_space.swap(is_out, Ordering::Relaxed) != is_out
     }
 
     /// Whether the last contact is recent enough for every session.
@@ -271,7 +288,7 @@ mod tests {
         );
         lease.set_quorum_stopped(true);
         assert_eq!(ends(9_000), (2_400, 2_400));
-        lease.set_draining(true);
+        lease.set_out_of_space(true);
         assert_eq!(ends(9_000), (0, 0));
     }
 

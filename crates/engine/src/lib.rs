@@ -34,10 +34,12 @@ mod migration;
 mod operation;
 mod peer;
 mod pending;
+mod placement;
 mod replay;
 mod replica;
 mod reply;
 mod sender_clock;
+mod service;
 mod silence;
 mod stalls;
 mod turnstile;
@@ -71,8 +73,12 @@ pub use peer::{
     EVIDENCE_VERSION, FAIRNESS_VERSION, FRAGMENTS_VERSION, FrameError, LARGE_REMOVALS_VERSION, LINES_VERSION,
     PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk, oldest_version_for,
 };
+pub use placement::{Handicap, HandicapKind, Move, MoveRefusal, Obstacle, PlacementSettings, TransferReason};
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
+pub use service::{
+    Echo, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport, ServiceTimes, ServiceView,
+};
 pub use silence::{DetachedSession, Silences, SilentSession};
 
 /// Identifies a connection uniquely, even after its [`ConnId`] is reused.

@@ -9,6 +9,7 @@ use ostler_types::{LogIndex, ServerId, SessionId, Term};
 
 use crate::command::{CommandBuffer, CommandError, Fields, put_lines};
 use crate::evidence::SessionEvidence;
+use crate::service::ServiceFrame;
 use crate::silence::{DetachedSession, Silences, put_ms};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
@@ -19,6 +20,8 @@ pub const FRAGMENTS_VERSION: u16 = 8;
 pub(crate) const RECEIPTS_VERSION: u16 = 8;
 /// First version with [`Silences`] and [`DetachedSession`], and with reports that are acknowledged without a confirmation round.
 pub(crate) const SILENCES_VERSION: u16 = 8;
+/// First version with service reports.
+pub(crate) const SERVICE_VERSION: u16 = 8;
 /// First version with edited `server.N` lines and their feature level, and with prospective members.
 pub const LINES_VERSION: u16 = 8;
 /// First version in which reports carry the sender's clock.
@@ -93,6 +96,7 @@ mod kind {
     pub(super) const DETACHED: u8 = 17;
     pub(super) const EDITED_LINES: u8 = 18;
     pub(super) const PROSPECTIVE: u8 = 19;
+    pub(super) const SERVICE: u8 = 20;
 }
 
 /// One frame between two cores.
@@ -170,6 +174,8 @@ pub enum PeerFrame {
     EditedLines(ServerLines),
     /// The sender has never been a member, and asks to serve as a learner until it is added. Since version 8.
     Prospective(ServerId),
+    /// The sender's measurements of its service. Since version 8.
+    Service(Box<ServiceFrame>),
 }
 
 /// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
@@ -321,6 +327,10 @@ impl PeerFrame {
                 out.put_u8(kind::PROSPECTIVE);
                 out.put_i64(server.get());
             }
+            PeerFrame::Service(frame) => {
+                out.put_u8(kind::SERVICE);
+                frame.put(&mut out);
+            }
             PeerFrame::Waits(waits) => {
                 out.put_u8(kind::WAITS);
                 for (session, waited) in waits {
@@ -422,6 +432,9 @@ impl PeerFrame {
             kind::PROSPECTIVE => PeerFrame::Prospective(
                 ServerId::new(bytes.try_get_i64().map_err(cut)?).ok_or(FrameError::Malformed("server"))?,
             ),
+            kind::SERVICE => PeerFrame::Service(Box::new(
+                ServiceFrame::read(&mut bytes).ok_or(FrameError::Malformed("service report"))?,
+            )),
             kind::USAGE => PeerFrame::Usage(read_all(&mut bytes, UsageReport::read)?),
             kind::WATCHED => PeerFrame::Watched(read_all(&mut bytes, WatchedPath::read)?),
             kind::WAITS => PeerFrame::Waits(read_all(&mut bytes, |bytes| {
@@ -450,7 +463,7 @@ mod tests {
     use ostler_fairness::{Class, TenantUse, Ticket};
     use ostler_tree::Command;
     use ostler_types::member::ServerSpec;
-    use ostler_types::{ErrorCode, Generation, Sequence, Slot, WriteId};
+    use ostler_types::{ErrorCode, Generation, NodeId, Sequence, Slot, WriteId};
 
     fn frames() -> Vec<PeerFrame> {
         let mut commands = CommandBuffer::default();
@@ -481,6 +494,21 @@ mod tests {
             PeerFrame::Memory { is_short: true },
             PeerFrame::EditedLines([(7.into(), ServerSpec::parse("a:1:2;3").unwrap())].into()),
             PeerFrame::Prospective(4.into()),
+            PeerFrame::Service(Box::new(ServiceFrame {
+                clock: MonoTime(5),
+                echoes: vec![crate::Echo { node: NodeId(2), clock: MonoTime(3), held: Millis(4) }],
+                report: crate::ServiceReport {
+                    priority: 6,
+                    zone: "é".into(),
+                    is_drained: true,
+                    times: crate::ServiceTimes { disk: Millis(7), ..Default::default() },
+                    round_trips: vec![(
+                        NodeId(2),
+                        crate::RoundTrip { shortest: Millis(8), ..Default::default() },
+                    )],
+                    ..Default::default()
+                },
+            })),
             PeerFrame::Disk { is_full: true },
             PeerFrame::Forward { term: Term(3), commands: commands.repeat(3).into(), tickets },
             PeerFrame::Usage(vec![UsageReport { tenant: 9, used, is_limited: true }]),
@@ -529,6 +557,7 @@ mod tests {
                             Ok(PeerFrame::Report(_)
                                 | PeerFrame::Forward { .. }
                                 | PeerFrame::Usage(_)
+                                | PeerFrame::Service(_)
                                 | PeerFrame::Silences(_)
                                 | PeerFrame::Detached { .. }
                                 | PeerFrame::Watched(_)

@@ -58,7 +58,7 @@ struct Chunk {
 }
 
 /// The serial number and index of a chunk. The chunk may be gone, because an earlier leader had accepted it.
-type ChunkRef = (u64, usize);
+pub(crate) type ChunkRef = (u64, usize);
 
 /// The queue of pending commands. See the module documentation.
 #[derive(Debug, Default)]
@@ -74,6 +74,7 @@ pub(crate) struct Pending {
     /// The chunk that has left `delayed` and waits for space. Only urgent chunks enter the main part before it.
     due: Option<ChunkRef>,
     serial: u64,
+    newest: ChunkRef,
     /// Total size of the forwarded chunks in bytes, by [`Part`].
     forwarded_bytes: [usize; 2],
     bytes: usize,
@@ -114,7 +115,8 @@ impl Pending {
         if *last != index {
             self.chunks[std::mem::replace(last, index)].next = Some(index);
         }
-        self.queue((serial, index));
+        self.newest = (serial, index);
+        self.queue(self.newest);
     }
 
     fn queue(&mut self, chunk: ChunkRef) {
@@ -194,6 +196,14 @@ impl Pending {
             at = chunk.forwarded_in.and(chunk.next)?;
         }
         None
+    }
+
+    pub(crate) fn newest(&self) -> ChunkRef {
+        self.newest
+    }
+
+    pub(crate) fn contains(&self, (serial, index): ChunkRef) -> bool {
+        self.chunks.get(index).is_some_and(|chunk| chunk.serial == serial)
     }
 
     pub(crate) fn has_new(&self) -> bool {

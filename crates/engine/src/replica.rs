@@ -480,6 +480,15 @@ impl Replica {
         self.pending.next_to_forward(window_bytes)
     }
 
+    pub(crate) fn pending_commands(&self) -> &Pending {
+        &self.pending
+    }
+
+    /// Whether any frontend has not taken the results that were waiting for it at the previous call.
+    pub(crate) fn has_unread_results(&self) -> bool {
+        self.inboxes.iter().filter(|inbox| inbox.is_unread()).count() > 0
+    }
+
     pub(crate) fn has_new_commands(&self) -> bool {
         self.pending.has_new()
     }

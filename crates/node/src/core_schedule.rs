@@ -139,6 +139,7 @@ mod tests {
         };
         let replica = Replica::new(settings, Arc::new(State::new().into()), vec![Arc::default()]);
         let settings = CoreSettings {
+            placement: Default::default(),
             replicated: Default::default(),
             cleaner: Default::default(),
             expiry: Default::default(),

@@ -17,6 +17,7 @@
 mod append_queue;
 mod bootstrap;
 mod core_schedule;
+mod drained;
 mod files;
 mod initial_state;
 mod log_reads;

@@ -32,18 +32,13 @@ impl DataPaths {
     /// # Errors
     /// Fails on an I/O error.
     pub fn is_prospective(&self) -> Result<bool, DataError> {
-        Ok(files::read(&*self.disk, &self.data_dir.join(PROSPECTIVE_FILE))?.is_some())
+        self.has_marker(PROSPECTIVE_FILE)
     }
 
     /// # Errors
     /// Fails on an I/O error.
     pub fn set_prospective(&self, is_prospective: bool) -> Result<(), DataError> {
-        let file = self.data_dir.join(PROSPECTIVE_FILE);
-        Ok(if is_prospective {
-            files::write(&*self.disk, &file, "")
-        } else {
-            files::remove(&*self.disk, &file)
-        }?)
+        self.set_marker(PROSPECTIVE_FILE, is_prospective)
     }
 }
 

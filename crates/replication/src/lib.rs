@@ -539,6 +539,11 @@ impl Replicator {
         LogIndex(self.node.raft.raft_log.committed)
     }
 
+    /// Last entry of the log.
+    pub fn last_index(&self) -> LogIndex {
+        LogIndex(self.node.raft.raft_log.last_index())
+    }
+
     /// Last entry of the log and its term.
     pub fn last(&self) -> (LogIndex, Term) {
         let log = &self.node.raft.raft_log;

@@ -4,14 +4,25 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ostler_diagnosis::events::{Burst, BurstKind};
-use ostler_types::ServerId;
+use ostler_engine::TransferReason;
+use ostler_types::{ServerId, Term};
 use parking_lot::Mutex;
+
+/// A completed transfer of leadership from this server.
+#[derive(Clone, Copy, Debug)]
+pub struct Transfer {
+    pub to: ServerId,
+    pub term: Term,
+    pub reason: TransferReason,
+    pub at_ms: i64,
+}
 
 #[derive(Debug, Default)]
 pub struct Faults {
     /// At most one of each kind.
     bursts: Mutex<Vec<Burst>>,
     refusing: Mutex<BTreeSet<ServerId>>,
+    transfers: Mutex<Vec<Transfer>>,
     lines: Mutex<Option<String>>,
 }
 
@@ -29,6 +40,15 @@ impl Faults {
     /// Returns the faults since the last call.
     pub fn take(&self) -> Vec<Burst> {
         std::mem::take(&mut self.bursts.lock())
+    }
+
+    pub(crate) fn transferred(&self, transfer: Transfer) {
+        self.transfers.lock().push(transfer);
+    }
+
+    /// Returns the transfers since the last call.
+    pub fn take_transfers(&self) -> Vec<Transfer> {
+        std::mem::take(&mut self.transfers.lock())
     }
 
     /// Records whether a peer has refused a connection since its last link.

@@ -7,13 +7,14 @@ use std::sync::mpsc::{Sender, SyncSender};
 
 use mio::Waker;
 use ostler_engine::{
-    ConnToken, ConnectionInfo, FrontendId, FrontendRequests, LoginAnswer, PathStats, SnapshotRead, WatchInfo,
+    ConnToken, ConnectionInfo, FrontendId, FrontendRequests, LoginAnswer, Move, MoveRefusal, PathStats,
+    SnapshotRead, WatchInfo,
 };
 use ostler_peers::PeerEvent;
 use ostler_replication::{LogRead, LogReadOutcome, SnapshotOffer};
 use ostler_tree::State;
 use ostler_types::time::Millis;
-use ostler_types::{AuthId, ErrorCode, LogIndex, SessionId};
+use ostler_types::{AuthId, ErrorCode, LogIndex, ServerId, SessionId};
 use tokio::sync::oneshot;
 
 use crate::limits::admission::ConnectionPermit;
@@ -54,6 +55,10 @@ pub enum CoreEvent {
     ResetProposals,
     /// Transfer leadership if this server is the leader. The reply is sent on completion or timeout.
     HandOver(SyncSender<()>),
+    /// See [`Core::move_leader`](ostler_engine::Core::move_leader).
+    MoveLeader(Option<ServerId>, SyncSender<Result<Move, MoveRefusal>>),
+    /// See [`Core::set_drained`](ostler_engine::Core::set_drained).
+    SetDrained(bool, SyncSender<bool>),
     /// All workers have exited: flush the log and stop.
     Stop,
 }

@@ -143,6 +143,9 @@ pub fn news(news: &CoreNotice) {
             "the disk of dataLogDir is unresponsive or full: transferring leadership to another server. \
              Check the disk"
         ),
+        CoreNotice::Transferred { to, term, reason } => {
+            tracing::info!(to = to.get(), %term, "this server has transferred leadership, because {reason}")
+        }
         CoreNotice::Nodes(membership) => tracing::info!(
             voters = membership.voters.len(),
             learners = membership.learners.len(),
@@ -223,7 +226,7 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
             "a read exceeds the limits for long reads; read fewer znodes at once, or give the server more memory"
         }
         ConnectionEnd::LeaseOver => {
-            "no contact with a quorum for too long, or out of disk space; the client should try another \
+            "no contact with a quorum for too long, out of disk space, or drained; the client should try another \
              server"
         }
         ConnectionEnd::ReadOnlyOver => {

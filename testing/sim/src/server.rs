@@ -440,6 +440,7 @@ impl Server {
         let replica = Replica::new(settings, state.clone(), inboxes);
         let cleaner = CleanerSettings { interval_ms: Millis(CLEANER_MS), ..CleanerSettings::default() };
         let settings = CoreSettings {
+            placement: Default::default(),
             replicated,
             cleaner,
             expiry: self.bounds.expiry.clone(),

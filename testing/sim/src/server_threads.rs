@@ -317,6 +317,7 @@ impl World {
             CoreNotice::ExpiryAlarm(_) => self.rare("alarms of mass expiry"),
             CoreNotice::ClockAlarm(_) => self.rare("clock alarms"),
             CoreNotice::DiskStalled { .. } => self.rare("stuck disks of leaders"),
+            CoreNotice::Transferred { .. } => self.rare("transfers from bad leaders"),
             CoreNotice::Fetching { .. } => self.rare("snapshot fetches"),
         }
     }

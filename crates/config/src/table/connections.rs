@@ -267,7 +267,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "srvr",
         "words",
         "Lists the enabled four-letter words, separated by commas. `srvr` is always enabled, and `*` \
-         enables all.",
+         enables all except `rqld` and `ydld`, which move the leader.",
     ),
     no_effect("jvm.pause.monitor", "false", "true/false", "Logs JVM pauses.", JVM),
     no_effect("jvm.pause.info-threshold.ms", "1000", "ms", "Sets the minimum pause that is logged.", JVM),

@@ -163,7 +163,29 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.availabilityZone",
         "(none)",
         "text",
-        "Sets this server's availability zone. ClickHouse can prefer servers in its own zone.",
+        "Sets this server's availability zone. ClickHouse can prefer servers in its own zone, and `ostler status` \
+         warns if the quorum depends on one [zone](../manual/zones.md).",
+    ),
+    honoured(
+        "ostler.leaderPriority",
+        "1",
+        "number",
+        "Sets this server's [preference as the leader](../manual/operations.md#the-leader). A higher value is \
+         preferred; with 0, the server leads only if no other can.",
+    ),
+    honoured(
+        "ostler.avoidBadLeader",
+        "true",
+        "true/false",
+        "Makes this server give up leadership if it is throttled, far from the other voters or behind a lossy link, \
+         and another server is not.",
+    ),
+    honoured(
+        "ostler.slowRequestTime",
+        "200",
+        "ms",
+        "Sets the duration from which requests and log writes count as [slow](../manual/monitoring.md#health). Raise it \
+         if the servers are far apart.",
     ),
     honoured(
         "ostler.audit.file",

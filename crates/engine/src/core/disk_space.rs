@@ -71,7 +71,7 @@ impl Core {
             _ => SpaceElsewhere::No,
         };
         let is_draining = space.full_alone_since.is_some_and(|since| now >= since + DRAIN_AFTER_MS);
-        self.lease.set_draining(is_draining).then_some(is_draining)
+        self.lease.set_out_of_space(is_draining).then_some(is_draining)
     }
 
     pub fn space_elsewhere(&self) -> SpaceElsewhere {

@@ -1,6 +1,7 @@
-//! Fast elections after the leader's process has exited, and leadership transfers.
+//! Fast elections after the leader's process has exited, or its disk has stalled.
 
 use super::{CoreEffect, CoreError, CoreNotice};
+use crate::placement::TransferReason;
 use ostler_replication::PeerMessage;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Term};
@@ -32,6 +33,10 @@ impl super::Core {
         if let Some(rank) = voters.iter().position(|&node| node == me) {
             // Rotate the order with each term.
             let position = (rank + self.replicator.term().0 as usize) % voters.len();
+            let placement = &self.settings.placement;
+            // A server that would pass leadership on lets the others try first.
+            let position =
+                position + if placement.priority == 0 || placement.is_drained { voters.len() } else { 0 };
             let next = now + position as u64 * self.campaign_stagger();
             self.campaigns = Some(Campaigns { gone: leader, next, left: CAMPAIGNS });
             self.campaign_if_due(now);
@@ -70,8 +75,11 @@ impl super::Core {
         let for_ms = self.rounds.oldest().map_or(Millis::ZERO, |since| now.since(since));
         if (self.backlog_pressure.is_sustained() || self.replicator.is_disk_stuck())
             && self.replicator.is_disk_behind()
-            && self.hand_over()
+            && let Some(node) = self.any_successor(now)
         {
+            if self.replicator.may_propose() {
+                self.transfer(node, TransferReason::Disk, now);
+            }
             self.effects.push(CoreEffect::Notice(CoreNotice::DiskStalled { for_ms }));
         }
     }
@@ -100,25 +108,5 @@ impl super::Core {
         if self.replicator.leader().is_none() {
             self.replicator.campaign();
         }
-    }
-
-    /// Transfers leadership to the voter with the longest log, before shutdown. Returns whether a transfer is in
-    /// progress. Call repeatedly until it returns `false`.
-    pub fn hand_over(&mut self) -> bool {
-        if !self.replicator.is_leader() {
-            return false;
-        }
-        let up = |node| self.links.get(&node).is_some_and(|link| link.up);
-        let best = self
-            .replicator
-            .progress()
-            .into_iter()
-            .filter(|peer| peer.voter && peer.active && up(peer.node))
-            .max_by_key(|peer| (peer.matched, std::cmp::Reverse(peer.node)));
-        let Some(best) = best else { return false };
-        if self.replicator.may_propose() {
-            self.replicator.transfer_leadership(best.node);
-        }
-        true
     }
 }

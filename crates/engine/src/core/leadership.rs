@@ -45,7 +45,7 @@ pub(super) struct ReconfigProgress {
     next_check: MonoTime,
     seen: LogIndex,
     /// Whether the last check found work. If so, the next applied entry triggers another check.
-    is_in_progress: bool,
+    pub(super) is_in_progress: bool,
 }
 
 impl Core {

@@ -47,6 +47,9 @@ impl Core {
             campaigns,
             membership: _,
             reconfiguring: _,
+            // Of constant size.
+            service: _,
+            placement: _,
             // At most one entry for each server.
             edited_lines: _,
             prospects: _,

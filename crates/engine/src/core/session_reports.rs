@@ -266,6 +266,11 @@ impl Core {
                     commit <= self.applied,
                     "invariant 8b: contact counts only once its commit index is applied"
                 );
+                if self.replica.is_registered() {
+                    self.service.quorum.confirmation.record(now.since(at));
+                } else {
+                    self.service.report_soon();
+                }
                 self.lease.renew(at);
             }
             self.pass_barriers(barriers);

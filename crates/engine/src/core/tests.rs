@@ -10,6 +10,7 @@ mod findings;
 mod forwarding;
 mod mass_expiry;
 mod memory;
+mod placement;
 mod programs;
 mod reconfig;
 mod session_reports;
@@ -107,6 +108,7 @@ fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<I
     };
     let replica = Replica::new(settings, state, vec![inbox.clone()]);
     let settings = CoreSettings {
+        placement: Default::default(),
         replicated: Settings::default(),
         cleaner: CleanerSettings::default(),
         expiry: ExpirySettings::default(),

@@ -222,6 +222,7 @@ impl Frontend {
             PeerClosed | SocketError => Finding::Gone,
             BadFrame | ClientAhead | AuthFailed | NotReading | ReadTooLarge => Finding::ClientError,
             Throttled => Finding::Overloaded,
+            LeaseOver if self.settings.lease.is_drained() => Finding::Rebalanced,
             LeaseOver if self.settings.lease.is_draining() => Finding::Overloaded,
             LeaseOver | SnapshotInstalled => Finding::CutOff,
             Shutdown => Finding::Stopped,

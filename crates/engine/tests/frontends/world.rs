@@ -301,6 +301,7 @@ impl World {
         let replicator =
             Replicator::new(ConsensusSettings::new(NodeId(1)), Recovered::default(), &alone).unwrap();
         let settings = CoreSettings {
+            placement: Default::default(),
             replicated: Settings {
                 extended_types_enabled: true,
                 reconfig_enabled: options.is_ensemble,

@@ -31,6 +31,7 @@ use crate::core::server_lines::LinesWatch;
 use crate::disk::log_writer::LogWriterHandle;
 use crate::disk::membership_writer::MembershipWatch;
 use crate::disk::snapshots::SnapshotJob;
+use crate::faults::Transfer;
 use crate::limits::admission::ResourceLimits;
 use crate::messages::{CoreEvent, DownloadEvent, SnapshotRequester, WorkerHandle};
 use crate::session_log;
@@ -331,6 +332,11 @@ impl CoreThread {
                 *self.status.lock() = self.core.status();
             }
             CoreEvent::HandOver(reply) => self.handing_over = Some((now + HAND_OVER_MS, reply)),
+            // The requester may have timed out.
+            CoreEvent::MoveLeader(to, reply) => _ = reply.send(self.core.move_leader(to, now)),
+            CoreEvent::SetDrained(is_drained, reply) => {
+                let _ = reply.send(self.core.set_drained(is_drained, now));
+            }
             CoreEvent::Stop => {
                 self.log.abandon_if_full();
                 return true;
@@ -640,6 +646,9 @@ impl CoreThread {
                 self.count_session_end(end);
             }
             return;
+        }
+        if let CoreNotice::Transferred { to, term, reason } = news {
+            self.resources.faults().transferred(Transfer { to, term, reason, at_ms: clock::wall_ms() });
         }
         if let CoreNotice::PeerDiverged { .. } = &news {
             self.stats.peer_diverged();

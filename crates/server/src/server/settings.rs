@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ostler_config::{ServerConfig, Word};
 use ostler_engine::{
     AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm, ExpirySettings,
-    FrontendSettings, ProxySupport, RecorderSettings, ReplicaSettings,
+    FrontendSettings, PlacementSettings, ProxySupport, RecorderSettings, ReplicaSettings,
 };
 use ostler_peers::SharedSecrets;
 use ostler_runtime::limits::memory::Sizes;
@@ -138,6 +138,19 @@ pub(super) fn core_settings(config: &ServerConfig, shared: &Shared, node_id: Nod
         is_standalone: config.ensemble.is_none(),
         queue_bytes: Sizes::new(config).queue,
         ensemble: shared.ensemble.clone(),
+        placement: PlacementSettings {
+            priority: config.placement.priority,
+            avoids_bad_leader: config.placement.avoids_bad_leader,
+            zone: config.availability_zone.clone(),
+            cpu_limit: ostler_runtime::limits::cpu::cpu_limit(),
+            slow_request: Millis::from_duration(config.placement.slow_request),
+            is_drained: ostler_datadir::recovery::data_paths(&config.data).is_drained().unwrap_or_else(
+                |error| {
+                    tracing::warn!(%error, "cannot tell whether this server was drained; it accepts clients");
+                    false
+                },
+            ),
+        },
     }
 }
 

@@ -206,6 +206,7 @@ impl Server {
             replicator.campaign();
         }
         let settings = CoreSettings {
+            placement: Default::default(),
             replicated: ostler_tree::Settings { enforce_quota: true, ..Default::default() },
             cleaner: Default::default(),
             expiry: Default::default(),

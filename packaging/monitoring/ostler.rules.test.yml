@@ -82,12 +82,13 @@ tests:
       - {series: 'ostler_memory_limit_bytes{instance="well"}', values: "67108864x40"}
       - {series: 'snapshot_error_count{instance="sick"}', values: "0+1x40"}
       - {series: 'snapshot_error_count{instance="well"}', values: "0x30 1x10"}
-      - {series: 'fsynctime_sum{instance="sick"}', values: "0+2000x40"}
-      - {series: 'fsynctime_count{instance="sick"}', values: "0+10x40"}
-      - {series: 'fsynctime_sum{instance="well"}', values: "0+900x40"}
-      - {series: 'fsynctime_count{instance="well"}', values: "0+10x40"}
-      - {series: 'updatelatency{instance="sick", quantile="0.99"}', values: "2000x40"}
-      - {series: 'updatelatency{instance="well", quantile="0.99"}', values: "900x40"}
+      - {series: 'ostler_slow_disk{instance="sick"}', values: "1x40"}
+      - {series: 'ostler_slow_disk{instance="well"}', values: "2x10 0x30"}
+      - {series: 'ostler_slow_requests{instance="sick", key="disk"}', values: "2x40"}
+      - {series: 'ostler_slow_requests{instance="sick", key="queue"}', values: "0x40"}
+      - {series: 'ostler_slow_requests{instance="well", key="disk"}', values: "0x40"}
+      - {series: 'ostler_drained{instance="sick"}', values: "1x40"}
+      - {series: 'ostler_drained{instance="well"}', values: "0x20 1x20"}
       - {series: 'connection_rejected{instance="sick"}', values: "0+1x40"}
       - {series: 'connection_rejected{instance="well"}', values: "7x40"}
       - {series: 'open_file_descriptor_count{instance="sick"}', values: "950x40"}
@@ -137,6 +138,8 @@ tests:
           - {labels: '{alertname="OstlerSlowWrites", instance="sick"}', value: 1}
           - {labels: '{alertname="OstlerSnapshotsFail", instance="sick"}', value: 1}
           - {labels: '{alertname="OstlerStateDiffers", instance="sick"}', value: 1}
+          - {labels: '{alertname="OstlerStillDrained", instance="sick"}', value: 1}
+          - {labels: '{alertname="OstlerVerySlowWrites", instance="sick"}', value: 1}
           - {labels: '{alertname="OstlerWritesRefused", instance="sick"}', value: 1}
       - expr: count by (alertname, job) (ALERTS{alertstate="firing", job!=""})
         eval_time: 30m

@@ -89,11 +89,11 @@ groups:
           summary: "{{ $labels.instance }} cannot write snapshots, so that its log grows without end."
           action: '"ostler status" names the cause, which most often is a full disk of dataDir.'
       - alert: OstlerDiskSlow
-        expr: rate(fsynctime_sum[5m]) / rate(fsynctime_count[5m]) > 100
-        for: 5m
+        expr: ostler_slow_disk > 0
+        for: 2m
         labels: {severity: warning}
         annotations:
-          summary: A write to the log of {{ $labels.instance }} takes {{ $value | humanize }} ms on average.
+          summary: The log's disk of {{ $labels.instance }} is slow or not responding.
           action: Give dataLogDir a disk of its own, or find out what else keeps this one busy.
       - alert: OstlerDataSetAside
         expr: time() - ostler_data_set_aside_timestamp_seconds < 86400
@@ -135,12 +135,26 @@ groups:
 
       # Clients.
       - alert: OstlerSlowWrites
-        expr: updatelatency{quantile="0.99"} > 1000
-        for: 10m
+        expr: max without (key) (ostler_slow_requests) > 0
+        for: 2m
         labels: {severity: warning}
         annotations:
-          summary: One of a hundred writes at {{ $labels.instance }} takes {{ $value | humanize }} ms or longer.
-          action: Compare fsynctime and ostler_peer_lag of the servers, then look at "ostler top" for the busiest paths.
+          summary: Requests at {{ $labels.instance }} take longer than ostler.slowRequestTime.
+          action: '"ostler status" names the slowest stage and its server.'
+      - alert: OstlerVerySlowWrites
+        expr: max without (key) (ostler_slow_requests) > 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: Requests at {{ $labels.instance }} take five times ostler.slowRequestTime, or hang.
+          action: '"ostler status" names the slowest stage and its server.'
+      - alert: OstlerStillDrained
+        expr: ostler_drained == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is drained."
+          action: Run "ostler undrain" when the maintenance is over.
       - alert: OstlerConnectionsRefused
         expr: increase(connection_rejected[5m]) > 0
         for: 5m

@@ -5,6 +5,7 @@ pub mod handle;
 pub mod http;
 pub mod metrics;
 pub mod not_serving;
+mod placement;
 mod quorum_contact;
 pub mod reports;
 pub mod state_reader;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, Sender};
 
-use ostler_config::{Effect, Word};
+use ostler_config::{Effect, LeaderWord, Word};
 use ostler_engine::{Modes, WatchInfo};
 use ostler_runtime::messages::{FourLetterRequest, WorkerMessage};
 use ostler_types::SessionId;
@@ -20,11 +20,11 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// Answers requests until all workers have exited. `dump` waits for the end of a long command, which must not delay the
-    /// words that probes use, so it is passed on to [`run_dumps`](Self::run_dumps).
+    /// Answers requests until all workers have exited. `dump`, `rqld` and `ydld` may wait for seconds, which must not delay the
+    /// words that probes use, so they are passed on to [`run_dumps`](Self::run_dumps).
     pub fn run(&self, questions: &Receiver<FourLetterRequest>, dumps: &Sender<FourLetterRequest>) {
         for question in questions {
-            if word_of(&question.bytes) == Some(Word::Dump) {
+            if word_of(&question.bytes) == Some(Word::Dump) || self.leader_word(&question.bytes).is_some() {
                 // Sending fails only during shutdown.
                 let _ = dumps.send(question);
             } else {
@@ -43,7 +43,47 @@ impl Reporter {
         worker.send(WorkerMessage::Answer(question.connection, self.answer(&question.bytes)));
     }
 
+    /// Returns the word if it moves the leader and is enabled.
+    fn leader_word(&self, bytes: &[u8]) -> Option<LeaderWord> {
+        LeaderWord::from_bytes(bytes.get(..4)?)
+            .filter(|word| self.server.config.placement.words.contains(word))
+    }
+
+    /// The first lines of the responses are ClickHouse Keeper's.
+    fn move_leader(&self, word: LeaderWord) -> String {
+        let server = &*self.server;
+        if server.metrics.mode().is_none() {
+            return four_letter::NOT_SERVING.to_owned();
+        }
+        tracing::info!("a client has sent {}", word.as_str());
+        let (request, outcome) = match word {
+            LeaderWord::Rqld => {
+                ("leadership request", server.move_leader(Some(server.server_id())).map(drop))
+            }
+            LeaderWord::Ydld if server.metrics.status().is_leader => {
+                ("yield leadership request", server.move_leader(None).map(drop))
+            }
+            LeaderWord::Ydld => ("yield leadership request", Ok(())),
+        };
+        match outcome {
+            Ok(()) => format!("Sent {request} to leader."),
+            Err(refusal) => {
+                format!("Failed to send {request} to leader.\n{} {}\n", refusal.message, refusal.remedy)
+            }
+        }
+    }
+
     fn answer(&self, bytes: &[u8]) -> Vec<u8> {
+        if let Some(word) = bytes.get(..4).and_then(LeaderWord::from_bytes) {
+            let refusal = || {
+                format!(
+                    "{} is not executed because it is not in the whitelist.\nIt needs no login, so `*` does not enable it. \
+                     Name it in 4lw.commands.whitelist, or use `ostler leader move`.\n",
+                    word.as_str()
+                )
+            };
+            return self.leader_word(bytes).map_or_else(refusal, |word| self.move_leader(word)).into_bytes();
+        }
         let Some(word) = word_of(bytes) else {
             // Not a word: ZooKeeper reads the bytes as a length and closes the connection.
             return Vec::new();
@@ -73,7 +113,10 @@ impl Reporter {
                     let lines = server.metrics.lines_notice().map(|notice| format!(". Also, {notice}"));
                     four_letter::not_serving_because(missing.reason() + &lines.unwrap_or_default())
                 }
-                None => four_letter::not_serving(trouble),
+                None => match server.metrics.blocking_disks().filter(|_| word == Word::Srvr) {
+                    Some(reason) => four_letter::not_serving_because(reason),
+                    None => four_letter::not_serving(trouble),
+                },
             };
         }
         match word {

@@ -17,6 +17,8 @@ export const KINDS = {
   server_down: "Server down",
   server_started: "Server started",
   leader_elected: "Leader elected",
+  leader_transferred: "Leader transferred",
+  slow_service: "Slow service",
   stall: "Stall",
   slow_fsync: "Slow fsync",
   memory_alarm: "Memory alarm",

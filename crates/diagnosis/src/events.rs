@@ -16,6 +16,7 @@ mod observation;
 mod observer;
 mod outages;
 mod recovery;
+mod service;
 mod slowed;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ use self::observation::{Fact, Observation};
 pub use self::observer::{Member, Observer, Reading};
 use self::outages::Evidence;
 pub use self::recovery::{Client, Ephemeral, Listing, Recovery, RecoveryState, ZnodeRecovery};
+pub use self::service::Slowdown;
 use crate::format::{counted, seconds, server_list};
 
 /// The kind of an [`Event`].
@@ -54,6 +56,9 @@ pub enum Kind {
     ConnectionsRefused,
     SessionsLost,
     ClientSlowed,
+    /// Slow requests or a slow disk, for as long as they last.
+    SlowService,
+    LeaderTransferred,
 }
 
 /// The severity of an [`Event`].
@@ -100,6 +105,12 @@ struct Span {
 impl Span {
     fn middle_ms(self) -> i64 {
         self.from_ms.midpoint(self.until_ms)
+    }
+
+    /// Adds a period that began later.
+    fn extend(&mut self, later: Span) {
+        self.until_ms = self.until_ms.max(later.until_ms);
+        self.is_ongoing |= later.is_ongoing;
     }
 
     fn length(self) -> String {
@@ -154,15 +165,23 @@ impl Event {
 /// Returns the events of a journal, newest first. `now_ms` decides only which events are ongoing.
 pub fn timeline(journal: &Journal, now_ms: i64) -> Vec<Event> {
     let evidence = Evidence::new(journal, now_ms);
-    let mut events = evidence.outages();
+    let slow_disks = service::slow_disks(journal, &evidence);
+    let mut events = evidence.outages(&slow_disks);
     events.extend(evidence.runs.values().flat_map(|runs| starts(runs)));
     events.extend(shared_events(journal));
     events.extend(journal.observations().filter_map(|observation| match &observation.fact {
         Fact::Alarm(alarm) => Some(alarm_event(observation, alarm, evidence.span(observation))),
-        Fact::Burst(burst) => Some(burst_event(observation, burst, evidence.span(observation))),
+        Fact::Burst(burst) => {
+            let continues = |&(server, since_ms): &(i64, i64)| {
+                server == observation.server && since_ms <= observation.until_ms
+            };
+            let is_ongoing = burst.kind == BurstKind::SlowFsync && slow_disks.iter().any(continues);
+            Some(burst_event(observation, burst, Span { is_ongoing, ..evidence.span(observation) }))
+        }
         _ => None,
     }));
     events.extend(slowed::events(journal, &evidence));
+    events.extend(service::events(journal, &evidence));
     events.extend(journal.losses().map(loss_event));
     events.sort_by(|one, other| (other.at_ms, &other.id).cmp(&(one.at_ms, &one.id)));
     events

@@ -16,6 +16,9 @@ const NO_QUORUM: &str = "it has no quorum";
 pub const WRITES_REFUSED: &str = "writes are refused";
 /// Prefix of [`Notes::trouble`] when the server refuses only writes that add data.
 pub const GROWTH_REFUSED: &str = "creates are refused";
+/// Prefixes of a note about slow requests. Its figures follow in parentheses.
+pub(crate) const SLOW_REQUESTS: &str = "requests are slow";
+pub(crate) const VERY_SLOW_REQUESTS: &str = "requests are very slow";
 /// Substring that identifies a note from [`about_to_expire`].
 const ABOUT_TO_EXPIRE: &str = "about to expire";
 /// Substring that identifies a note from [`lost`].
@@ -253,7 +256,8 @@ impl Server {
 }
 
 fn level(note: &str) -> Level {
-    if refusal(note).is_some() || note.contains(ABOUT_TO_EXPIRE) { Level::Critical } else { Level::Warning }
+    let is_severe = note.starts_with(VERY_SLOW_REQUESTS) || note.contains(ABOUT_TO_EXPIRE);
+    if refusal(note).is_some() || is_severe { Level::Critical } else { Level::Warning }
 }
 
 /// Returns the prefix of a note about refused writes.
@@ -267,7 +271,7 @@ fn split_remedy(note: &str) -> (&str, String) {
 }
 
 /// Capitalizes a clause, unless it starts with an address, and ends it with a full stop.
-fn sentence(clause: &str) -> String {
+pub(crate) fn sentence(clause: &str) -> String {
     let first_word = clause.split(' ').next().unwrap_or_default().trim_end_matches([':', ',']);
     let mut letters = clause.chars();
     match letters.next().filter(|_| !first_word.contains(':')) {
@@ -282,7 +286,7 @@ fn notes(servers: &[Server]) -> Vec<Problem> {
     for server in servers {
         let trouble = server.notes.trouble.iter().filter(|trouble| !is_echo(trouble, server, servers));
         for note in trouble.chain(&server.notes.warnings) {
-            match own.iter_mut().find(|(known, _)| *known == note) {
+            match own.iter_mut().find(|(known, _)| without_figures(known) == without_figures(note)) {
                 Some((_, alike)) => alike.push(server),
                 None => own.push((note, vec![server])),
             }
@@ -297,6 +301,12 @@ fn notes(servers: &[Server]) -> Vec<Problem> {
     // A leader that has lost its quorum receives no heartbeats, which says nothing about the clients.
     let serving = servers.iter().filter(|server| matches!(server.service, Service::Full { .. }));
     own.chain(serving.flat_map(|server| &server.notes.sessions).map(|note| of_sessions(note))).collect()
+}
+
+/// Removes the figures from a note about slow requests, which differ between servers with the same trouble.
+fn without_figures(note: &str) -> &str {
+    let is_slow = [SLOW_REQUESTS, VERY_SLOW_REQUESTS].iter().any(|prefix| note.starts_with(prefix));
+    note.split_once(" (").filter(|_| is_slow).map_or(note, |(finding, _)| finding)
 }
 
 /// Whether `server` refuses writes only because of another server, which reports the cause itself.
@@ -351,7 +361,7 @@ impl Health {
 }
 
 /// Joins names for a sentence: `3`, `1, 2 and 3`.
-fn listed(mut names: Vec<String>) -> String {
+pub fn listed(mut names: Vec<String>) -> String {
     let last = names.pop().unwrap_or_default();
     if names.is_empty() { last } else { format!("{} and {last}", names.join(", ")) }
 }
@@ -429,7 +439,7 @@ mod tests {
         assert_eq!(
             down.lines(),
             [
-                "Server 3 is down. One more failure loses the quorum. Writes need 2 of 3 voting servers. Start \
+                "Server 3 is unreachable. One more failure loses the quorum. Writes need 2 of 3 voting servers. Start \
                  server 3 if it is stopped; otherwise check that server 1 can reach it."
             ]
         );
@@ -524,6 +534,20 @@ mod tests {
             Health::of(&servers[..2], Scope::Some, "").summary,
             "Servers 1 and 2: creates are refused: server 3 is short of memory."
         );
+    }
+
+    #[test]
+    fn slow_requests_with_one_cause_are_one_problem_whatever_their_figures() {
+        let slow = |id, service| {
+            let warnings = vec![format!("{VERY_SLOW_REQUESTS}: disks are slow ({id} s); check them")];
+            Server { notes: Notes { warnings, ..Notes::default() }, ..server(id, service) }
+        };
+        let health = Health::of(&[slow(1, LEADS), slow(2, FOLLOWS)], Scope::Ensemble, "");
+        assert_eq!(
+            health.lines(),
+            ["Servers 1 and 2: requests are very slow: disks are slow (1 s). Check them."]
+        );
+        assert_eq!(health.level, Level::Critical);
     }
 
     #[test]

@@ -158,7 +158,7 @@ fn describe_end(end: &str) -> &str {
         "auth_failed" => "authentication failed",
         "not_reading" => "the client stopped reading responses",
         "read_too_large" => "a read exceeded the limits for long reads",
-        "lease_over" => "the server lost contact with the quorum, or its disk was full",
+        "lease_over" => "the server lost contact with the quorum, was drained, or its disk was full",
         "snapshot_installed" => "the server fell behind and installed a snapshot",
         "shutdown" => "the server was stopped",
         other => other,

@@ -2,7 +2,7 @@
 //!
 //! A server is *alive* while its threads make progress. Liveness needs neither a quorum nor disk space: a restart
 //! restores neither, and a probe that required them would restart all servers at once. A server is *ready* when it
-//! serves sessions, and *healthy* when all other checks pass too.
+//! serves sessions, however slowly, and *healthy* when all other checks pass too.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
@@ -40,12 +40,25 @@ enum Check {
     Memory,
     /// Snapshots can be written.
     Snapshots,
+    /// No operator has drained the server, or no other server accepts clients.
+    Drain,
+    /// Neither requests nor the disk are very slow.
+    Latency,
 }
 
 const ALIVE: &[Check] = &[Check::Threads];
-const READY: &[Check] = &[Check::Data, Check::Majority, Check::Disk];
-const HEALTHY: &[Check] =
-    &[Check::Threads, Check::Data, Check::Majority, Check::Disk, Check::Log, Check::Memory, Check::Snapshots];
+const READY: &[Check] = &[Check::Data, Check::Majority, Check::Disk, Check::Drain];
+const HEALTHY: &[Check] = &[
+    Check::Threads,
+    Check::Data,
+    Check::Majority,
+    Check::Disk,
+    Check::Log,
+    Check::Memory,
+    Check::Snapshots,
+    Check::Drain,
+    Check::Latency,
+];
 
 pub(super) fn add(routes: &mut Routes, slot: &ContextSlot, waits_for: &StartupStatus) {
     let probes = Arc::new(ThreadProbes::default());
@@ -85,6 +98,8 @@ impl Check {
             Check::Log => "log",
             Check::Memory => "memory",
             Check::Snapshots => "snapshots",
+            Check::Drain => "drain",
+            Check::Latency => "latency",
         }
     }
 
@@ -105,11 +120,19 @@ impl Check {
                     Some("the server cannot reach a quorum, and serves only read-only clients".to_owned())
                 }
                 None => Some(MissingVoters::of(&context.server).map_or_else(
-                    || "the server cannot reach a quorum, or is still catching up".to_owned(),
+                    || {
+                        match context.server.metrics.blocking_disks() {
+                            Some(_) => {
+                                "the server is not serving, because disks are very slow or not responding"
+                                    .to_owned()
+                            }
+                            None => "the server cannot reach a quorum, or is still catching up".to_owned(),
+                        }
+                    },
                     |missing| missing.anonymous_reason(),
                 )),
             },
-            Check::Disk => context.server.metrics.is_draining().then(|| {
+            Check::Disk => context.server.metrics.is_out_of_space().then(|| {
                 "the log cannot grow on this server, so its clients must use the other servers".to_owned()
             }),
             Check::Log => trouble(|trouble| matches!(trouble, Trouble::Log(_) | Trouble::LogElsewhere(_))),
@@ -117,6 +140,18 @@ impl Check {
                 trouble(|trouble| matches!(trouble, Trouble::Memory(_) | Trouble::MemoryElsewhere(_)))
             }
             Check::Snapshots => trouble(|trouble| matches!(trouble, Trouble::Snapshots(_))),
+            Check::Drain => context.server.metrics.is_drained().then(|| "the server is drained".to_owned()),
+            Check::Latency => {
+                let metrics = &context.server.metrics;
+                let requests = metrics
+                    .slow_requests()
+                    .filter(|(_, it)| it.is_severe)
+                    .map(|(stage, it)| format!("the slowest stage is {} ({})", stage.name(), it.figures));
+                let disk = || metrics.slow_disk().filter(|it| it.is_severe);
+                requests.or_else(|| {
+                    disk().map(|it| format!("the disk is very slow or not responding ({})", it.figures))
+                })
+            }
         }
     }
 }
@@ -258,7 +293,7 @@ mod tests {
             body(&Health::of(READY, &[], fault)).await,
             (
                 503,
-                "{\"status\":\"fail\",\"reason\":\"alone\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"alone\",\"disk\":\"ok\"}}\n"
+                "{\"status\":\"fail\",\"reason\":\"alone\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"alone\",\"disk\":\"ok\",\"drain\":\"ok\"}}\n"
                     .to_owned()
             )
         );
@@ -267,7 +302,7 @@ mod tests {
             body(&Health::of(READY, &excluded, fault)).await,
             (
                 200,
-                "{\"status\":\"ok\",\"reason\":\"\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"excluded\",\"disk\":\"ok\"},\
+                "{\"status\":\"ok\",\"reason\":\"\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"excluded\",\"disk\":\"ok\",\"drain\":\"ok\"},\
                  \"unknown_checks\":[\"mistyped\"]}\n"
                     .to_owned()
             )

@@ -21,11 +21,14 @@ mod notes;
 mod process;
 pub mod prometheus;
 mod quota_sums;
+mod service;
+mod slowdown;
 mod table;
 mod traffic;
 
 pub(crate) use counter_sample::{CounterSample, Rates};
 pub(crate) use notes::{MIN_LOST_SESSIONS, RECENT_MINUTES};
+pub(crate) use slowdown::Stage;
 pub use table::{Metrics, Sources};
 
 pub use ostler_runtime::stats::{Distribution, Metric, Number, Quantiles, Total, Value};

@@ -14,8 +14,8 @@ use crate::four_letter::Trouble;
 pub(crate) const RECENT_MINUTES: i64 = 10;
 /// Minimum number of expired sessions in that window for a report.
 pub(crate) const MIN_LOST_SESSIONS: usize = 20;
-/// Minimum number of recent log writes for a meaningful 99th percentile.
-const MIN_FSYNC_SAMPLES: u64 = 100;
+/// A server whose requests take this long does not count as accepting writes.
+const STALLED_MS: u64 = 5_000;
 const DAY: i64 = 86_400;
 /// Duration of the warning after data was set aside.
 const SET_ASIDE_WARNING_PERIOD: Duration = Duration::from_secs(DAY as u64);
@@ -42,8 +42,8 @@ impl Metrics {
     }
 
     /// Whether this server sends its clients to other servers because its log cannot grow.
-    pub(crate) fn is_draining(&self) -> bool {
-        self.sources.lease.is_draining()
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        self.sources.lease.is_out_of_space()
     }
 
     /// Returns the most severe of the [troubles](Self::troubles).
@@ -64,18 +64,26 @@ impl Metrics {
         });
         let backups = self.sources.backups.as_ref().and_then(|backups| backups.lasting_failure());
         let trial = self.sources.migration.is_trial().then_some(MIGRATION_TRIAL);
-        let warnings = self
-            .lines_notice()
+        let mut trouble = self.trouble().map(|trouble| trouble.to_string());
+        let mut slow = Vec::new();
+        for slowdown in self.slowdowns() {
+            let note = format!("{}; {}", slowdown.condition(), slowdown.remedy);
+            let is_stalled =
+                slowdown.delays_requests && slowdown.is_severe && slowdown.duration_ms >= STALLED_MS;
+            if is_stalled && trouble.is_none() { trouble = Some(note) } else { slow.push(note) }
+        }
+        let warnings = slow
             .into_iter()
+            .chain(self.lines_notice())
+            .chain(self.placement_notes())
             .chain(certificate.map(certificate_note))
-            .chain(self.slow_log())
             .chain(set_aside)
             .chain(backups)
             .chain(self.low_memory())
             .chain(self.full_disk())
             .chain(self.sources.migration.note().or(trial).map(str::to_owned));
         Notes {
-            trouble: self.trouble().map(|trouble| trouble.to_string()),
+            trouble,
             warnings: warnings.collect(),
             sessions: self.session_notes(),
             members: self.is_membership_changing().then(|| MEMBERS_CHANGE.to_owned()),
@@ -88,19 +96,6 @@ impl Metrics {
 
     fn is_membership_changing(&self) -> bool {
         self.sources.state.membership().pending.is_some()
-    }
-
-    fn slow_log(&self) -> Option<String> {
-        let Sources { log, slow_fsync, .. } = &self.sources;
-        let ms = log.fsync.distribution().recent.p99;
-        let is_slow =
-            log.fsync.recent_count() >= MIN_FSYNC_SAMPLES && ms >= slow_fsync.as_secs_f64() * 1_000.0;
-        is_slow.then(|| {
-            format!(
-                "log writes are slow: the 99th percentile is {ms:.0} ms; check for other load on the disk of \
-             dataLogDir, or move the log to a faster disk"
-            )
-        })
     }
 
     pub(crate) fn low_memory(&self) -> Option<String> {
@@ -165,9 +160,6 @@ mod tests {
     fn notes_are_empty_unless_there_is_a_problem() {
         let metrics = idle_metrics();
         assert_eq!(metrics.notes(), Notes::default());
-        (0..MIN_FSYNC_SAMPLES).for_each(|_| metrics.sources.log.fsync.record(Duration::from_secs(3)));
-        let text = metrics.notes().to_string();
-        assert!(text.starts_with("Warning: log writes are slow: the 99th percentile is 3"), "{text}");
     }
 
     #[test]

@@ -24,7 +24,7 @@ use ostler_runtime::limits::admission::ResourceLimits;
 use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_runtime::stats::{CoreStats, DiskSpace, Metric, Mode, Series, ServerStatus, Value};
 use ostler_types::LogIndex;
-use ostler_types::time::MonoTime;
+use ostler_types::time::{Millis, MonoTime};
 use parking_lot::Mutex;
 
 use super::latest::Latest;
@@ -60,8 +60,8 @@ pub struct Sources {
     pub ensemble: Arc<EnsembleView>,
     pub migration: Arc<Migration>,
     pub recorder: Arc<Recorder>,
-    /// `fsync.warningthresholdms`: a log write that takes this long counts as slow.
-    pub slow_fsync: Duration,
+    /// `ostler.slowRequestTime`.
+    pub slow_request: Millis,
     /// Whether the server serves read-only sessions without a quorum.
     pub read_only_mode: bool,
     /// Whether the configuration has `server.N` lines.
@@ -84,6 +84,7 @@ pub struct Metrics {
     /// Traffic that has been collected from the frontends.
     pub(super) namespaces: Mutex<Namespaces>,
     quota_sums: Latest<QuotaSums>,
+    pub(super) last_cause: Mutex<super::slowdown::LastCause>,
     pub(super) latest_limits: Latest<Vec<(String, Limits)>>,
 }
 
@@ -104,6 +105,7 @@ impl Metrics {
             startup_snapshot,
             namespaces,
             quota_sums,
+            last_cause: Mutex::default(),
             latest_limits,
         }
     }
@@ -122,6 +124,10 @@ impl Metrics {
         let now = clock::now();
         self.startup.record(now.since(self.started).to_duration());
         self.serving_since.store(now.get(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn record_scheduling_delay(&self, delay: Duration) {
+        self.sources.ensemble.record_scheduling_delay(delay);
     }
 
     /// Returns this server's role and replication state.
@@ -267,6 +273,7 @@ impl Metrics {
             rows.extend(self.ensemble(status));
         }
         rows.extend(self.replication_latencies());
+        rows.extend(self.service_rows());
         rows.extend(self.quotas());
         rows.extend(self.namespaces());
         rows
@@ -662,7 +669,7 @@ pub(super) mod tests {
             ensemble: Arc::default(),
             migration: Arc::default(),
             recorder: Arc::default(),
-            slow_fsync: Duration::from_secs(1),
+            slow_request: Millis(200),
             read_only_mode: false,
             in_ensemble: false,
         };

@@ -70,7 +70,7 @@ async function visit(page, view) {
 
 test("the overview shows the health summary and lost sessions", async () => {
   const { page, errors } = await open();
-  await page.getByRole("heading", { level: 1, name: "Server 3 is down. One more failure loses the quorum." }).waitFor();
+  await page.getByRole("heading", { level: 1, name: "Server 3 is unreachable. One more failure loses the quorum." }).waitFor();
   await page.getByText("4000 sessions from 10.1.7.0/24 were lost").waitFor();
   await page.getByText("/services/worker lost 3850 of 3850 members; 3838 are back.").waitFor();
   await page.getByRole("list", { name: "Findings" }).getByText("two clients appear to use it").waitFor();

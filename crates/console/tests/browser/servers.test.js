@@ -219,7 +219,7 @@ test("a crash of the leader and a lost quorum are events, and leave earlier verd
   process.kill(server(leader).pid, "SIGKILL");
   await events("server_down", `Server ${leader}`).getByText("Ongoing").waitFor();
   await openView("Overview");
-  await page.getByRole("heading", { level: 1, name: `Server ${leader} is down. One more failure loses the quorum.` }).waitFor();
+  await page.getByRole("heading", { level: 1, name: `Server ${leader} is unreachable. One more failure loses the quorum.` }).waitFor();
   await picture("one-down");
 
   process.kill(server(follower).pid, "SIGKILL");

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::service::Slowdown;
+
 /// A fact that one run of one server has observed. Only that run changes it, so the highest revision is the current one.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub(super) struct Observation {
@@ -57,6 +59,14 @@ pub(super) enum Fact {
     Alarm(Alarm),
     Burst(Burst),
     Slowed(SlowedClient),
+    Slowdown(Slowdown),
+    /// The server has transferred leadership. `reason` is a clause about it.
+    Transfer {
+        to: i64,
+        term: u64,
+        reason: String,
+        is_fault: bool,
+    },
     /// A fact of a later release.
     #[serde(other)]
     Unknown,
@@ -177,6 +187,8 @@ impl Fact {
             Fact::Burst(burst) => (7, burst.kind as u8),
             Fact::Slowed(client) => (8, client.by_limit.into()),
             Fact::Unknown => (9, 0),
+            Fact::Slowdown(slowdown) => (20, slowdown.delays_requests.into()),
+            Fact::Transfer { .. } => (21, 0),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::journal::{Journal, Update};
 use super::observation::{Alarm, AlarmKind, Burst, BurstKind, Fact, Observation, SlowedClient, Witnesses};
+use super::service::Slowdown;
 
 /// Longer periods without contact interrupt an observation of the quorum. An ordinary election is shorter.
 pub(super) const QUORUM_GAP_MS: i64 = 2_000;
@@ -11,6 +12,8 @@ pub(super) const QUORUM_GAP_MS: i64 = 2_000;
 const FIRST_LINK_MS: i64 = 5_000;
 /// An alarm or a burst that recurs within this time continues the previous observation.
 const COALESCE_MS: i64 = 60_000;
+/// The same for a slowdown.
+const SLOWDOWN_GAP_MS: i64 = 10_000;
 /// Interval at which open observations are extended, which protects them from eviction.
 const RENEW_MS: i64 = 600_000;
 /// Number of slowed clients that are followed for each cause. A place is reused only after [`COALESCE_MS`].
@@ -70,6 +73,8 @@ enum Topic {
     Alarm(AlarmKind),
     Burst(BurstKind),
     Slowed { by_limit: bool, place: u8 },
+    Slowdown { delays_requests: bool },
+    Transfer,
 }
 
 /// Records the observations of one run of a server.
@@ -118,6 +123,42 @@ impl Observer {
     pub fn repaired(&mut self, node: u64) {
         let fact = Fact::Repair { server: self.server, node, was_corrupt: true };
         self.begin(Topic::Repair, self.run_ms, false, fact);
+    }
+
+    /// Records that this server has transferred leadership to `to`. `reason` is a clause about this server.
+    pub fn transferred(&mut self, to: i64, term: u64, reason: String, is_fault: bool, at_ms: i64) {
+        self.begin(Topic::Transfer, at_ms, false, Fact::Transfer { to, term, reason, is_fault });
+    }
+
+    /// Records the current findings about requests and the disk, which the next [`observe`](Self::observe) adds to the journal.
+    pub fn slowdowns(&mut self, slowdowns: &[Slowdown], now_ms: i64) {
+        for delays_requests in [false, true] {
+            let topic = Topic::Slowdown { delays_requests };
+            let found = slowdowns.iter().find(|slowdown| slowdown.delays_requests == delays_requests);
+            let known = self
+                .current
+                .get(&topic)
+                .filter(|seen| seen.is_open || now_ms - seen.until_ms <= SLOWDOWN_GAP_MS);
+            if let Some((seen @ Observation { fact: Fact::Slowdown(known), .. }, found)) = known.zip(found)
+                && known.is_same(found)
+            {
+                // The figures are those of the worst time, within a half, unless the message changes.
+                let is_worse = found.duration_ms / 3 > known.duration_ms / 2
+                    || found.duration_ms > known.duration_ms
+                        && (found.is_severe, &found.cause) != (known.is_severe, &known.cause);
+                if is_worse || !seen.is_open {
+                    let fact = Fact::Slowdown(if is_worse { found } else { known }.clone());
+                    self.extend(topic, now_ms, |seen| (seen.is_open, seen.fact) = (true, fact));
+                }
+                continue;
+            }
+            if self.open(topic).is_some() {
+                self.extend(topic, now_ms, |seen| seen.is_open = false);
+            }
+            if let Some(found) = found {
+                self.begin(topic, now_ms, true, Fact::Slowdown(found.clone()));
+            }
+        }
     }
 
     /// Records a reading in the journal. Readings after [`stop`](Self::stop) are ignored.

@@ -35,8 +35,7 @@ struct Silence {
 
 impl Silence {
     fn join(&mut self, later: Silence) {
-        self.span.until_ms = self.span.until_ms.max(later.span.until_ms);
-        self.span.is_ongoing |= later.span.is_ongoing;
+        self.span.extend(later.span);
         self.observers.extend(later.observers);
         self.is_refused |= later.is_refused;
         self.is_restored |= later.is_restored;
@@ -70,7 +69,8 @@ impl<'j> Evidence<'j> {
         Span { from_ms: seen.at_ms, until_ms, is_ongoing: is_running && self.now_ms - until_ms < ALIVE_MS }
     }
 
-    pub(super) fn outages(&self) -> Vec<Event> {
+    /// `slow_disks` has the servers whose disks are slow now.
+    pub(super) fn outages(&self, slow_disks: &[(i64, i64)]) -> Vec<Event> {
         let mut silences: BTreeMap<i64, Vec<Silence>> =
             self.runs.keys().map(|&id| (id, Vec::new())).collect();
         for seen in self.journal.observations() {
@@ -92,7 +92,8 @@ impl<'j> Evidence<'j> {
             }
         }
         let quorum_losses = self.quorum_losses(&events);
-        events.extend(quorum_losses);
+        let disks = Vec::from_iter(slow_disks.iter().map(|&(server, _)| server).collect::<BTreeSet<_>>());
+        events.extend(quorum_losses.into_iter().map(|loss| advise(loss, &disks)));
         events
     }
 
@@ -332,9 +333,23 @@ fn quorum_loss(id: String, span: Span, witnesses: Witnesses, downs: &[Event]) ->
         ),
         (false, _) => (Level::Critical, format!("The ensemble had no quorum for {}{reason}.", span.length())),
     };
-    let event = Event::new(id, Kind::QuorumLost, level, span.from_ms, servers, summary).lasting(span);
-    match span.is_ongoing {
-        true => event.advising("Start the servers that are down, and check the network between the servers."),
-        false => event,
+    Event::new(id, Kind::QuorumLost, level, span.from_ms, servers, summary).lasting(span)
+}
+
+/// Adds a remedy to an ongoing loss of the quorum.
+fn advise(loss: Event, slow_disks: &[i64]) -> Event {
+    let mut remedies = Vec::new();
+    if !slow_disks.is_empty() {
+        remedies.push(format!("Check the disk of dataLogDir on {}.", server_list(slow_disks)));
     }
+    if !loss.servers.is_empty() {
+        remedies
+            .push("Start the servers that are down, and check the network between the servers.".to_owned());
+    } else if slow_disks.is_empty() {
+        remedies.push(
+            "No server is known to be down. Check the servers' logs, and the network between them."
+                .to_owned(),
+        );
+    }
+    if loss.is_ongoing { loss.advising(&remedies.join(" ")) } else { loss }
 }

@@ -25,8 +25,7 @@ pub(super) fn events(journal: &Journal, evidence: &Evidence<'_>) -> Vec<Event> {
             .rfind(|known| known.client.is_same(client) && span.from_ms <= known.span.until_ms)
         {
             Some(known) => {
-                known.span.until_ms = known.span.until_ms.max(span.until_ms);
-                known.span.is_ongoing |= span.is_ongoing;
+                known.span.extend(span);
                 known.servers.push(seen.server);
             }
             None => episodes.push(Episode { first: seen, client, span, servers: vec![seen.server] }),

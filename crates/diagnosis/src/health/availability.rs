@@ -57,7 +57,7 @@ fn quorum(servers: &[Server], me: &str) -> Option<Problem> {
     }
     let (silent, untold) = (select(&missing, is_silent), select(&missing, is_untold));
     let too_many_unreachable = all - silent.len() < majority;
-    let state = if silent.len() == missing.len() { "down" } else { "not serving" };
+    let state = if silent.len() == missing.len() { "unreachable" } else { "not serving" };
     let serving = select(&voters, is_full);
     let text = if up == majority {
         format!("Server{} {state}. One more failure loses the quorum.", subject(&missing))

@@ -163,7 +163,7 @@ fn servers_without_http_report_their_stalls_refusals_and_details() {
         let overview = get(&http, 1, "overview", "");
         let problems = overview["health"]["problems"].to_string();
         overview["members"][2]["state"] == "unreachable"
-            && problems.contains("Server 3 is down. One more failure loses the quorum.")
+            && problems.contains("Server 3 is unreachable. One more failure loses the quorum.")
             && overview["links"][1] == json!({ "from": 1, "to": 3, "connected": false })
     });
     ensemble.signal(3, Signal::CONT);

@@ -64,7 +64,7 @@ impl Reporting {
             ensemble: shared.ensemble.clone(),
             migration: shared.migration.clone(),
             recorder: shared.recorder.clone(),
-            slow_fsync: config.data.fsync_warning,
+            slow_request: ostler_types::time::Millis::from_duration(config.placement.slow_request),
             read_only_mode: config.read_only_mode,
             in_ensemble: config
                 .ensemble

@@ -39,7 +39,7 @@ pub(super) enum Outcome {
 pub(super) fn own(context: &Context) -> ConnectedClients {
     let metrics = &context.server.metrics;
     let is_serving = metrics.mode().is_some_and(|mode| mode.to_string() != "read-only");
-    let is_healthy = is_serving && metrics.trouble().is_none();
+    let is_healthy = is_serving && metrics.trouble().is_none() && !metrics.is_drained();
     context.server.recorder.connected_clients(&context.server.state.read(), is_healthy)
 }
 

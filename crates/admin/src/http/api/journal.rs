@@ -17,11 +17,15 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use ostler_datadir::lost_data;
+use ostler_diagnosis::events::Slowdown;
 use ostler_diagnosis::events::{Journal, Observer};
+use ostler_engine::TransferReason;
 use ostler_peers::Asked;
 use ostler_platform::clock;
+use ostler_platform::random::random_id;
 use ostler_platform::side_task::{self, SideThread};
 use ostler_runtime::disk::history_files::HistoryFiles;
+use ostler_runtime::faults::Transfer;
 use parking_lot::Mutex;
 
 use self::exchange::Exchange;
@@ -34,6 +38,8 @@ use crate::http::Context;
 
 /// Interval between readings of the server's state, in milliseconds. It divides the interval of the charts.
 const READING_MS: i64 = 500;
+/// A reading is up to this late.
+const JITTER_MS: u64 = 200;
 /// Interval between searches for lost sessions and their returns, and between writes of the recent history.
 const WORK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -45,6 +51,8 @@ pub(super) struct SharedJournal {
     observer: Mutex<Option<Observer>>,
     exchange: Mutex<Exchange>,
     recorded: Mutex<Recorded>,
+    /// The slowdowns that the log has reported.
+    logged: Mutex<Vec<Slowdown>>,
 }
 
 impl SharedJournal {
@@ -97,8 +105,16 @@ impl HistoryThreads {
         };
         let (observed, stop) = parts();
         side_task::spawn("observe", move || {
-            let until_next = || Duration::from_millis((READING_MS - clock::wall_ms() % READING_MS) as u64);
-            while is_running(&stop, until_next()) {
+            loop {
+                // The random part keeps the wake-ups out of step with the period of a CPU limit.
+                let jitter_ms = random_id() % JITTER_MS;
+                let pause =
+                    Duration::from_millis((READING_MS - clock::wall_ms() % READING_MS) as u64 + jitter_ms);
+                let due = Instant::now() + pause;
+                if !is_running(&stop, pause) {
+                    return;
+                }
+                observed.server.metrics.record_scheduling_delay(due.elapsed());
                 observe(&observed);
             }
         })?;
@@ -142,10 +158,31 @@ fn is_running(stop: &Receiver<()>, pause: Duration) -> bool {
 fn observe(context: &Context) {
     let shared = &context.api.journal;
     let reading = reading::read(context);
+    let slowdowns = context.server.metrics.slowdowns();
     if let Some(observer) = &mut *shared.observer.lock() {
+        for Transfer { to, term, reason, at_ms } in context.server.resources.faults().take_transfers() {
+            let is_fault = matches!(reason, TransferReason::Handicap(_) | TransferReason::Disk);
+            observer.transferred(to.get(), term.0, reason.to_string(), is_fault, at_ms);
+        }
+        observer.slowdowns(&slowdowns, reading.now_ms);
         observer.observe(&mut shared.journal.lock(), &reading);
     }
     history::sample(context, reading.now_ms);
+    let before = std::mem::replace(&mut *shared.logged.lock(), slowdowns.clone());
+    log_changes(&before, &slowdowns);
+}
+
+fn log_changes(before: &[Slowdown], now: &[Slowdown]) {
+    for new in now.iter().filter(|new| {
+        !before
+            .iter()
+            .any(|old| old.is_same(new) && (old.cause == new.cause || old.duration_ms >= new.duration_ms))
+    }) {
+        tracing::warn!("{}; {}", new.condition(), new.remedy);
+    }
+    if now.is_empty() && !before.is_empty() {
+        tracing::info!("the slowdown has ended");
+    }
 }
 
 /// Copies the peers' journals, and follows lost sessions.

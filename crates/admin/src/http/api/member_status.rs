@@ -44,6 +44,8 @@ pub(super) struct MemberStatus {
     /// Number of sessions about to expire. Only the leader reports it.
     pub(super) about_to_expire: usize,
     pub(super) is_removed: bool,
+    /// The cause and the remedy, if disks keep the server from serving.
+    pub(super) blocking_disks: Option<String>,
     /// None without `ostler.backup.to`.
     pub(super) backup: Option<BackupState>,
 }
@@ -77,6 +79,7 @@ impl MemberStatus {
             progress: progress(&status, context),
             about_to_expire: status.expiry.about_to_expire,
             is_removed: status.removed,
+            blocking_disks: metrics.blocking_disks(),
             backup: metrics.backups().map(|backups| backups.state()),
         }
     }
@@ -94,7 +97,7 @@ impl MemberStatus {
     pub(super) fn health_input(&self, votes: bool) -> Server {
         let service = match self.mode.as_deref() {
             None if self.is_removed => Service::No { reason: Some(REMOVED.into()) },
-            None => Service::No { reason: None },
+            None => Service::No { reason: self.blocking_disks.clone() },
             Some("read-only") => Service::ReadOnly,
             Some(mode) => Service::Full { leads: matches!(mode, "leader" | "standalone") },
         };

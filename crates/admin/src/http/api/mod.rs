@@ -21,6 +21,7 @@ mod events;
 mod history;
 mod hot;
 mod journal;
+mod leader;
 mod load;
 mod local_session;
 mod logins;
@@ -74,10 +75,14 @@ type Handler = fn(&Call, &Caller, &Context) -> Result<ApiResponse>;
 static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("connections", Method::GET, Need::Admin, |call, _, context| connections::list(call, context)),
     ("connections/*", Method::DELETE, Need::Super, connections::close),
+    ("drain", Method::POST, Need::Admin, leader::drain),
+    ("drain", Method::DELETE, Need::Admin, leader::drain),
     // The handler leaves out the clients unless the caller is an administrator.
     ("events", Method::GET, Need::Nothing, events::get),
     ("history", Method::GET, Need::Nothing, |call, _, context| history::get(call, context)),
     ("hot", Method::GET, Need::Admin, |call, _, context| hot::get(call, context)),
+    ("leader", Method::GET, Need::Nothing, |call, _, context| leader::get(call, context)),
+    ("leader", Method::POST, Need::Admin, leader::move_leader),
     // The handler leaves out the addresses unless the caller is an administrator.
     ("load", Method::GET, Need::Nothing, load::get),
     ("login", Method::POST, Need::Nothing, caller::login),

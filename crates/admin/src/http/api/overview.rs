@@ -244,7 +244,7 @@ fn why_not_serving(status: &MemberStatus, voters: &[i64], late: &[i64]) -> Strin
         _ if status.is_removed => REMOVED.to_owned(),
         // The remedy is in `health`.
         Some(missing) => missing.reason().split("; ").take(1).collect(),
-        None => health::NOT_READY.to_owned(),
+        None => status.blocking_disks.as_deref().unwrap_or(health::NOT_READY).split("; ").take(1).collect(),
     }
 }
 

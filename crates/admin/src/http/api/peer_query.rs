@@ -16,6 +16,7 @@ use super::member_status::MemberStatus;
 use super::servers::Details;
 use super::{connections, hot, load, losses, sessions, tree};
 use crate::http::Context;
+use crate::placement::PlacementRequest;
 
 /// Timeout for a peer's reply. It is below the handshake's 2 s, so that a frozen peer fails with [`AskError::Late`].
 const QUERY_TIMEOUT: Duration = Duration::from_millis(1_800);
@@ -52,6 +53,8 @@ pub(super) enum PeerQuery {
     Connections,
     /// A request to close a client's connection.
     Disconnect(connections::Disconnect),
+    /// A request to move the leader or to drain the server.
+    Placement(PlacementRequest),
 }
 
 /// The reason for a missing reply.
@@ -117,6 +120,7 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
         Ok(PeerQuery::Details) => serde_json::to_vec(&Details::own(context)),
         Ok(PeerQuery::Connections) => serde_json::to_vec(&connections::own(context)),
         Ok(PeerQuery::Disconnect(disconnect)) => serde_json::to_vec(&disconnect.execute(context)),
+        Ok(PeerQuery::Placement(request)) => serde_json::to_vec(&context.server.execute(request)),
         // A query from a newer release. The sender treats a reply that it cannot parse as "unsupported".
         Err(_) => Ok(b"null".to_vec()),
     };

@@ -102,7 +102,7 @@ export const SCENARIOS = {
       {
         level: "warning",
         server: 3,
-        text: "Server 3 is down. One more failure loses the quorum.",
+        text: "Server 3 is unreachable. One more failure loses the quorum.",
         remedy: "Writes need 2 of 3 voting servers. Start server 3 if it is stopped; otherwise check that server 1 can reach it.",
       },
     ],

@@ -28,6 +28,7 @@ struct World {
     release: &'static str,
     /// The parts of the readings that are not modelled.
     reading: Reading,
+    slowdowns: Vec<Slowdown>,
 }
 
 impl World {
@@ -41,6 +42,7 @@ impl World {
             term: 0,
             release: "0.3.0",
             reading,
+            slowdowns: Vec::new(),
         };
         (1..=3).for_each(|id| world.start(id));
         world.run(10);
@@ -111,6 +113,7 @@ impl World {
             (reading.alarms, reading.bursts) = Default::default();
         }
         if let Some(observer) = &mut server.observer {
+            observer.slowdowns(&self.slowdowns, reading.now_ms);
             observer.observe(&mut server.journal, &reading);
         }
     }
@@ -412,4 +415,33 @@ fn after_random_faults_all_servers_show_what_happened_in_any_order_of_merging() 
         all_outages += outages;
     }
     assert!(all_outages > 40, "{all_outages}");
+}
+
+#[test]
+fn a_slowdown_of_all_servers_is_one_event_that_lasts_as_long_as_it_does() {
+    let mut world = World::new();
+    let disks = |disks: &[i64], state: &str, duration_ms| Slowdown {
+        delays_requests: true,
+        duration_ms,
+        cause: format!("disks are {state}"),
+        disks: disks.to_vec(),
+        ..Slowdown::default()
+    };
+    for (slowdown, seconds) in [
+        (disks(&[1, 2], "slow", 900), 1),
+        (disks(&[1, 2, 3], "slow", 900), 4),
+        (disks(&[1, 2, 3], "not responding", 1_000), 30),
+    ] {
+        world.slowdowns = vec![slowdown];
+        world.reading.bursts = vec![Burst { kind: BurstKind::SlowFsync, count: 1, size: 900, address: None }];
+        world.run(seconds);
+    }
+    let ongoing = |world: &World, kind| Vec::from_iter(world.events(2, kind).iter().map(|it| it.is_ongoing));
+    assert_eq!([Kind::SlowService, Kind::SlowFsync].map(|kind| ongoing(&world, kind)), [[true], [true]]);
+    let summary = &world.summaries(2, Kind::SlowService)[0];
+    assert!(summary.starts_with("Servers 1, 2, 3: requests are slow: disks are not responding"), "{summary}");
+
+    world.slowdowns.clear();
+    world.run(4);
+    assert_eq!([Kind::SlowService, Kind::SlowFsync].map(|kind| ongoing(&world, kind)), [[false], [false]]);
 }

@@ -1,0 +1,124 @@
+//! The notes and metrics that derive from the measurement of service.
+
+use std::sync::Arc;
+
+use ostler_diagnosis::events::Slowdown;
+use ostler_engine::{Presence, ServiceView};
+use ostler_platform::clock;
+use ostler_runtime::stats::{Metric, Mode, Number, Value};
+
+use super::Metrics;
+use super::slowdown::{Assessment, Stage, zone_warning};
+use crate::four_letter::Trouble;
+
+impl Metrics {
+    pub(crate) fn service(&self) -> Arc<ServiceView> {
+        self.sources.ensemble.service()
+    }
+
+    fn assess<T>(&self, find: impl FnOnce(Assessment<'_>) -> Option<T>) -> Option<T> {
+        // A full log also stops writes, and is reported as such.
+        if self.troubles().any(|trouble| matches!(trouble, Trouble::Log(_) | Trouble::LogElsewhere(_))) {
+            return None;
+        }
+        find(Assessment::new(&self.service(), self.sources.slow_request, clock::now())?)
+    }
+
+    pub(crate) fn slow_requests(&self) -> Option<(Stage, Slowdown)> {
+        self.mode().filter(|&mode| mode != Mode::ReadOnly)?;
+        self.assess(|assessment| assessment.requests(&mut self.last_cause.lock()))
+    }
+
+    pub(crate) fn slow_disk(&self) -> Option<Slowdown> {
+        self.assess(|assessment| assessment.disk())
+    }
+
+    /// Returns the findings about requests and the disk. Slow requests that name this disk make the second redundant.
+    pub(crate) fn slowdowns(&self) -> Vec<Slowdown> {
+        let requests = self.slow_requests().map(|(_, slowdown)| slowdown);
+        let is_new = |disk: &Slowdown| requests.iter().all(|known| !known.disks.contains(&disk.disks[0]));
+        let disk = self.slow_disk().filter(is_new);
+        requests.into_iter().chain(disk).collect()
+    }
+
+    /// Returns the cause and the remedy if disks keep this server from serving.
+    pub(crate) fn blocking_disks(&self) -> Option<String> {
+        self.assess(|assessment| assessment.blocking_disks())
+    }
+
+    /// Whether this server sends its clients to other servers for maintenance.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.sources.lease.is_drained()
+    }
+
+    pub(super) fn placement_notes(&self) -> Vec<String> {
+        let view = self.service();
+        let drained = view.member(view.own).filter(|own| own.report.is_drained).map(|own| {
+            let effect = if self.is_drained() {
+                "accepts no clients"
+            } else {
+                "accepts clients only because no other does"
+            };
+            format!("it is drained and {effect}; run `ostler undrain {}` after the maintenance", own.server)
+        });
+        let is_unwilling = view.voters().count() > 1
+            && view.voters().all(|voter| voter.presence == Presence::Reporting && voter.report.priority == 0);
+        let unwilling = is_unwilling.then(|| {
+            "every voter has ostler.leaderPriority=0, so the leader cannot be moved; raise it on those that should lead"
+                .to_owned()
+        });
+        drained.into_iter().chain(unwilling).chain(zone_warning(&view)).collect()
+    }
+
+    pub(super) fn service_rows(&self) -> Vec<Metric> {
+        let view = self.service();
+        let Some(own) = view.member(view.own) else { return Vec::new() };
+        let level = |slowdown: &Slowdown| 1 + u64::from(slowdown.is_severe);
+        let by_stage = |value: &dyn Fn(Stage) -> u64| {
+            Value::Gauges(Stage::ALL.map(|stage| (stage.name().to_owned(), value(stage).into())).into())
+        };
+        let slow = self.slow_requests();
+        let slowness =
+            |stage| slow.iter().find(|(slowest, _)| *slowest == stage).map_or(0, |(_, it)| level(it));
+        let round_trips = view.members.iter().filter_map(|member| {
+            Some((member.server.to_string(), Number::from(own.report.round_trip(member.node)?.recent.get())))
+        });
+        vec![
+            Metric::gauge(
+                "ostler_request_time_ms",
+                "Time that a write takes now, milliseconds",
+                own.report.times.total().get(),
+            ),
+            Metric {
+                name: "ostler_stage_time_ms",
+                help: "Time that each stage of a request takes now, milliseconds",
+                value: by_stage(&|stage| stage.time(own).get()),
+            },
+            Metric::gauge(
+                "ostler_fsync_age_ms",
+                "Time that the disk has spent on its unfinished log write, milliseconds",
+                own.report.times.fsync_age.get(),
+            ),
+            Metric {
+                name: "ostler_round_trip_ms",
+                help: "Round trip to each other server, milliseconds",
+                value: Value::Gauges(round_trips.collect()),
+            },
+            Metric {
+                name: "ostler_slow_requests",
+                help: "For the slowest stage, 1 if requests are slow and 2 if they are very slow; otherwise 0",
+                value: by_stage(&slowness),
+            },
+            Metric::gauge(
+                "ostler_slow_disk",
+                "1 if the log's disk is slow, 2 if it is very slow or not responding; otherwise 0",
+                self.slow_disk().as_ref().map_or(0, level),
+            ),
+            Metric::gauge(
+                "ostler_drained",
+                "1 if an operator has drained this server",
+                u64::from(own.report.is_drained),
+            ),
+        ]
+    }
+}

@@ -1,0 +1,131 @@
+//! Events about slow service, and about transfers of leadership.
+
+use serde::{Deserialize, Serialize};
+
+use super::journal::Journal;
+use super::observation::{Fact, Observation};
+use super::outages::Evidence;
+use super::{Event, Kind, Level, Span};
+use crate::format::server_list;
+use crate::health::{SLOW_REQUESTS, VERY_SLOW_REQUESTS, sentence};
+
+/// A shorter episode beside a longer one is not shown.
+const BRIEF_MS: i64 = 2_000;
+
+/// A server's finding that its requests, or only its disk, are slow now.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Slowdown {
+    /// Whether the server's clients are affected. Otherwise the finding is about its disk.
+    pub delays_requests: bool,
+    pub is_severe: bool,
+    /// The duration of a request, or of a write to the disk.
+    pub duration_ms: u64,
+    /// A clause without figures, so that it is equal on all servers with the same trouble.
+    pub cause: String,
+    pub figures: String,
+    /// A clause.
+    pub remedy: String,
+    /// The servers whose disks are the cause, if any.
+    pub disks: Vec<i64>,
+}
+
+impl Slowdown {
+    /// Returns the finding as a clause.
+    pub fn condition(&self) -> String {
+        let Slowdown { cause, figures, .. } = self;
+        match (self.delays_requests, self.is_severe) {
+            (false, _) => format!("{cause} ({figures})"),
+            (true, false) => format!("{SLOW_REQUESTS}: {cause} ({figures})"),
+            (true, true) => format!("{VERY_SLOW_REQUESTS}: {cause} ({figures})"),
+        }
+    }
+
+    /// Whether both belong to one event.
+    pub fn is_same(&self, other: &Slowdown) -> bool {
+        // A slow disk may stop responding.
+        let is_same_cause = self.cause == other.cause || !self.disks.is_empty() && self.disks == other.disks;
+        self.delays_requests == other.delays_requests && is_same_cause
+    }
+}
+
+/// The overlapping observations of one slowdown.
+struct Episode<'j> {
+    first: &'j Observation,
+    worst: &'j Slowdown,
+    span: Span,
+    servers: Vec<i64>,
+}
+
+fn slowdowns<'j>(journal: &'j Journal) -> impl Iterator<Item = (&'j Observation, &'j Slowdown)> {
+    journal.observations().filter_map(|seen| match &seen.fact {
+        Fact::Slowdown(slowdown) => Some((seen, slowdown)),
+        _ => None,
+    })
+}
+
+pub(super) fn events(journal: &Journal, evidence: &Evidence<'_>) -> Vec<Event> {
+    let mut observations: Vec<_> = slowdowns(journal).collect();
+    observations.sort_by_key(|(seen, _)| seen.at_ms);
+    let mut episodes: Vec<Episode<'_>> = Vec::new();
+    for (seen, slowdown) in observations {
+        let span = evidence.span(seen);
+        let continues = |known: &&mut Episode<'_>| {
+            known.worst.is_same(slowdown) && (known.span.is_ongoing || span.from_ms <= known.span.until_ms)
+        };
+        match episodes.iter_mut().rfind(continues) {
+            Some(known) => {
+                known.span.extend(span);
+                known.servers.push(seen.server);
+                known.worst = std::cmp::max_by_key(known.worst, slowdown, |it| it.duration_ms);
+            }
+            None => episodes.push(Episode { first: seen, worst: slowdown, span, servers: vec![seen.server] }),
+        }
+    }
+    // Servers see the start and the end of a fault at different times, and meanwhile name only some of its servers.
+    let is_brief = |span: Span| !span.is_ongoing && span.until_ms - span.from_ms < BRIEF_MS;
+    let lasting: Vec<Span> = episodes.iter().map(|it| it.span).filter(|&span| !is_brief(span)).collect();
+    let is_near = |one: Span, other: &Span| {
+        one.from_ms <= other.until_ms + BRIEF_MS && other.from_ms <= one.until_ms + BRIEF_MS
+    };
+    episodes.retain(|it| !is_brief(it.span) || !lasting.iter().any(|other| is_near(it.span, other)));
+    episodes
+        .into_iter()
+        .map(slowdown_event)
+        .chain(journal.observations().filter_map(transfer_event))
+        .collect()
+}
+
+/// Returns the servers whose disks are slow now, each with the time since which that is known.
+pub(super) fn slow_disks(journal: &Journal, evidence: &Evidence<'_>) -> Vec<(i64, i64)> {
+    let ongoing = slowdowns(journal).filter(|(seen, _)| evidence.span(seen).is_ongoing);
+    ongoing.flat_map(|(seen, slowdown)| slowdown.disks.iter().map(|&server| (server, seen.at_ms))).collect()
+}
+
+fn slowdown_event(Episode { first, worst, span, mut servers }: Episode<'_>) -> Event {
+    servers.sort_unstable();
+    servers.dedup();
+    let level = if worst.is_severe && worst.delays_requests { Level::Critical } else { Level::Warning };
+    let summary = match worst.delays_requests {
+        true => sentence(&format!("{}: {}", server_list(&servers), worst.condition())),
+        false => sentence(&worst.condition()),
+    };
+    Event::new(first.id("slow_service"), Kind::SlowService, level, span.from_ms, servers, summary)
+        .lasting(span)
+        .advising(&sentence(&worst.remedy))
+}
+
+fn transfer_event(&Observation { server, at_ms, ref fact, .. }: &Observation) -> Option<Event> {
+    let Fact::Transfer { to, term, reason, is_fault } = fact else { return None };
+    let summary = format!("Server {server} transferred leadership to server {to}, because {reason}.");
+    let level = if *is_fault { Level::Warning } else { Level::Info };
+    let servers = vec![server.min(*to), server.max(*to)];
+    Some(Event::new(
+        format!("leader_transferred-{term}"),
+        Kind::LeaderTransferred,
+        level,
+        at_ms,
+        servers,
+        summary,
+    ))
+}

@@ -1,5 +1,6 @@
 //! Connection settings shared by all commands: TLS and SASL, read from a ZooKeeper client configuration file.
 
+pub(crate) mod admin;
 mod any;
 mod client_addresses;
 mod client_configuration;

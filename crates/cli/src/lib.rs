@@ -14,6 +14,7 @@ pub mod events;
 mod four_letter;
 mod http;
 pub mod kubernetes;
+pub mod leader;
 pub mod membership;
 mod page;
 mod progress;

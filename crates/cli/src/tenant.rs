@@ -13,14 +13,11 @@ use serde_json::{Value, json};
 pub use self::args::TenantArgs;
 use self::args::{Action, Options};
 use crate::access::endpoint::{Endpoint, EndpointError};
-use crate::access::local::{Found, LocalError};
 use crate::page::Page;
 use crate::status::Table;
 use crate::{http, terminal};
 
 const SUBJECT: &str = "tenants";
-const NO_SERVER: &str = "no server found: give the HTTP port of a running server with --server, or its data directory \
-                         with --data-dir and without --auth-file";
 /// Maximum number of tenants in a response.
 const PAGE: usize = 500;
 /// The keys of `limits` and `used`.
@@ -70,7 +67,7 @@ pub fn run(args: &TenantArgs) -> ExitCode {
 }
 
 async fn perform(args: &TenantArgs) -> Result<(), TenantError> {
-    let endpoint = find(args).await?;
+    let endpoint = args.admin.find().await?;
     let change = async |method, body| endpoint.change(method, &http::target(SUBJECT, &[]), &body).await;
     let response = match &args.action {
         Action::Add { name, subtree, options } => {
@@ -90,16 +87,6 @@ async fn perform(args: &TenantArgs) -> Result<(), TenantError> {
         Action::Add { .. } | Action::Set { .. } => print(&[Tenant::deserialize(response)?])?,
     }
     Ok(())
-}
-
-/// The default HTTP port is not tried, because it may belong to another ensemble.
-async fn find(args: &TenantArgs) -> Result<Endpoint, EndpointError> {
-    match args.local.find(&args.server, args.auth_file.is_some()).await? {
-        Found::Server(server) => Ok(Endpoint::Local(server)),
-        Found::Denied(dir) | Found::DeniedElsewhere(dir) => Err(LocalError::Denied(dir).into()),
-        Found::Nothing if args.server.is_empty() => Err(EndpointError::Invalid(NO_SERVER.to_owned())),
-        Found::Nothing => Endpoint::http(&args.server, args.auth_file.as_deref(), &args.access.get(), None),
-    }
 }
 
 async fn list(endpoint: &Endpoint) -> Result<List, EndpointError> {

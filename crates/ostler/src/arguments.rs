@@ -38,6 +38,8 @@ Examples:
                                        `ostler top` monitors it
   ostler upgrade-check zk2:2181        check that a server is safe to stop
   ostler rebalance --dry-run           plan an even spread of the clients
+  ostler leader move 2                 make server 2 the leader
+  ostler drain 3                       prepare server 3 for maintenance
   ostler tenant list                   show tenants and their limits
   ostler watches zk1:2181              show the most watched paths
   ostler session explain 0x1000001a2   explain why a session ended
@@ -120,6 +122,9 @@ pub(crate) enum Command {
     Reconfig(Box<ostler_cli::membership::ReconfigArgs>),
     Session(ostler_cli::session::SessionArgs),
     Rebalance(ostler_cli::rebalance::RebalanceArgs),
+    Leader(Box<ostler_cli::leader::LeaderArgs>),
+    Drain(Box<ostler_cli::leader::DrainArgs>),
+    Undrain(Box<ostler_cli::leader::UndrainArgs>),
     Tenant(Box<ostler_cli::tenant::TenantArgs>),
     Events(ostler_cli::events::EventsArgs),
     /// Keep the ensemble membership in sync with a Kubernetes StatefulSet.

@@ -1,12 +1,9 @@
 //! Arguments of `ostler tenant`.
 
-use std::path::PathBuf;
-
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use crate::access::AccessArgs;
-use crate::access::local::LocalArgs;
+use crate::access::admin::AdminArgs;
 
 const NONE: &str = "none";
 
@@ -31,17 +28,8 @@ pub struct TenantArgs {
     /// Print a line of JSON as in /api/v1/tenants
     #[arg(long, global = true)]
     pub(super) json: bool,
-    /// HTTP ports of members, optionally after http:// or https://, or the client port of a server on this machine
-    /// [default: the server on this machine]
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', global = true)]
-    pub(super) server: Vec<String>,
-    /// File whose first line holds digest credentials as USER:PASSWORD
-    #[arg(long, value_name = "FILE", global = true)]
-    pub(super) auth_file: Option<PathBuf>,
     #[command(flatten)]
-    pub(super) local: LocalArgs,
-    #[command(flatten)]
-    pub(super) access: AccessArgs,
+    pub(super) admin: AdminArgs,
 }
 
 #[derive(Clone, Debug, Subcommand)]

@@ -21,6 +21,7 @@ mod exactly_once;
 mod gate;
 mod history;
 mod kill;
+mod leader;
 mod linearizable;
 mod load;
 mod local_socket;

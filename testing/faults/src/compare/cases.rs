@@ -51,6 +51,13 @@ pub const CASES: &[(&str, &str)] = &[
          --goal lock",
     ),
     ("lock-restart", "--dead-client --condition down:for=1s --servers 1 --timeout 30 --goal lock"),
+    ("distant-leader", "--condition link:on=leader,rtt=80ms --seconds 35 --goal placed,connected"),
+    ("throttled-leader", "--condition cpu:on=leader,share=20% --seconds 35 --goal placed,connected"),
+    ("lossy-leader", "--condition link:on=leader,loss=10% --seconds 35 --goal placed"),
+    (
+        "equally-slow",
+        "--condition slow-disk:sync=300ms --condition cpu:share=50% --seconds 35 --goal no-election",
+    ),
     ("sync", "--condition link:rtt=200ms --goal sync"),
     (
         "dns",

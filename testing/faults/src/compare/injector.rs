@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::condition::{Fault, Target};
+use super::diagnosis::Occurrence;
 use super::links::{Links, Quality};
 use super::monitor::Monitor;
 use super::plan::Plan;
@@ -25,6 +26,7 @@ pub struct Injector<'a> {
     pub exits: Vec<String>,
     /// The longest time that this thread waited for a CPU.
     pub lag: Duration,
+    pub occurrences: Vec<Occurrence>,
 }
 
 /// The combined effect of the active conditions on one server.
@@ -41,7 +43,14 @@ struct State {
 impl<'a> Injector<'a> {
     pub fn new(ensemble: &'a mut Ensemble, links: &'a Links) -> Result<Self> {
         let applied = vec![State::default(); ensemble.servers.len()];
-        let mut injector = Injector { ensemble, links, applied, exits: Vec::new(), lag: Duration::ZERO };
+        let mut injector = Injector {
+            ensemble,
+            links,
+            applied,
+            exits: Vec::new(),
+            lag: Duration::ZERO,
+            occurrences: Vec::new(),
+        };
         injector.heal().map(|()| injector)
     }
 
@@ -68,6 +77,9 @@ impl<'a> Injector<'a> {
                     let servers = select(condition.on, leader, roles);
                     let ids: Vec<_> = servers.iter().map(|at| at + 1).collect();
                     timeline.record(format!("{} begins on servers {ids:?}", condition.text));
+                    let (from, rest) = (begin + now, plan.length - now);
+                    let until = from + condition.lasts.map_or(rest, |lasts| lasts.min(rest));
+                    self.occurrences.push(Occurrence { fault: condition.fault, servers: ids, from, until });
                     servers
                 });
                 servers.iter().for_each(|&at| states[at].add(condition.fault, progress, now));

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::condition::Fault;
-use super::outcome::{Latency, Outcome, Probe, milliseconds};
+use super::condition::{Fault, Target};
+use super::outcome::{Latency, Outcome, PLACEMENT, Probe, milliseconds};
 use super::plan::{Goal, Plan, System, name};
 
 /// A figure is clearly worse if it exceeds the reference times `factor`, plus `slack`.
@@ -47,6 +47,7 @@ pub enum Measure {
     Bytes,
     Memory,
     Serving,
+    Diagnosis,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -62,6 +63,7 @@ pub fn judge(plan: &Plan, outcomes: &BTreeMap<System, Outcome>) -> Vec<Finding> 
         let Some(reference) = system.reference() else { continue };
         let mut judge = Judge { plan, system, outcome, findings: &mut findings };
         judge.guarantees();
+        outcome.misdiagnoses.iter().for_each(|text| judge.find(Measure::Diagnosis, text.clone()));
         plan.goals.iter().for_each(|&goal| judge.goal(goal));
         if let Some(other) = outcomes.get(&reference) {
             judge.compare(&name(&reference), other);
@@ -148,6 +150,18 @@ impl Judge<'_> {
                     limit,
                 );
             }
+            Goal::Placed => {
+                let median = |of: Latency| if of.count == 0 { f64::INFINITY } else { of.median_ms };
+                let mut medians: Vec<f64> = own.probes.iter().map(|probe| median(probe.late_write)).collect();
+                medians.sort_by(f64::total_cmp);
+                let limit = 1.5 * worst(own, |probe| probe.calm_write.median_ms);
+                self.at_most(
+                    Measure::Write,
+                    "median write after 30 s in ms",
+                    medians[medians.len() - 2],
+                    limit,
+                );
+            }
             Goal::Serving => {
                 self.at_most(Measure::Serving, "servers out of service", own.not_serving as f64, 0.0)
             }
@@ -186,7 +200,8 @@ impl Judge<'_> {
         if lock(own) > lock_limit {
             check(Measure::Lock, "ms in service until the lock is free", EXPIRY, &lock);
         }
-        let elections = Margin { slack: (ELECTIONS_PER_FAULT * failures(plan)) as f64, ..INCIDENTS };
+        let elections =
+            Margin { slack: (ELECTIONS_PER_FAULT * failures(plan) + bad_leaders(plan)) as f64, ..INCIDENTS };
         check(Measure::Elections, "elections", elections, &|o| o.elections as f64);
         // Each value that the reference did not get to write travels to the leader and to every follower.
         let more_work = own.bulk_bytes.saturating_sub(other.bulk_bytes) * u64::from(plan.servers);
@@ -200,6 +215,12 @@ fn failures(plan: &Plan) -> u64 {
     let failures =
         plan.conditions.iter().filter(|c| !matches!(c.fault, Fault::Link(_) | Fault::Cpu(_) | Fault::Dns));
     failures.map(|condition| condition.occurrences(plan.length)).sum()
+}
+
+/// Counts the conditions that justify one transfer of leadership: those that last, and affect only some servers.
+fn bad_leaders(plan: &Plan) -> u64 {
+    let handicaps = plan.conditions.iter().filter(|c| matches!(c.fault, Fault::Link(_) | Fault::Cpu(_)));
+    handicaps.filter(|c| c.on != Target::All && c.lasts.unwrap_or(plan.length) > PLACEMENT / 2).count() as u64
 }
 
 fn worst(outcome: &Outcome, figure: impl Fn(&Probe) -> f64) -> f64 {

@@ -5,6 +5,7 @@ mod cases;
 mod clients;
 mod condition;
 mod deployment;
+mod diagnosis;
 mod injector;
 mod judge;
 mod links;

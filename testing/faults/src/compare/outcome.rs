@@ -17,6 +17,9 @@ const DEATH_LEAD: Duration = Duration::from_millis(200);
 /// A longer time without any acknowledged write does not count as time in service.
 const OUT_OF_SERVICE: Duration = Duration::from_millis(500);
 
+/// Time in which an ensemble should have left a bad leader.
+pub const PLACEMENT: Duration = Duration::from_secs(30);
+
 /// The start of the calm phase, and the bounds of the fault phase, on the timeline.
 #[derive(Clone, Copy, Debug)]
 pub struct Phases {
@@ -89,6 +92,8 @@ pub struct Latency {
 pub struct Probe {
     pub calm_write: Latency,
     pub write: Latency,
+    /// The writes of the fault phase after [`PLACEMENT`].
+    pub late_write: Latency,
     pub read: Latency,
     pub sync: Latency,
     /// The longest time between two successful writes.
@@ -128,6 +133,8 @@ pub struct Outcome {
     pub proxy_closes: BTreeMap<String, u64>,
     /// Requests in the history that the checkers were given.
     pub checked: u64,
+    /// False statements of servers, and faults that none named.
+    pub misdiagnoses: Vec<String>,
     pub violations: Vec<String>,
 }
 
@@ -146,6 +153,9 @@ impl Observations {
             Probe {
                 calm_write: latency(own(Operation::Write).filter(|s| (calm..begin).contains(&s.returned))),
                 write: under_faults(Operation::Write),
+                late_write: latency(
+                    own(Operation::Write).filter(|s| (begin + PLACEMENT..end).contains(&s.invoked)),
+                ),
                 read: under_faults(Operation::Read),
                 sync: under_faults(Operation::Sync),
                 longest_gap_ms: milliseconds(gaps.max().unwrap_or_default()),

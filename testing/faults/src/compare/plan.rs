@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::condition::{Condition, Fault, Target};
 use super::load::{Kind, Load};
+use super::outcome::PLACEMENT;
 use super::parameters::Parsed;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
@@ -48,6 +49,8 @@ pub enum Goal {
     Sync,
     /// Every server serves at the end of the fault phase
     Serving,
+    /// After 30 s, the median write of each client but the slowest takes at most 1.5 times as long as a follower's in the calm phase
+    Placed,
 }
 
 // Changes to a plan. Clap would show a doc comment as the description of the command.
@@ -160,6 +163,9 @@ impl Plan {
         for goal in &self.goals {
             let missing = match goal {
                 Goal::Lock if !self.dead_client => "--dead-client",
+                Goal::Placed if self.servers == 1 || self.length <= PLACEMENT => {
+                    "followers and more than 30 --seconds"
+                }
                 Goal::Sync if self.round_trip().is_zero() => "a link with an rtt",
                 Goal::Answered if self.loads.is_empty() => "a --load",
                 Goal::CatchUp if self.servers == 1 || !self.has_bulk_writes() => {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::clients::{self, REGISTERS};
 use super::deployment::{self, Program};
+use super::diagnosis::Truth;
 use super::injector::Injector;
 use super::links::Links;
 use super::monitor::{self, Monitor};
@@ -156,6 +157,8 @@ impl Trial {
             outcome.catch_up_bytes = extra(id);
             outcome.elections = epoch().saturating_sub(first_epoch);
         }
+        let truth = Truth { occurrences: &injector.occurrences, has_load: !self.plan.loads.is_empty() };
+        outcome.misdiagnoses = truth.check(&monitor.statements(), &seen.samples);
         outcome.machine_lag_ms = milliseconds(injector.lag);
         outcome.violations.append(&mut injector.exits);
         outcome.peak_memory_bytes =

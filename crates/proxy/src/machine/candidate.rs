@@ -91,7 +91,7 @@ impl Relay {
         if candidate.is_attaching && is_welcome {
             let reason = candidate.reason;
             // The attach has renewed the session.
-            (self.link.heard, self.link.wrote) = (now, now);
+            self.link.heard = now;
             self.lose_server(reason, now);
             self.read_server(now);
             self.advance(now);

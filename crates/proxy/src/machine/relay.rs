@@ -289,8 +289,11 @@ impl Relay {
     /// Approximate memory of the buffers, in bytes.
     pub fn memory(&self) -> usize {
         // A request is copied twice, for the server and for a repetition.
-        let buffers = [&self.input, &self.input, &self.output, &self.link.input, &self.link.output];
-        buffers.into_iter().map(Buffer::capacity).sum::<usize>()
+        2 * self.input.capacity()
+            + [&self.output, &self.link.input, &self.link.output]
+                .into_iter()
+                .map(Buffer::capacity)
+                .sum::<usize>()
             + self.transport.as_ref().map_or(0, |transport| transport.kept())
             + self.candidate.as_ref().map_or(0, |candidate| candidate.link.output.capacity())
             + self.requests.memory()

@@ -5,12 +5,13 @@
 
 use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::inquiry::{self, Inquiry};
-use ostler_wire::proxy::{MoveReason, Welcome};
+use ostler_wire::proxy::{MoveReason, Traits, Welcome};
 use ostler_wire::{ConnectResponse, frame};
 
 use super::Relay;
 use super::handshake::MAX_HANDSHAKE_BYTES;
 use super::link::{Link, Phase};
+use super::relay::Login;
 
 /// A connection is silent if requests have waited this long without even a progress notice.
 const SILENCE: Millis = Millis(800);
@@ -25,10 +26,14 @@ const INQUIRY_WATCH_BYTES: usize = inquiry::MAX_BYTES - (5 << 10);
 pub(super) struct Candidate {
     pub(super) link: Link,
     pub(super) reason: MoveReason,
-    /// Set once the ConnectRequest is in the output.
-    pub(super) is_attaching: bool,
-    /// Set if the session's traits or login have changed since then.
-    pub(super) is_outdated: bool,
+    /// The traits and the login in the ConnectRequest, once that is in the output.
+    pub(super) sent: Option<(Traits, Login)>,
+}
+
+impl Candidate {
+    pub(super) fn is_attaching(&self) -> bool {
+        self.sent.is_some()
+    }
 }
 
 impl Relay {
@@ -44,7 +49,7 @@ impl Relay {
 
     /// Whether the candidate has sent its ConnectRequest.
     pub fn is_candidate_attaching(&self) -> bool {
-        self.candidate.as_ref().is_some_and(|candidate| candidate.is_attaching)
+        self.candidate.as_ref().is_some_and(|candidate| candidate.is_attaching())
     }
 
     /// Returns whether the candidate has replaced the server connection since the last call.
@@ -60,7 +65,7 @@ impl Relay {
         if asks {
             self.encode_inquiry(link.output.tail());
         }
-        self.candidate = Some(Box::new(Candidate { link, reason, is_attaching: false, is_outdated: false }));
+        self.candidate = Some(Box::new(Candidate { link, reason, sent: None }));
         if !asks {
             self.attach_candidate(now);
         }
@@ -88,14 +93,14 @@ impl Relay {
         };
         let is_welcome = Welcome::find(payload).is_some()
             && ConnectResponse::decode(payload).is_ok_and(|response| !response.is_expired());
-        if candidate.is_attaching && is_welcome {
+        if candidate.is_attaching() && is_welcome {
             let reason = candidate.reason;
             // The attach has renewed the session.
             self.link.heard = now;
             self.lose_server(reason, now);
             self.read_server(now);
             self.advance(now);
-        } else if !candidate.is_attaching && input == inquiry::CONFIRMED {
+        } else if !candidate.is_attaching() && input == inquiry::CONFIRMED {
             candidate.link.input.clear();
             self.attach_candidate(now);
         } else {
@@ -105,7 +110,7 @@ impl Relay {
 
     /// Handles the end of the candidate, or the lack of a server for one. The session stays where it is.
     pub fn candidate_closed(&mut self, now: MonoTime) {
-        if self.candidate.take().is_some_and(|candidate| candidate.is_attaching) {
+        if self.candidate.take().is_some_and(|candidate| candidate.is_attaching()) {
             self.attempts.abandon_handshake(now);
         }
         self.wanted_move = None;
@@ -167,7 +172,7 @@ impl Relay {
         let request = self.connect_request(None, Some(reason));
         if let Some(candidate) = &mut self.candidate {
             candidate.link.output.push(&request);
-            (candidate.is_attaching, candidate.is_outdated) = (true, false);
+            candidate.sent = Some((self.traits, self.login.clone()));
         }
     }
 
@@ -203,7 +208,7 @@ impl Relay {
     }
 
     fn candidate_timeout(&self, candidate: &Candidate) -> MonoTime {
-        if candidate.is_attaching {
+        if candidate.is_attaching() {
             // An abandoned attach may still be applied, so a slow one is awaited while the current connection works.
             self.silent_at().max(candidate.link.heard + self.session_timeout() / 3)
         } else {

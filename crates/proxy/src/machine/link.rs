@@ -262,7 +262,7 @@ impl Relay {
         if self.close_reason.is_some() {
             return;
         }
-        let successor = self.candidate.take().filter(|candidate| candidate.is_attaching);
+        let successor = self.candidate.take().filter(|candidate| candidate.is_attaching());
         let (reason, started) = successor.as_ref().map_or((reason, now), |it| (it.reason, it.link.opened));
         match (&self.link.phase, &self.session) {
             (Phase::Down, _) => return,
@@ -298,7 +298,8 @@ impl Relay {
         if let Some(successor) = successor {
             (self.link, self.is_promoted) = (Link { heard: now, ..successor.link }, true);
             self.attempts.count += 1;
-            if successor.is_outdated {
+            // The old connection may have changed the traits or the login meanwhile.
+            if successor.sent != Some((self.traits, self.login.clone())) {
                 self.lose_server(reason, now);
             }
         }

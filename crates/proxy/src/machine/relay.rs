@@ -61,7 +61,7 @@ pub(super) struct Session {
 }
 
 /// The progress of a client's SASL login.
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub(super) enum Login {
     /// No exchange is in progress. The ticket is empty if there is no user.
     Complete(Box<[u8]>),

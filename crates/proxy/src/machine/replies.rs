@@ -167,10 +167,6 @@ impl Relay {
     }
 
     fn handle_notice(&mut self, notice: Notice<'_>) {
-        if let Some(candidate) = &mut self.candidate {
-            candidate.is_outdated |= matches!(notice, Notice::LoggedIn { .. })
-                || matches!(notice, Notice::Progress { traits, .. } if traits != self.traits);
-        }
         match notice {
             Notice::Progress { zxid, traits } => {
                 (self.traits, self.link.is_torn) = (traits, false);

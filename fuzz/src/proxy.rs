@@ -8,7 +8,7 @@ use ostler_proxy::machine::{Relay, RelayOptions, Servers, state};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, ServerId, SessionId, Zxid};
 use ostler_wire::inquiry::{self, Inquiry};
-use ostler_wire::proxy::{Hello, MoveReason, ReplyWindow, Status, StatusDetails, Welcome};
+use ostler_wire::proxy::{Hello, MoveReason, ReplyWindow, Status, Welcome};
 use ostler_wire::{ConnectRequest, ConnectResponse};
 
 use crate::pieces::Pieces;
@@ -18,7 +18,7 @@ const MAX_MEMORY: usize = 64 << 20;
 const FIRST_RELOADING_STEP: u8 = 240;
 
 pub fn proxy(data: &[u8]) {
-    let _ = (Hello::find(data), Status::decode(data), StatusDetails::find(data));
+    let _ = (Hello::find(data), Status::decode_with_details(data));
     let _ = (ReplyWindow::find(data), Inquiry::decode(data));
     let _ = state::decode::<(Relay, Servers)>(
         &[&state::MAGIC[..], &state::VERSION.to_be_bytes(), data].concat()[..],

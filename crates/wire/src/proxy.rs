@@ -275,7 +275,17 @@ impl Status {
     /// # Errors
     /// [`DecodeError`] if it is not a status of this version.
     pub fn decode(payload: &[u8]) -> Result<Status> {
-        Status::read(&mut after_magic(payload).ok_or(DecodeError::UnknownValue { field: "magic", value: 0 })?)
+        Status::decode_with_details(payload).map(|(status, _)| status)
+    }
+
+    /// Like [`decode`](Self::decode), and also returns the extension if the payload has a valid one.
+    ///
+    /// # Errors
+    /// [`DecodeError`] if it is not a status of this version.
+    pub fn decode_with_details(payload: &[u8]) -> Result<(Status, Option<StatusDetails>)> {
+        let reader =
+            &mut after_magic(payload).ok_or(DecodeError::UnknownValue { field: "magic", value: 0 })?;
+        Ok((Status::read(reader)?, StatusDetails::read(reader.rest())))
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Status> {
@@ -318,11 +328,8 @@ impl StatusDetails {
         });
     }
 
-    /// Returns the extension in the payload of a status, if it has a valid one.
-    pub fn find(payload: &[u8]) -> Option<StatusDetails> {
-        let status = &mut after_magic(payload)?;
-        Status::read(status).ok()?;
-        let reader = &mut after_magic(status.rest())?;
+    fn read(bytes: &[u8]) -> Option<StatusDetails> {
+        let reader = &mut after_magic(bytes)?;
         Some(StatusDetails {
             voters: reader.byte().ok()?,
             is_voter: reader.boolean().ok()?,
@@ -491,13 +498,11 @@ mod tests {
         let mut bytes = Vec::new();
         status.encode(&mut bytes);
         assert!((4..bytes.len()).all(|end| Status::decode(&bytes[4..end]).is_err()));
-        assert_eq!(StatusDetails::find(&bytes[4..]), None);
+        assert_eq!(Status::decode_with_details(&bytes[4..]), Ok((status.clone(), None)));
         let details = StatusDetails { voters: 5, is_voter: false, is_at_limit: true };
         details.append_to(&mut bytes, 0);
-        assert_eq!(
-            (Status::decode(&bytes[4..]), StatusDetails::find(&bytes[4..])),
-            (Ok(status), Some(details))
-        );
+        assert_eq!(Status::decode(&bytes[4..]), Ok(status.clone()));
+        assert_eq!(Status::decode_with_details(&bytes[4..]), Ok((status, Some(details))));
     }
 
     #[test]

@@ -361,9 +361,8 @@ impl Servers {
             frame::Scan::Frame(payload) => &server.input[payload],
             frame::Scan::Negative(_) | frame::Scan::TooLong { .. } => return false,
         };
-        let Ok(status) = Status::decode(payload) else { return false };
-        (server.details, server.has_exited, server.has_relayed) =
-            (StatusDetails::find(payload), false, false);
+        let Ok((status, details)) = Status::decode_with_details(payload) else { return false };
+        (server.details, server.has_exited, server.has_relayed) = (details, false, false);
         // The first poll includes the handshakes, and counts only as an upper bound.
         server.round_trip =
             server.round_trip.into_iter().chain(server.asked.map(|asked| now.since(asked))).min();

@@ -42,15 +42,6 @@ impl Client {
         if !self.relay.has_server() {
             self.disconnect(cx);
         }
-        let health =
-            self.server.as_ref().and_then(|&(key, _)| cx.servers.get(key)).map(|server| server.health);
-        if self.relay.is_detached() && health.is_none_or(|health| health == Health::Silent) {
-            // The monitors may not know a server that the first round of attempts reaches, such as behind a load balancer.
-            let has_tried = health.is_some() || !self.relay.wants_server(now);
-            if has_tried && cx.servers.is_cut_off() {
-                self.relay.close(CloseReason::CutOff);
-            }
-        }
         while self.relay.wants_server(now)
             && !self.search_process(cx)
             && cx.handshakes.admit(self.index, &mut self.handshakes)
@@ -68,6 +59,16 @@ impl Client {
                 self.tried.push(key);
             }
         }
+        if self.relay.is_detached() && self.has_no_prospect(cx, now) && cx.servers.is_cut_off() {
+            self.relay.close(CloseReason::CutOff);
+        }
+    }
+
+    /// Whether the client waits for a silent server, or for its next attempt. Other attempts run their course, because the monitors
+    /// may not know the server that they reach, such as behind a load balancer.
+    fn has_no_prospect(&self, cx: &Context, now: MonoTime) -> bool {
+        let server = self.server.as_ref().and_then(|&(key, _)| cx.servers.get(key));
+        server.map_or(!self.relay.wants_server(now), |server| server.health == Health::Silent)
     }
 
     /// Closes the candidate that the relay has given up, and opens the next.
@@ -109,9 +110,7 @@ impl Client {
         let has_session = self.relay.session().is_some();
         let may_be_keeper = cx.servers.ensemble().is_none() && !has_session && !self.tried.is_empty();
         self.tried.clear();
-        if has_session && cx.servers.is_cut_off() {
-            self.relay.close(CloseReason::CutOff);
-        } else if !has_session && cx.servers.iter().any(|(_, server)| server.is_at_limit()) {
+        if !has_session && cx.servers.iter().any(|(_, server)| server.is_at_limit()) {
             self.relay.close(CloseReason::ConnectionLimit);
         } else if !may_be_keeper || std::mem::replace(&mut self.omits_hello, true) {
             self.relay.no_server(now);

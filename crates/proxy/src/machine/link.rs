@@ -226,14 +226,14 @@ impl Relay {
         self.moving.is_some() && !self.link.is_established()
     }
 
-    /// Whether the server has sent nothing in response to recent output.
-    pub fn is_unanswered(&self, now: MonoTime) -> bool {
+    /// The time from which the latest output counts as unanswered, unless the server sends something first.
+    pub fn unanswered_at(&self) -> MonoTime {
         let asked = if matches!(self.link.phase, Phase::Handshake) {
             Some(self.link.opened)
         } else {
             self.link.asked
         };
-        asked.is_some_and(|asked| now.since(asked) >= SLOW / 2)
+        asked.map_or(MonoTime::MAX, |asked| asked + SLOW / 2)
     }
 
     /// Whether a responsive server takes long for a reply.

@@ -127,6 +127,8 @@ pub(super) struct EventLoop {
     lookups: Lookups,
     /// The earliest deadline of any client, or earlier.
     next_timer: MonoTime,
+    /// The earliest time at which any client's output counts as unanswered, or earlier.
+    next_unanswered: MonoTime,
     last_housekeeping: MonoTime,
 }
 
@@ -168,6 +170,7 @@ impl EventLoop {
             monitors: Monitors::default(),
             lookups,
             next_timer: MonoTime::MAX,
+            next_unanswered: MonoTime::MAX,
             last_housekeeping: MonoTime::ZERO,
         })
     }
@@ -284,10 +287,12 @@ impl EventLoop {
             cx.tls = Some(tls);
         }
         cx.servers.set_sessions(self.sessions.len());
-        if cx.servers.has_plain_clients()
-            && self.clients.iter().any(|(_, client)| client.relay.is_unanswered(now))
-        {
-            cx.servers.probe();
+        if now >= self.next_unanswered && cx.servers.has_plain_clients() {
+            let times = self.clients.iter().map(|(_, client)| client.relay.unanswered_at());
+            self.next_unanswered = times.min().unwrap_or(MonoTime::MAX);
+            if now >= self.next_unanswered {
+                cx.servers.probe();
+            }
         }
         self.monitors.tick(cx, now);
         for (query, answer) in cx.owners.iter().flat_map(|owners| owners.answers.try_iter()) {
@@ -353,6 +358,7 @@ impl EventLoop {
             enqueue(&mut self.ready, index, client);
         }
         self.next_timer = self.next_timer.min(client.deadline().max(now + TIMER_RESOLUTION));
+        self.next_unanswered = self.next_unanswered.min(client.relay.unanswered_at());
         let usage = client.usage(self.cx.tls.is_some());
         self.memory.update(&mut client.memory, usage);
         while self.memory.has_too_many_watches()

@@ -268,6 +268,7 @@ pub struct Frontend {
     proxy_support: Arc<ProxySupport>,
     /// This frontend's part of the session count in `proxy_support`.
     counted_sessions: usize,
+    keepalives: proxied::KeepaliveTimer,
 
     path_sampler: PathSampler,
     untimed: latency::UntimedReplies,
@@ -317,6 +318,7 @@ impl Frontend {
             replays: replay::Replays::default(),
             proxy_support: Arc::default(),
             counted_sessions: 0,
+            keepalives: proxied::KeepaliveTimer::default(),
             path_sampler: PathSampler::default(),
             untimed: latency::UntimedReplies::default(),
             buffer_pool: BufferPool::default(),

@@ -43,6 +43,7 @@ impl Frontend {
             replays,
             proxy_support: _,
             counted_sessions: _,
+            keepalives: _,
             // These two have limits of their own.
             path_sampler: _,
             buffer_pool: _,

@@ -71,6 +71,12 @@ impl ProxySupport {
     }
 }
 
+/// The time of a frontend's next keepalives.
+#[derive(Debug, Default)]
+pub(super) struct KeepaliveTimer {
+    due: MonoTime,
+}
+
 /// The state of a connection that receives progress notices.
 #[derive(Debug, Default)]
 pub(super) struct Resumable {
@@ -207,10 +213,10 @@ impl Frontend {
     }
 
     pub(super) fn send_keepalives(&mut self, now: MonoTime) {
-        if !self.replays.has_connections || now < self.replays.next_keepalive {
+        if !self.replays.has_connections || now < self.keepalives.due {
             return;
         }
-        self.replays.next_keepalive = now + KEEPALIVE_INTERVAL;
+        self.keepalives.due = now + KEEPALIVE_INTERVAL;
         let waiting = self.connections.iter().filter(|connection| connection.needs_keepalive());
         for id in waiting.map(|connection| connection.token.id).collect::<Vec<_>>() {
             self.flush(id);

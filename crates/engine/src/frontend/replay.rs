@@ -71,7 +71,6 @@ pub(super) struct Replays {
     pub(super) is_paused: bool,
     /// Set if a connection may receive progress notices.
     pub(super) has_connections: bool,
-    pub(super) next_keepalive: MonoTime,
     /// The time and [`State::history_appended`] at the last notice to idle connections.
     last_notice: (MonoTime, u64),
 }

@@ -4,6 +4,7 @@ mod bad_input;
 mod exits;
 mod identities;
 mod limits;
+mod lossy_link;
 mod lost_replies;
 mod outages;
 mod reloads;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::SessionProxy;
-use super::lost_replies::LossyLink;
+use super::lossy_link::LossyLink;
 use crate::server::{Server, block_on, command, wait_for};
 
 /// A shell that holds the ephemeral znode `/lock`, with a session that outlasts the test.

@@ -6,10 +6,10 @@ use ostler_client::connection::{Client, ConnectOptions, Error};
 use ostler_client::{Tcp, Transport as _};
 use ostler_types::{Acl, CreateMode, ErrorCode, Perms};
 
-use super::lost_replies::LossyLink;
+use super::lossy_link::LossySetup;
 use super::{SessionProxy, server_of, three_servers};
 use crate::member_servers::Ensemble;
-use crate::server::{Server, block_on, run, wait_for};
+use crate::server::{block_on, run, wait_for};
 
 async fn create_private(client: &Client) {
     client
@@ -20,10 +20,7 @@ async fn create_private(client: &Client) {
 
 #[test]
 fn addauth_is_repeated_for_its_own_session_only() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), "");
-    let link = LossyLink::start(server.address);
-    let proxy = SessionProxy::ready(&[link.address], &[]);
+    let LossySetup { proxy, link, .. } = &LossySetup::start("", &[]);
     block_on(async {
         let ((owner, _), (other, _)) = (proxy.connect().await, proxy.connect().await);
         owner.add_auth("digest", b"ann:secret").await.unwrap();

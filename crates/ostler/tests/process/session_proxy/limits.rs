@@ -4,7 +4,7 @@ use ostler_client::connection::{Client, ConnectOptions};
 use ostler_types::AddWatchMode;
 use ostler_wire::Request;
 
-use super::lost_replies::LossyLink;
+use super::lossy_link::LossySetup;
 use super::{SessionProxy, create, three_servers};
 use crate::server::{Server, block_on, wait_for};
 
@@ -36,10 +36,7 @@ fn clients_that_need_more_memory_than_there_is_are_all_served() {
 
 #[test]
 fn a_client_with_too_many_watches_keeps_them_until_it_loses_its_server() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), "");
-    let link = LossyLink::start(server.address);
-    let proxy = SessionProxy::ready(&[link.address], &["--max-memory", "1"]);
+    let LossySetup { proxy, link, .. } = &LossySetup::start("", &["--max-memory", "1"]);
     block_on(async {
         let ((small, _), (large, mut events)) = (proxy.connect().await, proxy.connect().await);
         small.add_watch("/", AddWatchMode::Persistent).await.unwrap();

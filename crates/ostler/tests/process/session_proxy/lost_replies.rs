@@ -1,66 +1,13 @@
 //! Requests are executed, and their replies and events are lost with the connection.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
-
 use ostler_client::connection::{Client, Error};
 use ostler_types::{AddWatchMode, ErrorCode, EventType};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{Request, Response};
 
-use super::{SessionProxy, create};
-use crate::server::{Server, block_on, wait_for};
-
-/// A TCP relay in front of a server that can discard the server's output, and then close all connections.
-pub(super) struct LossyLink {
-    pub(super) address: SocketAddr,
-    /// The output of this many connections is discarded, counted from the first.
-    discarded: Arc<AtomicUsize>,
-    sockets: Arc<Mutex<Vec<TcpStream>>>,
-}
-
-impl LossyLink {
-    pub(super) fn start(server: SocketAddr) -> LossyLink {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let link = LossyLink {
-            address: listener.local_addr().unwrap(),
-            discarded: Arc::default(),
-            sockets: Arc::default(),
-        };
-        let (discarded, sockets) = (link.discarded.clone(), link.sockets.clone());
-        std::thread::spawn(move || {
-            for (number, near) in listener.incoming().flatten().enumerate() {
-                let Ok(far) = TcpStream::connect(server) else { continue };
-                let copy = |socket: &TcpStream| socket.try_clone().unwrap();
-                sockets.lock().unwrap().extend([copy(&near), copy(&far)]);
-                for (mut from, mut to, is_lossy) in [(copy(&near), copy(&far), false), (far, near, true)] {
-                    let discarded = discarded.clone();
-                    std::thread::spawn(move || {
-                        let mut chunk = vec![0; 64 << 10];
-                        while let Ok(count @ 1..) = from.read(&mut chunk)
-                            && (is_lossy && number < discarded.load(Ordering::SeqCst)
-                                || to.write_all(&chunk[..count]).is_ok())
-                        {}
-                        let _ = to.shutdown(Shutdown::Write);
-                    });
-                }
-            }
-        });
-        link
-    }
-
-    pub(super) fn discard(&self) {
-        self.discarded.store(usize::MAX, Ordering::SeqCst);
-    }
-
-    pub(super) fn cut(&self) {
-        let mut sockets = self.sockets.lock().unwrap();
-        sockets.drain(..).for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
-        self.discarded.store(0, Ordering::SeqCst);
-    }
-}
+use super::create;
+use super::lossy_link::LossySetup;
+use crate::server::{block_on, wait_for};
 
 async fn wait_for_version(client: &Client, path: &str, version: i32) {
     while client.exists(path, false).await.unwrap().is_none_or(|stat| stat.version < version) {}
@@ -72,10 +19,7 @@ fn set<'a>(path: &'a str, data: &'a [u8]) -> Request<'a> {
 
 #[test]
 fn lost_reads_show_the_state_at_their_place_and_their_watches_fire() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), "");
-    let link = LossyLink::start(server.address);
-    let proxy = SessionProxy::ready(&[link.address], &[]);
+    let LossySetup { proxy, link, server, .. } = &LossySetup::start("", &[]);
     block_on(async {
         let (other, (client, mut events)) = (server.client().await, proxy.connect().await);
         for path in ["/a", "/tree"] {
@@ -132,10 +76,7 @@ fn lost_reads_show_the_state_at_their_place_and_their_watches_fire() {
 
 #[test]
 fn the_connection_is_closed_if_a_rejected_write_precedes_an_applied_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), "");
-    let link = LossyLink::start(server.address);
-    let proxy = SessionProxy::ready(&[link.address], &[]);
+    let LossySetup { proxy, link, server, .. } = &LossySetup::start("", &[]);
     block_on(async {
         let other = server.client().await;
         create(&other, "/a").await;
@@ -159,10 +100,8 @@ fn the_connection_is_closed_if_a_rejected_write_precedes_an_applied_one() {
 
 #[test]
 fn data_beyond_the_limit_for_holding_passes_through_and_the_session_can_move_afterwards() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), "jute.maxbuffer=12000000");
-    let link = LossyLink::start(server.address);
-    let proxy = SessionProxy::ready(&[link.address], &["--max-memory", "64"]);
+    let LossySetup { proxy, link, .. } =
+        &LossySetup::start("jute.maxbuffer=12000000", &["--max-memory", "64"]);
     block_on(async {
         let (client, _) = proxy.connect().await;
         create(&client, "/a").await;
@@ -180,14 +119,11 @@ fn data_beyond_the_limit_for_holding_passes_through_and_the_session_can_move_aft
 
 #[test]
 fn a_session_leaves_a_silent_connection_with_the_replies_to_long_multis() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), "");
-    let link = LossyLink::start(server.address);
-    let proxy = SessionProxy::ready(&[link.address], &[]);
+    let LossySetup { proxy, link, .. } = &LossySetup::start("", &[]);
     block_on(async {
         let (client, _) = proxy.connect().await;
         create(&client, "/a").await;
-        link.discarded.store(link.sockets.lock().unwrap().len() / 2, Ordering::SeqCst);
+        link.discard_on_open_connections();
         let multi =
             Request::Multi(vec![WriteOp::SetData { path: "/a".into(), data: None, version: -1 }; 3_000]);
         let pending = [client.start(&multi).await, client.start(&multi).await];
@@ -203,14 +139,11 @@ fn a_session_leaves_a_silent_connection_with_the_replies_to_long_multis() {
 
 #[test]
 fn a_resumed_session_is_not_taken_back_by_its_older_connection() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), "");
-    let link = LossyLink::start(server.address);
-    let proxy = SessionProxy::ready(&[link.address], &[]);
+    let LossySetup { proxy, link, .. } = &LossySetup::start("", &[]);
     block_on(async {
         let (older, _) = proxy.connect().await;
         // The server's reason for closing the older connection is lost.
-        link.discarded.store(link.sockets.lock().unwrap().len() / 2, Ordering::SeqCst);
+        link.discard_on_open_connections();
         let (newer, _) = proxy.process.connect(40_000, Some(older.session().clone())).await;
         older.ended().await;
         create(&newer, "/kept").await;

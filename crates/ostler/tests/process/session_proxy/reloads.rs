@@ -11,7 +11,7 @@ use ostler_types::{Acl, CreateMode, EventType, Perms, SessionId};
 use ostler_wire::{ConnectRequest, ConnectResponse};
 use rustix::process::Signal;
 
-use super::lost_replies::LossyLink;
+use super::lossy_link::LossyLink;
 use super::{SessionProxy, create, three_servers};
 use crate::server::{Server, block_on, command, run, text, wait_for};
 

@@ -1,0 +1,79 @@
+//! A faulty network between the proxy and a server.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use super::SessionProxy;
+use crate::server::Server;
+
+/// A proxy that reaches a standalone server through a [`LossyLink`].
+pub(super) struct LossySetup {
+    pub(super) proxy: SessionProxy,
+    pub(super) link: LossyLink,
+    pub(super) server: Server,
+    _dir: tempfile::TempDir,
+}
+
+impl LossySetup {
+    pub(super) fn start(server_settings: &str, proxy_options: &[&str]) -> LossySetup {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(dir.path(), server_settings);
+        let link = LossyLink::start(server.address);
+        LossySetup { proxy: SessionProxy::ready(&[link.address], proxy_options), link, server, _dir: dir }
+    }
+}
+
+/// A TCP relay in front of a server that can discard the server's output, and then close all connections.
+pub(super) struct LossyLink {
+    pub(super) address: SocketAddr,
+    /// The output of this many connections is discarded, counted from the first.
+    discarded: Arc<AtomicUsize>,
+    sockets: Arc<Mutex<Vec<TcpStream>>>,
+}
+
+impl LossyLink {
+    pub(super) fn start(server: SocketAddr) -> LossyLink {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let link = LossyLink {
+            address: listener.local_addr().unwrap(),
+            discarded: Arc::default(),
+            sockets: Arc::default(),
+        };
+        let (discarded, sockets) = (link.discarded.clone(), link.sockets.clone());
+        std::thread::spawn(move || {
+            for (number, near) in listener.incoming().flatten().enumerate() {
+                let Ok(far) = TcpStream::connect(server) else { continue };
+                let copy = |socket: &TcpStream| socket.try_clone().unwrap();
+                sockets.lock().unwrap().extend([copy(&near), copy(&far)]);
+                for (mut from, mut to, is_lossy) in [(copy(&near), copy(&far), false), (far, near, true)] {
+                    let discarded = discarded.clone();
+                    std::thread::spawn(move || {
+                        let mut chunk = vec![0; 64 << 10];
+                        while let Ok(count @ 1..) = from.read(&mut chunk)
+                            && (is_lossy && number < discarded.load(Ordering::SeqCst)
+                                || to.write_all(&chunk[..count]).is_ok())
+                        {}
+                        let _ = to.shutdown(Shutdown::Write);
+                    });
+                }
+            }
+        });
+        link
+    }
+
+    pub(super) fn discard(&self) {
+        self.discarded.store(usize::MAX, Ordering::SeqCst);
+    }
+
+    pub(super) fn discard_on_open_connections(&self) {
+        self.discarded.store(self.sockets.lock().unwrap().len() / 2, Ordering::SeqCst);
+    }
+
+    pub(super) fn cut(&self) {
+        let mut sockets = self.sockets.lock().unwrap();
+        sockets.drain(..).for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
+        self.discarded.store(0, Ordering::SeqCst);
+    }
+}

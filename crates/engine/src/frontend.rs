@@ -194,9 +194,9 @@ pub trait Admission: Send + Sync {
         0
     }
     /// Records that a proxy runs at this address, which may then open [surplus connections](Frontend::restrict_to_moves). Returns
-    /// whether the address has reached its limit of connections.
-    fn note_proxy(&self, _address: IpAddr) -> bool {
-        false
+    /// the number of connections that the address has left within its limit, if there is one.
+    fn note_proxy(&self, _address: IpAddr) -> Option<usize> {
+        None
     }
     /// Records that a surplus connection was closed because it did not move a session.
     fn surplus_refused(&self, _peer: SocketAddr) {}

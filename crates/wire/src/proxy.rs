@@ -314,8 +314,11 @@ pub struct StatusDetails {
     /// Number of voting members. 1 for a standalone server.
     pub voters: u8,
     pub is_voter: bool,
-    /// Whether the proxy's address has reached `maxClientCnxns`, so that the server takes only sessions that move.
-    pub is_at_limit: bool,
+    /// Number of connections that `maxClientCnxns` still allows the proxy's address, or `None` without a limit. At 0, the server
+    /// takes only sessions that move.
+    pub spare_connections: Option<u32>,
+    /// Whether another server would serve clients much better, or this one is being drained.
+    pub is_degraded: bool,
 }
 
 impl StatusDetails {
@@ -324,7 +327,8 @@ impl StatusDetails {
         extend_frame(out, start, |writer| {
             writer.bytes(&[self.voters]);
             writer.boolean(self.is_voter);
-            writer.boolean(self.is_at_limit);
+            writer.int(self.spare_connections.map_or(-1, |spare| i32::try_from(spare).unwrap_or(i32::MAX)));
+            writer.boolean(self.is_degraded);
         });
     }
 
@@ -333,7 +337,8 @@ impl StatusDetails {
         Some(StatusDetails {
             voters: reader.byte().ok()?,
             is_voter: reader.boolean().ok()?,
-            is_at_limit: reader.boolean().ok()?,
+            spare_connections: reader.int().ok()?.try_into().ok(),
+            is_degraded: reader.boolean().ok()?,
         })
     }
 }
@@ -499,7 +504,8 @@ mod tests {
         status.encode(&mut bytes);
         assert!((4..bytes.len()).all(|end| Status::decode(&bytes[4..end]).is_err()));
         assert_eq!(Status::decode_with_details(&bytes[4..]), Ok((status.clone(), None)));
-        let details = StatusDetails { voters: 5, is_voter: false, is_at_limit: true };
+        let details =
+            StatusDetails { voters: 5, is_voter: false, spare_connections: Some(3), is_degraded: true };
         details.append_to(&mut bytes, 0);
         assert_eq!(Status::decode(&bytes[4..]), Ok(status.clone()));
         assert_eq!(Status::decode_with_details(&bytes[4..]), Ok((status, Some(details))));

@@ -269,7 +269,9 @@ impl Frontend {
         let mut details = StatusDetails::default();
         details.voters = u8::try_from(voters.max(1)).unwrap_or(u8::MAX);
         details.is_voter = membership.members.is_empty() || own.is_some_and(|member| member.spec.votes());
-        details.is_at_limit = self.settings.admission.note_proxy(connection.peer.ip());
+        let spare = self.settings.admission.note_proxy(connection.peer.ip());
+        details.spare_connections = spare.map(|spare| u32::try_from(spare).unwrap_or(u32::MAX));
+        details.is_degraded = self.settings.ensemble.is_degraded();
         let start = connection.output.bytes().len();
         status.encode(connection.output.bytes());
         details.append_to(connection.output.bytes(), start);

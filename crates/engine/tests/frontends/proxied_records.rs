@@ -6,7 +6,7 @@ use ostler_engine::ConnectionEnd;
 use ostler_types::time::Millis;
 use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::ConnectRequest;
-use ostler_wire::proxy::{Hello, MoveReason, PROXY_XID, STATUS_REQUEST};
+use ostler_wire::proxy::{Hello, MoveReason, PROXY_XID, STATUS_REQUEST, Status};
 use ostler_wire::replay::ReplayStep;
 
 use crate::records::{connect_as, path, read};
@@ -41,6 +41,19 @@ fn a_move_is_recorded_with_its_reason() {
     let [first, second] = [0, 1].map(|at| &record["connections"][at]);
     assert_eq!([&first["is_proxied"], &second["is_proxied"]], [true; 2]);
     assert_eq!((first.get("move_reason"), &second["move_reason"]), (None, &"rebalanced".into()));
+}
+
+#[test]
+fn the_status_shows_whether_the_server_is_degraded() {
+    let mut world = World::new();
+    let peer = world.open(0);
+    for is_degraded in [true, false] {
+        world.ensemble.set_degraded(is_degraded);
+        world.send(peer, STATUS_REQUEST);
+        world.turn_frontend(0);
+        let (status, details) = Status::decode_with_details(&world.received(peer)[4..]).unwrap();
+        assert_eq!((status.is_serving, details.unwrap().is_degraded), (true, is_degraded));
+    }
 }
 
 #[test]

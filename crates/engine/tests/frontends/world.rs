@@ -213,6 +213,7 @@ pub struct World {
     mail: Vec<FrontendRequests>,
     pub room: Arc<Room>,
     pub migration: Arc<Migration>,
+    pub ensemble: Arc<EnsembleView>,
     pub ended: Vec<SessionEnd>,
     /// Requests for snapshots: frontend, connection and request. The test has to answer them.
     pub snapshot_reads: Vec<(usize, ConnToken, SnapshotRead)>,
@@ -316,7 +317,7 @@ impl World {
             own_members: options.is_ensemble.then(own_member).into_iter().collect(),
             is_standalone: false,
             queue_bytes: 64 << 20,
-            ensemble,
+            ensemble: ensemble.clone(),
         };
         let core = Core::new(settings, replicator, replica, lease, frontends.len(), now);
         let mut world = World {
@@ -329,6 +330,7 @@ impl World {
             stats: all_stats,
             sockets: vec![],
             hold_disk: false,
+            ensemble,
             at_disk: vec![],
             mail: vec![],
             room,

@@ -72,8 +72,12 @@ struct AddressUse {
 
 impl AddressUse {
     /// The connection on which a proxy polls the status does not take the place of a client.
+    fn spare(self, limit: usize) -> usize {
+        (limit + usize::from(self.has_proxy)).saturating_sub(self.connections)
+    }
+
     fn has_reached(self, limit: usize) -> bool {
-        self.connections >= limit + usize::from(self.has_proxy)
+        self.spare(limit) == 0
     }
 }
 
@@ -285,18 +289,18 @@ impl Admission for ResourceLimits {
         self.log_space.writes_allowed()
     }
 
-    fn note_proxy(&self, address: IpAddr) -> bool {
-        let Some(max) = self.max_per_address else { return false };
-        let mut is_at_limit = false;
+    fn note_proxy(&self, address: IpAddr) -> Option<usize> {
+        let max = self.max_per_address?;
+        let mut spare = max;
         for kind in [PortKind::Plain, PortKind::Secure] {
             let mut by_address =
                 self.connections[kind as usize].by_address.lock().expect("the lock is not poisoned");
             if let Some(used) = by_address.get_mut(&address) {
                 used.has_proxy = true;
-                is_at_limit |= used.has_reached(max);
+                spare = spare.min(used.spare(max));
             }
         }
-        is_at_limit
+        Some(spare)
     }
 
     fn surplus_refused(&self, peer: SocketAddr) {
@@ -393,9 +397,9 @@ pub(crate) mod tests {
         let admit_all =
             || std::iter::from_fn(|| resources.admit(PortKind::Plain, address).ok()).collect::<Vec<_>>();
         let first = admit_all();
-        assert_eq!((first.len(), resources.note_proxy(address)), (2, false));
+        assert_eq!((first.len(), resources.note_proxy(address)), (2, Some(1)));
         let later = admit_all();
-        assert_eq!((later.len(), resources.note_proxy(address)), (2 * SURPLUS_FACTOR - 1, true));
+        assert_eq!((later.len(), resources.note_proxy(address)), (2 * SURPLUS_FACTOR - 1, Some(0)));
         assert_eq!(later.iter().filter(|permit| !permit.is_surplus).count(), 1);
         drop((first, later));
         assert_eq!(admit_all().len(), 2);

@@ -42,7 +42,8 @@ impl Server {
 
     /// Whether it refuses new sessions of this proxy because of `maxClientCnxns`.
     pub fn is_at_limit(&self) -> bool {
-        self.health == Health::Serving && self.details.is_some_and(|details| details.is_at_limit)
+        self.health == Health::Serving
+            && self.details.is_some_and(|details| details.spare_connections == Some(0))
     }
 }
 

@@ -51,7 +51,7 @@ pub(crate) struct ProxyArgs {
     /// Use only the listed servers, and not the ensemble's other members.
     #[arg(long)]
     no_discovery: bool,
-    /// Do not move sessions to servers that have fewer.
+    /// Do not move sessions from servers that are degraded or remote, or have more than others.
     #[arg(long)]
     no_rebalance: bool,
     /// Show the servers' client addresses to clients that watch /zookeeper/config.

@@ -19,6 +19,7 @@ pub(crate) struct Metrics {
     pub(crate) clients: IntGauge,
     pub(crate) memory: IntGauge,
     pub(crate) servers: IntGaugeVec,
+    pub(crate) avoided_servers: IntGaugeVec,
     pub(crate) moves: IntCounterVec,
     pub(crate) pauses: Histogram,
     pub(crate) replayed: IntCounterVec,
@@ -55,6 +56,13 @@ impl Metrics {
             servers: add(
                 &registry,
                 IntGaugeVec::new(Opts::new("servers", "Server addresses by their state."), &["state"]),
+            ),
+            avoided_servers: add(
+                &registry,
+                IntGaugeVec::new(
+                    Opts::new("avoided_servers", "Serving addresses to which others are preferred."),
+                    &["reason"],
+                ),
             ),
             moves: counters(
                 "moves_total",

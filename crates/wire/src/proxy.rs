@@ -77,7 +77,7 @@ pub enum MoveReason {
     ServerSilent = 3,
     /// The server had no contact with a quorum, or was removed from the ensemble.
     ServerNotServing = 4,
-    /// The server had more than its share of the sessions.
+    /// The server had more than its share of the sessions, or was degraded or remote.
     Rebalanced = 5,
 }
 

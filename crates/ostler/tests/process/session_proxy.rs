@@ -7,6 +7,7 @@ mod limits;
 mod lossy_link;
 mod lost_replies;
 mod outages;
+mod placement;
 mod reloads;
 
 use std::io::{Read, Write};

@@ -4,7 +4,9 @@
 
 mod choice;
 mod ensemble;
+mod nearness;
 mod reload;
+mod round_trips;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,6 +18,8 @@ use ostler_wire::frame;
 use ostler_wire::proxy::{MemberAddress, MoveReason, Status, StatusDetails};
 
 pub use choice::Purpose;
+use nearness::Nearness;
+use round_trips::RoundTrips;
 
 /// Intervals between polls: of a server with sessions of this proxy or while another has failed, and otherwise.
 const POLL: (Millis, Millis) = (Millis(200), Millis(2_000));
@@ -122,8 +126,10 @@ pub struct Server {
     /// The last status. It stays while the server is down.
     pub status: Option<Status>,
     details: Option<StatusDetails>,
-    /// The shortest time that a poll has taken.
-    round_trip: Option<Millis>,
+    /// The time at which the server last became degraded, or ceased to be.
+    degraded_changed: Option<MonoTime>,
+    round_trips: RoundTrips,
+    nearness: Nearness,
     /// Set from the end of the server's process, for as long as its host shows that no other has taken its place.
     has_exited: bool,
     /// Set if it has accepted a session since it stopped sending a status.
@@ -139,6 +145,8 @@ pub struct Server {
     has_answered: bool,
     /// Set while a request is unanswered.
     asked: Option<MonoTime>,
+    /// The time of the last request. Unlike `asked`, a pause of the proxy does not advance it.
+    sent: MonoTime,
     retry_at: MonoTime,
     failures: u32,
     input: Vec<u8>,
@@ -173,7 +181,9 @@ impl Server {
 
     /// Whether sessions may soon have to leave it.
     fn is_suspect(&self, now: MonoTime) -> bool {
-        self.health != Health::Serving || self.asked.is_some_and(|asked| now.since(asked) >= CONFIRMATION)
+        self.health != Health::Serving
+            || self.clients > 0 && self.is_degraded()
+            || self.asked.is_some_and(|asked| now.since(asked) >= CONFIRMATION)
     }
 }
 
@@ -217,6 +227,10 @@ impl Servers {
 
     pub fn iter(&self) -> impl Iterator<Item = (ServerKey, &Server)> {
         self.servers.iter().map(|(&key, server)| (key, server))
+    }
+
+    fn serving(&self) -> impl Iterator<Item = &Server> {
+        self.servers.values().filter(|server| server.health == Health::Serving)
     }
 
     pub fn get(&self, key: ServerKey) -> Option<&Server> {
@@ -279,7 +293,9 @@ impl Servers {
                     health: Health::Unknown,
                     status: None,
                     details: None,
-                    round_trip: None,
+                    degraded_changed: None,
+                    round_trips: RoundTrips::default(),
+                    nearness: Nearness::Near,
                     has_exited: false,
                     has_relayed: false,
                     clients: 0,
@@ -289,6 +305,7 @@ impl Servers {
                     is_open: false,
                     has_answered: false,
                     asked: None,
+                    sent: MonoTime::ZERO,
                     retry_at: MonoTime::ZERO,
                     failures: 0,
                     input: Vec::new(),
@@ -316,6 +333,12 @@ impl Servers {
             .any(|server| (server.clients > 0 || self.sessions > 0) && server.is_suspect(now));
         for (&key, server) in &mut self.servers {
             let is_urgent = is_alarmed || server.clients > 0 || server.health == Health::NotServing;
+            let interval = match server.round_trips.estimate() {
+                // The choice of a server waits for its distance.
+                None => Millis(1),
+                Some(_) if is_urgent => POLL.0,
+                Some(_) => POLL.1,
+            };
             // After a reload, the first poll competes with the handshakes of all TLS sessions.
             let patience =
                 if server.health == Health::Serving && !server.has_answered { REOPEN } else { SILENCE };
@@ -329,17 +352,13 @@ impl Servers {
                 Some(asked) if now.since(asked) >= REOPEN => MonitorAction::Open,
                 Some(_) => continue,
                 None if !server.is_open && now >= server.retry_at => MonitorAction::Open,
-                None if server.is_open
-                    && now.since(server.answered) >= if is_urgent { POLL.0 } else { POLL.1 } =>
-                {
-                    MonitorAction::Poll
-                }
+                None if server.is_open && now.since(server.answered) >= interval => MonitorAction::Poll,
                 None => continue,
             };
             if action == MonitorAction::Open {
                 (server.is_open, server.has_answered, server.input) = (true, false, Vec::new());
             }
-            server.asked = Some(now);
+            (server.asked, server.sent) = (Some(now), now);
             actions.push((key, action));
         }
         actions
@@ -362,10 +381,14 @@ impl Servers {
             frame::Scan::Negative(_) | frame::Scan::TooLong { .. } => return false,
         };
         let Ok((status, details)) = Status::decode_with_details(payload) else { return false };
+        let is_degraded = |details: Option<StatusDetails>| details.is_some_and(|details| details.is_degraded);
+        if is_degraded(details) != is_degraded(server.details) {
+            server.degraded_changed = Some(now);
+        }
         (server.details, server.has_exited, server.has_relayed) = (details, false, false);
-        // The first poll includes the handshakes, and counts only as an upper bound.
-        server.round_trip =
-            server.round_trip.into_iter().chain(server.asked.map(|asked| now.since(asked))).min();
+        if server.asked.is_some() {
+            server.round_trips.record(now.since(server.sent), now);
+        }
         (server.status, server.answered, server.input) = (Some(status), now, Vec::new());
         (server.asked, server.has_answered, server.failures, server.assigned) = (None, true, 0, 0);
         self.elect_ensemble(now);
@@ -380,6 +403,7 @@ impl Servers {
             }
         }
         self.learn_members(key);
+        self.update_nearness();
         true
     }
 

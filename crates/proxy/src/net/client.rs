@@ -23,7 +23,7 @@ use crate::machine::{CloseReason, Event, Relay, ServerKey};
 /// Time for the last output of a closing connection, and for its peers to close theirs. Closing a socket with unread input would
 /// reset it, which can destroy that output.
 const LINGER: Millis = Millis(2_000);
-/// Interval at which each session considers a move to a server with fewer sessions.
+/// Interval at which each session considers a move to a better server.
 const BALANCE_INTERVAL: Millis = Millis(3_000);
 
 /// Approximate memory of a TLS session, in bytes.

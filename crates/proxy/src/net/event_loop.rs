@@ -35,7 +35,7 @@ const HOUSEKEEPING: Millis = Millis(50);
 const TIMER_RESOLUTION: Millis = Millis(5);
 /// A longer gap between two housekeepings means that the proxy itself was paused.
 const STALL: Millis = Millis(300);
-/// After the start, clients wait at most this long for the first polls, which show whose ensemble it is.
+/// After the start, clients wait at most this long for the first polls, which show whose ensemble it is and which servers are near.
 const STARTUP: Millis = Millis(1_000);
 /// After a request to stop, requests in flight get this long.
 const STOP_TIMEOUT: Millis = Millis(1_000);
@@ -301,8 +301,9 @@ impl EventLoop {
                 enqueue(&mut self.ready, query.index, client);
             }
         }
-        let is_known =
-            self.lookups.is_idle() && cx.servers.iter().all(|(_, server)| server.health != Health::Unknown);
+        let is_known = self.lookups.is_idle()
+            && !cx.servers.is_measuring()
+            && cx.servers.iter().all(|(_, server)| server.health != Health::Unknown);
         self.starting_until.take_if(|until| is_known || now >= *until);
         let is_ready = cx.servers.is_ready() && !cx.is_stopping && self.starting_until.is_none();
         cx.metrics.is_ready.store(is_ready, Ordering::Relaxed);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use mio::event::Event;
+use ostler_platform::clock;
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_types::time::MonoTime;
 use ostler_wire::proxy::STATUS_REQUEST;
@@ -20,6 +21,8 @@ struct Monitor {
     error: Option<io::Error>,
     logged: Option<Health>,
     was_at_limit: bool,
+    was_degraded: bool,
+    was_remote: bool,
 }
 
 #[derive(Default)]
@@ -48,6 +51,7 @@ impl Monitors {
             if monitor.logged.replace(server.health) != Some(server.health) {
                 log_health(server, monitor.error.as_ref());
             }
+            monitor.log_preference(server);
             let line = Line::warning(
                 "the server accepts no more sessions from this host; remedy: raise its maxClientCnxns",
             );
@@ -62,6 +66,14 @@ impl Monitors {
             let count = cx.servers.iter().filter(|(_, server)| server.health == health).count();
             cx.metrics.servers.with_label_values(&[health.name()]).set(count as i64);
         }
+        let count = |has_reason: fn(&Server) -> bool| {
+            cx.servers.iter().filter(|(_, server)| has_reason(server)).count()
+        };
+        for (reason, count) in
+            [("degraded", count(Server::is_degraded)), ("remote", count(Server::is_remote))]
+        {
+            cx.metrics.avoided_servers.with_label_values(&[reason]).set(count as i64);
+        }
     }
 
     pub(super) fn handle(&mut self, key: ServerKey, event: &Event, cx: &mut Context, now: MonoTime) {
@@ -73,12 +85,35 @@ impl Monitors {
 }
 
 impl Monitor {
+    fn log_preference(&mut self, server: &Server) {
+        if server.health != Health::Serving {
+            return;
+        }
+        let (name, address, id) = (&server.name, server.address, server.id().map(|id| id.get()));
+        if std::mem::replace(&mut self.was_degraded, server.is_degraded()) != self.was_degraded {
+            let state = if self.was_degraded {
+                "is degraded or being drained; others are preferred"
+            } else {
+                "has recovered"
+            };
+            tracing::info!(server = %name, %address, id, "the server {state}");
+        }
+        if std::mem::replace(&mut self.was_remote, server.is_remote()) != self.was_remote {
+            let state =
+                if self.was_remote { "is remote; nearer ones are preferred" } else { "is among the nearest" };
+            let round_trip_ms = server.distance().map(|time| time.get());
+            tracing::info!(server = %name, %address, id, round_trip_ms, "the server {state}");
+        }
+    }
+
     fn serve(&mut self, key: ServerKey, cx: &mut Context, now: MonoTime) {
         // A status is answered by the next poll, so a server cannot keep this loop busy for longer than one frame.
         while let Some(socket) = &mut self.socket {
             self.unsent = &self.unsent[socket.write(self.unsent)..];
             match socket.read(&mut cx.scratch) {
-                Input::Bytes(count) if cx.servers.monitor_received(key, &cx.scratch[..count], now) => {}
+                // `now` may precede the poll, and a round trip must never appear shorter than it was.
+                Input::Bytes(count)
+                    if cx.servers.monitor_received(key, &cx.scratch[..count], clock::now()) => {}
                 Input::Bytes(_) => self.fail(key, None, cx, now),
                 Input::Ended(error) => self.fail(key, error, cx, now),
                 // The read may have advanced a TLS handshake.

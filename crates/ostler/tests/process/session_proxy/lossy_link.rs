@@ -2,8 +2,11 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ostler_wire::proxy::Status;
 
 use super::SessionProxy;
 use crate::server::Server;
@@ -30,37 +33,61 @@ pub(super) struct LossyLink {
     pub(super) address: SocketAddr,
     /// The output of this many connections is discarded, counted from the first.
     discarded: Arc<AtomicUsize>,
+    is_degraded: Arc<AtomicBool>,
     sockets: Arc<Mutex<Vec<TcpStream>>>,
 }
 
 impl LossyLink {
     pub(super) fn start(server: SocketAddr) -> LossyLink {
+        LossyLink::delayed(server, Duration::ZERO)
+    }
+
+    /// Starts a link that delays the server's output.
+    pub(super) fn delayed(server: SocketAddr, delay: Duration) -> LossyLink {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let link = LossyLink {
             address: listener.local_addr().unwrap(),
             discarded: Arc::default(),
+            is_degraded: Arc::default(),
             sockets: Arc::default(),
         };
-        let (discarded, sockets) = (link.discarded.clone(), link.sockets.clone());
+        let (discarded, is_degraded, sockets) =
+            (link.discarded.clone(), link.is_degraded.clone(), link.sockets.clone());
         std::thread::spawn(move || {
             for (number, near) in listener.incoming().flatten().enumerate() {
                 let Ok(far) = TcpStream::connect(server) else { continue };
                 let copy = |socket: &TcpStream| socket.try_clone().unwrap();
                 sockets.lock().unwrap().extend([copy(&near), copy(&far)]);
                 for (mut from, mut to, is_lossy) in [(copy(&near), copy(&far), false), (far, near, true)] {
-                    let discarded = discarded.clone();
+                    let (discarded, is_degraded) = (discarded.clone(), is_degraded.clone());
                     std::thread::spawn(move || {
                         let mut chunk = vec![0; 64 << 10];
-                        while let Ok(count @ 1..) = from.read(&mut chunk)
-                            && (is_lossy && number < discarded.load(Ordering::SeqCst)
-                                || to.write_all(&chunk[..count]).is_ok())
-                        {}
+                        while let Ok(count @ 1..) = from.read(&mut chunk) {
+                            let mut bytes = chunk[..count].to_vec();
+                            if is_lossy {
+                                if number < discarded.load(Ordering::SeqCst) {
+                                    continue;
+                                }
+                                if is_degraded.load(Ordering::SeqCst) {
+                                    mark_degraded(&mut bytes);
+                                }
+                                std::thread::sleep(delay);
+                            }
+                            if to.write_all(&bytes).is_err() {
+                                break;
+                            }
+                        }
                         let _ = to.shutdown(Shutdown::Write);
                     });
                 }
             }
         });
         link
+    }
+
+    /// Makes the server appear degraded in its status.
+    pub(super) fn degrade(&self) {
+        self.is_degraded.store(true, Ordering::SeqCst);
     }
 
     pub(super) fn discard(&self) {
@@ -75,5 +102,15 @@ impl LossyLink {
         let mut sockets = self.sockets.lock().unwrap();
         sockets.drain(..).for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
         self.discarded.store(0, Ordering::SeqCst);
+    }
+}
+
+/// Leaves `frame` unchanged unless it is a status.
+fn mark_degraded(frame: &mut Vec<u8>) {
+    if let Some(Ok((status, Some(mut details)))) = frame.get(4..).map(Status::decode_with_details) {
+        details.is_degraded = true;
+        frame.clear();
+        status.encode(frame);
+        details.append_to(frame, 0);
     }
 }

@@ -5,14 +5,17 @@ use std::collections::BTreeMap;
 use ostler_types::ServerId;
 use ostler_types::time::{Millis, MonoTime};
 
-use super::{Health, Server, ServerKey, Servers};
+use super::nearness::{Nearness, is_clearly_longer};
+use super::{CONFIRMATION, Health, Server, ServerKey, Servers};
 
 /// A server receives sessions from working ones only after it has served for this long.
 const SETTLING: Millis = Millis(3_000);
 /// A server keeps its sessions unless it has this much more than the average, in percent.
 const TOLERANCE_PERCENT: u64 = 10;
-/// A discovered server is remote if its round trip exceeds twice that of the slowest listed one by more than this.
-const NEAR: Millis = Millis(3);
+/// Sessions return to a server only this long after it was degraded, because it may have recovered only for lack of them.
+const RECOVERY: Millis = Millis(30_000);
+/// A degraded or remote server loses half of its sessions in each round, and all once it has at most this many.
+const FEW_SESSIONS: u64 = 16;
 /// Sessions are not rebalanced for this long after a request was slow, because a move would wait as long.
 const SLOW_PAUSE: Millis = Millis(30_000);
 
@@ -25,6 +28,7 @@ pub enum Purpose {
     Resume,
     /// A session whose server appears to have failed.
     Escape,
+    /// A session that leaves a working server.
     Rebalance,
 }
 
@@ -40,23 +44,48 @@ impl Server {
         self.details.is_some()
     }
 
+    fn spare_connections(&self) -> Option<u32> {
+        self.details.filter(|_| self.health == Health::Serving)?.spare_connections
+    }
+
     /// Whether it refuses new sessions of this proxy because of `maxClientCnxns`.
     pub fn is_at_limit(&self) -> bool {
-        self.health == Health::Serving
-            && self.details.is_some_and(|details| details.spare_connections == Some(0))
+        self.spare_connections() == Some(0)
+    }
+
+    /// Whether another session fits into `maxClientCnxns`, after those that were added since the last status.
+    fn has_room(&self) -> bool {
+        self.spare_connections().is_none_or(|spare| self.assigned < spare.into())
+    }
+
+    /// Whether it serves, but asks its clients to use another server.
+    pub fn is_degraded(&self) -> bool {
+        self.health == Health::Serving && self.details.is_some_and(|details| details.is_degraded)
+    }
+
+    fn is_settled(&self) -> bool {
+        self.health == Health::Serving && self.answered.since(self.since) >= SETTLING
+    }
+
+    /// Whether a session may move here from a working server. Any sound server is better than a degraded one.
+    fn takes_sessions_of(&self, source: &Server) -> bool {
+        let is_better = if source.is_degraded() {
+            // Both must have confirmed their state, because servers may become degraded together.
+            source
+                .degraded_changed
+                .is_some_and(|since| self.answered.min(source.answered) >= since + CONFIRMATION)
+        } else {
+            let has_recovered =
+                self.degraded_changed.is_none_or(|since| self.answered.since(since) >= RECOVERY);
+            self.nearness == Nearness::Near && self.has_room() && has_recovered
+        };
+        self.is_settled() && !self.is_degraded() && is_better
     }
 }
 
 impl Servers {
-    /// Returns a test for remote servers, which are used only while no other serves.
-    fn remoteness(&self) -> impl Fn(&Server) -> bool + use<> {
-        let listed = self.servers.values().filter(|server| self.seeds.contains(&server.name));
-        let slowest = listed.filter_map(|server| server.round_trip).max();
-        move |server| server.round_trip.zip(slowest).is_some_and(|(own, slowest)| own > slowest * 2 + NEAR)
-    }
-
     /// Chooses an address that is not in `tried`: the healthiest and nearest, and among those at random with a bias towards low load.
-    /// [`release`](Self::release) must follow.
+    /// For [`Purpose::Rebalance`], `tried` is the session's current address. [`release`](Self::release) must follow.
     pub fn acquire(&mut self, tried: &[ServerKey], purpose: Purpose) -> Option<ServerKey> {
         let worst = match purpose {
             Purpose::Escape | Purpose::Rebalance => Health::Serving,
@@ -66,21 +95,31 @@ impl Servers {
             }
             _ => Health::Silent,
         };
-        let (is_remote, is_rebalancing) = (self.remoteness(), purpose == Purpose::Rebalance);
-        let is_usable = |server: &Server| server.health <= worst && !(is_rebalancing && is_remote(server));
+        let is_rebalancing = purpose == Purpose::Rebalance;
+        let source = tried.first().filter(|_| is_rebalancing).and_then(|&key| self.get(key));
+        let is_usable = |server: &Server| {
+            server.health <= worst && source.is_none_or(|source| server.takes_sessions_of(source))
+        };
         let is_hindered = |server: &Server| match purpose {
-            Purpose::Connect => server.is_at_limit(),
+            Purpose::Connect => !server.has_room(),
             Purpose::Escape => !server.answers_inquiries(),
             Purpose::Resume | Purpose::Rebalance => false,
         };
-        let rank = |server: &Server| (server.health, is_hindered(server), is_remote(server));
-        let candidates =
-            || self.servers.iter().filter(|(key, server)| !tried.contains(key) && is_usable(server));
-        let best = candidates().map(|(_, server)| rank(server)).min()?;
-        let loads: Vec<_> = candidates()
-            .filter(|(_, server)| rank(server) == best)
-            .map(|(&key, server)| (key, server.load()))
-            .collect();
+        let is_near = |server: &Server| server.nearness == Nearness::Near;
+        let rank = |server: &Server| {
+            (server.health, is_hindered(server), server.is_degraded(), !server.has_room(), !is_near(server))
+        };
+        let mut candidates: Vec<_> =
+            self.iter().filter(|(key, server)| !tried.contains(key) && is_usable(server)).collect();
+        let best = candidates.iter().map(|(_, server)| rank(server)).min()?;
+        candidates.retain(|(_, server)| rank(server) == best);
+        // Remote servers differ among themselves.
+        let delay =
+            |server: &Server| Some(server.round_trips.estimate().filter(|_| !is_near(server))?.typical);
+        if let Some(least) = candidates.iter().filter_map(|(_, server)| delay(server)).min() {
+            candidates.retain(|(_, server)| delay(server).is_none_or(|own| !is_clearly_longer(own, least)));
+        }
+        let loads: Vec<_> = candidates.into_iter().map(|(key, server)| (key, server.load())).collect();
         let (least, most) =
             (loads.iter().map(|&(_, load)| load).min()?, loads.iter().map(|&(_, load)| load).max()?);
         // Many proxies choose at the same time with the same figures, so they must not all take the least loaded.
@@ -109,27 +148,36 @@ impl Servers {
     }
 
     /// Decides whether one session should leave `server`. Each does so with the probability that removes the server's surplus, so
-    /// that proxies need not know of each other. All leave a remote server.
+    /// that proxies need not know of each other. A degraded or remote server loses all its sessions, over several rounds.
     pub fn should_rebalance(&mut self, server: ServerId, now: MonoTime) -> bool {
-        let serving = || self.servers.values().filter(|server| server.health == Health::Serving);
+        let Some((leaving, of)) = self.surplus(server, now) else { return false };
+        self.random.u64(..of) < leaving
+    }
+
+    /// The fraction of the server's sessions that should leave it in this round.
+    fn surplus(&self, id: ServerId, now: MonoTime) -> Option<(u64, u64)> {
         let lacks_history =
             |server: &Server| server.status.as_ref().is_some_and(|status| !status.has_history);
         let is_upgrading =
-            serving().any(Server::answers_inquiries) && !serving().all(Server::answers_inquiries);
-        if now < self.rebalances_from || is_upgrading || serving().any(lacks_history) {
-            return false;
+            self.serving().any(Server::answers_inquiries) && !self.serving().all(Server::answers_inquiries);
+        let own = self
+            .serving()
+            .filter(|server| server.id() == Some(id))
+            .min_by_key(|server| server.is_remote())?;
+        // Slow requests are expected of a degraded server, and the move is their remedy.
+        let is_paused = !own.is_degraded() && (now < self.rebalances_from || !own.is_settled());
+        if is_paused || is_upgrading || self.serving().any(lacks_history) {
+            return None;
         }
-        let is_remote = self.remoteness();
-        let settled = serving().filter(|server| now.since(server.since) >= SETTLING && !is_remote(server));
-        let loads: BTreeMap<_, _> =
-            settled.filter_map(|server| Some((server.id()?, server.load()))).collect();
-        let Some(&least) = loads.values().min() else { return false };
-        let Some(&own) = loads.get(&server) else {
-            return serving().any(|own| own.id() == Some(server) && is_remote(own));
-        };
-        let (scaled, total) = (own * loads.len() as u64, loads.values().sum::<u64>());
-        own >= least + 2
-            && scaled * 100 > total * (100 + TOLERANCE_PERCENT)
-            && self.random.u64(..scaled) >= total
+        let targets =
+            self.serving().filter(|server| server.id() != Some(id) && server.takes_sessions_of(own));
+        let loads: BTreeMap<_, _> = targets.map(|server| (server.id(), server.load())).collect();
+        let (&least, load) = (loads.values().min()?, own.load());
+        if own.is_degraded() || own.is_remote() {
+            return Some((1, if load <= FEW_SESSIONS { 1 } else { 2 }));
+        }
+        let (scaled, total) = (load * (loads.len() as u64 + 1), load + loads.values().sum::<u64>());
+        (load >= least + 2 && scaled * 100 > total * (100 + TOLERANCE_PERCENT))
+            .then(|| (scaled - total, scaled))
     }
 }

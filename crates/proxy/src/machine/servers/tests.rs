@@ -1,3 +1,5 @@
+mod placement;
+
 use super::*;
 
 const START: MonoTime = MonoTime(1_000_000);
@@ -28,8 +30,9 @@ struct World {
     statuses: BTreeMap<u8, Option<Status>>,
     /// The servers whose monitors fail in this way instead.
     ends: BTreeMap<u8, MonitorEnd>,
-    /// The servers that take 20 ms for a status.
-    remote: Vec<u8>,
+    /// The time that a server takes for a status, in milliseconds. The default is 0.
+    delays: BTreeMap<u8, u64>,
+    details: BTreeMap<u8, StatusDetails>,
     now: MonoTime,
 }
 
@@ -40,7 +43,8 @@ impl World {
             servers,
             statuses: (1..=5).map(|number| (number, Some(status(number)))).collect(),
             ends: BTreeMap::new(),
-            remote: Vec::new(),
+            delays: BTreeMap::new(),
+            details: BTreeMap::new(),
             now: START,
         }
     }
@@ -60,9 +64,12 @@ impl World {
                 if let Some(&end) = self.ends.get(&number) {
                     self.servers.monitor_closed(key, end, self.now);
                 } else if let Some(status) = &self.statuses[&number] {
-                    let now = self.now + Millis(if self.remote.contains(&number) { 20 } else { 0 });
+                    let now = self.now + Millis(self.delays.get(&number).copied().unwrap_or(0));
                     let mut bytes = Vec::new();
                     status.encode(&mut bytes);
+                    if let Some(details) = self.details.get(&number) {
+                        details.append_to(&mut bytes, 0);
+                    }
                     assert!(bytes.chunks(5).all(|part| self.servers.monitor_received(key, part, now)));
                 }
             }
@@ -298,26 +305,6 @@ fn an_election_after_the_silence_of_the_leader_is_no_cut_off() {
         world.run(50);
         assert!(!world.servers.is_cut_off());
     }
-}
-
-#[test]
-fn a_remote_server_has_sessions_only_while_no_listed_one_serves() {
-    let mut world = World::new(&[1]);
-    world.remote = vec![2, 3];
-    world.status(1).sessions = 900;
-    world.run(5_000);
-    for purpose in [Purpose::Connect, Purpose::Resume, Purpose::Rebalance].repeat(20) {
-        let key = world.servers.acquire(&[], purpose).unwrap();
-        assert!(world.number(key) == Some(1) && !world.servers.should_rebalance(1.into(), world.now));
-    }
-    world.status(1).is_serving = false;
-    world.run(500);
-    let key = world.servers.acquire(&[], Purpose::Resume).unwrap();
-    let remote = world.number(key).unwrap();
-    assert!(remote != 1 && !world.servers.should_rebalance(remote.into(), world.now));
-    world.status(1).is_serving = true;
-    world.run(4_000);
-    assert!(world.servers.should_rebalance(remote.into(), world.now));
 }
 
 #[test]

@@ -1,0 +1,82 @@
+//! The division of the servers into near and remote ones.
+
+use ostler_types::time::Millis;
+
+use super::round_trips::Estimate;
+use super::{Health, Server, Servers};
+
+/// A round trip is clearly longer than another if it exceeds twice that one by more than this. Zones of one region are about 1 to
+/// 2 ms apart, and the clock counts whole milliseconds.
+const MARGIN: Millis = Millis(3);
+
+/// A server's place among the others, as this proxy sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(super) enum Nearness {
+    #[default]
+    Near,
+    /// It is near, but currently answers later than a remote server. It keeps its sessions, and loses its preference.
+    Busy,
+    Remote,
+}
+
+pub(super) fn is_clearly_longer(time: Millis, other: Millis) -> bool {
+    time > other * 2 + MARGIN
+}
+
+impl Server {
+    /// Whether another server is clearly nearer.
+    pub fn is_remote(&self) -> bool {
+        self.health == Health::Serving && self.nearness == Nearness::Remote
+    }
+
+    /// The network's part of the time that a poll takes.
+    pub fn distance(&self) -> Option<Millis> {
+        self.round_trips.shortest()
+    }
+}
+
+impl Servers {
+    /// Whether the first polls hint at remote servers, and a few more will decide.
+    pub fn is_measuring(&self) -> bool {
+        let distances = || self.serving().filter_map(Server::distance);
+        self.serving().any(|server| server.round_trips.estimate().is_none())
+            && distances()
+                .max()
+                .zip(distances().min())
+                .is_some_and(|(far, near)| is_clearly_longer(far, near))
+    }
+
+    /// Compares each server with the nearest one that sessions can use.
+    ///
+    /// A server becomes remote if its best time is clearly longer than the other's typical one, which load on the proxy or on all
+    /// servers cannot cause. It becomes near again at three quarters of that limit or less, so that no distance is on the edge.
+    pub(super) fn update_nearness(&mut self) {
+        let are_all_degraded = self.serving().all(Server::is_degraded);
+        let usable = |server: &Server| {
+            let is_usable = server.health == Health::Serving && (are_all_degraded || !server.is_degraded());
+            server.round_trips.estimate().filter(|_| is_usable)
+        };
+        let best = self.servers.values().filter_map(usable).reduce(|one, other| Estimate {
+            shortest: one.shortest.min(other.shortest),
+            typical: one.typical.min(other.typical),
+        });
+        let Some(best) = best else { return };
+        for server in self.servers.values_mut() {
+            let Some(own) = server.round_trips.estimate() else { continue };
+            let is_remote = match server.nearness {
+                Nearness::Remote => is_clearly_longer(own.shortest * 4 / 3, best.shortest),
+                Nearness::Near | Nearness::Busy => {
+                    is_clearly_longer(own.shortest, best.typical.max(best.shortest))
+                }
+            };
+            server.nearness = if is_remote { Nearness::Remote } else { Nearness::Near };
+        }
+        let remote = self.servers.values().filter(|server| server.is_remote()).filter_map(usable);
+        let Some(alternative) = remote.map(|estimate| estimate.typical).min() else { return };
+        for server in self.servers.values_mut().filter(|server| server.nearness == Nearness::Near) {
+            if server.round_trips.estimate().is_some_and(|own| own.typical > alternative) {
+                server.nearness = Nearness::Busy;
+            }
+        }
+    }
+}

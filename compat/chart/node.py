@@ -139,8 +139,9 @@ class Pod:
         """The environment of the manifest, and what every pod has."""
         found = {"PATH": "/ostler:/usr/sbin:/usr/bin:/sbin:/bin", "HOSTNAME": self.name}
         found |= {"KUBERNETES_SERVICE_HOST": NODE, "KUBERNETES_SERVICE_PORT": str(self.node.api_port)}
+        fields = {"metadata.name": self.name, "metadata.labels['topology.kubernetes.io/zone']": "one"}
         for variable in self.container.get("env", []):
-            found[variable["name"]] = variable.get("value", self.name)
+            found[variable["name"]] = variable["value"] if "value" in variable else fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
         return found
 
     @property

@@ -50,6 +50,7 @@ RENDERED = {
     ],
     "watched": ["monitoring.serviceMonitor.enabled=true", "monitoring.rules.enabled=true", "networkPolicy.enabled=false"],
     "by-hand": ["scaling.enabled=false", "replicas=1", "persistence.storageClass=fast", "extraConfig=tickTime=2000\nmaxCnxns=9"],
+    "zones": ["servers[0].availabilityZone=a", "servers[0].leaderPriority=2", "servers[1].leaderPriority=0"],
 }
 REFUSED = {
     "replica=3": "replica",
@@ -57,6 +58,9 @@ REFUSED = {
     "tls.client.secrets=x": "secrets",
     "persistence.size=10Gb": "persistence/size",
     "backup.job.enabled=true": "superUser.secret",
+    "servers[0].zone=a": "zone",
+    "servers[0].availabilityZone=a b": "availabilityZone",
+    "servers[0].leaderPriority=-1": "leaderPriority",
 }
 
 
@@ -164,6 +168,24 @@ def rules(documents: list[dict[str, Any]]) -> list[str]:
     return [] if rendered == {"groups": wanted["groups"]} else ["the alerts differ"]
 
 
+def zones(documents: list[dict[str, Any]]) -> list[str]:
+    """Each pod writes its own settings. A zone in the values takes precedence over that of the node."""
+    [pod] = [document["spec"]["template"]["spec"] for document in documents if document["kind"] == "StatefulSet"]
+    writing = pod["containers"][0]["command"][-1].partition(">/conf/zoo.cfg")[0]
+    script = "ostler() { :; }\n" + writing.replace("/etc/ostler/zoo.cfg", "/dev/null")
+    faults = []
+    for ordinal, label, wanted in [
+        (0, "b", ["ostler.leaderPriority=2", "ostler.availabilityZone=a"]),
+        (1, "b", ["ostler.leaderPriority=0", "ostler.availabilityZone=b"]),
+        (2, "", []),
+    ]:
+        environment = {"POD_NAME": f"ostler-{ordinal}", "POD_ZONE": label}
+        done = subprocess.run(["/bin/sh", "-ec", script], env=environment, capture_output=True, text=True, check=False)
+        if done.returncode or done.stdout.split() != wanted:
+            faults.append(f"pod {ordinal} writes {done.stdout!r} {done.stderr}")
+    return faults
+
+
 def leaves(values: dict[str, Any], before: str = "") -> dict[str, Any]:
     """Each value by its whole name."""
     found: dict[str, Any] = {}
@@ -200,6 +222,8 @@ def run(kit: Kit) -> list[outcomes.Case]:
         documents, faults = read(template(values))
         if name == "watched":
             faults += rules(documents)
+        if name == "zones":
+            faults += zones(documents)
         faults += settings(documents, kit.work("zoo.cfg"))
         cases.append(case(f"render.{name}", faults))
         rendered[name] = documents

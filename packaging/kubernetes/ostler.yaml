@@ -242,8 +242,10 @@ spec:
             - |
               # The number of a server is the ordinal of its pod, and one.
               server=$((${POD_NAME##*-} + 1))
+              zone=$POD_ZONE
               umask 077
               {
+                if [ -n "$zone" ]; then echo "ostler.availabilityZone=$zone"; fi
                 while IFS= read -r line; do printf '%s\n' "$line"; done </etc/ostler/zoo.cfg
                 ostler super-user "$SUPER_USER_FILE"
                 ostler kubernetes servers --ports ':2888:3888;2181' --keep /data/servers
@@ -255,6 +257,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # Kubernetes 1.35 and later copy this label from the node. Without it the variable is empty.
+            - name: POD_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: POD_SERVICE
               value: ostler-headless.default.svc
             - name: SUPER_USER_FILE

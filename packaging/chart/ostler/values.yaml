@@ -11,6 +11,7 @@ nameOverride: ""
 fullnameOverride: ""
 
 extraConfig: ""
+servers: []
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

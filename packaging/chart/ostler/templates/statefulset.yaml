@@ -55,8 +55,18 @@ spec:
             - |
               # The number of a server is the ordinal of its pod, and one.
               server=$((${POD_NAME##*-} + 1))
+              zone=$POD_ZONE
               umask 077
               {
+                {{- range $ordinal, $own := .Values.servers }}
+                {{- with $own.availabilityZone }}
+                if [ "$server" = {{ add1 $ordinal }} ]; then zone={{ . }}; fi
+                {{- end }}
+                {{- if hasKey $own "leaderPriority" }}
+                if [ "$server" = {{ add1 $ordinal }} ]; then echo ostler.leaderPriority={{ int64 $own.leaderPriority }}; fi
+                {{- end }}
+                {{- end }}
+                if [ -n "$zone" ]; then echo "ostler.availabilityZone=$zone"; fi
                 while IFS= read -r line; do printf '%s\n' "$line"; done </etc/ostler/zoo.cfg
                 ostler super-user "$SUPER_USER_FILE"
                 ostler kubernetes servers --ports ':2888:3888{{ if include "ostler.plain" . }};2181{{ end }}' {{ if .Values.scaling.enabled }}--keep /data/servers{{ else }}--pods {{ .Values.replicas }}{{ end }}
@@ -70,6 +80,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # Kubernetes 1.35 and later copy this label from the node. Without it the variable is empty.
+            - name: POD_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: POD_SERVICE
               value: {{ include "ostler.domain" . }}
             - name: SUPER_USER_FILE

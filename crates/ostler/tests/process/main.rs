@@ -59,3 +59,4 @@ mod storm;
 mod tenants;
 mod tls;
 mod upgrade_check;
+mod zones;

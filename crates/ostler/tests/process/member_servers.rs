@@ -101,7 +101,8 @@ impl Ensemble {
         );
     }
 
-    fn write_config(&self, id: u8, settings: &str) {
+    /// Writes a configuration whose server lines, if any, are in `settings`.
+    pub fn write_config(&self, id: u8, settings: &str) {
         let data = self.server_dir(id).join("data");
         std::fs::create_dir_all(&data).unwrap();
         std::fs::write(data.join("myid"), format!("{}\n", self.number(id))).unwrap();

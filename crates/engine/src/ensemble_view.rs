@@ -7,7 +7,7 @@ use ostler_fairness::Sharing;
 use ostler_types::time::Millis;
 use parking_lot::Mutex;
 
-use crate::service::ServiceView;
+use crate::service::{Degradation, ServiceView};
 
 /// The scheduling delay is a moving average over about this many samples.
 const SCHEDULING_SAMPLES: u64 = 16;
@@ -19,7 +19,7 @@ const LONGEST_SCHEDULING_DELAY: Millis = Millis(250);
 pub struct EnsembleView {
     sharing: Sharing,
     lacks_any_id: AtomicBool,
-    is_degraded: AtomicBool,
+    degradation: Mutex<Option<Degradation>>,
     service: Mutex<Arc<ServiceView>>,
     scheduling_delay_us: AtomicU64,
 }
@@ -50,13 +50,12 @@ impl EnsembleView {
         Millis(self.scheduling_delay_us.load(Ordering::Relaxed) / 1_000)
     }
 
-    /// Whether clients would be served much better by another server.
-    pub fn is_degraded(&self) -> bool {
-        self.is_degraded.load(Ordering::Relaxed)
+    pub(crate) fn degradation(&self) -> Option<Degradation> {
+        *self.degradation.lock()
     }
 
-    pub fn set_degraded(&self, is_degraded: bool) {
-        self.is_degraded.store(is_degraded, Ordering::Relaxed);
+    pub fn set_degradation(&self, degradation: Option<Degradation>) {
+        *self.degradation.lock() = degradation;
     }
 
     /// Whether every participating server is believed to support server ids outside 1 to 254.

@@ -77,7 +77,8 @@ pub use placement::{Handicap, HandicapKind, Move, MoveRefusal, Obstacle, Placeme
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
 pub use service::{
-    Echo, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport, ServiceTimes, ServiceView,
+    Degradation, Echo, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport, ServiceTimes,
+    ServiceView,
 };
 pub use silence::{DetachedSession, Silences, SilentSession};
 

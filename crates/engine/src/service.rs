@@ -34,6 +34,11 @@ pub struct ServiceTimes {
 }
 
 impl ServiceTimes {
+    /// Returns the time that a write waits for a CPU: it wakes a thread at least four times.
+    pub fn cpu_wait(&self) -> Millis {
+        4 * self.scheduling
+    }
+
     /// Returns the time that requests wait for a thread or for their turn in the log.
     pub fn queue(&self) -> Millis {
         self.write.saturating_sub(self.quorum + self.apply).max(self.scheduling).max(self.input)
@@ -148,18 +153,32 @@ impl ServiceView {
         times.get(self.quorum_size() - 1).copied()
     }
 
-    /// Whether this server's CPU or its link to the leader delays requests by `threshold`, while another server has no such
-    /// fault. Queues do not count, because they would follow the clients to the next server.
-    pub(crate) fn is_degraded(&self, threshold: Millis) -> bool {
-        let Some((own, leader)) = self.member(self.own).zip(self.leader) else { return false };
-        let link = |member: &MemberService| member.report.round_trip(leader).map(|time| time.recent);
-        let cpu = |member: &MemberService| Some(member.report.times.scheduling);
+    /// Returns the fault if this server's CPU or its link to the leader delays requests, while another server has no such fault.
+    /// Queues do not count, because they would follow the clients to the next server.
+    pub(crate) fn degradation(&self, slow_request: Millis, is_degraded: bool) -> Option<Degradation> {
+        let (own, leader) = self.member(self.own).zip(self.leader)?;
+        let threshold = slow_request / if is_degraded { 8 } else { 4 };
+        // Under heavy replication, the mean is not renewed.
+        let link = |member: &MemberService| {
+            let time = member.report.round_trip(leader)?;
+            Some(if time.recent >= slow_request { time.recent } else { time.unloaded })
+        };
+        let cpu = |member: &MemberService| Some(member.report.times.cpu_wait());
         // The leader has no link to itself, so that a slow leader does not attract all clients.
-        let is_alone_with = |delay: &dyn Fn(&MemberService) -> Option<Millis>| {
-            delay(own).is_some_and(|own| {
+        let alone_with = |delay: &dyn Fn(&MemberService) -> Option<Millis>| {
+            delay(own).filter(|&own| {
                 own >= threshold && self.alternatives().filter_map(delay).any(|other| 4 * other < own)
             })
         };
-        is_alone_with(&link) || is_alone_with(&cpu)
+        alone_with(&cpu).map(|_| Degradation::General).or_else(|| alone_with(&link).map(Degradation::Link))
     }
+}
+
+/// The reason why clients would be served much better by another server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Degradation {
+    /// All requests are affected.
+    General,
+    /// The link to the leader adds this time to each write.
+    Link(Millis),
 }

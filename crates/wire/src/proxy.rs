@@ -319,6 +319,8 @@ pub struct StatusDetails {
     pub spare_connections: Option<u32>,
     /// Whether another server would serve clients much better, or this one is being drained.
     pub is_degraded: bool,
+    /// If only its link to the leader degrades it, the time that this adds to a write, in milliseconds. Otherwise 0.
+    pub link_delay_ms: u32,
 }
 
 impl StatusDetails {
@@ -329,6 +331,7 @@ impl StatusDetails {
             writer.boolean(self.is_voter);
             writer.int(self.spare_connections.map_or(-1, |spare| i32::try_from(spare).unwrap_or(i32::MAX)));
             writer.boolean(self.is_degraded);
+            writer.int(self.link_delay_ms.cast_signed());
         });
     }
 
@@ -339,6 +342,7 @@ impl StatusDetails {
             is_voter: reader.boolean().ok()?,
             spare_connections: reader.int().ok()?.try_into().ok(),
             is_degraded: reader.boolean().ok()?,
+            link_delay_ms: reader.int().ok()?.cast_unsigned(),
         })
     }
 }
@@ -504,8 +508,13 @@ mod tests {
         status.encode(&mut bytes);
         assert!((4..bytes.len()).all(|end| Status::decode(&bytes[4..end]).is_err()));
         assert_eq!(Status::decode_with_details(&bytes[4..]), Ok((status.clone(), None)));
-        let details =
-            StatusDetails { voters: 5, is_voter: false, spare_connections: Some(3), is_degraded: true };
+        let details = StatusDetails {
+            voters: 5,
+            is_voter: false,
+            spare_connections: Some(3),
+            is_degraded: true,
+            link_delay_ms: 7,
+        };
         details.append_to(&mut bytes, 0);
         assert_eq!(Status::decode(&bytes[4..]), Ok(status.clone()));
         assert_eq!(Status::decode_with_details(&bytes[4..]), Ok((status, Some(details))));

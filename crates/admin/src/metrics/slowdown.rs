@@ -14,8 +14,6 @@ const VIEW_AGE_MS: Millis = Millis(2_000);
 /// A stage explains a delay if it takes at least this fraction of it. A write may wait for the previous one in each stage.
 const EXPLAINS: u64 = 4;
 
-/// A write waits at least this many times for a thread to wake up.
-const WAKE_UPS: u64 = 4;
 /// The excess of the mean round trip from which a link counts as lossy.
 const LOSS_MS: Millis = Millis(10);
 /// Time for which the requests that a fault has delayed keep the measurement high.
@@ -152,7 +150,7 @@ impl<'v> Assessment<'v> {
     pub(crate) fn disk(&self) -> Option<Slowdown> {
         // A single slow write is an event, but no condition until it hangs.
         let times = &self.own.report.times;
-        (times.disk >= self.threshold.max(WAKE_UPS * times.scheduling) || times.fsync_age >= HUNG_MS)
+        (times.disk >= self.threshold.max(times.cpu_wait()) || times.fsync_age >= HUNG_MS)
             .then(|| Suspect::disks(&[self.own], disk_time(self.own)).into_slowdown(None, self.threshold))
     }
 
@@ -207,7 +205,7 @@ impl<'v> Assessment<'v> {
     }
 
     fn starved(&self) -> Option<Suspect> {
-        let time = |member: &MemberService| member.report.times.scheduling;
+        let time = |member: &MemberService| member.report.times.cpu_wait();
         let (needed, quorum_delay) = self.needed(time).unwrap_or_default();
         let mut members: Vec<_> = [self.own].into_iter().chain(self.leader()).collect();
         let delay = members.iter().map(|member| time(member)).max()?.max(quorum_delay);
@@ -218,7 +216,7 @@ impl<'v> Assessment<'v> {
         let verb = if members.len() == 1 { "is" } else { "are" };
         let cause = format!("{} {verb} short of CPU time", named(&members));
         let remedy = "check the CPU limit, other load on the machine, and swapping";
-        Some(Suspect::new(Stage::Queue, WAKE_UPS * delay, cause, "", remedy))
+        Some(Suspect::new(Stage::Queue, delay, cause, "", remedy))
     }
 
     fn links(&self) -> Option<Suspect> {

@@ -8,8 +8,8 @@ use super::{Core, Link};
 use crate::peer::{PeerFrame, SERVICE_VERSION};
 use crate::pending::ChunkRef;
 use crate::service::{
-    Echo, Gauge, MemberService, Presence, RoundTrip, RoundTrips, ServiceFrame, ServiceReport, ServiceTimes,
-    ServiceView, Timer,
+    Degradation, Echo, Gauge, MemberService, Presence, RoundTrip, RoundTrips, ServiceFrame, ServiceReport,
+    ServiceTimes, ServiceView, Timer,
 };
 
 /// Interval of the measurements, of the decisions that depend on them, and of an idle server's reports.
@@ -258,10 +258,10 @@ impl Core {
         let has_alternative = view.alternatives().next().is_some();
         self.lease
             .set_drained(settings.is_drained && self.placement.may_rely_on_others(has_alternative, now));
-        self.settings
-            .ensemble
-            .set_degraded(self.lease.is_drained() || view.is_degraded(settings.slow_request));
-        self.settings.ensemble.set_service(view);
+        let ensemble = &self.settings.ensemble;
+        let fault = view.degradation(settings.slow_request, ensemble.degradation().is_some());
+        ensemble.set_degradation(self.lease.is_drained().then_some(Degradation::General).or(fault));
+        ensemble.set_service(view);
     }
 
     pub(super) fn send_service_report(&mut self, now: MonoTime) {

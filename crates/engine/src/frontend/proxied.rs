@@ -271,7 +271,11 @@ impl Frontend {
         details.is_voter = membership.members.is_empty() || own.is_some_and(|member| member.spec.votes());
         let spare = self.settings.admission.note_proxy(connection.peer.ip());
         details.spare_connections = spare.map(|spare| u32::try_from(spare).unwrap_or(u32::MAX));
-        details.is_degraded = self.settings.ensemble.is_degraded();
+        let degradation = self.settings.ensemble.degradation();
+        details.is_degraded = degradation.is_some();
+        if let Some(crate::Degradation::Link(delay)) = degradation {
+            details.link_delay_ms = delay.get().try_into().unwrap_or(u32::MAX);
+        }
         let start = connection.output.bytes().len();
         status.encode(connection.output.bytes());
         details.append_to(connection.output.bytes(), start);

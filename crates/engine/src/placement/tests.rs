@@ -130,8 +130,8 @@ fn a_member_with_an_obstacle_is_never_chosen() {
 fn a_server_is_degraded_only_if_a_follower_is_better_off() {
     let is_degraded = |slow: &[u64]| {
         let mut view = ServiceView { own: NodeId(3), ..view() };
-        slow.iter().for_each(|&node| set_links(&mut view, node, 300, 300));
-        view.is_degraded(Millis(200))
+        slow.iter().for_each(|&node| set_links(&mut view, node, 80, 80));
+        view.degradation(Millis(200), false) == Some(crate::Degradation::Link(Millis(80)))
     };
     assert_eq!([&[][..], &[3], &[2], &[1], &[2, 3]].map(is_degraded), [false, true, false, false, false]);
 }

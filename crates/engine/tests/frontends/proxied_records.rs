@@ -48,7 +48,7 @@ fn the_status_shows_whether_the_server_is_degraded() {
     let mut world = World::new();
     let peer = world.open(0);
     for is_degraded in [true, false] {
-        world.ensemble.set_degraded(is_degraded);
+        world.ensemble.set_degradation(is_degraded.then_some(ostler_engine::Degradation::General));
         world.send(peer, STATUS_REQUEST);
         world.turn_frontend(0);
         let (status, details) = Status::decode_with_details(&world.received(peer)[4..]).unwrap();

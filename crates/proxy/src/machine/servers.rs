@@ -381,6 +381,8 @@ impl Servers {
             frame::Scan::Negative(_) | frame::Scan::TooLong { .. } => return false,
         };
         let Ok((status, details)) = Status::decode_with_details(payload) else { return false };
+        let details = details.map(|details| self.weigh_link_delay(key, details));
+        let Some(server) = self.servers.get_mut(&key) else { return false };
         let is_degraded = |details: Option<StatusDetails>| details.is_some_and(|details| details.is_degraded);
         if is_degraded(details) != is_degraded(server.details) {
             server.degraded_changed = Some(now);

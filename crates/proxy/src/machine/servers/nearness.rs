@@ -1,9 +1,10 @@
 //! The division of the servers into near and remote ones.
 
 use ostler_types::time::Millis;
+use ostler_wire::proxy::StatusDetails;
 
 use super::round_trips::Estimate;
-use super::{Health, Server, Servers};
+use super::{Health, Server, ServerKey, Servers};
 
 /// A round trip is clearly longer than another if it exceeds twice that one by more than this. Zones of one region are about 1 to
 /// 2 ms apart, and the clock counts whole milliseconds.
@@ -44,6 +45,23 @@ impl Servers {
                 .max()
                 .zip(distances().min())
                 .is_some_and(|(far, near)| is_clearly_longer(far, near))
+    }
+
+    /// Ignores a slow link from a server to the leader unless a sound server is within a quarter of that delay. In a second
+    /// site, a move would make reads slow and writes no faster.
+    pub(super) fn weigh_link_delay(&self, key: ServerKey, mut details: StatusDetails) -> StatusDetails {
+        let own = self.get(key).and_then(Server::distance).unwrap_or_default();
+        let is_better = |other: &Server| {
+            let is_sound =
+                other.health == Health::Serving && other.details.is_some_and(|it| it.link_delay_ms == 0);
+            is_sound
+                && other
+                    .distance()
+                    .is_some_and(|distance| distance <= own + Millis::from(details.link_delay_ms) / 4)
+        };
+        details.is_degraded &= details.link_delay_ms == 0
+            || self.iter().any(|(other_key, other)| other_key != key && is_better(other));
+        details
     }
 
     /// Compares each server with the nearest one that sessions can use.

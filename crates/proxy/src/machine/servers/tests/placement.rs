@@ -203,6 +203,17 @@ fn a_remote_server_is_preferred_to_a_degraded_one() {
 }
 
 #[test]
+fn a_server_far_from_the_leader_is_left_only_for_a_server_near_the_proxy() {
+    for (distance, moves) in [(1, 1), (80, 0)] {
+        let mut site = Site::new([0, distance, distance]);
+        site.sessions.push(site.world.use_server(1));
+        site.set_degraded(1, true);
+        site.world.details.get_mut(&1).unwrap().link_delay_ms = 80;
+        assert_eq!(site.rounds(3), moves);
+    }
+}
+
+#[test]
 fn a_degraded_server_is_used_if_there_is_no_better_one() {
     let mut site = Site::new([0; 3]);
     site.sessions.push(site.world.use_server(1));

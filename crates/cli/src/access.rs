@@ -7,9 +7,11 @@ mod client_configuration;
 pub(crate) mod endpoint;
 mod listeners;
 pub(crate) mod local;
+mod local_first;
 
 pub(crate) use any::ServerErrors;
 pub(crate) use client_addresses::MemberAddress;
+pub(crate) use local_first::OpenError;
 
 use std::fmt;
 use std::io;

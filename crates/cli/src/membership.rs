@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use ostler_client::ServerAddress;
-use ostler_client::connection::{Client, ConnectError, Error};
+use ostler_client::connection::{Client, Error};
 use ostler_types::{ErrorCode, ServerId, Zxid};
 use ostler_wire::{Request, Response};
 
@@ -20,7 +20,8 @@ pub(crate) use args::members_in;
 use args::Change;
 use ensemble::Ensemble;
 
-use crate::access::{Access, ServerErrors, addresses, remedy};
+use crate::access::local::AS_OWNER;
+use crate::access::{OpenError, addresses, remedy};
 use crate::auth_file::{AuthFileError, SuperUserDenial};
 
 /// The znode that shows the membership.
@@ -29,8 +30,8 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 /// Error from `config` or `reconfig`.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MembershipError {
-    #[error("no server accepted a session:{}", ServerErrors(.0))]
-    Unreachable(Vec<(String, ConnectError)>),
+    #[error(transparent)]
+    Open(#[from] OpenError),
     #[error("cannot read {}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
     #[error("{}: {text}", path.display())]
@@ -46,7 +47,7 @@ pub(crate) enum MembershipError {
     Auth(Error),
     #[error("refused: {code}{}", advice(*.code))]
     Refused { code: ErrorCode },
-    #[error("permission denied: requires the super user or write access to /zookeeper/config; {0}")]
+    #[error("permission denied: requires the super user or write access to /zookeeper/config. {AS_OWNER} {}", .0.otherwise())]
     PermissionDenied(SuperUserDenial),
     #[error(
         "{0}; the change may have been applied or still be pending: check `ostler config` before retrying"
@@ -93,7 +94,7 @@ fn advice(code: ErrorCode) -> &'static str {
 /// Exit status 0: success; 1: the membership could not be read.
 pub fn config(args: &ConfigArgs) -> ExitCode {
     exit(block_on(async {
-        let (client, _) = connect(&args.server.access.get(), &args.server).await?;
+        let (client, _) = connect(&args.server, false).await?;
         let (data, _) = client.get_data(CONFIG_PATH, false).await.map_err(MembershipError::Request)?;
         let ensemble = Ensemble::read(data.as_deref())?;
         print(&ensemble, args.server.json)?;
@@ -110,7 +111,7 @@ pub fn reconfig(args: &ReconfigArgs) -> ExitCode {
         let change = args.change()?;
         let auth = args.auth()?;
         let access = args.server.access.get();
-        let (client, server) = connect(&access, &args.server).await?;
+        let (client, server) = connect(&args.server, auth.is_some()).await?;
         if let Some(auth) = &auth {
             client.add_auth("digest", auth.as_bytes()).await.map_err(MembershipError::Auth)?;
         }
@@ -159,11 +160,10 @@ fn refusal(error: Error, auth: Option<&String>) -> MembershipError {
     }
 }
 
-/// Opens a session on the first server that accepts one.
-async fn connect(access: &Access, args: &ServerArgs) -> Result<(Client, ServerAddress)> {
-    let servers = addresses(&args.server);
-    let reached = access.connect_any(&servers).await;
-    let (client, server) = reached.map_err(MembershipError::Unreachable)?;
+/// Opens a session on a local server, or on the first that accepts one.
+async fn connect(args: &ServerArgs, has_auth_file: bool) -> Result<(Client, ServerAddress)> {
+    let (client, server) =
+        args.local.open(&addresses(&args.server), has_auth_file, &args.access.get()).await?;
     Ok((client, server.parse().expect("it has been reached there")))
 }
 

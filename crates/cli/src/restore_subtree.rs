@@ -11,11 +11,12 @@ use std::process::ExitCode;
 
 use clap::Args;
 use ostler_client::connection::subtree::{self, Subtree};
-use ostler_client::connection::{Client, ConnectError, Error};
+use ostler_client::connection::{Client, Error};
 use ostler_types::{Acl, ErrorCode};
 use ostler_wire::put_back::{MOST_BYTES, MOST_STEPS, PATH};
 
-use crate::access::{AccessArgs, ConnectString, ServerErrors, addresses, remedy};
+use crate::access::local::{AS_OWNER, LocalArgs};
+use crate::access::{AccessArgs, ConnectString, OpenError, addresses, remedy};
 use crate::auth_file::{self, AuthFileError, SuperUserDenial};
 use crate::progress::Progress;
 
@@ -47,8 +48,8 @@ pub struct RestoreSubtreeArgs {
     /// Split the restore into several transactions if it is too large for one
     #[arg(long)]
     in_parts: bool,
-    /// Servers to connect to; the first reachable one is used
-    #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:2181", value_parser = without_chroot)]
+    /// Servers to connect to; the first reachable one is used [default: 127.0.0.1:2181]
+    #[arg(long, value_name = "HOST:PORT,...", value_parser = without_chroot)]
     server: Vec<ConnectString>,
     /// File with USER:PASSWORD of the super user in its first line
     #[arg(long, value_name = "FILE")]
@@ -56,6 +57,8 @@ pub struct RestoreSubtreeArgs {
     /// Print a line of JSON instead of text
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    local: LocalArgs,
     #[command(flatten)]
     access: AccessArgs,
 }
@@ -89,13 +92,13 @@ pub struct BackupSubtree {
 /// Error from restoring a subtree.
 #[derive(Debug, thiserror::Error)]
 enum RestoreError {
-    #[error("no server accepted a session:{}", ServerErrors(.0))]
-    Unreachable(Vec<(String, ConnectError)>),
+    #[error(transparent)]
+    Open(#[from] OpenError),
     #[error(transparent)]
     AuthFile(#[from] AuthFileError),
     #[error("authentication failed: {0}")]
     Auth(Error),
-    #[error("permission denied: only the super user may restore a subtree; {0}")]
+    #[error("permission denied: only the super user may restore a subtree. {AS_OWNER} {}", .0.otherwise())]
     PermissionDenied(SuperUserDenial),
     #[error(
         "the ensemble does not support subtree restore: upgrade all servers to this Ostler release or later"
@@ -164,9 +167,7 @@ async fn run(args: &RestoreSubtreeArgs, then: &BackupSubtree) -> Result<()> {
         return Err(RestoreError::NotInBackup(then.path.clone()));
     }
     let auth = auth_file::identity(args.auth_file.as_deref())?;
-    let servers = addresses(&args.server);
-    let reached = args.access.get().connect_any(&servers).await;
-    let (client, _) = reached.map_err(RestoreError::Unreachable)?;
+    let (client, _) = args.local.open(&addresses(&args.server), auth.is_some(), &args.access.get()).await?;
     if let Some(auth) = &auth {
         client.add_auth("digest", auth.as_bytes()).await.map_err(RestoreError::Auth)?;
     }

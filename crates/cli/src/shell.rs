@@ -44,12 +44,11 @@ use crate::terminal;
 ///
 /// The exit status is that of the last command; `ostler shell --help` lists them.
 pub fn run(args: &ShellArgs) -> ExitCode {
-    let started = Session::new(args).and_then(|session| {
-        // The client runs on its own thread, so that heartbeats continue while this thread waits for input.
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.map_err(|error| Failure::Message(format!("cannot start: {error}")))?;
-        Ok(Shell { session, runtime })
-    });
+    // The client runs on its own thread, so that heartbeats continue while this thread waits for input.
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let started = runtime
+        .map_err(|error| Failure::Message(format!("cannot start: {error}")))
+        .and_then(|runtime| Ok(Shell { session: runtime.block_on(Session::new(args))?, runtime }));
     let status = match started {
         Ok(mut shell) => {
             let status = shell.run(args);

@@ -32,8 +32,8 @@ pub(crate) enum SnapshotCommand {
     /// Restore one subtree on a running ensemble: data, ACLs, TTLs and sequence counters.
     ///
     /// Runs as a single transaction, which is not applied if the same znodes are modified concurrently. Other znodes
-    /// and all sessions are unaffected. Ephemeral znodes are not restored. Requires the super user. Review the diff
-    /// with --dry-run first.
+    /// and all sessions are unaffected. Ephemeral znodes are not restored. Requires the super user or, on a server's
+    /// machine, root or the owner of the data directory. Review the diff with --dry-run first.
     ///
     /// Exit status 0: success; 1: not restored, or only partly with --in-parts (see the message); 3: the backup is
     /// unusable, and nothing was changed.

@@ -200,7 +200,7 @@ async fn only_server(sockets: &[PathBuf], tcp: &[TcpListener]) -> Result<Found, 
     Ok(Found::Server(server))
 }
 
-async fn in_directory(dir: &Path) -> Result<LocalServer, LocalError> {
+pub(crate) async fn in_directory(dir: &Path) -> Result<LocalServer, LocalError> {
     let opened = async {
         let mut paths = std::fs::read_dir(dir)?.flatten().map(|entry| entry.path());
         let path =

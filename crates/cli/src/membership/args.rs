@@ -9,18 +9,21 @@ use ostler_types::{ServerId, Zxid};
 use ostler_values::properties::{self, Entry, MalformedEscape};
 
 use super::{MembershipError, Result};
+use crate::access::local::LocalArgs;
 use crate::access::{AccessArgs, ConnectString};
 use crate::auth_file;
 
 /// Arguments of both commands.
 #[derive(Args, Clone, Debug)]
 pub struct ServerArgs {
-    /// Servers to connect to; the first reachable one is used
-    #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:2181")]
+    /// Servers to connect to; the first reachable one is used [default: 127.0.0.1:2181]
+    #[arg(long, value_name = "HOST:PORT,...")]
     pub server: Vec<ConnectString>,
     /// Print a line of JSON instead of text
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub(super) local: LocalArgs,
     #[command(flatten)]
     pub access: AccessArgs,
 }
@@ -36,7 +39,7 @@ pub struct ConfigArgs {
 ///
 /// Waits until the change is committed and any new server has caught up, then prints the new membership. Requires
 /// reconfigEnabled=true on the servers, and credentials of the super user or of a user with write access to
-/// /zookeeper/config. Use either --add and --remove, or --members, or --file.
+/// /zookeeper/config. On a server's machine, root and the owner of the data directory need none. Use either --add and --remove, or --members, or --file.
 #[derive(Args, Clone, Debug)]
 #[command(override_usage = "ostler reconfig [OPTIONS] <--add|--remove|--members|--file> [CONNECT]")]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args(["add", "remove", "members", "file"]))]

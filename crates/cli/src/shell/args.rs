@@ -7,8 +7,9 @@ use clap::Args;
 use ostler_values::{Unit, duration};
 
 use super::commands;
-use super::failure::Result;
+use super::failure::{Failure, Result};
 use crate::access::AccessArgs;
+use crate::access::local::{LocalError, LocalServer, in_directory};
 use crate::auth_file;
 
 /// Default connection string.
@@ -66,6 +67,10 @@ pub struct ShellArgs {
     /// File whose first line holds digest credentials as USER:PASSWORD
     #[arg(long, value_name = "FILE")]
     pub auth_file: Option<PathBuf>,
+    /// Connect as the super user, through the local socket of the server that has this dataDir. Only for root and the owner of
+    /// that directory
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["auth_file", "server"])]
+    data_dir: Option<PathBuf>,
     /// In a script, print each command before it runs, on standard error
     #[arg(long)]
     pub echo: bool,
@@ -88,6 +93,13 @@ impl ShellArgs {
     pub(super) fn servers(&self) -> &str {
         let connect = self.connect.as_ref().filter(|_| self.has_servers());
         self.server.as_ref().or(connect).map_or(DEFAULT_SERVERS, |servers| servers)
+    }
+
+    /// Returns the server of `--data-dir`. Unlike other commands, the shell never looks for one, because its scripts rely on ACLs.
+    pub(super) async fn local_server(&self) -> Result<Option<LocalServer>> {
+        let Some(dir) = &self.data_dir else { return Ok(None) };
+        let found = if self.has_servers() { Err(LocalError::Conflict) } else { in_directory(dir).await };
+        found.map(Some).map_err(|error| Failure::Message(error.to_string()))
     }
 
     /// The words of the command; none if commands come from standard input.

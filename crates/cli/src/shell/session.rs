@@ -14,6 +14,7 @@ use super::failure::{Failure, Result};
 use super::output::Output;
 use super::subtree::{absolute, relative};
 use crate::access::Access;
+use crate::access::local::LocalServer;
 use crate::attempt_timeout;
 use crate::session::{Connector, RECORDS};
 
@@ -44,15 +45,18 @@ pub(super) struct Session {
     time_limit: Duration,
     read_only: bool,
     access: Access,
+    /// The server of `--data-dir`. Other servers are reached with `access`.
+    local: Option<LocalServer>,
 }
 
 impl Session {
-    pub(super) fn new(args: &ShellArgs) -> Result<Session> {
+    pub(super) async fn new(args: &ShellArgs) -> Result<Session> {
+        let local = args.local_server().await?;
         let identity = args.identity()?;
         Ok(Session {
             out: Output::new(args.json),
             events: Events::default(),
-            servers: args.servers().to_owned(),
+            servers: local.as_ref().map_or_else(|| args.servers().to_owned(), LocalServer::address),
             history: Vec::new(),
             should_exit: false,
             announce: None,
@@ -63,7 +67,13 @@ impl Session {
             time_limit: args.wait,
             read_only: args.read_only,
             access: args.access.get(),
+            local,
         })
+    }
+
+    fn access_to(&self, servers: &str) -> Access {
+        let is_meant = |local: &&LocalServer| servers.split('/').next() == Some(&local.address());
+        self.local.as_ref().filter(is_meant).map_or_else(|| self.access.clone(), LocalServer::access)
     }
 
     /// Returns the current client. Its session is closed when all clones are dropped.
@@ -86,13 +96,13 @@ impl Session {
 
     /// Returns the settings for commands that open their own connections to the same servers.
     pub(super) fn connector(&self) -> Connector {
-        Connector { access: self.access.clone(), identities: self.digests.clone() }
+        Connector { access: self.access_to(&self.servers), identities: self.digests.clone() }
     }
 
     /// Opens a session on `servers` with the credentials from `--auth-file`.
     pub(super) async fn open(&self, servers: &str) -> Result<Client> {
         let mut options = self
-            .access
+            .access_to(servers)
             .options()
             .session_timeout(self.session_timeout)
             .attempt_timeout(attempt_timeout(self.time_limit))

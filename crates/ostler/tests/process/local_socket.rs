@@ -20,7 +20,7 @@ use crate::server::{Server, block_on, command, run, text, wait_for, write_config
 const STRANGER: u32 = 65_533;
 
 /// A process that is killed with the test.
-struct Killed(Child);
+pub struct Killed(pub Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {
@@ -103,6 +103,39 @@ fn the_owner_needs_no_credentials_and_is_audited() {
     other.set_nonblocking(true).unwrap();
     wait_for("the command to end", || other.accept().is_err() && asking.try_wait().unwrap().is_some());
     assert!(failed(asking.wait_with_output().unwrap()).contains(&address));
+}
+
+#[test]
+fn the_owner_changes_the_members_and_restores_a_subtree() {
+    let mut ensemble = Ensemble::new(3);
+    ensemble
+        .form(&[1, 2, 3], "standaloneEnabled=false\nenforce.auth.enabled=true\nenforce.auth.schemes=digest");
+    let (address, data, file) = (
+        ensemble.address(1).to_string(),
+        ensemble.server_dir(1).join("data"),
+        ensemble.server_dir(1).join("saved"),
+    );
+    let (by_address, by_directory) = (["--server", &*address], ["--data-dir", data.to_str().unwrap()]);
+    let shell = |arguments: &[&str]| run(&[&["shell"], &by_directory[..], arguments].concat());
+    succeeded(shell(&["create", "/app", "kept", "digest:ann:x:r"]));
+    succeeded(run(&["snapshot", "save", file.to_str().unwrap(), "--server", &address]));
+    for (server, leaving) in [(by_address, "3"), (by_directory, "2")] {
+        let owner = |arguments: &[&str]| succeeded(run(&[arguments, &server].concat()));
+        succeeded(shell(&["delete", "/app"]));
+        owner(&["snapshot", "restore-subtree", "/app", "--from", file.to_str().unwrap()]);
+        assert_eq!(succeeded(shell(&["get", "/app"])).trim(), "kept");
+        let line = format!("server.{leaving}=");
+        assert!(owner(&["config"]).contains(&line));
+        assert!(!owner(&["reconfig", "--remove", leaving]).contains(&line));
+    }
+    assert!(
+        !run(&["shell", &address, "get", "/app"]).status.success(),
+        "the shell is an ordinary client by default"
+    );
+    assert!(failed(shell(&[&address, "get", "/app"])).contains("cannot be combined"));
+    assert!(
+        failed(run(&[&["config"], &by_address[..], &by_directory].concat())).contains("cannot be combined")
+    );
 }
 
 #[test]

@@ -52,11 +52,10 @@ fn commands_log_in_with_a_jaas_file() {
     let digest = digest.to_str().unwrap();
     for command in [
         &["shell", "--wait", "10", &address, "ls", "/"][..],
-        &["config", "--server", &address],
         &["members", &address],
         &["session", "list", "--server", &address, "--auth-file", digest],
         &["snapshot", "save", &file, "--server", &address, "--auth-file", digest],
-        &["reconfig", "--remove", "9", "--server", &address],
+        &["reconfig", "--remove", "9", "--server", &address, "--auth-file", digest],
         &["bench", "throughput", "--server", &address, "--seconds", "0.1"],
     ] {
         let refused = run(command);

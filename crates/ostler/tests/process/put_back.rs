@@ -190,7 +190,19 @@ fn a_single_snapshot_restores_changes_and_reports_conflicts() {
         assert_eq!(client.get_acl("/app/queue").await.unwrap().0, open_acl());
         assert!(client.exists("/app/mine", false).await.unwrap().is_some(), "its session goes on");
     });
-    let nobody = run(&["snapshot", "restore-subtree", "/app", "--from", path, "--server", &server]);
+    let other = format!("{auth}.other");
+    std::fs::write(&other, "ann:secret").unwrap();
+    let nobody = run(&[
+        "snapshot",
+        "restore-subtree",
+        "/app",
+        "--from",
+        path,
+        "--server",
+        &server,
+        "--auth-file",
+        &other,
+    ]);
     assert!(text(&nobody.stderr).contains("only the super user"), "{}", text(&nobody.stderr));
     let missing =
         ["snapshot", "restore-subtree", "/none", "--from", path, "--server", &server, "--auth-file", auth];

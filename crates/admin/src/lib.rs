@@ -9,3 +9,4 @@ mod placement;
 mod quorum_contact;
 pub mod reports;
 pub mod state_reader;
+pub mod supervision;

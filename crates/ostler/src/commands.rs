@@ -7,7 +7,9 @@ use std::process::ExitCode;
 
 use ostler_cli::shell::ExportedZnode;
 use ostler_server::config::{self, ConfigError, Loaded, Overrides};
-use ostler_server::{ImportOptions, ImportReport, MigrationError, SeenZnode, StartError, Tell, logging};
+use ostler_server::{
+    ImportOptions, ImportReport, MigrationError, SeenZnode, StartError, Tell, logging, service_manager,
+};
 
 use crate::arguments::{
     Arguments, Check, Command, ExportZookeeper, ImportZookeeper, Recover, Serve, ServeOptions,
@@ -94,6 +96,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
     if options.stop_on_eof {
         ostler_server::stop_when_input_ends();
     }
+    service_manager::start();
     if options.beside_zookeeper {
         serve_beside_zookeeper(loaded, settings, options)
     } else {
@@ -108,6 +111,7 @@ fn serve_beside_zookeeper(loaded: Loaded, settings: &[String], options: &ServeOp
         );
         return Exit::Usage;
     };
+    service_manager::set_status("beside ZooKeeper; see `ostler move status`".to_owned());
     let ended = ostler_move::serve(loaded, Path::new(file), overrides(options));
     logging::finish();
     ended.inspect_err(|error| eprintln!("ostler: {error}")).map_or(Exit::Failure, |()| Exit::Success)

@@ -8,7 +8,7 @@ use ostler_cli::access::{AccessArgs, ConnectString};
 use ostler_proxy::machine::{Name, RelayOptions};
 use ostler_proxy::{Proxy, ReloadRequest, Settings, StartError, TRIAL_OPTION};
 use ostler_server::config::ListenAddress;
-use ostler_server::logging;
+use ostler_server::{logging, service_manager};
 use ostler_values::size;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -205,11 +205,17 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
     if args.is_trial {
         return Proxy::rehearse(settings);
     }
+    // A reload keeps the process id and the environment, so the new program takes over the notifications.
+    service_manager::start();
     let proxy = Proxy::open(settings)?;
+    service_manager::set_status(format!("listening on {}", proxy.address()));
+    service_manager::watch(true);
+    service_manager::ready();
     let stopper = proxy.stopper();
     std::thread::Builder::new().name("ostler-signals".to_owned()).spawn(move || {
         for signal in signals.forever() {
             tracing::info!(signal, "stopping: finishing requests in flight; sessions stay open");
+            service_manager::stopping();
             stopper.stop();
         }
     })?;

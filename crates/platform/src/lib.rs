@@ -11,6 +11,7 @@ pub mod logging;
 pub mod open_files;
 pub mod process;
 pub mod random;
+pub mod service_manager;
 pub mod side_task;
 pub mod startup;
 #[cfg(any(test, feature = "testing"))]

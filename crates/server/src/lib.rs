@@ -23,6 +23,7 @@ pub use ostler_peers as peers;
 pub use ostler_platform::logging;
 pub use ostler_platform::open_files::raise_descriptor_limit;
 pub use ostler_platform::process::{EXIT_DATA, EXIT_FAILURE, EXIT_USAGE};
+pub use ostler_platform::service_manager;
 pub use ostler_platform::side_task::abort_on_panic;
 pub use ostler_runtime::audit::AuditError;
 pub use ostler_runtime::bootstrap::quorum_logins::QuorumLoginsError;

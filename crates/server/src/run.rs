@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::Sender;
 
 use ostler_config::{EnsembleConfig, Loaded, QuorumSecurity, ServerConfig};
-use ostler_platform::log_rate_limit;
+use ostler_platform::{log_rate_limit, service_manager};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -51,6 +51,7 @@ pub fn run(loaded: Loaded) -> Result<(), StartError> {
     // The signal thread sends the signal before it exits.
     let signal = first.recv().ok();
     tracing::info!(signal, "stopping: finishing requests in flight; a second signal exits immediately");
+    service_manager::stopping();
     server.stop();
     phase.store(STOPPED, Ordering::Relaxed);
     handle.close();

@@ -35,6 +35,7 @@ use std::time::Duration;
 use ostler_admin::http::api;
 use ostler_admin::metrics::Metrics;
 use ostler_admin::not_serving::NotServingResponder;
+use ostler_admin::supervision::Supervision;
 use ostler_config::ServerConfig;
 use ostler_datadir::lost_data;
 use ostler_datadir::recovery::{Recovered, RecoveryError};
@@ -162,6 +163,7 @@ pub struct Server {
     /// The thread that saves session records. It saves a last time when the sender is dropped.
     records: Option<(Sender<()>, SideThread)>,
     history: Option<api::HistoryThreads>,
+    supervision: Option<Supervision>,
     /// Signalled by the core once sessions can be served. `None` if startup already waited for that.
     serving: Mutex<Option<(Receiver<()>, Arc<Metrics>)>>,
     audit: Option<AuditThread>,
@@ -214,6 +216,7 @@ impl Server {
     ) -> Result<Server, StartError> {
         let certificates = Arc::default();
         let waits_for = StartupStatus::default();
+        ostler_platform::service_manager::follow(&waits_for);
         let web = HttpPorts::start(&config, &mut ports, &certificates, &waits_for)?;
         let logins = config.auth.sasl.as_ref().map(logins::open).transpose()?;
         let access = Access { logins, audit, certificates };
@@ -351,6 +354,7 @@ impl Server {
             side: Vec::new(),
             records: None,
             history: None,
+            supervision: None,
             serving: Mutex::new(None),
             audit: None,
             backups: Vec::new(),
@@ -428,6 +432,7 @@ impl Server {
             identity,
             reporter.server.metrics.backups(),
         )?;
+        let handle = context.server.clone();
         let (questions, dumper, (dumps, dump_requests)) = (workers.questions, reporter.clone(), channel());
         self.side.push(side_task::spawn("report", move || {
             // The peer links hold the context weakly, and query it even if this server has no HTTP port.
@@ -449,6 +454,7 @@ impl Server {
         }
         self.launch_workers(workers.workers)?;
         self.acceptor_thread = Some(spawn("accept", move || acceptor.run())?);
+        self.supervision = Supervision::start(&handle)?;
         Ok(())
     }
 
@@ -561,6 +567,7 @@ impl Server {
     }
 
     fn shut_down(self, transfers_leadership: bool) {
+        drop(self.supervision);
         if let Some(audit) = &self.audit {
             audit.stopping();
         }

@@ -53,7 +53,7 @@ impl Process {
             |error: io::Error| BenchError::Command { command: command.into(), why: error.to_string() };
         let mut shell = Command::new("sh");
         // Use a separate process group, because the shell may have children.
-        shell.args(["-c", command]).stdin(Stdio::null()).process_group(0);
+        shell.args(["-c", command]).env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).process_group(0);
         match &args.log {
             Some(file) => {
                 let log = File::options().create(true).append(true).open(file).map_err(failed)?;

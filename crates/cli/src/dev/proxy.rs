@@ -32,6 +32,7 @@ impl ProxyProcess {
         // The membership lacks the TLS ports, which differ between local servers. An empty value overrides the environment.
         command.args(plan.has_tls().then_some("--no-discovery"));
         command.arg("--client-configuration").arg(plan.client_configuration().unwrap_or_default());
+        command.env_remove("NOTIFY_SOCKET");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
         command.stderr(
             OpenOptions::new().append(true).create(true).open(&log).map_err(|error| file(&log, error))?,

@@ -60,6 +60,8 @@ impl ServerProcess {
             || OpenOptions::new().append(true).create(true).open(&path).map_err(|error| file(&path, error));
         let mut command = Command::new(program);
         command.arg("serve").arg("--stop-on-eof").arg(plan.config_file(member));
+        // A service manager expects notifications only from the process that it has started.
+        command.env_remove("NOTIFY_SOCKET");
         // The stdin pipe closes when this process exits for any reason, which stops the server. A separate process
         // group keeps Ctrl-C from reaching the server, so there is a single shutdown path. If the server is paused when
         // this process exits, the kernel wakes it with SIGHUP.

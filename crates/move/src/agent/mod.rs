@@ -190,6 +190,7 @@ fn watch_signals(events: Sender<Event>) -> Result<()> {
     std::thread::Builder::new().name("ostler-signals".to_owned()).spawn(move || {
         let mut signals = signals.forever();
         signals.next();
+        ostler_platform::service_manager::stopping();
         // The agent may have failed to start.
         let _ = events.send(Event::Stop);
         signals.next();

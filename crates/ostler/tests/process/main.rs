@@ -45,6 +45,7 @@ mod reports;
 mod s3;
 mod server;
 mod server_ids;
+mod service_manager;
 mod session_proxy;
 mod session_records;
 mod session_search;

@@ -211,6 +211,7 @@ impl EventLoop {
                 }
             }
             self.advance_reload(reloads, now);
+            ostler_platform::service_manager::progress();
         }
         Ok(())
     }

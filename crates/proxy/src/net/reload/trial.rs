@@ -36,6 +36,7 @@ impl Trial {
         stderr.set_nonblocking(true)?;
         let child = invocation
             .command(Some(&format!("--{TRIAL_OPTION}")))
+            .env_remove(ostler_platform::service_manager::SOCKET_VARIABLE)
             .stdin(Stdio::null())
             .stdout(OwnedFd::from(its_stdout))
             .stderr(OwnedFd::from(its_stderr))

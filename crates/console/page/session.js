@@ -83,8 +83,10 @@ export function Session({ id }) {
  * @param {Life} life
  * @param {string} cause
  */
-function statusText({ state, end }, cause) {
-  const label = causeLabel(cause);
+function statusText({ state, end, connections }, cause) {
+  // Only the finding tells a proxy from its client.
+  const finding = state === "live" ? cause !== "alive" && connections.at(-1)?.finding : end?.evidence?.finding;
+  const label = causeLabel(finding && finding.includes("proxy_") ? finding : cause);
   if (state === "live") return cause === "alive" ? "Live" : `Live: ${label}`;
   if (end?.cause !== "expired") return sentence(label);
   return cause === "unknown" ? "Expired" : `Expired: ${label}`;

@@ -135,8 +135,10 @@ export type Life = {
     last_heard_ms?: number;
     ephemerals?: number;
     ephemeral_paths?: string[];
+    evidence?: { finding: string };
   };
   connections: {
+    finding?: string;
     server: number;
     peer: string;
     identities?: string;

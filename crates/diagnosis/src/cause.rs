@@ -1,5 +1,6 @@
 //! Determines the cause of a session's end, or the state of a live session, from its records, and suggests a remedy.
 
+mod culprit;
 mod expiry;
 mod live;
 mod remarks;
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::server_list;
 use crate::record::{Life, State};
+pub(crate) use culprit::Culprit;
 use expiry::expired;
 use live::live_session;
 use remarks::remarks;
@@ -27,9 +29,10 @@ pub enum Cause {
     KilledByOperator,
     /// The client process died and restarted with a new session.
     ReplacedByRestart,
-    /// The connection stayed open, but heartbeats stopped.
+    /// The connection stayed open, but heartbeats stopped. The [finding](crate::Evidence::finding) may blame a proxy.
     ClientSilent,
-    /// The connection was closed from the client's side, and the client did not reconnect in time.
+    /// The connection was closed from the client's side, and the client did not reconnect in time. The
+    /// [finding](crate::Evidence::finding) may blame a proxy.
     ClientGone,
     /// Reported by release 0.2.0 instead of `ClientGone` once the client had reconnected.
     ClientLate,
@@ -77,6 +80,9 @@ impl Cause {
         match finding {
             "client_silent" | "client_not_reading" => Cause::ClientSilent,
             "client_gone" => Cause::ClientGone,
+            // A proxy is on the client's side of the connection.
+            "proxy_silent" | "client_or_proxy_silent" => Cause::ClientSilent,
+            "proxy_gone" | "client_or_proxy_gone" => Cause::ClientGone,
             "client_misbehaved" => Cause::ClientMisbehaved,
             "server_stalled" => Cause::ServerStalled,
             "server_stopped" => Cause::ServerStopped,

@@ -10,6 +10,7 @@
 //! function of the journal, so servers that have exchanged their journals show the same events. The journal is not in the
 //! replicated log, because it must also grow without a quorum.
 
+mod downtime;
 mod journal;
 mod loss_group;
 mod observation;

@@ -162,8 +162,15 @@ mod tests {
     const SESSION: SessionId = SessionId(7);
 
     fn found(generation: u64, finding: Finding) -> SessionEvidence {
-        let evidence =
-            Evidence { finding, end: 3, address: [9; 16], port: 4, requested_ms: 5, stalled_ms: 6 };
+        let evidence = Evidence {
+            finding,
+            end: 3,
+            address: [9; 16],
+            port: 4,
+            requested_ms: 5,
+            stalled_ms: 6,
+            ..Evidence::default()
+        };
         SessionEvidence { session: SESSION, generation: Generation(generation), evidence }
     }
 

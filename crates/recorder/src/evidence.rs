@@ -84,12 +84,44 @@ impl Finding {
     }
 }
 
+/// The part of `ostler proxy` in the failure of a connection. The codes are stored in the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ProxyVerdict {
+    /// There was no proxy, it kept running, or the failure is of another kind.
+    #[default]
+    NotAtFault = 0,
+    /// The proxy or its client has failed.
+    Undecided = 1,
+    /// The proxy's own connection has failed in the same way.
+    Failed = 2,
+}
+
+impl ProxyVerdict {
+    /// Position of the code in the byte of the close reason. Release 0.3.0 passes that byte on unchanged, whereas it would drop a
+    /// finding that it does not know.
+    const SHIFT: u8 = 6;
+
+    /// Returns the name of a finding in session records.
+    pub(super) fn name(self, finding: Finding) -> &'static str {
+        match (self, finding) {
+            (ProxyVerdict::Failed, Finding::Gone) => "proxy_gone",
+            (ProxyVerdict::Failed, Finding::Silent | Finding::NotReading) => "proxy_silent",
+            (ProxyVerdict::Undecided, Finding::Gone) => "client_or_proxy_gone",
+            (ProxyVerdict::Undecided, Finding::Silent | Finding::NotReading) => "client_or_proxy_silent",
+            _ => finding.name(),
+        }
+    }
+}
+
+const _: () = assert!(crate::ENDS.len() < 1 << ProxyVerdict::SHIFT);
+
 /// A finding about one connection, with the facts that an operator needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
     pub finding: Finding,
     /// The recorder's code of the connection's close reason, or 0.
     pub end: u8,
+    pub proxy: ProxyVerdict,
     /// The client's address, IPv4 mapped to IPv6. All zeros if it is unknown.
     pub address: [u8; 16],
     pub port: u16,
@@ -112,7 +144,7 @@ impl Evidence {
     /// Appends the encoding, which is the same in the log, in peer frames and in the sessions file.
     pub fn put(&self, out: &mut impl BufMut) {
         out.put_u8(self.finding as u8);
-        out.put_u8(self.end);
+        out.put_u8(self.end | (self.proxy as u8) << ProxyVerdict::SHIFT);
         out.put_slice(&self.address);
         out.put_u16(self.port);
         out.put_u32(self.requested_ms);
@@ -124,9 +156,15 @@ impl Evidence {
     /// # Errors
     /// The input is too short.
     pub fn read(fields: &mut &[u8]) -> Result<Evidence, TryGetError> {
+        let (finding, end) = (fields.try_get_u8()?, fields.try_get_u8()?);
         Ok(Evidence {
-            finding: Finding::from_code(fields.try_get_u8()?),
-            end: fields.try_get_u8()?,
+            finding: Finding::from_code(finding),
+            end: end % (1 << ProxyVerdict::SHIFT),
+            proxy: match end >> ProxyVerdict::SHIFT {
+                0 => ProxyVerdict::NotAtFault,
+                2 => ProxyVerdict::Failed,
+                _ => ProxyVerdict::Undecided,
+            },
             address: fields.try_get_u128()?.to_be_bytes(),
             port: fields.try_get_u16()?,
             requested_ms: fields.try_get_u32()?,

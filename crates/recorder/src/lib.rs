@@ -17,12 +17,15 @@ mod ended;
 mod evidence;
 mod identities;
 mod notes;
+mod outages;
+mod proxies;
 mod record_json;
 mod report;
 mod saved;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use foldhash::fast::FixedState;
@@ -38,11 +41,12 @@ use connection::{Connection, ConnectionHistory, Marks};
 pub use connection::{ENDS, SERVER_ENDED, end_index};
 pub use connection_end::ConnectionEnd;
 pub use ended::Ended;
-pub use evidence::{Evidence, Finding};
+pub use evidence::{Evidence, Finding, ProxyVerdict};
 use identities::IdentityTable;
 pub use identities::display_name;
 pub use notes::LargePacket;
 use notes::Notes;
+use proxies::Proxies;
 pub use record_json::record_json;
 pub use report::Part;
 pub use report::parse_session;
@@ -110,6 +114,9 @@ struct Records {
     watching: HashMap<SessionId, (u32, Option<u32>), FixedState>,
     names: IdentityTable,
     stalls: VecDeque<Stall>,
+    proxies: Proxies,
+    /// The periods in which no server had a quorum, oldest first.
+    outages: Vec<Range<i64>>,
     changes: u64,
 }
 
@@ -152,7 +159,9 @@ impl Recorder {
         }
         // A wrong clock must not make all ended sessions look old.
         let is_steady = now.since(MonoTime(self.set_at.load(Ordering::Relaxed))) >= STEADY_MS;
-        self.records.lock().evict(&self.settings, is_steady.then_some(wall_ms));
+        let records = &mut *self.records.lock();
+        records.evict(&self.settings, is_steady.then_some(wall_ms));
+        self.judge_proxies(records, now.since(MonoTime(before)), now);
     }
 
     /// Records a stall of the server that has just ended.
@@ -301,9 +310,15 @@ impl Recorder {
     /// Records why a connection does not work, or that it works again. `stalled` is set for [`Finding::Stalled`].
     pub fn assessed(&self, session: SessionId, generation: Generation, finding: Finding, stalled: Millis) {
         let records = &mut *self.records.lock();
+        let mut changed = None;
         records.change(session, generation, |connection| {
-            connection.marks = Marks::new(finding, connection.marks.client());
+            let marks = Marks::new(finding, connection.marks.client());
+            changed = (std::mem::replace(&mut connection.marks, marks) != marks).then_some(*connection);
         });
+        if let Some(connection) = changed.filter(|_| records.histories.contains_key(&session)) {
+            let now = MonoTime(self.observed.load(Ordering::Relaxed));
+            records.proxies.assessed(session, generation, &connection, now);
+        }
         if stalled > Millis::ZERO {
             records.note(session, |notes| notes.stalled_ms = clamp(stalled.get()));
         }
@@ -327,10 +342,12 @@ impl Recorder {
     /// Returns the evidence about a connection, if it is recorded.
     pub fn evidence(&self, session: SessionId, generation: Generation) -> Option<Evidence> {
         let records = &mut *self.records.lock();
-        let &mut Connection { marks, end, address, port, .. } = records.connection(session, generation)?;
+        let connection @ Connection { marks, end, address, port, .. } =
+            *records.connection(session, generation)?;
+        let proxy = records.proxies.verdict(session, &connection);
         let notes = records.notes.get(&session);
         let (requested_ms, stalled_ms) = notes.map_or((0, 0), |notes| (notes.requested_ms, notes.stalled_ms));
-        Some(Evidence { finding: marks.finding(), end, address, port, requested_ms, stalled_ms })
+        Some(Evidence { finding: marks.finding(), end, proxy, address, port, requested_ms, stalled_ms })
     }
 
     /// Records the end of a session. Returns the client's address, if it is known.
@@ -391,6 +408,7 @@ impl Recorder {
 
 impl Records {
     fn add_ended(&mut self, session: SessionId, mut end: Ended) {
+        self.proxies.forget(session);
         if let Some(history) = self.histories.remove(&session) {
             end.history = history;
         }

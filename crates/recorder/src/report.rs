@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::connection::{Connection, end_name};
 use super::ended::Ended;
+use super::evidence::{Finding, ProxyVerdict};
 use super::identities::IdentityTable;
 use super::notes::{LargePacket, Notes, Series};
 use super::record_json::record_json;
@@ -103,6 +104,13 @@ impl Recorder {
             stall.until_ms >= since_ms && stall.until_ms - i64::from(stall.for_ms) <= until_ms
         };
         let server = self.settings.server.get();
+        // The verdict about an ended session is in its evidence.
+        let proxy = |connection: &Connection| match row {
+            Some(row) if row.generation.0 as u32 == connection.generation => {
+                records.proxies.verdict(session, connection)
+            }
+            _ => ProxyVerdict::NotAtFault,
+        };
         Some(Record {
             version: VERSION,
             state: if row.is_some() { diagnosis::State::Live } else { diagnosis::State::Ended },
@@ -115,10 +123,10 @@ impl Recorder {
             ),
             timeout_ms: row.map_or_else(|| ended.map_or(0, |ended| ended.timeout_ms), |row| row.timeout_ms),
             attached: row.map_or_else(|| ended.map_or(0, |ended| ended.attached), |row| row.generation.0),
-            end: ended.map(|ended| ended.report()),
+            end: ended.map(|ended| ended.report(records.outage_before(ended))),
             connections: connections
                 .iter()
-                .map(|connection| connection.report(server, &records.names))
+                .map(|connection| connection.report(server, &records.names, proxy(connection)))
                 .collect(),
             stalls: records
                 .stalls
@@ -288,7 +296,7 @@ impl Records {
 }
 
 impl Ended {
-    fn report(&self) -> End {
+    fn report(&self, outage_ms: Option<u32>) -> End {
         // The silence matters only for expired sessions.
         let expired = self.cause == Some(EndCause::Expired);
         End {
@@ -313,10 +321,14 @@ impl Ended {
             peer: self.peer().map(|peer| peer.to_string()),
             is_clickhouse: self.is_clickhouse,
             evidence: self.evidence.as_ref().map(|evidence| diagnosis::Evidence {
-                finding: evidence.finding.name().to_owned(),
+                finding: evidence.proxy.name(evidence.finding).to_owned(),
                 end: end_name(evidence.end).map(str::to_owned),
                 requested_timeout_ms: nonzero(evidence.requested_ms),
-                stalled_ms: nonzero(evidence.stalled_ms),
+                stalled_ms: if evidence.finding == Finding::Stalled {
+                    nonzero(evidence.stalled_ms)
+                } else {
+                    outage_ms
+                },
             }),
         }
     }
@@ -371,7 +383,7 @@ pub(crate) fn cause_name(cause: Option<EndCause>) -> &'static str {
 }
 
 impl Connection {
-    fn report(&self, server: i64, names: &IdentityTable) -> diagnosis::Connection {
+    fn report(&self, server: i64, names: &IdentityTable, proxy: ProxyVerdict) -> diagnosis::Connection {
         let end = self.end_name();
         let late = LateHeartbeats {
             times: self.gaps.into(),
@@ -392,7 +404,7 @@ impl Connection {
             end: end.map(str::to_owned),
             silent_ms: end.map(|_| self.silent_ms),
             late_heartbeats: (self.gaps > 0).then_some(late),
-            finding: Some(self.marks.finding().name().to_owned()),
+            finding: Some(proxy.name(self.marks.finding()).to_owned()),
             oversized: self.oversized.into(),
             throttled: self.throttled.into(),
         }

@@ -2,6 +2,7 @@ mod changes;
 mod clients;
 mod lists;
 mod notes;
+mod verdicts;
 
 use std::collections::BTreeSet;
 

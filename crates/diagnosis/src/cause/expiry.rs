@@ -1,6 +1,6 @@
 //! The cause of an expiry. It depends only on evidence from before the expiry, so later events cannot change it.
 
-use super::{Cause, client_error};
+use super::{Cause, Culprit, client_error};
 use crate::format::seconds;
 use crate::record::{Connection, End, Life, Stall};
 
@@ -58,19 +58,49 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
     let (server, timeout) = (life.owner, seconds(life.timeout_ms.into()));
     let silent = seconds(end.silent_ms.unwrap_or(i64::from(life.timeout_ms)));
     let peer = end.peer.as_ref().or(life.last_connection().map(|Connection { peer, .. }| peer));
-    let client = peer.map_or_else(|| "client".to_owned(), |peer| format!("client at {peer}"));
+    let is_proxied = life.last_connection().is_some_and(|last| last.is_proxied);
+    let place = if is_proxied { "behind the proxy at" } else { "at" };
+    let client = peer.map_or_else(|| "client".to_owned(), |peer| format!("client {place} {peer}"));
     let back = end.came_back.as_ref().map_or_else(String::new, |back| {
         format!(" The client reconnected {} after the session expired.", seconds(back.first_ms - end.at_ms))
     });
+    let culprit = Culprit::of(life);
+    let outage_ms =
+        end.evidence.as_ref().and_then(|it| it.stalled_ms).filter(|_| verdict.cause != Cause::ServerStalled);
+    let advice = match outage_ms {
+        Some(for_ms) if for_ms >= life.timeout_ms => {
+            "Many clients give up a session once they have been disconnected for its timeout, or retry less and less often. The \
+             application must then open a new session."
+        }
+        Some(_) => "If it was running, check its log and its delay between retries.",
+        None if is_proxied => "If it was running, check the log of its proxy.",
+        None => {
+            "If it was running, check that its connection string lists all servers and that it can reach them."
+        }
+    };
     let too_late = if end.is_clickhouse {
         format!("The {client} is a ClickHouse server, which opens a new session after every lost connection.")
     } else {
-        format!(
-            "The {client} did not reconnect within its timeout of {timeout}.{back} If it was running, check that its connection \
-             string lists all servers and that it can reach them."
-        )
+        format!("The {client} did not reconnect within its timeout of {timeout}.{back} {advice}")
     };
-    match verdict.cause {
+    if let Some(Culprit::Outage { for_ms }) = culprit {
+        return format!(
+            "The servers were down or had no quorum for {}: `ostler events` shows this outage. The session was kept, and its \
+             timeout began again when they returned. {too_late}",
+            seconds(for_ms.into())
+        );
+    }
+    let outage = outage_ms.map_or_else(String::new, |for_ms| {
+        format!(
+            " The servers were also down or had no quorum for {} before the expiry, which may be why the client did not return: \
+             `ostler events` shows this outage.",
+            seconds(for_ms.into())
+        )
+    });
+    if let Some(failure) = culprit.and_then(|culprit| culprit.of_proxy(peer.map(String::as_str), server)) {
+        return format!("{failure} The session expired after its timeout of {timeout}.{back}{outage}");
+    }
+    let explanation = match verdict.cause {
         Cause::ClientSilent => {
             let symptom = match &end.evidence {
                 Some(evidence) if evidence.finding == "client_not_reading" => format!(
@@ -94,6 +124,10 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
                  that time.{longer}"
             )
         }
+        Cause::ClientGone if is_proxied || outage_ms.is_some() => format!(
+            "The {client} disconnected from server {server} without closing its session. Usually the process crashed, was killed, \
+             or exited without closing its client. It did not reconnect within the timeout of {timeout}.{back} {advice}"
+        ),
         Cause::ClientGone if end.came_back.is_some() => format!(
             "The {client} disconnected from server {server} and did not reach any server within its timeout of \
              {timeout}.{back} Check for a connection string that does not list all servers, slow DNS resolution, a network \
@@ -162,5 +196,6 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
              recorded what happened to its last connection, which was to server {server}.{back} Check the logs of that server \
              and of the client."
         ),
-    }
+    };
+    explanation + &outage
 }

@@ -1,7 +1,7 @@
 //! The state of a live session.
 
 use super::remarks::{MOVES, contest, rejected_reply};
-use super::{Cause, client_error};
+use super::{Cause, Culprit, client_error};
 use crate::format::seconds;
 use crate::record::{Connection, Life, Series};
 
@@ -29,13 +29,31 @@ pub(super) fn live_session(life: &Life) -> (Cause, String) {
         );
     }
     let timeout = seconds(life.timeout_ms.into());
+    if let Some(last) = life.last_connection()
+        && let Some(culprit) = last.finding.as_deref().and_then(Culprit::of_finding)
+        && let Some(failure) = culprit.of_proxy(Some(&last.peer), last.server)
+    {
+        let cause = if last.closed_ms.is_some() { Cause::Disconnected } else { Cause::Silent };
+        return (
+            cause,
+            format!("The session is live, but expires {timeout} after the last contact. {failure}"),
+        );
+    }
+    let check = match life.last_connection() {
+        Some(&Connection { closed_ms: Some(closed_ms), .. })
+            if life.witnesses.iter().all(|witness| witness.up_since_ms > closed_ms) =>
+        {
+            "the client is running. All responding servers have restarted since: `ostler events` shows whether there was an outage"
+        }
+        Some(last) if last.is_proxied => "the client and its proxy are running",
+        _ => "the client is running and that its connection string lists all servers",
+    };
     let away = |since: String| {
         (
             Cause::Disconnected,
             format!(
                 "The session is live, but its client has no connection{since} Unless the client reconnects \
-                 to any server, the session expires {timeout} after the last contact. Check that the client is \
-                 running and that its connection string lists all servers."
+                 to any server, the session expires {timeout} after the last contact. Check that {check}."
             ),
         )
     };

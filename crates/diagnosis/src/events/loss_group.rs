@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::journal::Journal;
 use super::recovery::{Progress, Recovery, RecoveryState};
-use crate::cause::{Cause, diagnose};
+use crate::cause::{Cause, Culprit, diagnose};
 use crate::losses::{
     EXAMPLES, MAX_DURATION_MS, MAX_GAP_MS, MIN_SESSIONS, MassLoss, NETWORK_SIZES, network_name,
     network_prefix,
@@ -30,6 +30,7 @@ pub struct LostSession {
     pub(super) at_ms: i64,
     pub(super) last_heard_ms: i64,
     pub(super) cause: Cause,
+    pub(super) culprit: Option<Culprit>,
     pub(super) server: i64,
     pub(super) address: Option<IpAddr>,
     pub(super) timeout_ms: u32,
@@ -53,6 +54,7 @@ impl LostSession {
             at_ms: end.at_ms,
             last_heard_ms: end.last_heard_ms.unwrap_or(end.at_ms),
             cause: diagnose(life).cause,
+            culprit: Culprit::of(life),
             server: life.owner,
             address: peer.map(|peer| peer.ip().to_canonical()),
             timeout_ms: life.timeout_ms,
@@ -95,10 +97,11 @@ impl LossEvent {
     /// Leaves only the cause, the servers, the times and the counts.
     pub(super) fn redact(&mut self) {
         let LossEvent { group, recovery, .. } = self;
-        let reason = group.cause.clause(&group.servers);
+        // The reason names no client, and says more than the cause.
+        let reason = group.summary.split_once(" lost: ").map_or("", |(_, reason)| reason);
         group.summary = match group.sessions {
-            1 => format!("1 session was lost: {}.", singular(reason)),
-            sessions => format!("{sessions} sessions were lost: {reason}."),
+            1 => format!("1 session was lost: {reason}"),
+            sessions => format!("{sessions} sessions were lost: {reason}"),
         };
         (group.network, group.examples) = (None, Vec::new());
         (recovery.text, recovery.znodes) = (recovery.text_without_paths.clone(), Vec::new());
@@ -114,6 +117,8 @@ pub(super) struct LossGroup {
     pub(super) from_ms: i64,
     pub(super) until_ms: i64,
     cause: Cause,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    culprit: Option<Culprit>,
     pub(super) sessions: u32,
     ephemerals: u64,
     servers: Vec<i64>,
@@ -156,6 +161,7 @@ impl LossGroup {
             from_ms: first.at_ms,
             until_ms: first.at_ms,
             cause: first.cause,
+            culprit: first.culprit,
             sessions: 0,
             ephemerals: 0,
             servers: Vec::new(),
@@ -173,7 +179,10 @@ impl LossGroup {
 
     fn accepts(&self, loss: &LostSession) -> bool {
         let gap_ms = loss.at_ms - self.until_ms;
+        // The length of an outage is revised when the journals of other servers arrive.
+        let kind = |culprit: &Option<Culprit>| culprit.as_ref().map(std::mem::discriminant);
         if loss.cause != self.cause
+            || kind(&loss.culprit) != kind(&self.culprit)
             || !self.progress.is_followed
             || gap_ms.abs() > MAX_GAP_MS
             || loss.at_ms - self.from_ms > MAX_DURATION_MS
@@ -184,6 +193,7 @@ impl LossGroup {
             _ if gap_ms <= BURST_MS => true,
             // A new failure, possibly of a client that had returned. One group would count its znodes as lost and as back.
             _ if loss.last_heard_ms > self.until_ms && self.progress.has_regrown_before(loss) => false,
+            _ if matches!(self.culprit, Some(Culprit::Outage { .. })) => true,
             Cause::ServerStalled
             | Cause::ServerStopped
             | Cause::ServerCutOff
@@ -234,7 +244,8 @@ impl LossGroup {
             network_name(network_prefix(address, size), count as usize, sessions)
         });
         let origin = network.as_ref().map(|network| format!(" from {network}")).unwrap_or_default();
-        let reason = self.cause.clause(&self.servers);
+        let reason =
+            self.culprit.and_then(Culprit::clause).unwrap_or_else(|| self.cause.clause(&self.servers));
         let summary = match &self.examples[..] {
             [only] => format!("Session {only}{origin} was lost: {}.", singular(reason)),
             _ => format!("{sessions} sessions{origin} were lost: {reason}."),
@@ -259,7 +270,8 @@ impl LossGroup {
 
 /// Rewrites a clause of [`Cause::clause`] for a single session.
 pub(super) fn singular(clause: String) -> String {
-    const FORMS: [(&str, &str); 4] = [
+    const FORMS: [(&str, &str); 5] = [
+        ("their proxy", "its proxy"),
         ("their connections", "its connection"),
         ("their client processes", "its client process"),
         ("their clients", "its client"),

@@ -108,6 +108,9 @@ impl Frontend {
             }
         }
         let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
+        if connection.polls_status {
+            recorder.polling_ended(connection.peer, now);
+        }
         if !connection.has_replicated_session() {
             return;
         }

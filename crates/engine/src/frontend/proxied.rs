@@ -264,6 +264,7 @@ impl Frontend {
         };
         let connection = &mut self.connections[id];
         (connection.has_requested_status, connection.polls_status) = (true, true);
+        self.settings.recorder.polled(connection.peer, now);
         let own = membership.slot_of(self.settings.server).and_then(|slot| membership.members.get(&slot));
         let voters = membership.members.values().filter(|member| member.spec.votes()).count();
         let mut details = StatusDetails::default();

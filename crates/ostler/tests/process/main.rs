@@ -60,4 +60,5 @@ mod storm;
 mod tenants;
 mod tls;
 mod upgrade_check;
+mod verdicts;
 mod zones;

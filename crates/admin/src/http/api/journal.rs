@@ -192,6 +192,11 @@ fn follow(context: &Context, stop: &Receiver<()>) {
         if is_due || !exchange::is_current(context) {
             exchange::pull(context);
         }
+        // Without the journals of the others, a restart of this server would look like an outage.
+        if exchange::is_current(context) {
+            let outages = context.api.journal.journal.lock().outages();
+            context.server.recorder.set_outages(outages);
+        }
         watch.run(context);
         if !is_running(stop, WORK_INTERVAL) {
             return;

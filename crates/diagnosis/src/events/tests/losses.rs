@@ -4,6 +4,7 @@ use super::super::journal::KEPT;
 use super::super::loss_group::singular;
 use super::*;
 use crate::Cause;
+use crate::cause::Culprit;
 
 #[derive(Default)]
 struct World {
@@ -34,6 +35,7 @@ impl World {
             at_ms: self.now_ms,
             last_heard_ms: self.now_ms - 4_000,
             cause: Cause::ClientSilent,
+            culprit: None,
             server: 1,
             address: address.parse().ok(),
             timeout_ms: 4_000,
@@ -431,4 +433,30 @@ fn a_single_session_is_described_in_the_singular() {
         let is_plural = |word| ["they", "their", "them", "clients", "were"].contains(&word);
         assert!(!clause.split([' ', ',']).any(is_plural), "{clause}");
     }
+}
+
+#[test]
+fn the_sessions_of_a_failed_proxy_are_a_group_of_their_own() {
+    let mut world = World::default();
+    for culprit in [
+        Some(Culprit::ProxySilent),
+        None,
+        Some(Culprit::ProxySilent),
+        Some(Culprit::Outage { for_ms: 23_000 }),
+    ] {
+        let loss = LostSession { culprit, ..world.loss("10.1.7.4") };
+        world.add(loss);
+    }
+    let mut copy = Journal::default();
+    copy.merge(encoded(&world.journal.since(0)));
+    let summaries: Vec<String> =
+        copy.losses().map(|loss| loss_event(loss).without_clients().summary).collect();
+    assert_eq!(
+        summaries,
+        [
+            "2 sessions were lost: their proxy stopped responding (a pause, or a fault of its host or network).",
+            "1 session was lost: heartbeats stopped (client pause or network fault).",
+            "1 session was lost: the servers were down or had no quorum for 23 s, and its client did not resume it afterwards.",
+        ]
+    );
 }

@@ -1,0 +1,97 @@
+//! The part of a proxy or an outage in an expiry.
+
+use std::ops::Range;
+
+use super::*;
+
+const SESSION: SessionId = SessionId(1);
+/// The time at which the session's connection is found to have failed.
+const FAILED_MS: u64 = 10_000;
+
+/// A status connection: its address, the period of its polls, their interval, and the time of its close.
+type Polls = (&'static str, Range<u64>, u64, Option<u64>);
+
+const HEALTHY: Polls = ("10.0.0.7:1", 0..u64::MAX, 200, None);
+const IDLE: Polls = ("10.0.0.7:2", 0..u64::MAX, 2_000, None);
+const KILLED: Polls = ("[::ffff:10.0.0.7]:3", 0..FAILED_MS, 200, Some(FAILED_MS));
+const FROZEN: Polls = ("10.0.0.7:4", 0..9_000, 200, None);
+
+/// Returns the verdict about a connection from 10.0.0.7. The server does not run during `stall`.
+fn judged(client: ClientKind, finding: Finding, all: &[Polls], stall: Range<u64>) -> ProxyVerdict {
+    let recorder = recorder(10);
+    connect(&recorder, 1, 1, MonoTime(1_000));
+    recorder.classified(SESSION, Generation(1), client);
+    for now in (1_100..20_000).step_by(100).filter(|now| !stall.contains(now)) {
+        recorder.observe(MonoTime(now), T0 + now as i64);
+        for (peer, period, interval, closed) in all {
+            if period.contains(&now) && now % interval == 0 {
+                recorder.polled(peer.parse().unwrap(), MonoTime(now));
+            }
+            if *closed == Some(now) {
+                recorder.polling_ended(peer.parse().unwrap(), MonoTime(now));
+            }
+        }
+        // The close of the connection repeats its finding.
+        if now == FAILED_MS || now == 17_000 {
+            recorder.assessed(SESSION, Generation(1), finding, Millis::ZERO);
+        }
+    }
+    let (evidence, mut bytes) = (recorder.evidence(SESSION, Generation(1)).unwrap(), Vec::new());
+    evidence.put(&mut bytes);
+    assert_eq!(Evidence::read(&mut &bytes[..]).unwrap(), evidence);
+    evidence.proxy
+}
+
+#[test]
+fn a_proxy_is_at_fault_if_its_status_connection_fails_too() {
+    use Finding::{Gone, NotReading, Silent, Stopped};
+    use ProxyVerdict::{Failed, NotAtFault, Undecided};
+    let stopped = ("10.0.0.7:5", 0..11_000, 200, Some(11_000));
+    let killed_later = ("10.0.0.7:5", 0..13_000, 200, Some(13_000));
+    let reloaded = ("10.0.0.7:5", 0..8_000, 200, Some(8_000));
+    let resumed = ("10.0.0.7:4", 14_000..u64::MAX, 200, None);
+    let elsewhere = ("10.0.0.8:1", 0..FAILED_MS, 200, Some(FAILED_MS));
+    for (finding, polls, expected) in [
+        (Gone, vec![KILLED], Failed),
+        (Gone, vec![stopped], Failed),
+        (Gone, vec![KILLED, HEALTHY], Failed),
+        (Gone, vec![HEALTHY, elsewhere, reloaded.clone()], NotAtFault),
+        (Gone, vec![killed_later.clone()], NotAtFault),
+        (Gone, vec![], Undecided),
+        (Silent, vec![FROZEN, IDLE], Failed),
+        (Silent, vec![FROZEN, resumed], Failed),
+        (NotReading, vec![FROZEN], Failed),
+        (Silent, vec![HEALTHY, IDLE, reloaded], NotAtFault),
+        (Silent, vec![killed_later], NotAtFault),
+        (Silent, vec![FROZEN, HEALTHY], Undecided),
+        (Silent, vec![IDLE], Undecided),
+        (Stopped, vec![KILLED], NotAtFault),
+    ] {
+        assert_eq!(
+            judged(ClientKind::Proxied(None), finding, &polls, 0..0),
+            expected,
+            "{finding:?} {polls:?}"
+        );
+    }
+    assert_eq!(judged(ClientKind::Direct, Gone, &[KILLED], 0..0), NotAtFault);
+}
+
+#[test]
+fn a_stall_of_the_server_is_not_a_silence_of_the_proxy() {
+    let verdict = judged(ClientKind::Proxied(None), Finding::Silent, &[HEALTHY], 10_100..12_000);
+    assert_eq!(verdict, ProxyVerdict::NotAtFault);
+}
+
+#[test]
+fn an_outage_belongs_to_an_expiry_unless_the_client_was_heard_after_it() {
+    let recorder = recorder(10);
+    recorder.set_outages(vec![T0 - 90_000..T0 - 80_000, T0..T0 + 23_000]);
+    for (session, heard_ms, expected) in [(1, 23_500, Some(23_000)), (2, 40_000, None), (3, -20_000, None)] {
+        let evidence = Evidence { finding: Finding::Restarted, ..Evidence::default() };
+        let (cause, last_heard_ms) = (Some(EndCause::Expired), T0 + heard_ms);
+        let end = Ended { cause, last_heard_ms, ..Ended::unknown(last_heard_ms + 9_000) };
+        recorder.ended(SessionId(session), end.with_details(Some(evidence), Vec::new()));
+        let record = recorder.record(SessionId(session), &State::new(), MonoTime(1_000)).unwrap();
+        assert_eq!(record.end.unwrap().evidence.unwrap().stalled_ms, expected, "{session}");
+    }
+}

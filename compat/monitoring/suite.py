@@ -38,7 +38,7 @@ DASHBOARD = MONITORING / "ostler-dashboard.json"
 # Ostler's own names that `promtool check metrics` finds fault with, and that the first release has had.
 RELEASED = {"ostler_fsync_threshold_exceed_count", "ostler_leader_changes", "ostler_passed_on_again", "ostler_sessions_created"}
 # Metrics that are there only when something has happened.
-RARE = {"ostler_data_set_aside_timestamp_seconds"}
+RARE = {"ostler_data_set_aside_timestamp_seconds", "ostler_tenant_refused_total"}
 # Time for everything to be there.
 PATIENCE_S = 60
 CONFIGURATION = """

@@ -148,6 +148,27 @@ tests:
           - {labels: '{alertname="OstlerNoBackup", job="sick"}', value: 1}
           - {labels: '{alertname="OstlerSessionsLost", job="sick"}', value: 1}
 
+  - name: a tenant has requests refused
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ostler", instance="a"}', values: "1x60"}
+      - {series: 'ostler_tenant_refused_total{job="ostler", instance="a", key="burst"}', values: "0x19 851x40"}
+      - {series: 'ostler_tenant_refused_total{job="ostler", instance="a", key="new"}', values: "_x20 851x40"}
+      - {series: 'ostler_tenant_refused_total{job="ostler", instance="a", key="earlier"}', values: "851x60"}
+      - {series: 'ostler_tenant_refused_total{job="ostler", instance="a", key="never"}', values: "_x20 0x40"}
+    promql_expr_test:
+      - expr: count by (key) (ALERTS{alertname="OstlerTenantRefused", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (key) (ALERTS{alertname="OstlerTenantRefused", alertstate="firing"})
+        eval_time: 22m
+        exp_samples:
+          - {labels: '{key="burst"}', value: 1}
+          - {labels: '{key="new"}', value: 1}
+      - expr: count by (key) (ALERTS{alertname="OstlerTenantRefused", alertstate="firing"})
+        eval_time: 40m
+        exp_samples: []
+
   - name: a disk fills up within days
     interval: 10m
     input_series:

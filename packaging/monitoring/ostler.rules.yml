@@ -162,6 +162,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} turns connections away."
           action: Raise maxClientCnxns, maxCnxns or connection_throttle_tokens, or find the client that opens so many. The log names addresses.
+      - alert: OstlerTenantRefused
+        # A tenant's series begins with its first request on a server, so the first sample may already count refusals.
+        expr: |
+          sum by (job, key) (
+            increase(ostler_tenant_refused_total[10m]) > 0
+            or (ostler_tenant_refused_total > 0 unless ostler_tenant_refused_total offset 10m) and on (job, instance) up offset 10m == 1
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: Requests of tenant {{ $labels.key }} are refused at one of its limits.
+          action: '"ostler events --kind tenant_refused" and "ostler tenant list" show its use. If that is intended, raise the limit with "ostler tenant set".'
       - alert: OstlerFilesRunOut
         expr: open_file_descriptor_count / max_file_descriptor_count > 0.9
         for: 5m

@@ -25,6 +25,7 @@ export const KINDS = {
   disk_alarm: "Disk alarm",
   connections_refused: "Connections refused",
   client_slowed: "Client slowed",
+  tenant_refused: "Tenant at a limit",
   backup_failed: "Backup failed",
   membership_changed: "Membership changed",
   upgraded: "Upgraded",

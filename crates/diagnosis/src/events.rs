@@ -17,6 +17,7 @@ mod observation;
 mod observer;
 mod outages;
 mod recovery;
+mod refused;
 mod service;
 mod slowed;
 #[cfg(test)]
@@ -60,6 +61,7 @@ pub enum Kind {
     /// Slow requests or a slow disk, for as long as they last.
     SlowService,
     LeaderTransferred,
+    TenantRefused,
 }
 
 /// The severity of an [`Event`].
@@ -183,6 +185,7 @@ pub fn timeline(journal: &Journal, now_ms: i64) -> Vec<Event> {
     }));
     events.extend(slowed::events(journal, &evidence));
     events.extend(service::events(journal, &evidence));
+    events.extend(refused::events(journal));
     events.extend(journal.losses().map(loss_event));
     events.sort_by(|one, other| (other.at_ms, &other.id).cmp(&(one.at_ms, &one.id)));
     events

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::refused::Refusals;
 use super::service::Slowdown;
 
 /// A fact that one run of one server has observed. Only that run changes it, so the highest revision is the current one.
@@ -58,6 +59,7 @@ pub(super) enum Fact {
     },
     Alarm(Alarm),
     Burst(Burst),
+    Refused(Refusals),
     Slowed(SlowedClient),
     Slowdown(Slowdown),
     /// The server has transferred leadership. `reason` is a clause about it.
@@ -185,6 +187,7 @@ impl Fact {
             Fact::Repair { .. } => (5, 0),
             Fact::Alarm(alarm) => (6, alarm.kind as u8),
             Fact::Burst(burst) => (7, burst.kind as u8),
+            Fact::Refused(_) => (7, u8::MAX),
             Fact::Slowed(client) => (8, client.by_limit.into()),
             Fact::Unknown => (9, 0),
             Fact::Slowdown(slowdown) => (20, slowdown.delays_requests.into()),

@@ -1,5 +1,7 @@
 //! Turns periodic readings of one server's state into observations.
 
+mod tenants;
+
 use std::collections::BTreeMap;
 
 use super::journal::{Journal, Update};
@@ -11,7 +13,7 @@ pub(super) const QUORUM_GAP_MS: i64 = 2_000;
 /// Time for the first link to a member, after this server has started or the member was added.
 const FIRST_LINK_MS: i64 = 5_000;
 /// An alarm or a burst that recurs within this time continues the previous observation.
-const COALESCE_MS: i64 = 60_000;
+pub(super) const COALESCE_MS: i64 = 60_000;
 /// The same for a slowdown.
 const SLOWDOWN_GAP_MS: i64 = 10_000;
 /// Interval at which open observations are extended, which protects them from eviction.
@@ -72,6 +74,7 @@ enum Topic {
     Peer(i64),
     Alarm(AlarmKind),
     Burst(BurstKind),
+    Refused(u8),
     Slowed { by_limit: bool, place: u8 },
     Slowdown { delays_requests: bool },
     Transfer,

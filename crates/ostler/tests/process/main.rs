@@ -57,6 +57,7 @@ mod stall;
 mod status;
 mod stop;
 mod storm;
+mod tenant_refusals;
 mod tenants;
 mod tls;
 mod upgrade_check;

@@ -11,6 +11,7 @@
 mod exchange;
 mod lost_sessions;
 mod reading;
+mod refusals;
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -33,6 +34,7 @@ pub(super) use self::exchange::{Cursor, answer, synchronize};
 pub(super) use self::lost_sessions::opened_sessions;
 use self::lost_sessions::{Recorded, RecoveryWatch};
 pub(super) use self::reading::leader;
+use self::refusals::RefusalWatch;
 use super::history;
 use crate::http::Context;
 
@@ -104,6 +106,7 @@ impl HistoryThreads {
             (context.clone(), stop)
         };
         let (observed, stop) = parts();
+        let mut refusals = RefusalWatch::default();
         side_task::spawn("observe", move || {
             loop {
                 // The random part keeps the wake-ups out of step with the period of a CPU limit.
@@ -116,6 +119,7 @@ impl HistoryThreads {
                 }
                 observed.server.metrics.record_scheduling_delay(due.elapsed());
                 observe(&observed);
+                refusals.run(&observed);
             }
         })?;
         // Detached, so that a stop does not wait for an unresponsive peer.

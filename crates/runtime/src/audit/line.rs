@@ -3,6 +3,7 @@
 use ostler_config::AuditFormat;
 use ostler_engine::{AuditEntry, AuditResult, AuditedAct};
 use ostler_types::AuthId;
+use ostler_types::text::{escape_lines, is_hidden};
 use serde::Serialize;
 use time::OffsetDateTime;
 
@@ -53,7 +54,8 @@ impl LineFormatter {
         match self.format {
             AuditFormat::Text => fields.write(&mut self.text),
             AuditFormat::Json => {
-                self.text += &serde_json::to_string(&fields).expect("texts and lists of texts are JSON");
+                let json = serde_json::to_string(&fields).expect("texts and lists of texts are JSON");
+                self.text += &escape_lines(&json);
             }
         }
         self.text.push('\n');
@@ -127,8 +129,8 @@ fn name(identity: &AuthId) -> Option<&str> {
 fn push_on_one_line(line: &mut String, text: &str) {
     for c in text.chars() {
         match c {
-            _ if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') => {
-                *line += &format!("\\u{:04x}", u32::from(c));
+            _ if is_hidden(c) => {
+                line.extend(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
             }
             _ => line.push(c),
         }

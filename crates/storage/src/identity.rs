@@ -20,11 +20,31 @@ pub struct Identity {
 /// 16 million matches by chance.
 const HTTP_RESTRICTION_TAG: u64 = 0x57_1e03;
 const TAG_BITS: u32 = 24;
+/// Tag above the first one, in the id of a cluster that [hides authors](Identity::hides_authors). Release 0.3 needs the first one
+/// unchanged. This one is short, so that 28 bits stay random; one cluster of that release in 4,096 matches by chance.
+const HIDDEN_AUTHORS_TAG: u64 = 0xa04;
+const AUTHORS_TAG_BITS: u32 = 12;
 
 impl Identity {
     /// Returns the identity of the server that bootstraps a new cluster. `random` makes the cluster id unique.
     pub fn for_new_cluster(random: u64, node_id: u64) -> Identity {
-        Identity { cluster_id: random << TAG_BITS | HTTP_RESTRICTION_TAG, node_id }
+        Identity::from_seed(Identity::new_seed(random), node_id)
+    }
+
+    /// Returns a seed for servers that derive the id of a new cluster independently. It carries the defaults of this release.
+    pub fn new_seed(random: u64) -> u64 {
+        random << AUTHORS_TAG_BITS | HIDDEN_AUTHORS_TAG
+    }
+
+    /// Returns an identity in the cluster with this [seed](Self::new_seed). Every release since 0.3.0 derives the same one.
+    pub fn from_seed(seed: u64, node_id: u64) -> Identity {
+        Identity { cluster_id: seed << TAG_BITS | HTTP_RESTRICTION_TAG, node_id }
+    }
+
+    /// Whether the cluster by default shows the identities in the change history only to administrators. Clusters bootstrapped
+    /// before release 0.4.0 do not.
+    pub fn hides_authors(self) -> bool {
+        has_authors_tag(self.cluster_id)
     }
 
     /// Whether the cluster by default refuses anonymous HTTP requests for znodes from other machines. Clusters
@@ -36,13 +56,20 @@ impl Identity {
     /// Adapts a [new cluster's](Self::for_new_cluster) identity for a cluster that is restored or recovered from the
     /// data of cluster `predecessor`, so that it keeps the predecessor's defaults.
     pub fn succeeding(self, predecessor: u64) -> Identity {
-        let differs = has_tag(self.cluster_id) && !has_tag(predecessor);
-        Identity { cluster_id: self.cluster_id ^ u64::from(differs), ..self }
+        let differs = |has: fn(u64) -> bool| u64::from(has(self.cluster_id) && !has(predecessor));
+        Identity {
+            cluster_id: self.cluster_id ^ differs(has_tag) ^ (differs(has_authors_tag) << TAG_BITS),
+            ..self
+        }
     }
 }
 
 fn has_tag(cluster_id: u64) -> bool {
     cluster_id % (1 << TAG_BITS) == HTTP_RESTRICTION_TAG
+}
+
+fn has_authors_tag(cluster_id: u64) -> bool {
+    has_tag(cluster_id) && (cluster_id >> TAG_BITS) % (1 << AUTHORS_TAG_BITS) == HIDDEN_AUTHORS_TAG
 }
 
 impl fmt::Display for Identity {
@@ -88,9 +115,27 @@ mod tests {
     fn new_clusters_restrict_http_and_successors_keep_the_default_of_their_data() {
         let (new, old) =
             (Identity::for_new_cluster(0xabc, 1), Identity { cluster_id: 0x8f3a_61c2_77d0_4be9, node_id: 1 });
-        assert_eq!(new.cluster_id, 0xa_bc57_1e03, "the mark is durable");
+        assert_eq!(new.cluster_id, 0xabca_0457_1e03, "the mark is durable");
         assert!(new.restricts_http() && !old.restricts_http());
         assert!(Identity::for_new_cluster(2, 1).succeeding(new.cluster_id).restricts_http());
         assert!(!Identity::for_new_cluster(2, 1).succeeding(old.cluster_id).restricts_http());
+    }
+
+    #[test]
+    fn only_clusters_of_this_release_and_their_successors_hide_authors() {
+        let of_0_3 = Identity::from_seed(0xabc, 1);
+        assert_eq!(of_0_3.cluster_id, 0xa_bc57_1e03);
+        let of_0_2 = Identity { cluster_id: 0x8f3a_6a04_77d0_4be9, node_id: 1 };
+        for (identity, expected) in [
+            (Identity::for_new_cluster(7, 1), (true, true)),
+            (of_0_3, (true, false)),
+            (of_0_2, (false, false)),
+        ] {
+            let successor = Identity::for_new_cluster(2, 1).succeeding(identity.cluster_id);
+            assert_eq!(
+                [identity, successor].map(|it| (it.restricts_http(), it.hides_authors())),
+                [expected; 2]
+            );
+        }
     }
 }

@@ -53,7 +53,7 @@ impl InitialState {
     }
 
     pub fn identity(&self, host: HostId) -> Result<Identity> {
-        Ok(Identity::for_new_cluster(self.seal(self.source)?.random, self.seal(host)?.node_id))
+        Ok(Identity::from_seed(self.seal(self.source)?.random, self.seal(host)?.node_id))
     }
 
     /// Derives the state again after a restart.

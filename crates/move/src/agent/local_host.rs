@@ -174,7 +174,7 @@ impl Host for LocalHost {
             end: Some((copy.epoch, copy.zxid().0)),
             accepted_epoch: copy.accepted_epoch()?,
             node_id: random_id(),
-            random: random_id(),
+            random: ostler_storage::Identity::new_seed(random_id()),
             time_ms: clock::wall_ms(),
             lines: self.context.servers().into_iter().map(|(id, spec)| (id, spec.to_string())).collect(),
         })

@@ -244,6 +244,8 @@ pub struct ChangeHistoryConfig {
     pub bytes: Option<usize>,
     /// `ostler.changeHistoryHours`.
     pub age: Duration,
+    /// `ostler.changeHistoryPublicAuthors`: whether every client sees the identities of authors. `None` selects the cluster's default.
+    pub has_public_authors: Option<bool>,
 }
 
 /// Session expiry settings. Only the leader's values apply.

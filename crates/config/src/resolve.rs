@@ -509,7 +509,9 @@ fn change_history(reader: &mut Reader) -> ChangeHistoryConfig {
         bytes.map(|bytes| bytes as usize)
     });
     let hours = reader.number("ostler.changeHistoryHours", 1..=8_760);
-    ChangeHistoryConfig { bytes, age: Duration::from_secs(3_600 * hours as u64) }
+    let name = "ostler.changeHistoryPublicAuthors";
+    let has_public_authors = reader.text(name).map(|_| reader.system_switch(name));
+    ChangeHistoryConfig { bytes, age: Duration::from_secs(3_600 * hours as u64), has_public_authors }
 }
 
 fn peer_versions(reader: &mut Reader) -> Option<RangeInclusive<u16>> {

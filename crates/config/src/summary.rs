@@ -209,6 +209,7 @@ fn data_settings(data: &DataConfig) -> Vec<(&'static str, Value)> {
         ("fsync.warningthresholdms", millis(*fsync_warning)),
         ("ostler.changeHistorySize", json!(change_history.bytes)),
         ("ostler.changeHistoryHours", json!(change_history.age.as_secs() / 3_600)),
+        ("ostler.changeHistoryPublicAuthors", json!(change_history.has_public_authors)),
     ]
 }
 

@@ -65,8 +65,8 @@ pub use lease::Lease;
 pub use migration::Migration;
 pub use ostler_fairness::Tickets;
 pub use ostler_recorder::{
-    CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, Evidence, Finding, LargePacket, Recorder,
-    RecorderSettings, parse_session, record_json,
+    Authors, CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, Evidence, Finding, LargePacket, Recorder,
+    RecorderSettings, Viewer, author_json, parse_session, record_json,
 };
 pub use ostler_watches::{ConnId, Modes};
 pub use peer::{

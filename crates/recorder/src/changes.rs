@@ -3,13 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use ostler_tree::acl::AclList;
-use ostler_tree::{LoggedTransaction, State};
+use ostler_tree::{LoggedChange, LoggedTransaction, RestrictedAncestor, State};
 use ostler_types::{AuthId, EventType, Perms, Zxid};
 use ostler_wire::changes::{Author, Change, ChangeKind, ChangePage, ChangeQuery, Cursor, Order, Transaction};
 
-use crate::Recorder;
-use crate::identities::display_name;
-use crate::report::cause_name;
+use crate::{Authors, Recorder};
 
 /// A page ends when it reaches this size, which leaves room for a long path in the 1 MiB that stock clients accept.
 pub const CHANGE_PAGE_BYTES: usize = 128 << 10;
@@ -17,6 +15,14 @@ pub const CHANGE_PAGE_BYTES: usize = 128 << 10;
 const PAGE_WORK: usize = 16_384;
 /// Upper bound of the encoded size of a change or an identity, apart from its strings.
 const OVERHEAD_BYTES: usize = 48;
+
+/// The client that reads the history.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Viewer<'v> {
+    pub identities: &'v [AuthId],
+    /// Whether it is the super user or in `ostler.admins`.
+    pub is_admin: bool,
+}
 
 /// The reason why a query has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +34,7 @@ pub enum ChangeQueryError {
 }
 
 impl Recorder {
-    /// Returns one page of the changes up to `last_zxid` that a client with the identities `auth` may read.
+    /// Returns one page of the changes up to `last_zxid` that `viewer` may read.
     ///
     /// # Errors
     /// [`ChangeQueryError`]
@@ -37,9 +43,9 @@ impl Recorder {
         state: &State,
         last_zxid: Zxid,
         query: &ChangeQuery,
-        auth: &[AuthId],
+        viewer: Viewer<'_>,
     ) -> Result<ChangePage, ChangeQueryError> {
-        self.change_page_and_work(state, last_zxid, query, auth).map(|(page, _)| page)
+        self.change_page_and_work(state, last_zxid, query, viewer).map(|(page, _)| page)
     }
 
     /// Like [`change_page`](Self::change_page), and also returns the number of comparisons that the page took.
@@ -51,7 +57,7 @@ impl Recorder {
         state: &State,
         last_zxid: Zxid,
         query: &ChangeQuery,
-        auth: &[AuthId],
+        viewer: Viewer<'_>,
     ) -> Result<(ChangePage, usize), ChangeQueryError> {
         if state.history_limits().bytes == 0 {
             return Err(ChangeQueryError::Disabled);
@@ -77,8 +83,19 @@ impl Recorder {
         if page.has_gap {
             return Ok((page, 0));
         }
-        let auth = (!state.settings().skip_acl).then_some(auth);
-        let scan = Scan { query, auth, process, page, count: 0, bytes: 0, work: 0, last_acl: None };
+        let auth = (!state.settings().skip_acl).then_some(viewer.identities);
+        let scan = Scan {
+            query,
+            auth,
+            authors: &self.authors,
+            is_admin: viewer.is_admin,
+            process,
+            page,
+            count: 0,
+            bytes: 0,
+            work: 0,
+            last_acl: None,
+        };
         Ok(if is_forward {
             scan.run(state.history(completed, last_zxid), completed.max(last_zxid))
         } else {
@@ -100,6 +117,8 @@ struct Scan<'s> {
     query: &'s ChangeQuery,
     /// `None` with skipACL.
     auth: Option<&'s [AuthId]>,
+    authors: &'s Authors,
+    is_admin: bool,
     process: u64,
     page: ChangePage,
     count: usize,
@@ -153,7 +172,7 @@ impl<'s> Scan<'s> {
             let change =
                 logged.change(if self.query.order == Order::OldestFirst { at } else { total - 1 - at });
             let Some(kind) = kind_of(change.kind) else { continue };
-            if !self.query.covers(change.path) || !self.may_read(change.acl) {
+            if !self.query.covers(change.path) || !self.may_see(change) {
                 continue;
             }
             if self.count > 0
@@ -162,7 +181,7 @@ impl<'s> Scan<'s> {
                 return (transaction, Some(at));
             }
             let transaction = transaction.get_or_insert_with(|| {
-                let author = author_of(logged.author);
+                let author = self.authors.shown(logged.author, self.is_admin);
                 author_bytes = bytes_of(&author);
                 Transaction::new(logged.zxid, logged.time_ms, author, Vec::new())
             });
@@ -172,6 +191,22 @@ impl<'s> Scan<'s> {
             self.bytes += OVERHEAD_BYTES + change.path.len() + author_bytes;
         }
         (transaction, None)
+    }
+
+    /// The only check of ACLs in the history. The client must be allowed to read the znode, and to list every ancestor whose child
+    /// the query does not name. It then learns no name that a walk from the query's path would not have shown at that time.
+    fn may_see(&mut self, change: LoggedChange<'s>) -> bool {
+        if !self.may_read(change.acl) {
+            return false;
+        }
+        if change.ancestors.is_empty() {
+            return true;
+        }
+        self.work += change.ancestors.len() + change.path.len() / 256;
+        let depth = |path: &str| path.trim_end_matches('/').matches('/').count();
+        let unnamed = depth(change.path) - depth(&self.query.path);
+        let mut listed = change.ancestors.iter().take_while(|ancestor| ancestor.distance <= unnamed);
+        listed.all(|RestrictedAncestor { acl, .. }| self.may_read(acl))
     }
 
     fn may_read(&mut self, acl: &'s AclList) -> bool {
@@ -193,20 +228,6 @@ fn kind_of(kind: ostler_tree::ChangeKind) -> Option<ChangeKind> {
         Event(EventType::NodeDataChanged) => Some(ChangeKind::DataChanged),
         Event(EventType::NodeChildrenChanged) => None,
         AclChanged => Some(ChangeKind::AclChanged),
-    }
-}
-
-fn author_of(author: &ostler_tree::Author) -> Author {
-    match *author {
-        ostler_tree::Author::Request(session, ref identities) => {
-            let shown =
-                identities.iter().map(|id| AuthId::new(&*id.scheme, display_name(&id.scheme, &id.id)));
-            Author::Client { session, identities: shown.collect() }
-        }
-        ostler_tree::Author::SessionEnd(session, cause) => {
-            Author::SessionEnd { session, cause: cause_name(Some(cause)).to_owned() }
-        }
-        ostler_tree::Author::Ensemble => Author::Ensemble,
     }
 }
 

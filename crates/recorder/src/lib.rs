@@ -9,6 +9,7 @@
 //!
 //! Times are Unix milliseconds by this server's wall clock. The ends of sessions have the log's time.
 
+mod authors;
 mod changes;
 mod clients;
 mod connection;
@@ -35,7 +36,8 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Generation, ServerId, SessionId};
 use parking_lot::Mutex;
 
-pub use changes::{CHANGE_PAGE_BYTES, ChangeQueryError};
+pub use authors::{Authors, author_json};
+pub use changes::{CHANGE_PAGE_BYTES, ChangeQueryError, Viewer};
 pub use clients::{ClientKind, ConnectedClients};
 use connection::{Connection, ConnectionHistory, Marks};
 pub use connection::{ENDS, SERVER_ENDED, end_index};
@@ -86,6 +88,7 @@ impl Default for RecorderSettings {
 #[derive(Debug, Default)]
 pub struct Recorder {
     settings: RecorderSettings,
+    authors: Authors,
     /// Wall clock minus monotonic clock.
     offset_ms: AtomicI64,
     /// Monotonic time of the last detected clock jump.
@@ -140,6 +143,15 @@ impl Recorder {
     /// Creates an empty recorder.
     pub fn new(settings: RecorderSettings) -> Recorder {
         Recorder { settings, ..Recorder::default() }
+    }
+
+    /// Sets how the authors of changes are shown. By default, every client sees them.
+    pub fn with_authors(self, authors: Authors) -> Recorder {
+        Recorder { authors, ..self }
+    }
+
+    pub fn authors(&self) -> &Authors {
+        &self.authors
     }
 
     /// Records an iteration of the core's loop, and detects clock jumps.

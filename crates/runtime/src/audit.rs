@@ -63,6 +63,7 @@ pub struct AuditLog {
     stats: Arc<AuditStats>,
     /// Memory limit for queued entries, in bytes.
     max_queued_bytes: usize,
+    authors: Arc<std::sync::OnceLock<ostler_engine::Authors>>,
 }
 
 enum Message {
@@ -78,6 +79,11 @@ struct Queued {
 }
 
 impl AuditLog {
+    /// Makes the fingerprints of later lines equal to those in the change history. Only the first call has an effect.
+    pub fn set_authors(&self, authors: ostler_engine::Authors) {
+        let _ = self.authors.set(authors);
+    }
+
     pub fn stats(&self) -> Arc<AuditStats> {
         self.stats.clone()
     }
@@ -138,6 +144,7 @@ impl AuditThread {
         let error = |source| AuditError { file: config.file.clone(), source };
         let files = RotatingFile::open(config).map_err(error)?;
         let lines = LineFormatter::new(config.format, ostler_platform::process::user_name());
+        let authors = lines.authors.clone();
         let mut writer = Writer::new(files, lines, stats.clone());
         let run = move || {
             // Dropped with this closure when the thread exits.
@@ -146,7 +153,7 @@ impl AuditThread {
         };
         ostler_platform::side_task::spawn("audit", run).map_err(error)?;
         Ok(AuditThread {
-            log: Arc::new(AuditLog { messages, stats, max_queued_bytes }),
+            log: Arc::new(AuditLog { messages, stats, max_queued_bytes, authors }),
             ended: Mutex::new(ended),
         })
     }
@@ -296,7 +303,12 @@ mod tests {
     fn a_stalled_disk_loses_lines_without_blocking() {
         let (messages, received) = channel();
         let stats = Arc::<AuditStats>::default();
-        let log = AuditLog { messages, stats: stats.clone(), max_queued_bytes: MAX_QUEUED_BYTES };
+        let log = AuditLog {
+            messages,
+            stats: stats.clone(),
+            max_queued_bytes: MAX_QUEUED_BYTES,
+            authors: Arc::default(),
+        };
         let path = "x".repeat(1 << 20);
         // No thread drains the queue.
         for _ in 0..100 {

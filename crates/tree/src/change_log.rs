@@ -74,6 +74,31 @@ pub struct LoggedChange<'l> {
     pub path: &'l str,
     /// Only clients with READ permission in this ACL may learn of the change.
     pub acl: &'l AclList,
+    /// The ancestors whose children not everyone could list, nearest first. Empty for a change of a znode's children.
+    pub ancestors: &'l [RestrictedAncestor],
+    pub is_ephemeral: bool,
+}
+
+/// An ancestor of a changed znode, with its ACL at the time of the change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestrictedAncestor {
+    /// 1 for the parent.
+    pub distance: usize,
+    pub acl: AclList,
+}
+
+/// The ACLs that protect a change. Consecutive changes usually share them.
+struct Protection {
+    acl: AclList,
+    ancestors: Box<[RestrictedAncestor]>,
+}
+
+/// The properties of a znode that the history records with a change.
+pub(crate) struct Subject<'t, Ancestors> {
+    pub(crate) acl: &'t AclList,
+    /// The distances and ACLs of [`LoggedChange::ancestors`].
+    pub(crate) ancestors: Ancestors,
+    pub(crate) is_ephemeral: bool,
 }
 
 impl<'l> LoggedTransaction<'l> {
@@ -85,10 +110,13 @@ impl<'l> LoggedTransaction<'l> {
     /// The change at `index` of [`changes`](Self::changes), in constant time.
     pub fn change(self, index: usize) -> LoggedChange<'l> {
         let entry = &self.entries[index];
+        let Protection { acl, ancestors } = &self.block.acls[entry.acl as usize];
         LoggedChange {
             kind: entry.kind,
             path: &self.block.paths[entry.path_at as usize..][..entry.path_len as usize],
-            acl: &self.block.acls[entry.acl as usize],
+            acl,
+            ancestors,
+            is_ephemeral: entry.is_ephemeral,
         }
     }
 }
@@ -103,6 +131,7 @@ struct Header {
 
 struct Entry {
     kind: ChangeKind,
+    is_ephemeral: bool,
     path_at: u32,
     path_len: u32,
     acl: u32,
@@ -114,7 +143,7 @@ struct Block {
     headers: Vec<Header>,
     entries: Vec<Entry>,
     paths: String,
-    acls: Vec<AclList>,
+    acls: Vec<Protection>,
     bytes: usize,
 }
 
@@ -136,14 +165,25 @@ impl Block {
     }
 
     /// Adds an entry. Returns the bytes that it takes.
-    fn push(&mut self, kind: ChangeKind, path: &str, acl: &AclList) -> usize {
+    fn push<'t>(
+        &mut self,
+        kind: ChangeKind,
+        path: &str,
+        subject: Subject<'t, impl Iterator<Item = (usize, &'t AclList)> + Clone>,
+    ) -> usize {
+        let Subject { acl, ancestors, is_ephemeral } = subject;
         let mut bytes = size_of::<Entry>();
-        let is_same = |known: &AclList| known.as_ptr() == acl.as_ptr();
+        let is_same = |known: &Protection| {
+            let above = known.ancestors.iter().map(|it| (it.distance, it.acl.as_ptr()));
+            known.acl.as_ptr() == acl.as_ptr()
+                && above.eq(ancestors.clone().map(|(distance, acl)| (distance, acl.as_ptr())))
+        };
         let from_end = self.acls.iter().rev().take(RECENT_ACLS).position(is_same).unwrap_or_else(|| {
-            // The history may be the last owner of the list.
-            bytes += size_of::<AclList>()
-                + acl.iter().map(|entry| identity_bytes::<Acl>(&entry.id)).sum::<usize>();
-            self.acls.push(acl.clone());
+            let ancestors =
+                ancestors.clone().map(|(distance, acl)| RestrictedAncestor { distance, acl: acl.clone() });
+            let protection = Protection { acl: acl.clone(), ancestors: ancestors.collect() };
+            bytes += self.added_bytes(&protection);
+            self.acls.push(protection);
             0
         });
         // The event of a parent follows that of its child, and shares its path.
@@ -156,9 +196,25 @@ impl Block {
             }
         };
         let acl = (self.acls.len() - 1 - from_end) as u32;
-        self.entries.push(Entry { kind, path_at, path_len: path.len() as u32, acl });
+        self.entries.push(Entry { kind, is_ephemeral, path_at, path_len: path.len() as u32, acl });
         self.bytes += bytes;
         bytes
+    }
+
+    /// The history may be the last owner of a list, so a list counts unless the block is known to hold it already.
+    fn added_bytes(&self, protection: &Protection) -> usize {
+        let recent =
+            self.acls.iter().rev().take(RECENT_ACLS).flat_map(|known| {
+                known.ancestors.iter().take(RECENT_ACLS).map(|it| &it.acl).chain([&known.acl])
+            });
+        let mut previous = None;
+        let lists = [&protection.acl].into_iter().chain(protection.ancestors.iter().map(|it| &it.acl));
+        let new = lists.filter(|acl| {
+            previous.replace(acl.as_ptr()) != Some(acl.as_ptr())
+                && recent.clone().all(|known| known.as_ptr() != acl.as_ptr())
+        });
+        let entries = new.flat_map(|acl| acl.iter()).map(|entry| identity_bytes::<Acl>(&entry.id));
+        size_of::<Protection>() + size_of_val(&*protection.ancestors) + entries.sum::<usize>()
     }
 
     fn shrink_to_fit(&mut self) {
@@ -224,7 +280,12 @@ impl ChangeLog {
     }
 
     /// Adds a change to the transaction in progress.
-    pub(crate) fn push(&mut self, kind: ChangeKind, path: &str, acl: &AclList) {
+    pub(crate) fn push<'t>(
+        &mut self,
+        kind: ChangeKind,
+        path: &str,
+        subject: Subject<'t, impl Iterator<Item = (usize, &'t AclList)> + Clone>,
+    ) {
         self.is_overflowing |= self.limits.bytes == 0;
         if self.floor.is_none() || self.is_overflowing {
             return;
@@ -235,7 +296,7 @@ impl ChangeLog {
             }
             self.before = (self.newest.paths.len(), self.newest.acls.len(), self.newest.bytes);
         }
-        let bytes = self.newest.push(kind, path, acl);
+        let bytes = self.newest.push(kind, path, subject);
         self.grow(bytes);
     }
 

@@ -75,7 +75,9 @@ mod witnessed_clock;
 mod write_pins;
 mod znodes;
 
-pub use change_log::{Author, ChangeKind, HistoryLimits, LoggedChange, LoggedTransaction};
+pub use change_log::{
+    Author, ChangeKind, HistoryLimits, LoggedChange, LoggedTransaction, RestrictedAncestor,
+};
 pub use command::{AclEntry, Command, EndCause, EndCondition, MAX_BOOT, Operation};
 pub use deleted_ephemerals::EphemeralParent;
 pub use digest::TREE_DIGEST_VERSION;

@@ -14,7 +14,7 @@ use ostler_types::{
 
 use crate::Settings;
 use crate::acl::{self, AclId};
-use crate::change_log::{ChangeKind, ChangeLog};
+use crate::change_log::{ChangeKind, ChangeLog, Subject};
 use crate::command::{AclEntry, Operation};
 use crate::outcome::{Change, MultiResult, OpResult, QuotaExceeded, QuotaResource};
 use crate::quota::{QuotaNode, QuotaText, stats_path};
@@ -411,9 +411,18 @@ impl Transaction<'_, '_> {
 
     /// Adds a change of the znode `id` to the history, and to the events if there are watches.
     pub(crate) fn note(&mut self, kind: ChangeKind, path: &str, id: ZnodeId) {
-        let acl = self.tree.acl(id);
+        let tree = &*self.tree;
+        let (znode, acl) = (tree.znodes.get(id), tree.acl(id));
+        // Queries omit changes of children, so their ancestors are not needed.
+        let parent = znode.parent().filter(|_| kind != ChangeKind::Event(EventType::NodeChildrenChanged));
+        let ancestors = (1..)
+            .zip(std::iter::successors(parent, |&id| tree.znodes.get(id).parent()))
+            .filter(|&(_, id)| tree.znodes.get(id).meta.acl != AclId::OPEN)
+            .map(|(distance, id)| (distance, tree.acl(id)))
+            .filter(|(_, acl)| !acl.allows(Perms::READ, &[]));
+        let is_ephemeral = matches!(znode.meta.owner, Owner::Ephemeral(_));
         // skipACL does not apply here, because the history outlasts it.
-        self.change_log.push(kind, path, acl);
+        self.change_log.push(kind, path, Subject { acl, ancestors, is_ephemeral });
         if kind == ChangeKind::AclChanged {
             self.change_log.note_unmarked(self.zxid);
         }

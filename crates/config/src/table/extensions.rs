@@ -106,6 +106,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Sets the age at which changes leave the change history, from 1 to 8760.",
     ),
     honoured(
+        "ostler.changeHistoryPublicAuthors",
+        "(false; true in ensembles created before 0.4.0)",
+        "true/false",
+        "Shows the user names and addresses in the change history to every client that may see the change, not only to \
+         administrators.",
+    ),
+    honoured(
         "quorum.secretFile",
         "(none)",
         "path",

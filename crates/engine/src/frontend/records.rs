@@ -2,7 +2,7 @@
 //! there. The super user also reads this server's snapshots and requests subtree restores. None of it is stored in the tree, so it
 //! appears in no list of children, count, digest or snapshot, and it cannot be watched.
 
-use ostler_recorder::{ChangeQueryError, Part, parse_session};
+use ostler_recorder::{ChangeQueryError, Part, Viewer, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid};
 use ostler_wire::changes::{self, ChangeQuery};
@@ -242,9 +242,10 @@ impl Frontend {
     fn reply_changes(&mut self, cx: RequestContext<'_>, path: &str) -> Result<(), ErrorCode> {
         let query = ChangeQuery::parse(path).ok_or(ErrorCode::BadArguments)?;
         // A read that precedes a write of its session must not show that write.
+        let is_admin = self.may_read_records(cx.id);
         let (connection, zxid) = (&mut self.connections[cx.id], cx.view.zxid());
-        let data = match self.settings.recorder.change_page_and_work(cx.state, zxid, &query, &connection.auth)
-        {
+        let viewer = Viewer { identities: &connection.auth, is_admin };
+        let data = match self.settings.recorder.change_page_and_work(cx.state, zxid, &query, viewer) {
             Ok((page, work)) => {
                 self.replays.replayed += work;
                 page.encode()

@@ -1,5 +1,6 @@
 //! Queries of the change history.
 
+use ostler_tree::test_writer::{WritingSession, create};
 use ostler_tree::{AclEntry, HistoryLimits, Operation};
 use ostler_types::{LogIndex, NodeKind, Sequence, Term, WriteId};
 use ostler_wire::changes::{ChangePage, ChangeQuery, ChangeScope, Cursor, Order};
@@ -29,7 +30,7 @@ fn query(path: &str, order: Order, limit: usize) -> ChangeQuery {
 fn pages(state: &State, mut query: ChangeQuery) -> Vec<ChangePage> {
     let (recorder, mut pages) = (recorder(1), Vec::<ChangePage>::new());
     while pages.last().is_none_or(|last| last.has_more) {
-        let page = recorder.change_page(state, state.last_zxid(), &query, &[]).unwrap();
+        let page = recorder.change_page(state, state.last_zxid(), &query, Viewer::default()).unwrap();
         assert!(page.count() <= query.limit && page.encode().len() < CHANGE_PAGE_BYTES + 1_000);
         assert!(!page.has_more || Some(page.next) != query.cursor, "no progress");
         query.cursor = Some(page.next);
@@ -79,7 +80,7 @@ fn a_huge_transaction_takes_many_pages_and_its_cursors_are_valid_on_one_server()
     restarted.observe(MonoTime(1_000), T0 + 1);
     for recorder in [other, restarted] {
         assert_eq!(
-            recorder.change_page(&state, state.last_zxid(), &query, &[]),
+            recorder.change_page(&state, state.last_zxid(), &query, Viewer::default()),
             Err(ChangeQueryError::ForeignCursor)
         );
     }
@@ -93,11 +94,43 @@ fn a_page_starts_exactly_at_the_floor_and_ends_at_the_given_state() {
     let page = |after: i64, through: i64| {
         let query =
             ChangeQuery { cursor: Some(Cursor::Past(Zxid(after))), ..query("/", Order::OldestFirst, 999) };
-        let page = recorder(1).change_page(&state, Zxid(through), &query, &[]).unwrap();
+        let page = recorder(1).change_page(&state, Zxid(through), &query, Viewer::default()).unwrap();
         (page.has_gap, page.count() as i64, page.next)
     };
     assert_eq!(page(floor.0, last.0), (false, last.0 - floor.0, Cursor::Past(last)));
     assert_eq!(page(floor.0, floor.0 + 2), (false, 2, Cursor::Past(Zxid(floor.0 + 2))));
     assert_eq!(page(floor.0 - 1, last.0), (true, 0, Cursor::Past(Zxid(floor.0 - 1))));
     assert_eq!(page(i64::MAX, last.0), (false, 0, Cursor::Past(Zxid(i64::MAX))));
+}
+
+#[test]
+fn names_below_a_znode_that_the_client_may_not_list_are_hidden() {
+    let mut state = State::new();
+    state.begin_entry(Term(1), LogIndex(1), T0);
+    let mut session = WritingSession::open(&mut state, ostler_types::Slot(1));
+    let owner = AuthId::new("digest", "anna:hash");
+    let all_but_read = ostler_types::Perms(30);
+    let acl = vec![
+        AclEntry::new(all_but_read, "world", "anyone"),
+        AclEntry::new(ostler_types::Perms::ALL, "digest", &owner.id),
+    ];
+    let (path, kind) = ("/app/closed", NodeKind::Plain);
+    let closed = Operation::Create { path, data: None, acl: Some(acl), flags: 0, kind, want_stat: false };
+    let delete = |path| Operation::Delete { path, version: -1 };
+    let (name, below) = ("/app/closed/name", "/app/closed/name/below");
+    let creates = [create("/app", None), closed, create(name, None), create(below, None)];
+    // An open znode that replaces the closed one reveals nothing.
+    for operation in
+        creates.into_iter().chain([delete(below), delete(name), delete(path), create(path, None)])
+    {
+        state.apply(&session.command(operation), None);
+    }
+    let seen = |path, identities: &[AuthId]| {
+        let (query, viewer) = (query(path, Order::OldestFirst, 99), Viewer { identities, is_admin: false });
+        paths(&[recorder(1).change_page(&state, state.last_zxid(), &query, viewer).unwrap()])
+    };
+    assert_eq!(seen("/", &[]), ["/app", path]);
+    assert_eq!(seen(path, &[]), [path]);
+    assert_eq!(seen(name, &[]), [name, below, below, name], "the client knows this name");
+    assert_eq!(seen("/", std::slice::from_ref(&owner)).len(), 8);
 }

@@ -1,7 +1,9 @@
 //! Formats audit log lines as JSON, or in ZooKeeper's text format for existing tools.
 
+use std::sync::{Arc, OnceLock};
+
 use ostler_config::AuditFormat;
-use ostler_engine::{AuditEntry, AuditResult, AuditedAct};
+use ostler_engine::{AuditEntry, AuditResult, AuditedAct, Authors};
 use ostler_types::AuthId;
 use ostler_types::text::{escape_lines, is_hidden};
 use serde::Serialize;
@@ -15,6 +17,8 @@ pub(super) struct LineFormatter {
     /// The user that the server runs as.
     server: String,
     text: String,
+    /// Set before the server has clients.
+    pub(super) authors: Arc<OnceLock<Authors>>,
 }
 
 /// The fields of a line, with ZooKeeper's names and order. The last two are Ostler extensions.
@@ -40,11 +44,14 @@ struct Fields<'a> {
     /// JSON only: `scheme:name`, which is more specific than `user`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     identities: Vec<String>,
+    /// JSON only: `name#fingerprint` of each name that is only a claim, as in the change history.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unverified: Vec<String>,
 }
 
 impl LineFormatter {
     pub(super) fn new(format: AuditFormat, server: String) -> LineFormatter {
-        LineFormatter { format, server, text: String::new() }
+        LineFormatter { format, server, text: String::new(), authors: Arc::default() }
     }
 
     /// Returns the line for one act of an entry, including the newline.
@@ -83,6 +90,10 @@ impl LineFormatter {
             acl: act.acl.as_deref().map(truncated),
             result,
             reason,
+            unverified: identities
+                .clone()
+                .filter_map(|id| Some(truncated(&self.authors.get()?.unverified(id)?.id)))
+                .collect(),
             identities: identities
                 .map(|id| truncated(&format!("{}:{}", id.scheme, name(id).unwrap_or_default())))
                 .collect(),
@@ -251,5 +262,19 @@ mod tests {
             let length = line(format, &entry).len() as u64;
             assert!(length < ostler_config::AUDIT_FILE_LEAST, "{length}");
         }
+    }
+
+    #[test]
+    fn json_tells_the_passwords_of_a_name_apart_and_text_keeps_its_format() {
+        let line = |format, id: &str| {
+            let mut lines = LineFormatter::new(format, String::new());
+            lines.authors.set(Authors::default()).unwrap();
+            let entry = AuditEntry::snapshot(None, [AuthId::new("digest", id)].into());
+            String::from_utf8(lines.line(0, &entry, &entry.acts[0]).to_vec()).unwrap()
+        };
+        assert_eq!(line(AuditFormat::Text, "alice:right"), line(AuditFormat::Text, "alice:wrong"));
+        let json = line(AuditFormat::Json, "alice:right");
+        assert!(json.contains(r#""unverified":["alice#"#) && !json.contains("right"), "{json}");
+        assert_ne!(json, line(AuditFormat::Json, "alice:wrong"));
     }
 }

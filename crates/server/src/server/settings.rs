@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ostler_config::{ServerConfig, Word};
 use ostler_engine::{
-    AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm, ExpirySettings,
+    AuthSettings, Authors, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm, ExpirySettings,
     FrontendSettings, PlacementSettings, ProxySupport, RecorderSettings, ReplicaSettings,
 };
 use ostler_peers::SharedSecrets;
@@ -95,6 +95,21 @@ pub(super) fn recorder_settings(config: &ServerConfig) -> RecorderSettings {
         server: server_id(config),
         ended: records.ended,
         ended_ms: records.ended_for.as_millis() as i64,
+    }
+}
+
+pub(super) fn authors(config: &ServerConfig, identity: Identity) -> Authors {
+    let admins = config.sessions.records.admins.iter().filter(|entry| entry.id.scheme == "digest");
+    let verified = admins.map(|entry| entry.id.id.clone()).chain(auth_settings(&config.auth).super_digest);
+    let random = || u128::from(ostler_platform::random::random_id());
+    Authors {
+        need_admin: config
+            .data
+            .change_history
+            .has_public_authors
+            .map_or(identity.hides_authors(), |public| !public),
+        verified: verified.collect(),
+        key: (random() << 64 | random()).to_le_bytes(),
     }
 }
 

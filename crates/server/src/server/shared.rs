@@ -12,6 +12,7 @@ use ostler_runtime::audit::AuditLog;
 use ostler_runtime::combiner::CoreSender;
 use ostler_runtime::limits::admission::ResourceLimits;
 use ostler_runtime::limits::memory::Sizes;
+use ostler_storage::Identity;
 use ostler_tree::{HistoryLimits, State};
 use ostler_types::time::Millis;
 use parking_lot::RwLock;
@@ -44,7 +45,7 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn new(
         config: &ServerConfig,
-        mut state: State,
+        (mut state, identity): (State, Identity),
         core: CoreSender,
         workers: usize,
         access: Access,
@@ -57,6 +58,10 @@ impl Shared {
             age_ms: config.data.change_history.age.as_millis() as i64,
             pinned_bytes: write_pins,
         });
+        let authors = settings::authors(config, identity);
+        if let Some(audit) = &access.audit {
+            audit.set_authors(authors.clone());
+        }
         Shared {
             state: Arc::new(RwLock::new(state)),
             resources: Arc::new(
@@ -71,7 +76,7 @@ impl Shared {
             ensemble: Arc::default(),
             migration: Arc::new(Migration::new(config.sessions.is_migration_trial)),
             read_memory: ReadMemory::new(long_reads, pinned),
-            recorder: Arc::new(Recorder::new(settings::recorder_settings(config))),
+            recorder: Arc::new(Recorder::new(settings::recorder_settings(config)).with_authors(authors)),
             proxy_support,
             access,
             core,

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
-use ostler_engine::{CHANGE_PAGE_BYTES, ChangeQueryError};
+use ostler_engine::{CHANGE_PAGE_BYTES, ChangeQueryError, Viewer, author_json};
 use ostler_types::AuthId;
-use ostler_wire::changes::{Author, ChangePage, ChangeQuery, ChangeScope, Cursor, Order};
+use ostler_wire::changes::{ChangePage, ChangeQuery, ChangeScope, Cursor, Order};
 use serde_json::{Value, json};
 
 use super::super::caller::Caller;
@@ -133,8 +133,10 @@ impl Search {
     }
 
     fn scan(&self, query: &ChangeQuery, context: &Context) -> Result<ChangePage> {
+        let identities = &self.identities;
+        let viewer = Viewer { identities, is_admin: context.authenticator.settings.is_admin(identities) };
         let state = context.server.state.read();
-        let page = context.server.recorder.change_page(&state, state.last_zxid(), query, &self.identities);
+        let page = context.server.recorder.change_page(&state, state.last_zxid(), query, viewer);
         page.map_err(|error| match error {
             ChangeQueryError::Disabled => ApiError::new(
                 StatusCode::NOT_FOUND,
@@ -159,17 +161,7 @@ impl Search {
 fn rows(page: &ChangePage) -> Vec<Value> {
     let mut rows = Vec::new();
     for transaction in &page.transactions {
-        let author = match &transaction.author {
-            Author::Client { session, identities } => {
-                let identities: Vec<_> =
-                    identities.iter().map(|id| json!({ "scheme": id.scheme, "id": id.id })).collect();
-                json!({ "kind": "client", "session": session.to_string(), "identities": identities })
-            }
-            Author::SessionEnd { session, cause } => {
-                json!({ "kind": "session_end", "session": session.to_string(), "cause": cause })
-            }
-            _ => json!({ "kind": "ensemble" }),
-        };
+        let author = author_json(&transaction.author);
         let (zxid, time_ms) = (transaction.zxid.to_string(), transaction.time_ms);
         rows.extend(transaction.changes.iter().map(|change| {
             json!({ "zxid": zxid, "time_ms": time_ms, "kind": change.kind.name(), "path": change.path, "author": author })

@@ -65,8 +65,8 @@ pub use lease::Lease;
 pub use migration::Migration;
 pub use ostler_fairness::Tickets;
 pub use ostler_recorder::{
-    Authors, CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, Evidence, Finding, LargePacket, Recorder,
-    RecorderSettings, Viewer, author_json, parse_session, record_json,
+    Authors, CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, DeletionSearch, Evidence, Finding,
+    LargePacket, Recorder, RecorderSettings, Viewer, author_json, parse_session, record_json,
 };
 pub use ostler_watches::{ConnId, Modes};
 pub use peer::{
@@ -74,7 +74,7 @@ pub use peer::{
     PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk, oldest_version_for,
 };
 pub use placement::{Handicap, HandicapKind, Move, MoveRefusal, Obstacle, PlacementSettings, TransferReason};
-pub use replay::{replay, replay_until, time_of};
+pub use replay::{DeleteRequest, delete_requests, replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
 pub use service::{
     Degradation, Echo, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport, ServiceTimes,

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ostler_replication::{EntryKind, LogEntry, MembershipEntry};
-use ostler_tree::State;
+use ostler_tree::{Author, KeeperOperation, Operation, State};
 use ostler_types::time::MonoTime;
 
 use crate::SharedState;
 use crate::batch::{Batch, split_entry};
-use crate::command::parse_membership_context;
+use crate::command::{AuthCache, DecodedCommand, parse_membership_context};
 use crate::core::{CoreError, to_tree};
 use crate::replica::{ApplyBudget, Replica, ReplicaSettings};
 
@@ -59,6 +59,46 @@ pub fn time_of(entry: &LogEntry) -> Result<Option<i64>, CoreError> {
     }
     let batch = Batch::parse(&entry.data);
     batch.map(|batch| Some(batch.time_ms)).map_err(|error| CoreError::Entry { index: entry.index, error })
+}
+
+/// A client's request to delete a znode. Only applying it shows whether it succeeded.
+pub struct DeleteRequest<'r> {
+    pub path: &'r str,
+    /// Whether it is ClickHouse Keeper's recursive delete.
+    pub is_recursive: bool,
+    /// The time of its entry, in Unix milliseconds.
+    pub time_ms: i64,
+    pub author: &'r Author,
+}
+
+/// Visits the deletes that clients have requested in an entry, also within multis. Needs no state.
+///
+/// # Errors
+/// The entry cannot be read.
+pub fn delete_requests(entry: &LogEntry, mut visit: impl FnMut(DeleteRequest<'_>)) -> Result<(), CoreError> {
+    if entry.kind != EntryKind::Normal || entry.data.is_empty() {
+        return Ok(());
+    }
+    let unreadable = |error| CoreError::Entry { index: entry.index, error };
+    let (mut batch, mut identities) = (Batch::parse(&entry.data).map_err(unreadable)?, AuthCache::default());
+    while let Some(command) = batch.next(&mut identities).map_err(unreadable)? {
+        let DecodedCommand::Write { id, auth, any_id, request, .. } = command else { continue };
+        let operations = match request.to_operation(any_id) {
+            Some(Operation::Multi(operations)) => operations,
+            operation => operation.into_iter().collect(),
+        };
+        let author = &Author::Request(id.session, auth);
+        for operation in operations {
+            let (path, is_recursive) = match operation {
+                Operation::Delete { path, .. }
+                | Operation::Keeper(KeeperOperation::TryRemove { path, .. }) => (path, false),
+                Operation::Keeper(KeeperOperation::RemoveRecursive { path, .. }) => (path, true),
+                _ => continue,
+            };
+            visit(DeleteRequest { path, is_recursive, time_ms: batch.time_ms, author });
+        }
+    }
+    Ok(())
 }
 
 /// Applies the entry that follows `state` command by command, and calls `should_stop` with the state after each. Stops

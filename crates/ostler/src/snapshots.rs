@@ -98,9 +98,13 @@ pub(crate) struct RestoreSubtree {
     /// Root of the subtree
     #[arg(value_parser = past::znode_path)]
     path: String,
-    /// Backup store (a directory or s3://BUCKET/PREFIX), or snapshot file
+    /// Backup store (a directory or s3://BUCKET/PREFIX), or snapshot file. With --zxid, also the dataDir of a server, which may be
+    /// running
     #[arg(long, value_name = "STORE|FILE")]
     from: String,
+    /// That server's dataLogDir, if it differs from its dataDir
+    #[arg(long, value_name = "DIR")]
+    from_log_dir: Option<PathBuf>,
     #[command(flatten)]
     moment: PointInTimeArgs,
     #[command(flatten)]
@@ -182,10 +186,14 @@ fn restore(restore: Restore) -> Exit {
     })
 }
 
-fn restore_subtree(RestoreSubtree { path, from, moment, servers }: &RestoreSubtree) -> ExitCode {
+fn restore_subtree(
+    RestoreSubtree { path, from, from_log_dir, moment, servers }: &RestoreSubtree,
+) -> ExitCode {
     let options = moment.of(from);
     let mut progress = ostler_cli::Progress::new();
-    let read = past::read_past(&options, &mut |text| progress.at(|| text.to_string()));
+    let mut tell = |text: std::fmt::Arguments<'_>| progress.at(|| text.to_string());
+    let read = past::read_data_dir(&options, from_log_dir.as_deref(), &mut tell).transpose();
+    let read = read.unwrap_or_else(|| past::read_past(&options, &mut tell));
     drop(progress);
     let past = match read {
         Ok(past) => past,

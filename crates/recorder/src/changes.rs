@@ -33,7 +33,24 @@ pub enum ChangeQueryError {
     ForeignCursor,
 }
 
+/// Searches beyond the history in memory, which needs files.
+pub trait DeletionSearch: std::fmt::Debug + Send + Sync {
+    /// Starts or continues the search for the last deletion of `path`, and returns its progress or its result
+    /// (docs/reference/http-api.md, "Deletion"). Must not block, because the caller is serving clients.
+    fn poll(&self, path: &str) -> serde_json::Value;
+}
+
 impl Recorder {
+    /// Enables [`last_deletion`](Self::last_deletion). Only the first call has an effect.
+    pub fn search_deletions_with(&self, search: Box<dyn DeletionSearch>) {
+        let _ = self.deletions.set(search);
+    }
+
+    /// [Polls](DeletionSearch::poll) the search, if the server has one. The result ignores ACLs, so it is only for administrators.
+    pub fn last_deletion(&self, path: &str) -> Option<serde_json::Value> {
+        Some(self.deletions.get()?.poll(path))
+    }
+
     /// Returns one page of the changes up to `last_zxid` that `viewer` may read.
     ///
     /// # Errors

@@ -27,6 +27,7 @@ mod saved;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use foldhash::fast::FixedState;
@@ -37,7 +38,7 @@ use ostler_types::{AuthId, Generation, ServerId, SessionId};
 use parking_lot::Mutex;
 
 pub use authors::{Authors, author_json};
-pub use changes::{CHANGE_PAGE_BYTES, ChangeQueryError, Viewer};
+pub use changes::{CHANGE_PAGE_BYTES, ChangeQueryError, DeletionSearch, Viewer};
 pub use clients::{ClientKind, ConnectedClients};
 use connection::{Connection, ConnectionHistory, Marks};
 pub use connection::{ENDS, SERVER_ENDED, end_index};
@@ -89,6 +90,7 @@ impl Default for RecorderSettings {
 pub struct Recorder {
     settings: RecorderSettings,
     authors: Authors,
+    deletions: OnceLock<Box<dyn DeletionSearch>>,
     /// Wall clock minus monotonic clock.
     offset_ms: AtomicI64,
     /// Monotonic time of the last detected clock jump.

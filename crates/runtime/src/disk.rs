@@ -2,6 +2,7 @@
 
 pub mod catch_up;
 mod checked_file;
+pub mod deletion_search;
 pub mod disk_budget;
 pub mod history_files;
 pub mod log_writer;

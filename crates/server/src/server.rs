@@ -56,6 +56,7 @@ use ostler_runtime::client_io::tls::{Handshakes, NameLookup};
 use ostler_runtime::client_io::worker::{self, ConnectionDispatcher, StandbySlot, Worker};
 use ostler_runtime::combiner::CoreSender;
 use ostler_runtime::disk::catch_up::CatchUpReader;
+use ostler_runtime::disk::deletion_search::DeletionSearches;
 use ostler_runtime::disk::snapshot_download::SnapshotDownloads;
 use ostler_runtime::limits::memory::{MemoryWatch, Sizes};
 use ostler_runtime::messages::{CoreEvent, DownloadEvent, WorkerHandle, WorkerMessage};
@@ -320,6 +321,11 @@ impl Server {
             (addresses, policy),
             backups,
             started,
+        );
+        DeletionSearches::attach(
+            &shared.recorder,
+            (&reporting.context.server.config, identity, addresses.clients.or(addresses.secure)),
+            (shared.state.clone(), shared.resources.clone(), Arc::downgrade(&reporting.metrics) as _),
         );
         if let Some(took) = snapshot_took {
             reporting.metrics.snapshot_loaded(took);

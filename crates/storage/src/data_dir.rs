@@ -399,6 +399,14 @@ pub(crate) fn read_identity(disk: &dyn Disk, path: &Path) -> Result<Option<Optio
     Ok(Some(parse_identity(&bytes[..n])))
 }
 
+/// Returns the identity of the data in `snapshot_dir` without locking it, or `None` if it has no valid one.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn stored_identity(disk: &dyn Disk, snapshot_dir: &Path) -> Result<Option<Identity>, DiskError> {
+    Ok(read_identity(disk, &identity_path(snapshot_dir))?.flatten())
+}
+
 pub(crate) fn identity_path(snapshot_dir: &Path) -> PathBuf {
     snapshot_dir.join(IDENTITY)
 }

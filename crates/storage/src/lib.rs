@@ -53,7 +53,9 @@ mod write_failure;
 
 pub use archived_log::{ArchivedLog, ArchivedLogError};
 pub use check::{LogReport, Report, SegmentReport, SnapshotReport, check};
-pub use data_dir::{DataDir, DataDirError, RecoverError, RecoveredData, SUBDIRECTORY, SalvagedData};
+pub use data_dir::{
+    DataDir, DataDirError, RecoverError, RecoveredData, SUBDIRECTORY, SalvagedData, stored_identity,
+};
 pub use disk::{
     Disk, DiskFile, DiskLock, LockError, OpenMode, PREALLOCATION_CHUNK, RealDisk, private_file,
     sync_directory,

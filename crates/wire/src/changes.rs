@@ -11,6 +11,9 @@ use crate::jute::{DecodeError, Limits, Reader, Writer};
 /// The prefix of the paths.
 pub const PREFIX: &str = "/zookeeper/ostler/changes/";
 
+/// The prefix of the virtual znodes that search for the last deletion of a znode. Its slash is the first of the znode's path.
+pub const DELETION_PREFIX: &str = "/zookeeper/ostler/deletion/";
+
 /// The znodes whose changes are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeScope {

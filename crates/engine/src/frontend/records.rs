@@ -4,7 +4,7 @@
 
 use ostler_recorder::{ChangeQueryError, Part, Viewer, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
-use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid};
+use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid, ZnodePath};
 use ostler_wire::changes::{self, ChangeQuery};
 use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, proxy, put_back};
@@ -45,6 +45,8 @@ pub(super) enum VirtualZnode {
     Replay(ReplayStep),
     /// A page of the change history.
     Changes,
+    /// The search for the last deletion of a znode.
+    Deletion,
     Snapshots,
     Snapshot(SnapshotRead),
     /// The znode that the super user writes to restore a subtree.
@@ -76,6 +78,7 @@ fn virtual_znode(path: &str) -> Option<VirtualZnode> {
         Some((CONNECTIONS, name)) => Disconnect::parse(name).map(VirtualZnode::Connection),
         Some((SNAPSHOTS, name)) => SnapshotRead::parse(name).map(VirtualZnode::Snapshot),
         _ if path.starts_with(changes::PREFIX) => Some(VirtualZnode::Changes),
+        _ if path.starts_with(changes::DELETION_PREFIX) => Some(VirtualZnode::Deletion),
         _ => ReplayStep::parse(path).map(VirtualZnode::Replay),
     };
     Some(virtual_znode.unwrap_or(VirtualZnode::Missing))
@@ -203,6 +206,12 @@ impl Frontend {
             VirtualZnode::Snapshot(_) => return Err(ErrorCode::Unimplemented),
             VirtualZnode::Session(session) => {
                 recorder.describe(session, state, now).ok_or(ErrorCode::NoNode)?
+            }
+            VirtualZnode::Deletion => {
+                let Request::GetData { path, .. } = request else { return Err(ErrorCode::Unimplemented) };
+                let path = &path[changes::DELETION_PREFIX.len() - 1..];
+                ZnodePath::parse(path).map_err(|_| ErrorCode::BadArguments)?;
+                recorder.last_deletion(path).ok_or(ErrorCode::NoNode)?.to_string().into_bytes()
             }
             VirtualZnode::RestoreSubtree if can_restore_subtree(state) => Vec::new(),
             VirtualZnode::RestoreSubtree
@@ -383,6 +392,7 @@ mod tests {
             ("/zookeeper/ostler/snapshots/new", Some(VirtualZnode::Snapshot(SnapshotRead::New))),
             ("/zookeeper/ostler/snapshots/1-2", Some(VirtualZnode::Missing)),
             ("/zookeeper/ostler/restore", Some(VirtualZnode::RestoreSubtree)),
+            ("/zookeeper/ostler/deletion/app", Some(VirtualZnode::Deletion)),
             ("/zookeeper/ostler/other", Some(VirtualZnode::Missing)),
             ("/zookeeper/ostlers", None),
             ("/zookeeper", None),

@@ -128,9 +128,7 @@ impl BackupContext {
         // ACLs take several times as much memory as their records.
         let needed =
             tree_bytes(snapshot.records, snapshot.raw_bytes).max(self.server.state.read().footprint());
-        // Keep enough free memory that client writes are not refused meanwhile.
-        let room = self.server.resources.memory().usage();
-        room.is_none_or(|room| needed <= room.left().saturating_sub(room.reserve() * 2))
+        self.server.resources.memory().can_spare(needed)
     }
 
     pub(super) fn request_snapshot(&self) {

@@ -128,6 +128,11 @@ impl Memory {
         self.latest.lock().room
     }
 
+    /// Whether a background task may use this many more bytes, and leave enough that client writes are not refused meanwhile.
+    pub fn can_spare(&self, bytes: u64) -> bool {
+        self.usage().is_none_or(|room| bytes.saturating_add(room.reserve() * 2) <= room.left())
+    }
+
     pub fn pressure(&self) -> MemoryPressure {
         self.latest.lock().supply
     }

@@ -71,3 +71,23 @@ fn a_request_that_the_history_cannot_answer_is_an_error() {
     }
     assert_eq!(refusal(&World::new("ostler.changeHistorySize=0"), ""), (404, "history_disabled".to_owned()));
 }
+
+#[test]
+fn authors_and_the_search_for_a_deletion_need_an_administrator() {
+    let world = World::new("");
+    create(&world, "/a");
+    assert_eq!(world.ask("DELETE", "znode", &[], &json!({ "path": "/a" })).status, 200);
+    let identities =
+        |headers| world.get("znode/changes?path=/a", headers)["changes"][0]["author"]["identities"].clone();
+    assert_eq!(
+        (identities(&[]), identities(&[SUPER])),
+        (json!([]), json!([{ "scheme": "ip", "id": "127.0.0.1" }]))
+    );
+
+    assert_eq!(world.refusal("GET", "znode/deletion?path=/a", &[], &Value::Null).0, 401);
+    assert_eq!(world.refusal("GET", "znode/deletion?path=/", &[SUPER], &Value::Null).0, 400);
+    let mut polls = std::iter::repeat_with(|| world.get("znode/deletion?path=/a", &[SUPER]));
+    let answer = polls.find(|answer| answer["state"] != "searching").unwrap();
+    assert_eq!(answer["deletion"]["source"], "memory", "{answer:#}");
+    assert!(answer["restore_command"].as_str().unwrap().contains(" /a --from "), "{answer:#}");
+}

@@ -100,6 +100,18 @@ impl LogReader {
         self.next
     }
 
+    /// Returns the index at which the oldest segment begins, or `None` if there is no log.
+    ///
+    /// # Errors
+    /// See [`LogReadError`].
+    pub fn oldest_index(&self) -> Result<Option<u64>, LogReadError> {
+        let names = self.disk.list(&self.dir).on("list", &self.dir)?;
+        let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment::parse_name(name)).collect();
+        numbers.sort_unstable();
+        let oldest = numbers.into_iter().find_map(|seq| self.open(seq).transpose()).transpose()?;
+        Ok(oldest.map(|(_, header)| header.first_index))
+    }
+
     /// Returns the next committed entries in order: about `max_bytes` of them, and at least one if any is available.
     /// The caller guarantees that entries up to `committed` are committed and in the log.
     ///

@@ -106,6 +106,11 @@ impl SnapshotStore {
         Ok(SnapshotStore { disk, dir: dir.to_owned(), received: Arc::default() })
     }
 
+    /// Opens the store in `dir` without changing anything, for a reader while a server may be writing.
+    pub fn for_reading(disk: Arc<dyn Disk>, dir: &Path) -> SnapshotStore {
+        SnapshotStore { disk, dir: dir.to_owned(), received: Arc::default() }
+    }
+
     /// Starts writing a snapshot. When finished, it replaces any snapshot with the same index.
     ///
     /// # Errors

@@ -115,6 +115,9 @@ static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("znode/changes", Method::GET, Need::Znodes, tree::change_history::get),
     ("znode/children", Method::GET, Need::Znodes, tree::children::get),
     ("znode/data", Method::GET, Need::Znodes, tree::znode::download),
+    ("znode/deletion", Method::GET, Need::Admin, |call, _, context| {
+        tree::change_history::deletion(call, context)
+    }),
     ("znode/subtree", Method::GET, Need::Znodes, tree::subtree::get),
     ("znode/watchers", Method::GET, Need::Admin, |call, _, context| tree::watchers::get(call, context)),
 ];

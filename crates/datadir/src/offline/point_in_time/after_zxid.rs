@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ostler_backup::SavedSnapshot;
 use ostler_engine::{SharedState, replay_until};
+use ostler_replication::LogEntry;
 use ostler_tree::State;
 use ostler_types::Zxid;
 use parking_lot::RwLock;
@@ -11,26 +12,35 @@ use parking_lot::RwLock;
 use super::{Archive, Past, PastError};
 use crate::offline::zookeeper::Tell;
 
+/// Applies the entries that follow `state`, up to the transaction `zxid`.
+pub(super) fn replay_to(
+    state: State,
+    entries: impl Iterator<Item = Result<LogEntry, PastError>>,
+    zxid: Zxid,
+) -> Result<SharedState, PastError> {
+    let mut nearest = state.last_zxid();
+    let state: SharedState = Arc::new(RwLock::new(state));
+    if nearest < zxid {
+        for entry in entries {
+            let is_there = replay_until(&state, &entry?, &mut |state| {
+                nearest = if state.last_zxid() <= zxid { state.last_zxid() } else { nearest };
+                state.last_zxid() >= zxid
+            })?;
+            if is_there {
+                break;
+            }
+        }
+    }
+    if nearest != zxid || state.read().last_zxid() != zxid {
+        return Err(PastError::NoTransaction { zxid, nearest: Some(nearest) });
+    }
+    Ok(state)
+}
+
 impl Archive {
     pub(super) fn after(&self, zxid: Zxid, progress: Tell<'_>) -> Result<Past, PastError> {
         let (saved, state) = self.newest_up_to(zxid, progress)?;
-        let mut nearest = state.last_zxid();
-        let state: SharedState = Arc::new(RwLock::new(state));
-        if nearest < zxid {
-            for entry in self.entries(saved.index + 1) {
-                let is_there = replay_until(&state, &entry?, &mut |state| {
-                    nearest = if state.last_zxid() <= zxid { state.last_zxid() } else { nearest };
-                    state.last_zxid() >= zxid
-                })?;
-                if is_there {
-                    break;
-                }
-            }
-        }
-        if nearest != zxid || state.read().last_zxid() != zxid {
-            return Err(PastError::NoTransaction { zxid, nearest: Some(nearest) });
-        }
-        Ok(self.describe(saved, state))
+        Ok(self.describe(saved, replay_to(state, self.entries(saved.index + 1), zxid)?))
     }
 
     /// Returns the newest usable snapshot at or before `zxid`. Falls back to an older one if it is corrupt.

@@ -6,7 +6,7 @@ use ostler_backup::StoreError;
 use ostler_engine::CoreError;
 use ostler_node::DataError;
 use ostler_replication::EntryError;
-use ostler_storage::SnapshotError;
+use ostler_storage::{DiskError, LogReadError, SnapshotError};
 use ostler_types::Zxid;
 
 use super::choose::Range;
@@ -37,6 +37,21 @@ pub enum PastError {
     SeveralClusters(Vec<Range>),
     #[error("the store has no state after transaction {zxid}{}", Nearest(*.nearest))]
     NoTransaction { zxid: Zxid, nearest: Option<Zxid> },
+    #[error(
+        "a data directory needs --zxid, and takes neither --at nor --cluster: `changes --deleted PATH` in the shell finds it"
+    )]
+    DataDirNeedsZxid,
+    #[error("{0} is not the dataDir of a server, so --from-log-dir does not apply")]
+    NoDataDir(String),
+    #[error(
+        "the server's files have no snapshot and log that lead to transaction {0}. If it has a separate dataLogDir, give \
+         --from-log-dir; otherwise the log has been purged, and only a backup or an older snapshot file can help"
+    )]
+    Purged(Zxid),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Log(#[from] LogReadError),
     /// A snapshot cannot be read.
     #[error("{0}; {remedy}", remedy = remedy(.0))]
     Snapshot(#[from] SnapshotError),

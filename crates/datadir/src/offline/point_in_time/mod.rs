@@ -1,8 +1,10 @@
 //! Point-in-time reads from a backup store: loads the newest snapshot before that time and replays the archived log up
-//! to it.
+//! to it. A server's own snapshots and log can be read in the same way.
 
 mod after_zxid;
 mod choose;
+mod data_dir;
+pub mod deletion;
 mod error;
 mod last_seen;
 mod show;
@@ -31,6 +33,7 @@ use crate::offline::zookeeper::Tell;
 use crate::recovery;
 
 pub use choose::Range;
+pub use data_dir::{LocalFiles, read_data_dir};
 pub use error::PastError;
 pub use last_seen::{Named, Seen, find};
 pub use show::{Shown, ShownZnode, show};
@@ -107,7 +110,7 @@ pub struct Past {
 pub struct PastReport {
     /// The cluster id, in hex.
     pub cluster_id: String,
-    /// Name of the base snapshot.
+    /// Name of the base snapshot. Empty if the log was replayed from its beginning.
     pub snapshot: String,
     /// Start time of the snapshot, in Unix milliseconds.
     pub snapshot_ms: i64,
@@ -361,6 +364,9 @@ impl fmt::Display for PastReport {
             (None, Some(until_ms)) => write!(f, "(the backup has a gap until {})", Utc(*until_ms))?,
             (None, None) => write!(f, "(latest available)")?,
         }
-        write!(f, ", from the snapshot of {} and {entries} log entries", Utc(*snapshot_ms))
+        match self.snapshot.is_empty() {
+            true => write!(f, ", from the first {entries} log entries"),
+            false => write!(f, ", from the snapshot of {} and {entries} log entries", Utc(*snapshot_ms)),
+        }
     }
 }

@@ -52,6 +52,18 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
     Search { query, identities: caller.identities.clone(), wait_until }.respond(context)
 }
 
+/// Starts or polls the search for a znode's last deletion.
+pub(in super::super) fn deletion(call: &Call, context: &Context) -> Result<ApiResponse> {
+    let mut given = call.query();
+    let path = given.path(None)?;
+    given.finish()?;
+    if path == "/" {
+        return Err(ApiError::bad_request("path=/: the root cannot be deleted"));
+    }
+    let search = context.server.recorder.last_deletion(&path);
+    ApiResponse::json(&search.ok_or_else(|| ApiError::not_serving("This server is starting."))?)
+}
+
 /// Repeats the search of a response from [`get`] until it finds changes or its time is up. Returns other responses
 /// unchanged. The request occupies no thread in between.
 pub(in super::super) async fn wait(mut response: Response, context: &Arc<Context>) -> Response {

@@ -9,6 +9,7 @@ pub mod terminal;
 
 pub mod access;
 mod auth_file;
+mod deletion;
 pub mod dev;
 pub mod events;
 mod four_letter;

@@ -26,7 +26,7 @@ use crate::page::Page;
 use crate::times;
 
 use args::{Explain, ListFilter, OneSession};
-pub(crate) use servers::{Connector, Document, QueryError, ROOT as RECORDS, Servers};
+pub(crate) use servers::{Connector, Document, QueryError, ROOT as RECORDS, Servers, connect};
 use source::Source;
 
 /// Error from a session command.
@@ -194,6 +194,16 @@ async fn explain(which: &Explain, source: &mut Source) -> Result<SessionReport> 
     let mut findings = findings(&all, times::now_ms());
     let mut matches = if id.is_some() { Vec::new() } else { search.run(&all, source).await? };
     search.rank(&mut matches, &findings);
+    let by_request = match search.may_be_deleted(&matches) {
+        Some(path) => source.ephemeral_deleted_by_request(path).await.map(|deletion| (path, deletion)),
+        None => None,
+    };
+    if let Some((path, answer)) = &by_request
+        && matches.is_empty()
+    {
+        let text = text::deleted_by_request(path, answer, 0, Page::of_stdout());
+        return Ok(report(json!({ "deletion": answer.json["deletion"], "matches": [] }), text, source));
+    }
     let Some(session) = id.or_else(|| args::session(&matches.first()?.listed.session).ok()) else {
         return Err(SessionError::NoMatch { search: search.to_string(), silent: source.gaps() });
     };
@@ -203,10 +213,15 @@ async fn explain(which: &Explain, source: &mut Source) -> Result<SessionReport> 
     let listed = all.iter().find(|listed| listed.session == life.session);
     findings.retain(|finding| listed.is_some_and(|listed| finding.concerns(listed)));
     let (diagnosis, page) = (diagnose(&life), Page::of_stdout());
-    let text = text::matches(&search, &matches, page) + &text::explain(&life, &diagnosis, &findings, page);
+    let mut text =
+        text::matches(&search, &matches, page) + &text::explain(&life, &diagnosis, &findings, page);
     let mut json = json!({ "life": life, "diagnosis": diagnosis, "findings": findings });
     if id.is_none() {
         json["matches"] = json!(matches);
+    }
+    if let Some((path, answer)) = &by_request {
+        text = text::deleted_by_request(path, answer, matches.len(), page);
+        json["deletion"] = answer.json["deletion"].clone();
     }
     Ok(report(json, text, source))
 }

@@ -63,6 +63,17 @@ impl Search {
         self.path.is_none() && self.client.is_none() && !self.has_time()
     }
 
+    /// Returns the path, if it is the only criterion and may be that of a deleted ephemeral. `rows` are the ranked matches.
+    pub(super) fn may_be_deleted(&self, rows: &[Row<'_>]) -> Option<&str> {
+        let path =
+            self.path.as_deref().filter(|&path| path != "/" && self.client.is_none() && !self.has_time())?;
+        let is_about_it = |Row { listed, found }: &Row<'_>| {
+            listed.state == State::Ended
+                && found.as_ref().is_some_and(|found| found.is_possible_match || found.matched_path == path)
+        };
+        rows.first().is_none_or(is_about_it).then_some(path)
+    }
+
     /// Returns the matches among `all`, in the same order.
     pub(super) async fn run<'a>(&self, all: &'a [Listed], source: &mut Source) -> Result<Vec<Row<'a>>> {
         let mut by_path = match &self.path {

@@ -218,7 +218,7 @@ async fn open(address: &str, connector: &Connector) -> Result<(Client, i64, Vec<
 }
 
 /// Opens an authenticated session on one server.
-pub(super) async fn connect(address: &str, connector: &Connector) -> Result<Client, QueryError> {
+pub(crate) async fn connect(address: &str, connector: &Connector) -> Result<Client, QueryError> {
     let options = ConnectOptions { connect_timeout: CONNECT_TIMEOUT, ..ConnectOptions::default() };
     let (client, _events) = connector.access.connect(address, &options).await?;
     for identity in &connector.identities {

@@ -1,6 +1,7 @@
 //! The two ways to read the session records of an ensemble.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use hyper::StatusCode;
 use ostler_diagnosis::{Life, List, Listed, PathMatch, Record, State, merge};
@@ -11,7 +12,11 @@ use serde::de::DeserializeOwned;
 use super::servers::Servers;
 use super::{Result, SessionError, by_path, record_path};
 use crate::access::local::LocalServer;
+use crate::deletion::{self, Answer, Author, Deletion};
 use crate::http::{self, NoAnswer};
+
+/// Time for which an explanation waits for the search of the log.
+const DELETION_SEARCH: Duration = Duration::from_secs(5);
 
 enum Way {
     /// The API of a server on this machine, which asks the other members and needs no quorum.
@@ -84,6 +89,28 @@ impl Source {
                 .await)
             }
         }
+    }
+
+    /// Returns the last deletion of `path`, if a client's request has deleted an ephemeral. Session records do not have these.
+    pub(super) async fn ephemeral_deleted_by_request(&mut self, path: &str) -> Option<Answer> {
+        // Errors are ignored: servers before 0.4.0 have no search, and the records report other failures.
+        let search = async {
+            match &self.way {
+                Way::Local(server) => {
+                    let target = http::target("znode/deletion", &[("path", path.to_owned())]);
+                    deletion::wait(async || server.get(&target).await).await.ok()
+                }
+                Way::Servers(servers) => deletion::search(&servers.clients().first()?.1, path).await.ok(),
+            }
+        };
+        let Ok(answer) = tokio::time::timeout(DELETION_SEARCH, search).await else {
+            let why =
+                "the search for a deletion by a client takes long: use `changes --deleted` in the shell";
+            self.gaps.insert("the log".to_owned(), why.to_owned());
+            return None;
+        };
+        let is_request = |it: &Deletion| it.is_ephemeral && matches!(it.author, Author::Client { .. });
+        answer.filter(|answer| answer.deletion.as_ref().is_some_and(is_request))
     }
 
     pub(super) async fn life(&mut self, session: SessionId) -> Result<Option<Life>> {

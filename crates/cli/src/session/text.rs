@@ -6,6 +6,7 @@ use ostler_diagnosis::{
 use ostler_types::text::OneLine;
 
 use super::search::{Row, Search};
+use crate::deletion::{Answer, Deletion, word};
 use crate::page::{Page, columns};
 use crate::times::Timestamp;
 
@@ -24,6 +25,20 @@ pub(super) fn matches(search: &Search, rows: &[Row<'_>], page: Page) -> String {
         more => format!("... and {more} more: repeat the search with `ostler session list --closed`.\n"),
     };
     format!("{}{}{more}\n", page.prose(&heading), table(&rows[..rows.len().min(MATCHES_SHOWN)], page))
+}
+
+/// Formats the deletion of an ephemeral by a request. `others` is the number of sessions that match the path.
+pub(super) fn deleted_by_request(path: &str, answer: &Answer, others: usize, page: Page) -> String {
+    let Some(Deletion { time_ms, author, .. }) = &answer.deletion else { return String::new() };
+    let mut out = format!(
+        "The ephemeral znode {} was last deleted at {} UTC{author}. That was a delete request, not the end of a session.\n",
+        OneLine(word(path)),
+        Timestamp(*time_ms)
+    );
+    if others > 0 {
+        out += "Other sessions have had this path: `ostler session list --path PATH` lists them.\n";
+    }
+    page.prose(&out)
 }
 
 /// Formats the history and the diagnosis of a session.

@@ -181,9 +181,14 @@ impl Session {
         relative(path, &self.root())
     }
 
+    /// Converts a chroot-relative path into a server-side path.
+    pub(super) fn path_there(&self, path: &str) -> String {
+        absolute(path, &self.root())
+    }
+
     /// Rejects bulk deletion of session records, because deleting a record kills its session.
     pub(super) fn refuse_records(&self, path: &str) -> Result<()> {
-        let path_there = absolute(path, &self.root());
+        let path_there = self.path_there(path);
         let below = path_there.strip_prefix(RECORDS);
         match below.is_some_and(|below| below.is_empty() || below.starts_with('/')) {
             true => Err(Failure::Message(format!(

@@ -7,6 +7,7 @@ mod changes;
 mod client_operations;
 mod client_sessions;
 mod content;
+mod deletions;
 mod descriptors;
 mod dev;
 mod disk_full;

@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::server::{WAIT_TIMEOUT, command, run, text, wait_for};
 
 /// `super:secret`.
-const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
+pub const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
 /// The directories and addresses of all servers, and the running processes, which are killed with the test.
 pub struct Ensemble {

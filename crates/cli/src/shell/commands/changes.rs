@@ -3,12 +3,16 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use clap::builder::styling::Style;
 use ostler_client::{
-    AuthId, Author, ChangeKind, ChangeScope, HistoryError, RecentChanges, Transaction, ZnodeChange, Zxid,
+    AuthId, Author, ChangeKind, ChangeScope, ConnectString, HistoryError, RecentChanges, Transaction,
+    ZnodeChange, Zxid,
 };
 use ostler_types::text::OneLine;
+use ostler_types::{ErrorCode, ZnodePath};
 use serde::Serialize;
 
+use crate::deletion::{self, Answer, Identity, word};
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::output::{BAD, FAINT, GOOD, ODD, PATH, Report, Text};
 use crate::shell::session::Session;
@@ -21,7 +25,8 @@ const RECENT: usize = 20;
 /// Show who changed or deleted a znode, and when
 ///
 /// Lists changes from the server's change history, oldest first, with times in UTC. The znode need not exist any more. A
-/// change is omitted unless the znode's ACL at that time allows you to read.
+/// change is omitted unless the ACLs at that time allow you to read the znode and to list its name. If the znode is missing and you
+/// are an administrator, the server also searches its log and backups for the deletion, and names the command that undoes it.
 #[derive(Args, Debug)]
 pub(crate) struct Changes {
     /// Include all znodes below the path
@@ -36,6 +41,9 @@ pub(crate) struct Changes {
     /// Show the newest CHANGES [default: 20]. With --since or --follow, stop after the transaction that reaches this number
     #[arg(short = 'n', long, value_name = "CHANGES", value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
+    /// Show only the last deletion, even if the znode exists again. Searches the log and the backups, and needs an administrator
+    #[arg(long, requires = "path", conflicts_with_all = ["recursive", "since", "follow", "count"])]
+    deleted: bool,
     /// The znode. Without it, the changes of all znodes are shown
     path: Option<String>,
 }
@@ -50,6 +58,10 @@ impl Changes {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let client = session.client()?;
         let path = self.path.as_deref().unwrap_or("/");
+        if self.deleted {
+            let answer = search(session, path).await?;
+            return show_deletion(session, path, &answer, None);
+        }
         let scope =
             if self.recursive || self.path.is_none() { ChangeScope::Subtree } else { ChangeScope::Znode };
         let count = self.count.map(|count| count as usize);
@@ -60,7 +72,22 @@ impl Changes {
             None => {
                 let recent =
                     client.recent_changes(path, scope, count.unwrap_or(RECENT)).await.map_err(failed)?;
-                return show_recent(session, &recent);
+                show_recent(session, &recent)?;
+                // A search can take minutes, so scripts must ask for it.
+                if session.out.format.json || !matches!(client.exists(path).await, Ok(None)) {
+                    return Ok(());
+                }
+                let is_deletion =
+                    |change: &ZnodeChange| change.kind == ChangeKind::Deleted && change.path == path;
+                let listed = recent.transactions.iter().find(|it| it.changes.iter().any(is_deletion));
+                return match search(session, path).await {
+                    Ok(answer) => show_deletion(session, path, &answer, listed.map(|it| it.zxid)),
+                    Err(Failure::Message(why)) if listed.is_none() => {
+                        eprintln!("The log was not searched for a deletion: {why}.");
+                        Ok(())
+                    }
+                    Err(_) => Ok(()),
+                };
             }
         };
         let mut changes = match self.follow {
@@ -97,6 +124,11 @@ fn show_recent(session: &mut Session, recent: &RecentChanges) -> Result<()> {
         );
         return Ok(());
     }
+    let is_hidden =
+        |it: &Transaction| matches!(&it.author, Author::Client { identities, .. } if identities.is_empty());
+    if recent.transactions.iter().any(is_hidden) {
+        eprintln!("Only administrators see the names and addresses of authors.");
+    }
     let result = match (recent.transactions.is_empty(), has_more) {
         (true, _) => "No changes that you may read",
         (false, true) => "Use -n to look for older changes",
@@ -104,6 +136,69 @@ fn show_recent(session: &mut Session, recent: &RecentChanges) -> Result<()> {
     };
     let time = oldest_ms.map_or_else(String::new, |ms| format!(", at {:#} UTC", Timestamp(ms)));
     eprintln!("{result}. This server's history starts after zxid {floor}{time}.");
+    Ok(())
+}
+
+/// Runs the search on a connection of its own, which has no chroot and stays with one server.
+async fn search(session: &Session, path: &str) -> Result<Answer> {
+    if path == "/" || ZnodePath::parse(path).is_err() {
+        return Err(Failure::Message(format!("{path} is not the path of a znode that can be deleted")));
+    }
+    let ConnectString { servers, .. } = session.servers.parse()?;
+    let mut problem = String::new();
+    for server in servers {
+        let client = match crate::session::connect(&server.to_string(), &session.connector()).await {
+            Ok(client) => client,
+            Err(error) => {
+                problem = format!("{server}: {error}");
+                continue;
+            }
+        };
+        let answer = deletion::search(&client, &session.path_there(path)).await;
+        // If closing fails, the session expires.
+        let _ = client.close().await;
+        problem = match answer.map_err(|error| (error.code(), error)) {
+            Ok(answer) => return Ok(answer),
+            Err((Some(ErrorCode::NoAuth), _)) => {
+                let message = "only the super user and the users in ostler.admins may search for a deletion";
+                return Err(Failure::Message(message.to_owned()));
+            }
+            Err((Some(ErrorCode::NoNode), _)) => {
+                format!("{server} cannot search its log before release 0.4.0")
+            }
+            Err((_, error)) => format!("{server}: {error}"),
+        };
+    }
+    Err(Failure::Message(problem))
+}
+
+/// `listed` is a deletion that has been shown already.
+fn show_deletion(session: &mut Session, path: &str, answer: &Answer, listed: Option<Zxid>) -> Result<()> {
+    if answer.state == "failed" {
+        return Err(Failure::Message(answer.notes.join(" ")));
+    }
+    let is_new = |it: &&deletion::Deletion| listed.is_none_or(|zxid| zxid.to_string() != it.zxid);
+    let deleted = answer.deletion.iter().filter(is_new).map(|it| Row {
+        zxid: it.zxid.clone(),
+        time_ms: it.time_ms,
+        kind: "deleted",
+        path,
+        author: it.author.clone(),
+        style: BAD,
+    });
+    let requested = answer.requests.iter().map(|it| {
+        let (zxid, path) = ("(outcome unknown)".to_owned(), session.path_here(&it.path));
+        Row { zxid, time_ms: it.time_ms, kind: "delete sent", path, author: it.author.clone(), style: ODD }
+    });
+    let found = Found { json: &answer.json, rows: deleted.chain(requested).collect() };
+    session.out.show(&found)?;
+    session.out.flush()?;
+    if !session.out.format.json {
+        answer.notes.iter().for_each(|note| eprintln!("{}", OneLine(note)));
+        if let Some(command) = &answer.restore_command {
+            crate::terminal::print_error_unwrapped(&format!("  {}\n", OneLine(command)));
+        }
+    }
     Ok(())
 }
 
@@ -119,82 +214,62 @@ fn failure(error: HistoryError, path: &str) -> Failure {
 
 #[derive(Serialize)]
 struct Row<'t> {
-    zxid: Hex,
+    zxid: String,
     time_ms: i64,
     kind: &'static str,
     path: &'t str,
-    author: Cause<'t>,
+    author: deletion::Author,
     #[serde(skip)]
-    change: ChangeKind,
-}
-
-#[derive(Serialize)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-enum Cause<'t> {
-    Client { session: Hex, identities: Vec<Identity<'t>> },
-    SessionEnd { session: Hex, cause: &'t str },
-    Ensemble,
-    Unknown,
-}
-
-#[derive(Serialize)]
-struct Identity<'t> {
-    scheme: &'t str,
-    id: &'t str,
+    style: Style,
 }
 
 impl<'t> Row<'t> {
     fn new(transaction: &'t Transaction, ZnodeChange { kind, path, .. }: &'t ZnodeChange) -> Row<'t> {
-        let author = match &transaction.author {
+        let author = match transaction.author.clone() {
             Author::Client { session, identities } => {
-                let identities = identities.iter().map(|AuthId { scheme, id }| Identity { scheme, id });
-                Cause::Client { session: Hex(session.0), identities: identities.collect() }
+                let identities = identities.into_iter().map(|AuthId { scheme, id }| Identity { scheme, id });
+                deletion::Author::Client {
+                    session: format!("{:#x}", session.0),
+                    identities: identities.collect(),
+                }
             }
-            Author::SessionEnd { session, cause } => Cause::SessionEnd { session: Hex(session.0), cause },
-            Author::Ensemble => Cause::Ensemble,
-            _ => Cause::Unknown,
+            Author::SessionEnd { session, cause } => {
+                deletion::Author::SessionEnd { session: format!("{:#x}", session.0), cause }
+            }
+            Author::Ensemble => deletion::Author::Ensemble,
+            _ => deletion::Author::Unknown,
         };
-        let (zxid, time_ms) = (Hex(transaction.zxid.0), transaction.time_ms);
-        Row { zxid, time_ms, kind: kind.name(), path, author, change: *kind }
-    }
-}
-
-/// Quotes text that a client has chosen if it could imitate the rest of a line.
-fn word(text: &str) -> String {
-    let is_plain = |c: char| !c.is_whitespace() && !matches!(c, '"' | ',' | '(' | ')');
-    if text.chars().all(is_plain) { text.to_owned() } else { format!("{text:?}") }
-}
-
-impl Report for Row<'_> {
-    fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
-        let style = match self.change {
+        let style = match kind {
             ChangeKind::Created => GOOD,
             ChangeKind::Deleted => BAD,
             _ => ODD,
         };
-        out.paint(FAINT, format_args!("{} {:#x} ", Timestamp(self.time_ms), self.zxid.0))?;
-        out.paint(style, format_args!("{:<13}", self.kind.replace('_', " ")))?;
+        let (zxid, time_ms) = (format!("{:#x}", transaction.zxid.0), transaction.time_ms);
+        Row { zxid, time_ms, kind: kind.name(), path, author, style }
+    }
+}
+
+impl Report for Row<'_> {
+    fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
+        out.paint(FAINT, format_args!("{} {} ", Timestamp(self.time_ms), self.zxid))?;
+        out.paint(self.style, format_args!("{:<13}", self.kind.replace('_', " ")))?;
         out.paint(PATH, word(self.path))?;
-        match &self.author {
-            Cause::Client { session, identities } => {
-                let name = |Identity { scheme, id }: &Identity<'_>| match id.is_empty() {
-                    true => word(scheme),
-                    false => format!("{scheme}:{}", word(id)),
-                };
-                let names: Vec<_> = identities.iter().map(name).collect();
-                write!(out, " by session {:#x}", session.0)?;
-                if names.is_empty() {
-                    writeln!(out)
-                } else {
-                    writeln!(out, " ({})", OneLine(names.join(", ")))
-                }
-            }
-            Cause::SessionEnd { session, cause } => {
-                writeln!(out, " by the end of session {:#x} ({})", session.0, OneLine(cause))
-            }
-            Cause::Ensemble => writeln!(out, " by the ensemble"),
-            Cause::Unknown => writeln!(out),
-        }
+        writeln!(out, "{}", self.author)
+    }
+}
+
+/// The result of a search, without its notes.
+#[derive(Serialize)]
+#[serde(transparent)]
+struct Found<'f> {
+    json: &'f serde_json::Value,
+    #[serde(skip)]
+    rows: Vec<Row<'f>>,
+}
+
+impl Report for Found<'_> {
+    fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
+        self.rows.iter().try_for_each(|row| row.text(out))
     }
 }
 

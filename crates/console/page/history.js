@@ -55,6 +55,7 @@ function List({ path, scope, revision }) {
     ${has_more && limit === FEW && html`<button type="button" class="quiet" onClick=${() => setLimit(MANY)}>Show more</button>`}
     <p class="note">
       ${has_more ? "Older changes are not shown." : `No ${changes.length ? "older " : ""}changes that you may read.`}${" "}
+      ${changes.some(({ author }) => author.identities?.length === 0) && "Only administrators see the names and addresses of authors. "}
       The history of server ${server} starts after zxid <span class="code">${floor}</span
       >${oldest_ms !== undefined && html`, at <${Timestamp} at=${oldest_ms} />`}.
     </p>
@@ -62,7 +63,7 @@ function List({ path, scope, revision }) {
 }
 
 /** @param {{ author: Cause }} properties */
-function Author({ author: { kind, session, identities = [], cause } }) {
+export function Author({ author: { kind, session, identities = [], cause } }) {
   if (!session) return html`by the ensemble`;
   const link = html`<a class="code" href=${toSession(session)}>${session}</a>`;
   if (kind === "session_end") return html`by the end of session ${link} (${cause})`;

@@ -312,6 +312,17 @@ export type ChangePage = {
   last_zxid: string;
 };
 
+export type DeletionSearch = {
+  path: string;
+  server: number;
+  state: "searching" | "waiting" | "found" | "uncertain" | "not_found" | "failed";
+  at_ms?: number;
+  deletion?: { zxid: string; time_ms: number; author: Author; is_ephemeral: boolean; source: string };
+  requests?: { time_ms: number; path: string; author: Author }[];
+  notes?: string[];
+  restore_command?: string;
+};
+
 export type WhoAmI = {
   server?: number;
   identities: { scheme: string; id: string }[];

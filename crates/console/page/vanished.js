@@ -2,12 +2,13 @@
 import { address, useResource } from "./api.js";
 import { Explanation } from "./findings.js";
 import { plural } from "./format.js";
+import { Author } from "./history.js";
 import { html } from "./html.js";
 import { Loading, PartialResults, Timestamp } from "./parts.js";
 import { to, toSession } from "./route.js";
 
 /** @import { Resource } from "./api.js" */
-/** @import { OneSession, Sessions } from "./types.d.ts" */
+/** @import { ChangePage, OneSession, Sessions } from "./types.d.ts" */
 
 /** @param {{ path: string }} properties */
 export function Vanished({ path }) {
@@ -16,6 +17,15 @@ export function Vanished({ path }) {
   const owner = data?.sessions.find(({ matched_path, is_possible_match }) => matched_path === path && !is_possible_match);
   /** @type {Resource<OneSession>} */
   const { data: detail } = useResource(owner ? `sessions/${encodeURIComponent(owner.session)}` : null);
+  /** @type {Resource<ChangePage>} */
+  const { data: history } = useResource(address("znode/changes", { path, order: "newest", limit: 1 }), { everyMs: 30_000 });
+  const last = history?.changes[0];
+  if (last?.kind === "deleted" && last.author.kind === "client") {
+    return html`<section class="vanished">
+      <h3>Was it deleted with a session?</h3>
+      <p>No. It was deleted on request at <b><${Timestamp} at=${last.time_ms} /></b>, <${Author} author=${last.author} /></p>
+    </section>`;
+  }
   const all = (/** @type {number} */ total) =>
     html`<a href=${to("sessions", { show: "all", text: path })}>${plural(total, "ended session")}</a>`;
   return html`<section class="vanished">

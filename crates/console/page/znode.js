@@ -3,6 +3,7 @@ import { useState } from "./vendor/hooks.js";
 import { address, useResource } from "./api.js";
 import { Create, Delete, Edit, EditAcl, PERMISSIONS, parentOf } from "./changes.js";
 import { Data } from "./data.js";
+import { Deletion } from "./deletion.js";
 import { bytes, count, duration, plural } from "./format.js";
 import { History } from "./history.js";
 import { html } from "./html.js";
@@ -47,7 +48,7 @@ export function Znode({ path, changed }) {
     </header>
     <${ErrorMessage} error=${error} hasData=${Boolean(znode)}
       refresh=${refresh}>${error?.code === "no_node" && path !== "/" && html` <a href=${toZnode(parentOf(path))}>Open parent</a>`}<//>
-    ${error?.code === "no_node" && html`<${Vanished} path=${path} />`}
+    ${error?.code === "no_node" && html`<${Vanished} path=${path} /><${Deletion} key=${path} path=${path} />`}
     ${!znode && !error && html`<${Loading} />`}
     ${
       znode &&

@@ -202,6 +202,14 @@ test("a znode's recent changes show their authors as text, also after its deleti
   await rows.filter({ hasText: "Deleted by the end of session 0x10000003a0b0002 (expired)" }).waitFor();
 });
 
+test("a znode that a client has deleted leads to its author and to the command that restores it", async () => {
+  const { page } = await open({ at: "#/tree?path=/by-hand", expectErrors: true });
+  await page.getByText("No. It was deleted on request").waitFor();
+  await page.getByRole("button", { name: "Search the log and backups" }).click();
+  await page.locator(".deletion").getByText("digest:bob").waitFor();
+  await page.getByText("ostler snapshot restore-subtree /by-hand --from").waitFor();
+});
+
 test("a vanished znode leads to the session that deleted it, and its path stays text", async () => {
   const { page } = await open({ at: "#/sessions", expectErrors: true });
   await page.getByRole("list", { name: "Findings" }).getByText("two clients appear to use it").waitFor();

@@ -121,6 +121,12 @@ const RESOURCES = {
     const reach = { floor: "0x300000010", oldest_ms: now - 7_200_000, last_zxid: "0x300000500" };
     return { path, server: 1, changes: changes.slice(0, limit), has_more: changes.length > limit, ...reach };
   },
+  "GET znode/deletion": (_world, query) => {
+    const path = query.get("path") ?? "/";
+    const deletion = { ...makeChanges(path, false, Date.now())[0], is_ephemeral: false, source: "log" };
+    const restore_command = `ostler snapshot restore-subtree ${path} --from /var/lib/ostler --zxid 0x3000003ff --dry-run`;
+    return { path, server: 1, state: "found", deletion, notes: ["The deletion is in the log on the disk of server 1."], restore_command };
+  },
   "GET znode/watchers": (world, query) => {
     const { path } = nodeOf(query, world);
     const watchers =

@@ -154,7 +154,9 @@ export function makeChanges(path, exists, now) {
     ],
   });
   const changes = [
-    ...(exists ? [] : [{ kind: "deleted", author: { kind: "session_end", session, cause: "expired" } }]),
+    ...(exists
+      ? []
+      : [{ kind: "deleted", author: path === "/by-hand" ? client("bob") : { kind: "session_end", session, cause: "expired" } }]),
     { kind: "acl_changed", author: client("alice") },
     ...(path === "/app/config" ? STRANGE.concat(STRANGE) : []).map((user) => ({ kind: "data_changed", author: client(user) })),
     { kind: "created", author: client("alice") },

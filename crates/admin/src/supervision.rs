@@ -67,5 +67,8 @@ fn status(server: &ServerHandle) -> String {
         (None, Some(missing)) => format!("not serving: {}", missing.anonymous_reason()),
         (None, None) => "not serving: waiting for a quorum, or catching up".to_owned(),
     };
-    metrics.troubles().fold(role, |status, trouble| format!("{status}; {trouble}"))
+    let troubles = metrics.troubles().map(|trouble| trouble.to_string());
+    let slowdowns = metrics.slowdowns().into_iter().map(|slowdown| slowdown.condition());
+    let drained = metrics.is_drained().then(|| "drained".to_owned());
+    troubles.chain(slowdowns).chain(drained).fold(role, |status, note| format!("{status}; {note}"))
 }

@@ -241,7 +241,14 @@ mod tests {
 
     fn outcome(change: Change) -> Outcome {
         let fast = Latency { count: 50, median_ms: 4.0, p99_ms: 9.0 };
-        let probe = Probe { calm_write: fast, write: fast, read: fast, sync: fast, longest_gap_ms: 100.0 };
+        let probe = Probe {
+            calm_write: fast,
+            write: fast,
+            late_write: fast,
+            read: fast,
+            sync: fast,
+            longest_gap_ms: 100.0,
+        };
         let mut outcome = Outcome {
             probes: vec![probe; 3],
             bulk: fast,

@@ -89,8 +89,8 @@ groups:
           summary: "{{ $labels.instance }} cannot write snapshots, so that its log grows without end."
           action: '"ostler status" names the cause, which most often is a full disk of dataDir.'
       - alert: OstlerDiskSlow
-        expr: ostler_slow_disk > 0
-        for: 2m
+        expr: max_over_time(ostler_slow_disk[2m]) > 0
+        for: 3m
         labels: {severity: warning}
         annotations:
           summary: The log's disk of {{ $labels.instance }} is slow or not responding.
@@ -135,8 +135,8 @@ groups:
 
       # Clients.
       - alert: OstlerSlowWrites
-        expr: max without (key) (ostler_slow_requests) > 0
-        for: 2m
+        expr: max without (key) (max_over_time(ostler_slow_requests[2m])) > 0
+        for: 3m
         labels: {severity: warning}
         annotations:
           summary: Requests at {{ $labels.instance }} take longer than ostler.slowRequestTime.

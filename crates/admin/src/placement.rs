@@ -4,7 +4,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use ostler_datadir::recovery::data_paths;
-use ostler_engine::{Move, MoveRefusal, Obstacle};
+use ostler_engine::{Move, MoveRefusal, Obstacle, Presence};
 use ostler_runtime::messages::CoreEvent;
 use ostler_types::ServerId;
 use parking_lot::Mutex;
@@ -48,12 +48,11 @@ pub(crate) fn refusal(message: impl Into<String>, remedy: impl Into<String>) -> 
 impl ServerHandle {
     /// Returns the id of the leader.
     pub(crate) fn leader(&self) -> Option<ServerId> {
-        let (leader, membership) = (self.metrics.status().leader?, self.state.membership());
-        Some(
-            membership
-                .server_of(leader)
-                .map_or_else(|| self.recorder.server(), |slot| membership.id_of(slot)),
-        )
+        let (status, membership) = (self.metrics.status(), self.state.membership());
+        if status.is_leader {
+            return Some(self.recorder.server());
+        }
+        Some(membership.id_of(membership.server_of(status.leader?)?))
     }
 
     /// Starts a transfer of leadership.
@@ -105,6 +104,10 @@ impl ServerHandle {
         static SAVING: Mutex<()> = Mutex::new(());
         let server = self.server_id();
         if !self.ask_core(|reply| CoreEvent::SetDrained(is_drained, reply))? {
+            if self.metrics.service().members.iter().any(|member| member.presence == Presence::Older) {
+                let message = "The other servers run an older release, which does not report its health.";
+                return Err(refusal(message, "Upgrade them first."));
+            }
             let message = format!("Server {server} is the last healthy server that accepts clients.");
             return Err(refusal(message, "Start, repair or undrain another server first."));
         }
@@ -162,6 +165,7 @@ fn explain(refused: MoveRefusal) -> Refusal {
         Some((_, Obstacle::OlderRelease)) => "Upgrade the server first.",
         Some((_, Obstacle::Drained)) => "Run `ostler undrain` first.",
         Some((_, Obstacle::ZeroPriority)) => "Raise the setting, and restart that server.",
+        Some((_, Obstacle::CutOff(_))) => "Check the network between them.",
         Some((_, Obstacle::Lagging)) => "Try again when it has caught up.",
         Some((_, Obstacle::Unreachable | Obstacle::NotServing | Obstacle::SlowDisk)) => {
             "`ostler members` shows the state of the servers."

@@ -16,6 +16,8 @@ const NO_QUORUM: &str = "it has no quorum";
 pub const WRITES_REFUSED: &str = "writes are refused";
 /// Prefix of [`Notes::trouble`] when the server refuses only writes that add data.
 pub const GROWTH_REFUSED: &str = "creates are refused";
+/// Prefix of the warning of a server that an operator has drained.
+pub const DRAINED: &str = "it is drained";
 /// Prefixes of a note about slow requests. Its figures follow in parentheses.
 pub(crate) const SLOW_REQUESTS: &str = "requests are slow";
 pub(crate) const VERY_SLOW_REQUESTS: &str = "requests are very slow";

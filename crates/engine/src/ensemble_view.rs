@@ -11,8 +11,8 @@ use crate::service::{Degradation, ServiceView};
 
 /// The scheduling delay is a moving average over about this many samples.
 const SCHEDULING_SAMPLES: u64 = 16;
-/// A longer delay is a stall, which must not outweigh the other samples.
-const LONGEST_SCHEDULING_DELAY: Millis = Millis(250);
+/// A sample counts for at most twice the average plus the first value, and at most the second, so that one stall has little effect.
+const SAMPLE_LIMITS_US: (u64, u64) = (100_000, 400_000);
 
 /// The load and the capabilities of all servers. The core and the frontends of a server must share one instance.
 #[derive(Debug, Default)]
@@ -41,8 +41,9 @@ impl EnsembleView {
 
     /// Records by how much a sleep of random length was exceeded. Only one thread may call this, about twice a second.
     pub fn record_scheduling_delay(&self, delay: std::time::Duration) {
-        let sample_us = delay.min(LONGEST_SCHEDULING_DELAY.to_duration()).as_micros() as u64;
-        let sum_us = self.scheduling_delay_us.load(Ordering::Relaxed) * (SCHEDULING_SAMPLES - 1) + sample_us;
+        let average_us = self.scheduling_delay_us.load(Ordering::Relaxed);
+        let limit_us = (2 * average_us + SAMPLE_LIMITS_US.0).min(SAMPLE_LIMITS_US.1);
+        let sum_us = average_us * (SCHEDULING_SAMPLES - 1) + delay.as_micros().min(limit_us.into()) as u64;
         self.scheduling_delay_us.store(sum_us / SCHEDULING_SAMPLES, Ordering::Relaxed);
     }
 

@@ -105,6 +105,8 @@ pub enum Obstacle {
     SlowDisk,
     #[error("lags behind the leader")]
     Lagging,
+    #[error("has no connection to server {0}")]
+    CutOff(ServerId),
 }
 
 /// The reason why a request to move the leader was refused.
@@ -150,7 +152,11 @@ impl<'v> Succession<'v> {
             _ if !self.caught_up.contains(&member.node) || report.times.apply > LONGEST_APPLY_MS => {
                 Obstacle::Lagging
             }
-            _ => return None,
+            _ => {
+                let mut others =
+                    self.view.reporting().filter(|other| other.votes && other.node != member.node);
+                Obstacle::CutOff(others.find(|other| report.round_trip(other.node).is_none())?.server)
+            }
         })
     }
 
@@ -180,7 +186,7 @@ impl<'v> Succession<'v> {
             report if report.priority == 0 => TransferReason::Priority,
             _ => return None,
         };
-        Some((self.best(self.unsuspended())?.node, reason))
+        Some((self.best(self.candidates())?.node, reason))
     }
 
     /// Returns a server that would lead much better.

@@ -74,7 +74,7 @@ pub struct ServiceReport {
     pub is_drained: bool,
     /// Whether it has recently given up leadership, and must not get it back automatically.
     pub is_suspended: bool,
-    /// The last term that began with an operator's transfer from this server, or 0.
+    /// The last term whose leader this server knows to be an operator's choice, or 0.
     pub placed_term: Term,
     pub times: ServiceTimes,
     pub round_trips: Vec<(NodeId, RoundTrip)>,
@@ -137,9 +137,11 @@ impl ServiceView {
         self.members.iter().filter(|member| member.presence == Presence::Reporting)
     }
 
-    /// Returns the other members that accept clients.
+    /// Returns the other members that accept clients. A voter's clients may not know the observers, which are often far away.
     pub fn alternatives(&self) -> impl Iterator<Item = &MemberService> {
-        self.reporting().filter(|it| it.node != self.own && it.report.is_serving && !it.report.is_drained)
+        let is_observer = self.member(self.own).is_some_and(|own| !own.votes);
+        let others = self.reporting().filter(move |it| it.node != self.own && (it.votes || is_observer));
+        others.filter(|it| it.report.is_serving && !it.report.is_drained)
     }
 
     /// Returns the round trip in which `member` reaches a quorum, if it has measured enough of its links.

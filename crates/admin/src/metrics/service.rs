@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ostler_diagnosis::events::Slowdown;
+use ostler_diagnosis::health::DRAINED;
 use ostler_engine::{Presence, ServiceView};
 use ostler_platform::clock;
 use ostler_runtime::stats::{Metric, Mode, Number, Value};
@@ -59,7 +60,7 @@ impl Metrics {
             } else {
                 "accepts clients only because no other does"
             };
-            format!("it is drained and {effect}; run `ostler undrain {}` after the maintenance", own.server)
+            format!("{DRAINED} and {effect}; run `ostler undrain {}` after the maintenance", own.server)
         });
         let is_unwilling = view.voters().count() > 1
             && view.voters().all(|voter| voter.presence == Presence::Reporting && voter.report.priority == 0);

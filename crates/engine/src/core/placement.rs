@@ -39,6 +39,7 @@ pub(super) struct Placement {
     handicapped: u32,
     outranked: u32,
     pub(super) suspended_until: MonoTime,
+    pub(super) stopping_until: MonoTime,
     /// The length and the end of the last suspension for a handicap.
     last_suspension: Option<(Millis, MonoTime)>,
     pub(super) placed_term: Term,
@@ -118,7 +119,7 @@ impl Core {
         let Some(node) = self.any_successor(now) else { return false };
         if self.replicator.may_propose() {
             // A successor of lower priority must not return leadership to a server that is about to stop.
-            self.placement.suspended_until = self.placement.suspended_until.max(now + TRANSFER_MS);
+            self.placement.stopping_until = now + TRANSFER_MS;
             self.send_service_report(now);
             self.replicator.transfer_leadership(node);
         }
@@ -165,6 +166,10 @@ impl Core {
         let Some(succession) = self.succession(&view) else { return };
         let health_counts = self.settings.placement.avoids_bad_leader;
         let is_placed = view.members.iter().any(|member| member.report.placed_term == self.replicator.term());
+        if is_placed {
+            // The previous leader may restart.
+            self.placement.placed_term = self.replicator.term();
+        }
         let lasting = |count: &mut u32, limit: u32, choice: Option<(NodeId, TransferReason)>| {
             *count = if choice.is_some() { (*count + 1).min(limit) } else { count.saturating_sub(2) };
             choice.filter(|_| *count == limit)

@@ -219,6 +219,7 @@ impl Core {
             zone: settings.zone.clone().unwrap_or_default(),
             cpu_limit: settings.cpu_limit.unwrap_or(0),
             is_serving: self.is_serving()
+                && now >= self.placement.stopping_until
                 && self.lease.has_recent_contact(now)
                 && !self.lease.is_out_of_space()
                 && !self.replicator.is_backlog_full(),
@@ -286,6 +287,13 @@ impl Core {
         if let Some(echo) = echo.filter(|echo| (peer.linked..=now).contains(&echo.clock)) {
             let is_loaded = self.service.heavy_through.is_some() || self.service.appended >= HEAVY_BYTES;
             peer.samples.record(now.since(echo.clock).saturating_sub(echo.held), is_loaded, now);
+        }
+        // The first exchanges on a link do not wait for the interval.
+        if peer.round_trip.is_none() {
+            peer.round_trip = peer.samples.close(now);
+            if peer.last.is_none() || peer.round_trip.is_some() {
+                self.service.report_soon();
+            }
         }
         (peer.report, peer.last) = (frame.report, Some((frame.clock, now)));
     }

@@ -35,7 +35,13 @@ impl Gauge {
         let last = self.intervals.back().filter(|(end, _)| now.since(*end) < IDLE_MS).map(|&(_, last)| last);
         let unfinished = (age >= OVERDUE_MS).then(|| age.max(finished.or(last).unwrap_or_default()));
         match unfinished.or(finished) {
-            Some(value) => self.intervals.push_back((now, value)),
+            Some(value) => {
+                // After an idle time, old intervals may confirm a slow operation, but must not outvote a fast one.
+                if last.is_none() {
+                    self.intervals.iter_mut().for_each(|(_, old)| *old = value.min(*old));
+                }
+                self.intervals.push_back((now, value));
+            }
             None if last.is_none() => return Millis::ZERO,
             None => {}
         }
@@ -121,7 +127,9 @@ mod tests {
     fn an_idle_stage_is_not_slow_until_it_is_used_again() {
         let mut seconds: Vec<(&[u64], u64)> = vec![(&[400], 0); 2];
         seconds.extend([(&[][..], 0); 6]);
-        seconds.push((&[400], 0));
-        assert_eq!(values(&seconds), [0, 400, 400, 400, 400, 400, 0, 0, 400]);
+        for (last, value) in [(&[400], 400), (&[2], 2)] {
+            let seconds = [&seconds[..], &[(last, 0)]].concat();
+            assert_eq!(values(&seconds), [0, 400, 400, 400, 400, 400, 0, 0, value]);
+        }
     }
 }

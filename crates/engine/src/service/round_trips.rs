@@ -19,12 +19,11 @@ pub(crate) struct RoundTrips {
 }
 
 impl RoundTrips {
-    /// Under heavy load a sample includes queues, so it can only show that the link has become shorter.
+    /// Under heavy load a sample includes queues, so it can only show that the link has become better.
     pub(crate) fn record(&mut self, time: Millis, is_loaded: bool, now: MonoTime) {
         self.recent.record(time);
-        match self.shortest().filter(|_| is_loaded) {
-            Some(shortest) if time >= shortest => {}
-            Some(_) => self.unloaded = VecDeque::from([(now, time)]),
+        match self.unloaded.iter_mut().map(|(_, time)| time).max().filter(|_| is_loaded) {
+            Some(longest) => *longest = time.min(*longest),
             None => {
                 while self.unloaded.pop_front_if(|(at, _)| now.since(*at) > WINDOW_MS).is_some() {}
                 self.unloaded.push_back((now, time));

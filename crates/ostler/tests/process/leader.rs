@@ -69,6 +69,8 @@ fn a_server_stays_drained_across_a_restart_and_the_last_one_cannot_be_drained() 
     }
     assert!(failed(on(&ensemble, 1, "drain 3")).contains("last healthy server"));
     ensemble.wait_for_mode(3, &["leader"]);
+    let check = format!("upgrade-check {}", ensemble.address(3));
+    wait_for("the verdict", || text(&ostler(&check).stdout).contains("All other voters are drained."));
 
     ensemble.stop(1);
     ensemble.start(1);

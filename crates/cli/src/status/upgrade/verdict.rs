@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ostler_client::ServerAddress;
 use ostler_diagnosis::counted;
-use ostler_diagnosis::health::{Level, Notes, Problem, Server, Service, leaderless};
+use ostler_diagnosis::health::{DRAINED, Level, Notes, Problem, Server, Service, leaderless};
 use serde::Serialize;
 
 use super::super::health::to_diagnosis;
@@ -147,6 +147,15 @@ fn reasons(answers: &[ServerStatus], stopped: usize, newest: Zxid) -> Vec<Proble
             false => "",
         };
         reasons.push(problem(text, remedy));
+    }
+
+    let is_drained =
+        |answer: &ServerStatus| to_diagnosis(answer).notes.warnings.iter().any(|it| it.starts_with(DRAINED));
+    if answers[stopped].member.votes()
+        && voters > 1
+        && others().filter(|it| it.member.votes()).all(is_drained)
+    {
+        reasons.push(problem("All other voters are drained.", "Run `ostler undrain` for one of them first."));
     }
 
     let servers: Vec<Server> = answers.iter().map(to_diagnosis).collect();

@@ -27,7 +27,7 @@ async fn work_until_on(id: u8, clients: &[Client], ensemble: &Ensemble) {
 
 #[test]
 fn sessions_use_the_near_server_whenever_it_serves_and_is_not_degraded() {
-    let (mut ensemble, addresses) = three_servers("");
+    let (mut ensemble, addresses) = three_servers("ostler.slowRequestTime=1m");
     let links =
         [(0, 0), (1, 50)].map(|(at, ms)| LossyLink::delayed(addresses[at], Duration::from_millis(ms)));
     let proxy = SessionProxy::ready(&[links[0].address, links[1].address], &["--no-discovery"]);

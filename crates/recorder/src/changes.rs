@@ -212,6 +212,7 @@ impl<'s> Scan<'s> {
 
     /// The only check of ACLs in the history. The client must be allowed to read the znode, and to list every ancestor whose child
     /// the query does not name. It then learns no name that a walk from the query's path would not have shown at that time.
+    /// Only an administrator passes ancestors that were not recorded.
     fn may_see(&mut self, change: LoggedChange<'s>) -> bool {
         if !self.may_read(change.acl) {
             return false;
@@ -223,7 +224,10 @@ impl<'s> Scan<'s> {
         let depth = |path: &str| path.trim_end_matches('/').matches('/').count();
         let unnamed = depth(change.path) - depth(&self.query.path);
         let mut listed = change.ancestors.iter().take_while(|ancestor| ancestor.distance <= unnamed);
-        listed.all(|RestrictedAncestor { acl, .. }| self.may_read(acl))
+        listed.all(|RestrictedAncestor { acl, .. }| match acl {
+            Some(acl) => self.may_read(acl),
+            None => self.is_admin || self.auth.is_none(),
+        })
     }
 
     fn may_read(&mut self, acl: &'s AclList) -> bool {

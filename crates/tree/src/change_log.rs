@@ -4,9 +4,10 @@
 //! recursive delete differently. A reader must therefore continue from the end of a transaction.
 
 use std::collections::VecDeque;
+use std::collections::btree_map::{self, BTreeMap};
 use std::sync::Arc;
 
-use ostler_types::{Acl, AuthId, EventType, SessionId, Zxid};
+use ostler_types::{AuthId, EventType, Perms, SessionId, Zxid};
 
 use crate::acl::AclList;
 use crate::command::EndCause;
@@ -18,6 +19,12 @@ const BLOCK_BYTES: usize = 64 << 10;
 const BLOCKS_IN_LIMIT: usize = 16;
 /// Number of a block's newest ACLs that are searched before another is added.
 const RECENT_ACLS: usize = 4;
+/// Number of ancestors that are examined for a change, and of restricted ones that are recorded. Both bound the cost of a write,
+/// and are several times the depth of ClickHouse's tree, which has about ten levels.
+const EXAMINED_ANCESTORS: usize = 128;
+const RECORDED_ANCESTORS: usize = 32;
+/// Bytes in the ACLs of the recorded ancestors of a change: a quarter of the default history, or about 2,500 entries.
+const ANCESTOR_ACL_BYTES: usize = 256 << 10;
 
 /// The limits of the change history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,13 +91,74 @@ pub struct LoggedChange<'l> {
 pub struct RestrictedAncestor {
     /// 1 for the parent.
     pub distance: usize,
-    pub acl: AclList,
+    /// `None` if the history's limits exclude this ancestor and all above it. Any of them may have been restricted.
+    pub acl: Option<AclList>,
 }
 
 /// The ACLs that protect a change. Consecutive changes usually share them.
 struct Protection {
     acl: AclList,
     ancestors: Box<[RestrictedAncestor]>,
+}
+
+impl Protection {
+    fn lists(&self) -> impl Iterator<Item = &AclList> {
+        self.ancestors.iter().filter_map(|it| it.acl.as_ref()).chain([&self.acl])
+    }
+}
+
+/// The number of references from the history to each ACL, by its address. The history may be the last owner of a list, so each
+/// counts towards the limit, but only once.
+#[derive(Default)]
+struct HeldLists(BTreeMap<usize, usize>);
+
+impl HeldLists {
+    /// Returns the bytes of the lists that were not held yet.
+    fn hold(&mut self, protection: &Protection) -> usize {
+        let mut bytes = 0;
+        for list in protection.lists() {
+            let references = self.0.entry(list.as_ptr().addr()).or_default();
+            if *references == 0 {
+                bytes += list.bytes();
+            }
+            *references += 1;
+        }
+        bytes
+    }
+
+    /// Returns the bytes of the lists that are no longer held.
+    fn release(&mut self, protections: &[Protection]) -> usize {
+        let mut bytes = 0;
+        for list in protections.iter().flat_map(Protection::lists) {
+            if let btree_map::Entry::Occupied(mut references) = self.0.entry(list.as_ptr().addr()) {
+                *references.get_mut() -= 1;
+                if *references.get() == 0 {
+                    references.remove();
+                    bytes += list.bytes();
+                }
+            }
+        }
+        bytes
+    }
+}
+
+/// Selects the [`LoggedChange::ancestors`] from the ACLs of all ancestors, nearest first. `None` stands for the open ACL.
+pub(crate) fn recorded_ancestors<'t>(
+    acls: impl Iterator<Item = Option<&'t AclList>> + Clone,
+) -> impl Iterator<Item = (usize, Option<&'t AclList>)> + Clone {
+    let restricted = (1..).zip(acls).filter(|&(distance, acl)| {
+        distance > EXAMINED_ANCESTORS || acl.is_some_and(|acl| !acl.allows(Perms::READ, &[]))
+    });
+    restricted.scan(Some((0, 0)), |recorded: &mut Option<(usize, usize)>, (distance, acl)| {
+        let (count, bytes) = (*recorded)?;
+        let acl = acl.filter(|acl| {
+            distance <= EXAMINED_ANCESTORS
+                && count < RECORDED_ANCESTORS
+                && bytes + acl.bytes() <= ANCESTOR_ACL_BYTES
+        });
+        *recorded = acl.map(|acl| (count + 1, bytes + acl.bytes()));
+        Some((distance, acl))
+    })
 }
 
 /// The properties of a znode that the history records with a change.
@@ -145,6 +213,8 @@ struct Block {
     paths: String,
     acls: Vec<Protection>,
     bytes: usize,
+    /// The part of `bytes` for the lists that this block was the first to hold. Later blocks may keep them.
+    list_bytes: usize,
 }
 
 impl Block {
@@ -169,20 +239,24 @@ impl Block {
         &mut self,
         kind: ChangeKind,
         path: &str,
-        subject: Subject<'t, impl Iterator<Item = (usize, &'t AclList)> + Clone>,
+        subject: Subject<'t, impl Iterator<Item = (usize, Option<&'t AclList>)> + Clone>,
+        held: &mut HeldLists,
     ) -> usize {
         let Subject { acl, ancestors, is_ephemeral } = subject;
         let mut bytes = size_of::<Entry>();
         let is_same = |known: &Protection| {
-            let above = known.ancestors.iter().map(|it| (it.distance, it.acl.as_ptr()));
+            let above =
+                known.ancestors.iter().map(|it| (it.distance, it.acl.as_ref().map(|acl| acl.as_ptr())));
             known.acl.as_ptr() == acl.as_ptr()
-                && above.eq(ancestors.clone().map(|(distance, acl)| (distance, acl.as_ptr())))
+                && above.eq(ancestors.clone().map(|(distance, acl)| (distance, acl.map(|acl| acl.as_ptr()))))
         };
         let from_end = self.acls.iter().rev().take(RECENT_ACLS).position(is_same).unwrap_or_else(|| {
             let ancestors =
-                ancestors.clone().map(|(distance, acl)| RestrictedAncestor { distance, acl: acl.clone() });
+                ancestors.clone().map(|(distance, acl)| RestrictedAncestor { distance, acl: acl.cloned() });
             let protection = Protection { acl: acl.clone(), ancestors: ancestors.collect() };
-            bytes += self.added_bytes(&protection);
+            let list_bytes = held.hold(&protection);
+            self.list_bytes += list_bytes;
+            bytes += size_of::<Protection>() + size_of_val(&*protection.ancestors) + list_bytes;
             self.acls.push(protection);
             0
         });
@@ -199,22 +273,6 @@ impl Block {
         self.entries.push(Entry { kind, is_ephemeral, path_at, path_len: path.len() as u32, acl });
         self.bytes += bytes;
         bytes
-    }
-
-    /// The history may be the last owner of a list, so a list counts unless the block is known to hold it already.
-    fn added_bytes(&self, protection: &Protection) -> usize {
-        let recent =
-            self.acls.iter().rev().take(RECENT_ACLS).flat_map(|known| {
-                known.ancestors.iter().take(RECENT_ACLS).map(|it| &it.acl).chain([&known.acl])
-            });
-        let mut previous = None;
-        let lists = [&protection.acl].into_iter().chain(protection.ancestors.iter().map(|it| &it.acl));
-        let new = lists.filter(|acl| {
-            previous.replace(acl.as_ptr()) != Some(acl.as_ptr())
-                && recent.clone().all(|known| known.as_ptr() != acl.as_ptr())
-        });
-        let entries = new.flat_map(|acl| acl.iter()).map(|entry| identity_bytes::<Acl>(&entry.id));
-        size_of::<Protection>() + size_of_val(&*protection.ancestors) + entries.sum::<usize>()
     }
 
     fn shrink_to_fit(&mut self) {
@@ -239,8 +297,8 @@ impl Block {
     }
 }
 
-fn identity_bytes<Holder>(identity: &AuthId) -> usize {
-    size_of::<Holder>() + identity.scheme.len() + identity.id.len()
+fn identity_bytes(identity: &AuthId) -> usize {
+    size_of::<AuthId>() + identity.scheme.len() + identity.id.len()
 }
 
 /// See the module documentation.
@@ -249,6 +307,7 @@ pub(crate) struct ChangeLog {
     pub(crate) limits: HistoryLimits,
     sealed: VecDeque<Block>,
     newest: Block,
+    lists: HeldLists,
     bytes: usize,
     /// Bytes that were ever added.
     appended: u64,
@@ -258,8 +317,8 @@ pub(crate) struct ChangeLog {
     unmarked: Option<Zxid>,
     /// Set while the transaction in progress is known to exceed the limit.
     is_overflowing: bool,
-    /// The lengths of the newest block's paths and ACLs, and its bytes, before the transaction in progress.
-    before: (usize, usize, usize),
+    /// The lengths of the newest block's paths and ACLs, and its `bytes` and `list_bytes`, before the transaction in progress.
+    before: (usize, usize, usize, usize),
 }
 
 impl ChangeLog {
@@ -284,7 +343,7 @@ impl ChangeLog {
         &mut self,
         kind: ChangeKind,
         path: &str,
-        subject: Subject<'t, impl Iterator<Item = (usize, &'t AclList)> + Clone>,
+        subject: Subject<'t, impl Iterator<Item = (usize, Option<&'t AclList>)> + Clone>,
     ) {
         self.is_overflowing |= self.limits.bytes == 0;
         if self.floor.is_none() || self.is_overflowing {
@@ -294,9 +353,10 @@ impl ChangeLog {
             if self.newest.bytes > BLOCK_BYTES.min(self.limits.bytes / BLOCKS_IN_LIMIT) {
                 self.seal();
             }
-            self.before = (self.newest.paths.len(), self.newest.acls.len(), self.newest.bytes);
+            self.before =
+                (self.newest.paths.len(), self.newest.acls.len(), self.newest.bytes, self.newest.list_bytes);
         }
-        let bytes = self.newest.push(kind, path, subject);
+        let bytes = self.newest.push(kind, path, subject, &mut self.lists);
         self.grow(bytes);
     }
 
@@ -321,19 +381,21 @@ impl ChangeLog {
 
     fn evict_oldest(&mut self) {
         let Some(oldest) = self.sealed.pop_front() else { return };
-        self.bytes -= oldest.bytes;
+        self.bytes -= oldest.bytes - oldest.list_bytes + self.lists.release(&oldest.acls);
         self.floor = oldest.headers.last().map(|header| header.zxid).or(self.floor);
     }
 
     /// Discards the changes of the transaction in progress.
     pub(crate) fn roll_back(&mut self) {
         self.is_overflowing = false;
-        let (block, (paths, acls, bytes)) = (&mut self.newest, self.before);
+        let (block, (paths, acls, bytes, list_bytes)) = (&mut self.newest, self.before);
         if block.entries.len() > block.committed() {
             block.entries.truncate(block.committed());
             block.paths.truncate(paths);
+            let released = self.lists.release(&block.acls[acls..]);
             block.acls.truncate(acls);
-            self.bytes -= std::mem::replace(&mut block.bytes, bytes) - bytes;
+            let added_lists = std::mem::replace(&mut block.list_bytes, list_bytes) - list_bytes;
+            self.bytes -= std::mem::replace(&mut block.bytes, bytes) - bytes - added_lists + released;
         }
     }
 
@@ -382,7 +444,7 @@ impl ChangeLog {
                 |previous| matches!(&previous.author, Author::Request(_, known) if Arc::ptr_eq(known, identities)),
             )
         {
-            let bytes = identities.iter().map(identity_bytes::<AuthId>).sum();
+            let bytes = identities.iter().map(identity_bytes).sum();
             self.newest.bytes += bytes;
             self.grow(bytes);
         }
@@ -546,5 +608,62 @@ mod tests {
             (state.applied_term(), state.applied_index(), state.history_limits().age_ms);
         state.begin_entry(term, index.next(), state.time_ms() + expiry + 1);
         assert_eq!((state.history_floor(), state.history_bytes()), (state.last_zxid(), 0));
+    }
+
+    /// Creates nested znodes that only `digest` users may list, with two alternating ACLs. Returns the path of an open one below.
+    fn nest(writer: &mut Writer, depth: usize, entries: usize) -> String {
+        let mut path = String::new();
+        for level in 0..depth {
+            path += "/n";
+            let users = (0..entries).map(|user| format!("{}-{user}:hash", level % 2)).collect::<Vec<_>>();
+            let users = users.iter().map(|user| AclEntry::new(Perms::ALL, "digest", user));
+            let acl = users.chain([AclEntry::new(Perms::CREATE, "world", "anyone")]).collect();
+            let (path, kind) = (&*path, NodeKind::Plain);
+            writer.write(Operation::Create {
+                path,
+                data: None,
+                acl: Some(acl),
+                flags: 0,
+                kind,
+                want_stat: false,
+            });
+        }
+        path += "/leaf";
+        writer.create(&path);
+        path
+    }
+
+    /// The number of recorded ancestors of the newest write, and the distance from which they are missing.
+    fn last_ancestors(state: &State) -> (usize, Option<usize>) {
+        let change = state.history(Zxid::ZERO, state.last_zxid()).next_back().unwrap().change(0);
+        let missing = change.ancestors.iter().find(|it| it.acl.is_none());
+        (change.ancestors.iter().filter(|it| it.acl.is_some()).count(), missing.map(|it| it.distance))
+    }
+
+    #[test]
+    fn small_writes_below_many_or_large_acls_take_little_of_the_history() {
+        for (depth, entries, expected) in
+            [(200, 1, (32, Some(33))), (2, 900, (2, None)), (4, 15_000, (0, Some(1)))]
+        {
+            let mut writer = Writer::new();
+            let path = nest(&mut writer, depth, entries);
+            let (floor, appended) = (writer.state.history_floor(), writer.state.history_appended());
+            for _ in 0..20 {
+                writer.write(Operation::SetData { path: &path, data: None, version: -1 });
+            }
+            assert_eq!((last_ancestors(&writer.state), writer.state.history_floor()), (expected, floor));
+            assert!(writer.state.history_appended() - appended < 10_000, "{depth} {entries}");
+
+            let state = &mut writer.state;
+            let expiry = state.time_ms() + state.history_limits().age_ms + 1;
+            state.begin_entry(state.applied_term(), state.applied_index().next(), expiry);
+            assert_eq!((state.history_bytes(), state.change_log.lists.0.len()), (0, 0));
+        }
+    }
+
+    #[test]
+    fn the_walk_through_open_ancestors_is_bounded() {
+        let recorded: Vec<_> = recorded_ancestors(std::iter::repeat(None)).collect();
+        assert_eq!(recorded, [(EXAMINED_ANCESTORS + 1, None)]);
     }
 }

@@ -14,7 +14,7 @@ use ostler_types::{
 
 use crate::Settings;
 use crate::acl::{self, AclId};
-use crate::change_log::{ChangeKind, ChangeLog, Subject};
+use crate::change_log::{ChangeKind, ChangeLog, Subject, recorded_ancestors};
 use crate::command::{AclEntry, Operation};
 use crate::outcome::{Change, MultiResult, OpResult, QuotaExceeded, QuotaResource};
 use crate::quota::{QuotaNode, QuotaText, stats_path};
@@ -415,11 +415,10 @@ impl Transaction<'_, '_> {
         let (znode, acl) = (tree.znodes.get(id), tree.acl(id));
         // Queries omit changes of children, so their ancestors are not needed.
         let parent = znode.parent().filter(|_| kind != ChangeKind::Event(EventType::NodeChildrenChanged));
-        let ancestors = (1..)
-            .zip(std::iter::successors(parent, |&id| tree.znodes.get(id).parent()))
-            .filter(|&(_, id)| tree.znodes.get(id).meta.acl != AclId::OPEN)
-            .map(|(distance, id)| (distance, tree.acl(id)))
-            .filter(|(_, acl)| !acl.allows(Perms::READ, &[]));
+        let ancestors = std::iter::successors(parent, |&id| tree.znodes.get(id).parent());
+        let ancestors = recorded_ancestors(
+            ancestors.map(|id| (tree.znodes.get(id).meta.acl != AclId::OPEN).then(|| tree.acl(id))),
+        );
         let is_ephemeral = matches!(znode.meta.owner, Owner::Ephemeral(_));
         // skipACL does not apply here, because the history outlasts it.
         self.change_log.push(kind, path, Subject { acl, ancestors, is_ephemeral });

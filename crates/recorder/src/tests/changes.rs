@@ -134,3 +134,17 @@ fn names_below_a_znode_that_the_client_may_not_list_are_hidden() {
     assert_eq!(seen(name, &[]), [name, below, below, name], "the client knows this name");
     assert_eq!(seen("/", std::slice::from_ref(&owner)).len(), 8);
 }
+
+#[test]
+fn only_administrators_see_through_ancestors_that_were_not_recorded() {
+    let nested: Vec<_> = (1..=130).map(|depth| "/n".repeat(depth)).collect();
+    let state = created(std::slice::from_ref(&nested), 1 << 20);
+    let sees_deepest = |path, is_admin| {
+        let (query, viewer) = (query(path, Order::NewestFirst, 1), Viewer { identities: &[], is_admin });
+        paths(&[recorder(1).change_page(&state, state.last_zxid(), &query, viewer).unwrap()]) == nested[129..]
+    };
+    assert_eq!(
+        [sees_deepest("/", false), sees_deepest("/", true), sees_deepest("/n/n", false)],
+        [false, true, true]
+    );
+}

@@ -38,6 +38,8 @@ struct Shared {
     index: Option<Box<Index>>,
     /// The permissions of `world:anyone`.
     everyone: Perms,
+    /// Estimated memory of the entries.
+    bytes: usize,
 }
 
 impl AclList {
@@ -46,6 +48,11 @@ impl AclList {
     #[inline]
     pub fn allows(&self, wanted: Perms, auth: &[AuthId]) -> bool {
         self.0.everyone.intersects(wanted) || self.allows_identity(wanted, auth)
+    }
+
+    /// Estimated memory of the entries, in constant time.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.bytes
     }
 
     fn allows_identity(&self, wanted: Perms, auth: &[AuthId]) -> bool {
@@ -93,7 +100,8 @@ impl From<Vec<Acl>> for AclList {
         let index = (entries.len() > MAX_SCANNED_ENTRIES).then(|| Box::new(Index::new(&entries)));
         let open = entries.iter().filter(|entry| names(&entry.id, &[]));
         let everyone = open.fold(Perms(0), |perms, entry| perms | entry.perms);
-        AclList(Arc::new(Shared { entries: entries.into(), index, everyone }))
+        let bytes = crate::footprint::of_acl(&entries) as usize;
+        AclList(Arc::new(Shared { entries: entries.into(), index, everyone, bytes }))
     }
 }
 

@@ -7,6 +7,8 @@
 mod part;
 mod restore;
 mod runs;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -101,6 +103,8 @@ struct Question {
     top: String,
     /// Whether the znode exists now.
     exists: bool,
+    /// The memory of the live tree.
+    live_bytes: u64,
 }
 
 /// A state from which a part of the log is replayed.
@@ -154,18 +158,7 @@ pub fn find(
         std::thread::yield_now();
     }
     host.leaves_memory();
-    let answer = Answer {
-        top: question.top.clone(),
-        deletion: None,
-        requests: Vec::new(),
-        restore: None,
-        floor: through,
-        floor_ms: None,
-        requests_from_ms: None,
-        gaps: Vec::new(),
-    };
-    let mut search =
-        Search { question: &question, files, archive: None, host, answer, run: None, floor_index };
+    let mut search = Search::new(&question, files, host, (through, floor_index));
     search.add(part);
     if search.answer.deletion.as_ref().is_some_and(|deletion| deletion.is_ephemeral) {
         return Some(search.answer);
@@ -189,7 +182,12 @@ impl Question {
     fn new(path: &str, state: &State) -> Question {
         let mut ancestors = path.match_indices('/').skip(1).map(|(slash, _)| &path[..slash]);
         let top = ancestors.find(|ancestor| state.lookup(ancestor).is_none()).unwrap_or(path);
-        Question { path: path.to_owned(), top: top.to_owned(), exists: state.lookup(path).is_some() }
+        Question {
+            path: path.to_owned(),
+            top: top.to_owned(),
+            exists: state.lookup(path).is_some(),
+            live_bytes: state.footprint(),
+        }
     }
 
     fn is_within(&self, path: &str) -> bool {
@@ -208,7 +206,27 @@ impl Archive {
     }
 }
 
-impl Search<'_> {
+impl<'s> Search<'s> {
+    /// Nothing up to `floor` has been examined yet.
+    fn new(
+        question: &'s Question,
+        files: &'s LocalFiles,
+        host: &'s dyn Host,
+        (floor, floor_index): (Zxid, u64),
+    ) -> Search<'s> {
+        let answer = Answer {
+            top: question.top.clone(),
+            deletion: None,
+            requests: Vec::new(),
+            restore: None,
+            floor,
+            floor_ms: None,
+            requests_from_ms: None,
+            gaps: Vec::new(),
+        };
+        Search { question, files, archive: None, host, answer, run: None, floor_index }
+    }
+
     fn run(&mut self) -> Result<(), Stop> {
         let lacks_memory = match self.replay_all() {
             Err(Stop::NoMemory) => true,
@@ -302,8 +320,27 @@ impl Search<'_> {
         Some((Source::Backup, Box::new(archived.chain(self.files.entries(reach + 1)))))
     }
 
+    /// Fails unless the result is still wanted, and a second tree of at least `tree_bytes` fits in memory with its history.
+    fn may_load(&self, tree_bytes: u64, created_ms: u64) -> Result<(), Stop> {
+        if !self.host.proceeds(created_ms as i64) {
+            return Err(Stop::Abandoned);
+        }
+        // ACLs take several times as much memory as their records.
+        let tree_bytes = tree_bytes.max(self.question.live_bytes);
+        if !self.host.has_memory_for(tree_bytes + tree_bytes / 2 + HISTORY_BYTES) {
+            return Err(Stop::NoMemory);
+        }
+        Ok(())
+    }
+
     /// Restores a local or an archived snapshot on this thread alone, so that the other cores keep serving.
     fn load(&self, start: &Base) -> Result<State, Stop> {
+        let created_ms = match start {
+            Base::Local(start) => start.info().map_or(0, |info| info.meta.created_ms),
+            Base::Archived(saved) => saved.created_ms,
+        };
+        // Opening a snapshot may copy it from a remote store.
+        self.may_load(0, created_ms)?;
         let (reader, _copy) = match (start, &self.archive) {
             (Base::Local(Start::Snapshot(info)), _) => {
                 (SnapshotReader::open(&RealDisk, &info.path).map_err(PastError::from)?, None)
@@ -312,10 +349,7 @@ impl Search<'_> {
             _ => return Ok(State::new()),
         };
         let info = reader.info();
-        let tree_bytes = info.records * footprint::ZNODE + info.raw_bytes;
-        if !self.host.has_memory_for(tree_bytes + tree_bytes / 2 + HISTORY_BYTES) {
-            return Err(Stop::NoMemory);
-        }
+        self.may_load(info.records * footprint::ZNODE + info.raw_bytes, created_ms)?;
         ostler_node::restore(reader, &info, random_id(), &mut |_| {}).map_err(|error| match error {
             DataError::Read(error) => PastError::Snapshot(error).into(),
             error => PastError::Content(error).into(),
@@ -378,9 +412,6 @@ impl Search<'_> {
         for start in self.files.starts()? {
             let Some(info) = start.info().filter(|_| start.index() <= self.floor_index) else { continue };
             let (file, created_ms) = (info.path.clone(), info.meta.created_ms as i64);
-            if !self.host.proceeds(created_ms) {
-                return Err(Stop::Abandoned);
-            }
             match self.load(&Base::Local(start)) {
                 Ok(state) if state.lookup(&self.question.path).is_some() => {
                     return Ok(Some(Restore::LastSeen(file, created_ms)));

@@ -89,6 +89,8 @@ fn the_log_on_disk_names_the_author_and_the_state_before_a_recursive_delete() {
     let fixture = Fixture::start(|dir| format!("snapCount=50\ndataLogDir={}", dir.join("log").display()));
     fixture.delete_and_bury(300, 1);
     let (rows, remarks) = fixture.shell("changes /app");
+    assert!(rows.is_empty() && remarks.contains("--deleted"), "a script does not search: {rows}{remarks}");
+    let (rows, remarks) = fixture.shell("changes --deleted /app");
     assert!(rows.contains(" deleted      /app by session ") && rows.contains("digest:alice"), "{rows}");
     assert!(
         remarks.contains("log on the disk") && remarks.contains("restore-subtree /app --from"),
@@ -160,7 +162,7 @@ fn a_log_without_a_snapshot_shows_only_requests() {
     let authors: Vec<_> =
         answer["requests"].as_array().unwrap().iter().map(|it| is_alice(&it["author"])).collect();
     assert_eq!(authors, [true, false]);
-    assert!(fixture.shell("changes /app").0.contains("(outcome unknown) delete sent"));
+    assert!(fixture.shell("changes --deleted /app").0.contains("(outcome unknown) delete sent"));
 }
 
 #[test]
@@ -187,5 +189,5 @@ fn explain_tells_a_delete_request_from_an_earlier_end_of_a_session() {
     });
     let explained = explain();
     assert!(explained.contains("digest:alice") && !explained.contains("has ended"), "{explained}");
-    assert!(fixture.shell("changes /lock").1.contains("ephemeral, so it cannot be restored"));
+    assert!(fixture.shell("changes --deleted /lock").1.contains("ephemeral, so it cannot be restored"));
 }

@@ -1,6 +1,6 @@
 //! `changes`.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 use clap::Args;
 use clap::builder::styling::Style;
@@ -25,8 +25,8 @@ const RECENT: usize = 20;
 /// Show who changed or deleted a znode, and when
 ///
 /// Lists changes from the server's change history, oldest first, with times in UTC. The znode need not exist any more. A
-/// change is omitted unless the ACLs at that time allow you to read the znode and to list its name. If the znode is missing and you
-/// are an administrator, the server also searches its log and backups for the deletion, and names the command that undoes it.
+/// change is omitted unless the ACLs at that time allow you to read the znode and to list its name. On a terminal, if the znode is
+/// missing and you are an administrator, the server also searches its log and backups for the deletion, as with --deleted.
 #[derive(Args, Debug)]
 pub(crate) struct Changes {
     /// Include all znodes below the path
@@ -73,8 +73,14 @@ impl Changes {
                 let recent =
                     client.recent_changes(path, scope, count.unwrap_or(RECENT)).await.map_err(failed)?;
                 show_recent(session, &recent)?;
-                // A search can take minutes, so scripts must ask for it.
                 if session.out.format.json || !matches!(client.exists(path).await, Ok(None)) {
+                    return Ok(());
+                }
+                // A search can take minutes, so scripts must ask for it.
+                if !(session.out.format.is_terminal && io::stdin().is_terminal()) {
+                    eprintln!(
+                        "The znode does not exist. `changes --deleted PATH` searches the log and the backups for its deletion."
+                    );
                     return Ok(());
                 }
                 let is_deletion =
@@ -83,7 +89,7 @@ impl Changes {
                 return match search(session, path).await {
                     Ok(answer) => show_deletion(session, path, &answer, listed.map(|it| it.zxid)),
                     Err(Failure::Message(why)) if listed.is_none() => {
-                        eprintln!("The log was not searched for a deletion: {why}.");
+                        eprintln!("The log was not searched for a deletion: {}.", OneLine(why));
                         Ok(())
                     }
                     Err(_) => Ok(()),
@@ -158,6 +164,9 @@ async fn search(session: &Session, path: &str) -> Result<Answer> {
         // If closing fails, the session expires.
         let _ = client.close().await;
         problem = match answer.map_err(|error| (error.code(), error)) {
+            Ok(answer) if answer.state == "failed" => {
+                return Err(Failure::Message(answer.notes.join(" ").trim_end_matches('.').to_owned()));
+            }
             Ok(answer) => return Ok(answer),
             Err((Some(ErrorCode::NoAuth), _)) => {
                 let message = "only the super user and the users in ostler.admins may search for a deletion";
@@ -174,9 +183,6 @@ async fn search(session: &Session, path: &str) -> Result<Answer> {
 
 /// `listed` is a deletion that has been shown already.
 fn show_deletion(session: &mut Session, path: &str, answer: &Answer, listed: Option<Zxid>) -> Result<()> {
-    if answer.state == "failed" {
-        return Err(Failure::Message(answer.notes.join(" ")));
-    }
     let is_new = |it: &&deletion::Deletion| listed.is_none_or(|zxid| zxid.to_string() != it.zxid);
     let deleted = answer.deletion.iter().filter(is_new).map(|it| Row {
         zxid: it.zxid.clone(),

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use ostler_client::connection::{Client, Error};
 use ostler_types::text::OneLine;
-use ostler_wire::changes::DELETION_PREFIX;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -93,9 +92,9 @@ pub(crate) async fn wait<E>(mut ask: impl AsyncFnMut() -> Result<Value, E>) -> R
     }
 }
 
-/// Runs a search over a client port. `path` is not the root.
-pub(crate) async fn search(client: &Client, path: &str) -> Result<Answer, Error> {
-    let virtual_znode = format!("{}{path}", DELETION_PREFIX.trim_end_matches('/'));
+/// Runs a search over a client port. `prefix` selects its depth, and `path` is not the root.
+pub(crate) async fn search(client: &Client, prefix: &str, path: &str) -> Result<Answer, Error> {
+    let virtual_znode = format!("{}{path}", prefix.trim_end_matches('/'));
     wait(async || {
         let (data, _) = client.get_data(&virtual_znode, false).await?;
         Ok(serde_json::from_slice(&data.unwrap_or_default()).unwrap_or_default())

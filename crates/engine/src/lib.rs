@@ -66,7 +66,7 @@ pub use migration::Migration;
 pub use ostler_fairness::Tickets;
 pub use ostler_recorder::{
     Authors, CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, DeletionSearch, Evidence, Finding,
-    LargePacket, Recorder, RecorderSettings, Viewer, author_json, parse_session, record_json,
+    LargePacket, Recorder, RecorderSettings, SearchDepth, Viewer, author_json, parse_session, record_json,
 };
 pub use ostler_watches::{ConnId, Modes};
 pub use peer::{

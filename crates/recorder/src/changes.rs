@@ -33,11 +33,20 @@ pub enum ChangeQueryError {
     ForeignCursor,
 }
 
+/// How far back a [`DeletionSearch`] goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SearchDepth {
+    /// Only the change history. The search reads no file and builds no second tree.
+    Memory,
+    /// Also the log and the backups.
+    All,
+}
+
 /// Searches beyond the history in memory, which needs files.
 pub trait DeletionSearch: std::fmt::Debug + Send + Sync {
     /// Starts or continues the search for the last deletion of `path`, and returns its progress or its result
     /// (docs/reference/http-api.md, "Deletion"). Must not block, because the caller is serving clients.
-    fn poll(&self, path: &str) -> serde_json::Value;
+    fn poll(&self, path: &str, depth: SearchDepth) -> serde_json::Value;
 }
 
 impl Recorder {
@@ -47,8 +56,8 @@ impl Recorder {
     }
 
     /// [Polls](DeletionSearch::poll) the search, if the server has one. The result ignores ACLs, so it is only for administrators.
-    pub fn last_deletion(&self, path: &str) -> Option<serde_json::Value> {
-        Some(self.deletions.get()?.poll(path))
+    pub fn last_deletion(&self, path: &str, depth: SearchDepth) -> Option<serde_json::Value> {
+        Some(self.deletions.get()?.poll(path, depth))
     }
 
     /// Returns one page of the changes up to `last_zxid` that `viewer` may read.

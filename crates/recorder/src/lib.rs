@@ -38,7 +38,7 @@ use ostler_types::{AuthId, Generation, ServerId, SessionId};
 use parking_lot::Mutex;
 
 pub use authors::{Authors, author_json};
-pub use changes::{CHANGE_PAGE_BYTES, ChangeQueryError, DeletionSearch, Viewer};
+pub use changes::{CHANGE_PAGE_BYTES, ChangeQueryError, DeletionSearch, SearchDepth, Viewer};
 pub use clients::{ClientKind, ConnectedClients};
 use connection::{Connection, ConnectionHistory, Marks};
 pub use connection::{ENDS, SERVER_ENDED, end_index};

@@ -13,6 +13,8 @@ pub const PREFIX: &str = "/zookeeper/ostler/changes/";
 
 /// The prefix of the virtual znodes that search for the last deletion of a znode. Its slash is the first of the znode's path.
 pub const DELETION_PREFIX: &str = "/zookeeper/ostler/deletion/";
+/// Like [`DELETION_PREFIX`], for a search of only the history in memory.
+pub const RECENT_DELETION_PREFIX: &str = "/zookeeper/ostler/recent-deletion/";
 
 /// The znodes whose changes are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use hyper::StatusCode;
 use ostler_diagnosis::{Life, List, Listed, PathMatch, Record, State, merge};
 use ostler_types::SessionId;
+use ostler_wire::changes::RECENT_DELETION_PREFIX;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -15,7 +16,7 @@ use crate::access::local::LocalServer;
 use crate::deletion::{self, Answer, Author, Deletion};
 use crate::http::{self, NoAnswer};
 
-/// Time for which an explanation waits for the search of the log.
+/// Time for which an explanation waits for the search of the change history, which queues behind any other search.
 const DELETION_SEARCH: Duration = Duration::from_secs(5);
 
 enum Way {
@@ -91,22 +92,28 @@ impl Source {
         }
     }
 
-    /// Returns the last deletion of `path`, if a client's request has deleted an ephemeral. Session records do not have these.
-    pub(super) async fn ephemeral_deleted_by_request(&mut self, path: &str) -> Option<Answer> {
+    /// Returns the last deletion of `path` in the change history, if a client's request has deleted an ephemeral. Session records do
+    /// not have these.
+    pub(super) async fn ephemeral_deleted_by_request(&self, path: &str) -> Option<Answer> {
         // Errors are ignored: servers before 0.4.0 have no search, and the records report other failures.
         let search = async {
             match &self.way {
                 Way::Local(server) => {
-                    let target = http::target("znode/deletion", &[("path", path.to_owned())]);
+                    let target = http::target(
+                        "znode/deletion",
+                        &[("path", path.to_owned()), ("depth", "memory".to_owned())],
+                    );
                     deletion::wait(async || server.get(&target).await).await.ok()
                 }
-                Way::Servers(servers) => deletion::search(&servers.clients().first()?.1, path).await.ok(),
+                Way::Servers(servers) => {
+                    deletion::search(&servers.clients().first()?.1, RECENT_DELETION_PREFIX, path).await.ok()
+                }
             }
         };
         let Ok(answer) = tokio::time::timeout(DELETION_SEARCH, search).await else {
-            let why =
-                "the search for a deletion by a client takes long: use `changes --deleted` in the shell";
-            self.gaps.insert("the log".to_owned(), why.to_owned());
+            eprintln!(
+                "The server is busy with another search, so a deletion by a client's request is not shown."
+            );
             return None;
         };
         let is_request = |it: &Deletion| it.is_ephemeral && matches!(it.author, Author::Client { .. });

@@ -2,7 +2,7 @@
 //! there. The super user also reads this server's snapshots and requests subtree restores. None of it is stored in the tree, so it
 //! appears in no list of children, count, digest or snapshot, and it cannot be watched.
 
-use ostler_recorder::{ChangeQueryError, Part, Viewer, parse_session};
+use ostler_recorder::{ChangeQueryError, Part, SearchDepth, Viewer, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid, ZnodePath};
 use ostler_wire::changes::{self, ChangeQuery};
@@ -46,7 +46,7 @@ pub(super) enum VirtualZnode {
     /// A page of the change history.
     Changes,
     /// The search for the last deletion of a znode.
-    Deletion,
+    Deletion(SearchDepth),
     Snapshots,
     Snapshot(SnapshotRead),
     /// The znode that the super user writes to restore a subtree.
@@ -78,7 +78,10 @@ fn virtual_znode(path: &str) -> Option<VirtualZnode> {
         Some((CONNECTIONS, name)) => Disconnect::parse(name).map(VirtualZnode::Connection),
         Some((SNAPSHOTS, name)) => SnapshotRead::parse(name).map(VirtualZnode::Snapshot),
         _ if path.starts_with(changes::PREFIX) => Some(VirtualZnode::Changes),
-        _ if path.starts_with(changes::DELETION_PREFIX) => Some(VirtualZnode::Deletion),
+        _ if path.starts_with(changes::DELETION_PREFIX) => Some(VirtualZnode::Deletion(SearchDepth::All)),
+        _ if path.starts_with(changes::RECENT_DELETION_PREFIX) => {
+            Some(VirtualZnode::Deletion(SearchDepth::Memory))
+        }
         _ => ReplayStep::parse(path).map(VirtualZnode::Replay),
     };
     Some(virtual_znode.unwrap_or(VirtualZnode::Missing))
@@ -207,11 +210,15 @@ impl Frontend {
             VirtualZnode::Session(session) => {
                 recorder.describe(session, state, now).ok_or(ErrorCode::NoNode)?
             }
-            VirtualZnode::Deletion => {
+            VirtualZnode::Deletion(depth) => {
                 let Request::GetData { path, .. } = request else { return Err(ErrorCode::Unimplemented) };
-                let path = &path[changes::DELETION_PREFIX.len() - 1..];
+                let prefix = match depth {
+                    SearchDepth::Memory => changes::RECENT_DELETION_PREFIX,
+                    SearchDepth::All => changes::DELETION_PREFIX,
+                };
+                let path = &path[prefix.len() - 1..];
                 ZnodePath::parse(path).map_err(|_| ErrorCode::BadArguments)?;
-                recorder.last_deletion(path).ok_or(ErrorCode::NoNode)?.to_string().into_bytes()
+                recorder.last_deletion(path, depth).ok_or(ErrorCode::NoNode)?.to_string().into_bytes()
             }
             VirtualZnode::RestoreSubtree if can_restore_subtree(state) => Vec::new(),
             VirtualZnode::RestoreSubtree
@@ -392,7 +399,8 @@ mod tests {
             ("/zookeeper/ostler/snapshots/new", Some(VirtualZnode::Snapshot(SnapshotRead::New))),
             ("/zookeeper/ostler/snapshots/1-2", Some(VirtualZnode::Missing)),
             ("/zookeeper/ostler/restore", Some(VirtualZnode::RestoreSubtree)),
-            ("/zookeeper/ostler/deletion/app", Some(VirtualZnode::Deletion)),
+            ("/zookeeper/ostler/deletion/app", Some(VirtualZnode::Deletion(SearchDepth::All))),
+            ("/zookeeper/ostler/recent-deletion/app", Some(VirtualZnode::Deletion(SearchDepth::Memory))),
             ("/zookeeper/ostler/other", Some(VirtualZnode::Missing)),
             ("/zookeeper/ostlers", None),
             ("/zookeeper", None),

@@ -97,6 +97,13 @@ fn the_log_on_disk_names_the_author_and_the_state_before_a_recursive_delete() {
         "{remarks}"
     );
 
+    let mut recent = String::new();
+    wait_for("the search of the history", || {
+        recent = fixture.shell("get /zookeeper/ostler/recent-deletion/app").0;
+        recent.contains("floor")
+    });
+    assert!(recent.contains("not_found"), "the log is not read: {recent}");
+
     let never = fixture.search("/never");
     assert!(
         never["state"] == "not_found" && never["notes"][0].as_str().unwrap().contains("beginning"),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use ostler_config::{BackupConfig, ServerConfig};
 use ostler_datadir::offline::point_in_time::LocalFiles;
 use ostler_datadir::offline::point_in_time::deletion::{self, Host};
-use ostler_engine::{Authors, DeletionSearch, Recorder, SharedState};
+use ostler_engine::{Authors, DeletionSearch, Recorder, SearchDepth, SharedState};
 use ostler_platform::side_task;
 use ostler_storage::Identity;
 use parking_lot::Mutex;
@@ -46,12 +46,13 @@ struct Shared {
 #[derive(Default)]
 struct Jobs {
     running: Option<Running>,
-    /// Results by path, with the time of their completion. Each is returned once, so that a new question gets a new search.
-    finished: Vec<(String, Instant, Value)>,
+    /// Results by path and depth, with the time of their completion. Each is returned once, so that a new question gets a new search.
+    finished: Vec<((String, SearchDepth), Instant, Value)>,
 }
 
 struct Running {
     path: String,
+    depth: SearchDepth,
     asked: Instant,
     /// The time in the log that is being examined, in Unix milliseconds.
     at_ms: Option<i64>,
@@ -88,16 +89,16 @@ impl std::fmt::Debug for DeletionSearches {
 }
 
 impl DeletionSearch for DeletionSearches {
-    fn poll(&self, path: &str) -> Value {
+    fn poll(&self, path: &str, depth: SearchDepth) -> Value {
         // The searching thread has a low priority, so it may hold the lock for long.
         let Some(mut jobs) = self.0.jobs.try_lock() else { return self.0.document(path, "searching") };
         let Jobs { running, finished } = &mut *jobs;
         finished.retain(|(_, at, _)| at.elapsed() < ABANDON_AFTER);
-        if let Some(at) = finished.iter().position(|(known, ..)| known == path) {
+        if let Some(at) = finished.iter().position(|(known, ..)| known.0 == path && known.1 == depth) {
             return finished.swap_remove(at).2;
         }
         match running {
-            Some(running) if running.path == path => {
+            Some(running) if running.path == path && running.depth == depth => {
                 running.asked = Instant::now();
                 let mut progress = self.0.document(path, "searching");
                 if let Some(at_ms) = running.at_ms {
@@ -108,10 +109,10 @@ impl DeletionSearch for DeletionSearches {
             Some(_) => self.0.document(path, "waiting"),
             None => {
                 let (shared, wanted) = (self.0.clone(), path.to_owned());
-                if let Err(error) = side_task::spawn("search", move || shared.search(&wanted)) {
+                if let Err(error) = side_task::spawn("search", move || shared.search(&wanted, depth)) {
                     return self.0.failure(path, &error);
                 }
-                *running = Some(Running { path: path.to_owned(), asked: Instant::now(), at_ms: None });
+                *running = Some(Running { path: path.to_owned(), depth, asked: Instant::now(), at_ms: None });
                 self.0.document(path, "searching")
             }
         }
@@ -119,17 +120,17 @@ impl DeletionSearch for DeletionSearches {
 }
 
 impl Shared {
-    fn search(&self, path: &str) {
+    fn search(&self, path: &str, depth: SearchDepth) {
         let result = side_task::catch(|| {
             let committed = self.status.upgrade().map_or(0, |status| status.core().durable.0);
             let files = LocalFiles { committed, ..self.files.clone() };
-            let answer = deletion::find(path, &self.state, (&files, self.backup.as_ref()), self);
-            answer.map(|answer| self.report(path, &answer))
+            let answer = deletion::find(path, depth, &self.state, (&files, self.backup.as_ref()), self);
+            answer.map(|answer| self.report(path, depth, &answer))
         });
         let result = result.unwrap_or_else(|panicked| Some(self.failure(path, &panicked)));
         let mut jobs = self.jobs.lock();
         jobs.running = None;
-        jobs.finished.extend(result.map(|result| (path.to_owned(), Instant::now(), result)));
+        jobs.finished.extend(result.map(|result| ((path.to_owned(), depth), Instant::now(), result)));
     }
 
     fn document(&self, path: &str, state: &str) -> Value {

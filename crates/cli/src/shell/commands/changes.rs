@@ -10,6 +10,7 @@ use ostler_client::{
 };
 use ostler_types::text::OneLine;
 use ostler_types::{ErrorCode, ZnodePath};
+use ostler_wire::changes::DELETION_PREFIX;
 use serde::Serialize;
 
 use crate::deletion::{self, Answer, Identity, word};
@@ -160,7 +161,7 @@ async fn search(session: &Session, path: &str) -> Result<Answer> {
                 continue;
             }
         };
-        let answer = deletion::search(&client, &session.path_there(path)).await;
+        let answer = deletion::search(&client, DELETION_PREFIX, &session.path_there(path)).await;
         // If closing fails, the session expires.
         let _ = client.close().await;
         problem = match answer.map_err(|error| (error.code(), error)) {

@@ -6,14 +6,14 @@ use std::path::Path;
 use ostler_backup::StoreAddress;
 use ostler_datadir::offline::point_in_time::Utc;
 use ostler_datadir::offline::point_in_time::deletion::{Answer, Restore, Source};
-use ostler_engine::author_json;
+use ostler_engine::{SearchDepth, author_json};
 use ostler_types::text::is_hidden;
 use serde_json::{Value, json};
 
 use super::Shared;
 
 impl Shared {
-    pub(super) fn report(&self, path: &str, answer: &Answer) -> Value {
+    pub(super) fn report(&self, path: &str, depth: SearchDepth, answer: &Answer) -> Value {
         let author = |author| author_json(&self.authors.shown(author, true));
         let state = match (&answer.deletion, answer.requests.is_empty()) {
             (Some(_), _) => "found",
@@ -42,7 +42,7 @@ impl Shared {
         if let Some(floor_ms) = answer.floor_ms {
             report["floor_ms"] = floor_ms.into();
         }
-        let mut notes = self.coverage(answer);
+        let mut notes = self.coverage(depth, answer);
         notes.extend(answer.gaps.iter().cloned());
         if answer.deletion.as_ref().is_some_and(|deletion| deletion.is_ephemeral) {
             notes.push(
@@ -62,7 +62,7 @@ impl Shared {
     }
 
     /// Says how far the search went.
-    fn coverage(&self, answer: &Answer) -> Vec<String> {
+    fn coverage(&self, depth: SearchDepth, answer: &Answer) -> Vec<String> {
         let server = self.server;
         if let Some(deletion) = &answer.deletion {
             return vec![match deletion.source {
@@ -78,6 +78,9 @@ impl Shared {
         };
         let mut notes =
             vec![format!("No deletion was found after zxid {}, at {}.", answer.floor, Utc(floor_ms))];
+        if depth == SearchDepth::Memory {
+            return notes;
+        }
         notes.push(match (answer.requests_from_ms, answer.requests.is_empty()) {
             (Some(from_ms), is_empty) => format!(
                 "The older log, from {} on, could not be replayed and has {}. Such a log shows neither whether a request \

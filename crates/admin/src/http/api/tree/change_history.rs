@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
-use ostler_engine::{CHANGE_PAGE_BYTES, ChangeQueryError, Viewer, author_json};
+use ostler_engine::{CHANGE_PAGE_BYTES, ChangeQueryError, SearchDepth, Viewer, author_json};
 use ostler_types::AuthId;
 use ostler_wire::changes::{ChangePage, ChangeQuery, ChangeScope, Cursor, Order};
 use serde_json::{Value, json};
@@ -56,11 +56,12 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
 pub(in super::super) fn deletion(call: &Call, context: &Context) -> Result<ApiResponse> {
     let mut given = call.query();
     let path = given.path(None)?;
+    let depth = given.word("depth", &[("all", SearchDepth::All), ("memory", SearchDepth::Memory)])?;
     given.finish()?;
     if path == "/" {
         return Err(ApiError::bad_request("path=/: the root cannot be deleted"));
     }
-    let search = context.server.recorder.last_deletion(&path);
+    let search = context.server.recorder.last_deletion(&path, depth);
     ApiResponse::json(&search.ok_or_else(|| ApiError::not_serving("This server is starting."))?)
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use ostler_backup::{SavedSnapshot, Store, StoreError};
 use ostler_config::BackupConfig;
-use ostler_engine::{DeleteRequest, SharedState, delete_requests, replay, time_of};
+use ostler_engine::{DeleteRequest, SearchDepth, SharedState, delete_requests, replay, time_of};
 use ostler_node::DataError;
 use ostler_platform::random::random_id;
 use ostler_replication::LogEntry;
@@ -140,10 +140,11 @@ impl From<PastError> for Stop {
     }
 }
 
-/// Searches the history of the `live` state, then the server's files, then its backups. Returns `None` if the host has
-/// abandoned the search.
+/// Searches the history of the `live` state, then, if `depth` allows, the server's files and its backups. Returns `None` if
+/// the host has abandoned the search.
 pub fn find(
     path: &str,
+    depth: SearchDepth,
     live: &SharedState,
     (files, backup): (&LocalFiles, Option<&BackupConfig>),
     host: &dyn Host,
@@ -160,7 +161,9 @@ pub fn find(
     host.leaves_memory();
     let mut search = Search::new(&question, files, host, (through, floor_index));
     search.add(part);
-    if search.answer.deletion.as_ref().is_some_and(|deletion| deletion.is_ephemeral) {
+    if depth == SearchDepth::Memory
+        || search.answer.deletion.as_ref().is_some_and(|deletion| deletion.is_ephemeral)
+    {
         return Some(search.answer);
     }
     match backup.map(|backup| Archive::of_cluster(backup, files.identity.cluster_id)).transpose() {

@@ -118,7 +118,23 @@ fn the_log_on_disk_names_the_author_and_the_state_before_a_recursive_delete() {
 
     let child = fixture.search("/app/77");
     assert!(is_alice(&child["deletion"]["author"]), "{child:#}");
+    assert!(!child["notes"].to_string().contains("not deleted together"), "{child:#}");
     fixture.restore(&child);
+}
+
+#[test]
+fn an_ancestor_that_was_deleted_later_is_not_said_to_be_restored_exactly() {
+    let fixture = Fixture::start(|_| String::new());
+    // Each command has a session of its own.
+    for line in ["create /app", "create /app/x", "delete /app/x", "set /app later", "delete /app"] {
+        fixture.shell(line);
+    }
+    let notes = fixture.search("/app/x")["notes"].to_string();
+    assert!(
+        notes.contains("`changes --deleted /app`") && notes.contains("without its later changes"),
+        "{notes}"
+    );
+    assert!(fixture.search("/app")["notes"].to_string().contains("before the deletion began"));
 }
 
 #[test]

@@ -51,7 +51,15 @@ impl Shared {
             );
         }
         if let Some(restore) = &answer.restore {
-            let (source, advice) = self.advice(answer, restore);
+            if answer.is_top_separate {
+                notes.push(format!(
+                    "{top} is missing too, but was not deleted together with {path}. For its last state, use `changes --deleted {}` \
+                     in the shell.",
+                    quoted(&answer.top),
+                    top = answer.top,
+                ));
+            }
+            let (source, advice) = self.advice(path, answer, restore);
             notes.push(advice);
             if let Some(source) = source {
                 report["restore_command"] = self.command(&answer.top, &source).into();
@@ -105,13 +113,18 @@ impl Shared {
     }
 
     /// Returns the options that select the state, if there is one, and a sentence about it.
-    fn advice(&self, answer: &Answer, restore: &Restore) -> (Option<String>, String) {
+    fn advice(&self, znode: &str, answer: &Answer, restore: &Restore) -> (Option<String>, String) {
         let (top, server, files) = (&answer.top, self.server, &self.files);
         let path = |path: &Path| quoted(&path.to_string_lossy());
         let run = format!(
             "Run it as the server's user on the host of server {server}, then again without --dry-run."
         );
-        let exact = format!("This command restores {top} as it was before the deletion began");
+        let exact = match answer.is_top_separate {
+            true => format!(
+                "This command restores all of {top} as it was before the deletion of {znode}, without its later changes"
+            ),
+            false => format!("This command restores {top} as it was before the deletion began"),
+        };
         match (restore, &self.backup) {
             (Restore::Backup(zxid) | Restore::BackupSoon(zxid), Some(backup)) => {
                 let (from, cluster) = (quoted(&store(&backup.to)), files.identity.cluster_id);

@@ -21,7 +21,7 @@ use ostler_platform::random::random_id;
 use ostler_replication::LogEntry;
 use ostler_storage::{RealDisk, SnapshotReader};
 use ostler_tree::{Author, HistoryLimits, State, footprint};
-use ostler_types::Zxid;
+use ostler_types::{SessionId, Zxid};
 use parking_lot::RwLock;
 
 use super::data_dir::Start;
@@ -83,6 +83,8 @@ pub struct Request {
 pub struct Answer {
     /// The znode to restore: the oldest ancestor that is missing now, or else the znode itself.
     pub top: String,
+    /// Whether `top` is an ancestor that was not deleted together with the znode, so that `restore` may lack its later changes.
+    pub is_top_separate: bool,
     pub deletion: Option<Deletion>,
     /// If no deletion was found, the newest requests in the log that could not be replayed, oldest first.
     pub requests: Vec<Request>,
@@ -122,6 +124,8 @@ struct Search<'s> {
     answer: Answer,
     /// The start of the deletion that was found.
     run: Option<Run>,
+    /// The same for the last deletion of the znode to restore, with its session.
+    top_run: Option<(Option<SessionId>, Run)>,
     /// The log after this entry has been replayed or is in memory.
     floor_index: u64,
 }
@@ -219,6 +223,7 @@ impl<'s> Search<'s> {
     ) -> Search<'s> {
         let answer = Answer {
             top: question.top.clone(),
+            is_top_separate: false,
             deletion: None,
             requests: Vec::new(),
             restore: None,
@@ -227,7 +232,7 @@ impl<'s> Search<'s> {
             requests_from_ms: None,
             gaps: Vec::new(),
         };
-        Search { question, files, archive: None, host, answer, run: None, floor_index }
+        Search { question, files, archive: None, host, answer, run: None, top_run: None, floor_index }
     }
 
     fn run(&mut self) -> Result<(), Stop> {
@@ -269,6 +274,14 @@ impl<'s> Search<'s> {
             }
             _ => (self.answer.deletion, self.run) = part.found.unzip(),
         }
+        self.top_run = match self.top_run {
+            Some((Some(session), run)) if run.is_open => {
+                Some((Some(session), part.runs.extend(session, run)))
+            }
+            known => known.or(part.top),
+        };
+        self.answer.is_top_separate = self.question.top != self.question.path
+            && self.top_run.map(|(_, run)| run.first) != self.run.map(|run| run.first);
         (self.answer.floor, self.answer.floor_ms) =
             (part.floor, (part.floor > Zxid::ZERO).then_some(part.floor_ms));
     }

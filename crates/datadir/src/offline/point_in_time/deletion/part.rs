@@ -1,7 +1,7 @@
 //! Examines one part of the past: the change history of the live state, or that of a replayed one.
 
 use ostler_tree::{Author, ChangeKind, State};
-use ostler_types::{EventType, Zxid};
+use ostler_types::{EventType, SessionId, Zxid};
 
 use super::runs::{Run, Runs};
 use super::{Deletion, Question, Source};
@@ -21,6 +21,8 @@ pub(super) struct Part<'q> {
     pub(super) runs: Runs,
     /// The last deletion so far.
     pub(super) found: Option<(Deletion, Run)>,
+    /// The run of the last deletion of the znode to restore, and its session.
+    pub(super) top: Option<(Option<SessionId>, Run)>,
 }
 
 impl<'q> Part<'q> {
@@ -34,6 +36,7 @@ impl<'q> Part<'q> {
             skipped: 0,
             runs: Runs::from(floor_ms),
             found: None,
+            top: None,
         }
     }
 
@@ -72,6 +75,9 @@ impl<'q> Part<'q> {
                     (ChangeKind::Event(EventType::NodeDeleted), _) => {
                         let alone = Run { first: zxid.0, first_ms: time_ms, is_open: false };
                         let run = session.map_or(alone, |session| self.runs.delete(session, zxid.0, time_ms));
+                        if change.path == self.question.top {
+                            self.top = Some((session, run));
+                        }
                         if is_target {
                             let (author, is_ephemeral) = (transaction.author.clone(), change.is_ephemeral);
                             let deletion =

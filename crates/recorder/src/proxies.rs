@@ -138,9 +138,14 @@ impl Proxies {
     fn judge(&self, &Failure { address, is_close, since, .. }: &Failure, now: MonoTime) -> ProxyVerdict {
         let pollers = || self.pollers.range((address, 0)..=(address, u16::MAX)).map(|(_, poller)| poller);
         if is_close {
-            // Two closes at the same moment are no coincidence, however many proxies share the address.
-            return if pollers().any(|poller| poller.closed >= Some(since)) {
-                ProxyVerdict::Failed
+            let closes = pollers().filter_map(|poller| poller.closed).filter(|&closed| closed >= since);
+            return if let Some(closed) = closes.min() {
+                // A reload also closes a status connection, and its successor looks like another proxy at the same address.
+                let first_close = closed.min(since + RUNNING_MS);
+                match pollers().any(|poller| poller.closed.is_none() && poller.polled >= first_close) {
+                    true => ProxyVerdict::Undecided,
+                    false => ProxyVerdict::Failed,
+                }
             } else if pollers().any(|poller| poller.closed.is_none()) {
                 ProxyVerdict::NotAtFault
             } else {

@@ -50,11 +50,14 @@ fn a_proxy_is_at_fault_if_its_status_connection_fails_too() {
     let killed_later = ("10.0.0.7:5", 0..13_000, 200, Some(13_000));
     let reloaded = ("10.0.0.7:5", 0..8_000, 200, Some(8_000));
     let resumed = ("10.0.0.7:4", 14_000..u64::MAX, 200, None);
+    let successor = ("10.0.0.7:6", 10_200..u64::MAX, 200, None);
     let elsewhere = ("10.0.0.8:1", 0..FAILED_MS, 200, Some(FAILED_MS));
     for (finding, polls, expected) in [
         (Gone, vec![KILLED], Failed),
         (Gone, vec![stopped], Failed),
-        (Gone, vec![KILLED, HEALTHY], Failed),
+        (Gone, vec![KILLED, HEALTHY], Undecided),
+        (Gone, vec![KILLED, FROZEN], Failed),
+        (Gone, vec![KILLED, successor], Undecided),
         (Gone, vec![HEALTHY, elsewhere, reloaded.clone()], NotAtFault),
         (Gone, vec![killed_later.clone()], NotAtFault),
         (Gone, vec![], Undecided),

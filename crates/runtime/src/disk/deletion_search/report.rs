@@ -103,9 +103,10 @@ impl Shared {
                 notes.push("Another server may have more. With ostler.backup.to, the search also covers the backups.".to_owned());
             }
             Some(backup) if !answer.requests.is_empty() => notes.push(format!(
-                "If the backups reach back that far, `ostler snapshot show {} {}` finds the last state with the znode.",
+                "If the backups reach back that far, `ostler snapshot show {} {}` finds the last state with the znode.{}",
                 quoted(&store(&backup.to)),
                 quoted(&answer.top),
+ environment(&backup.to),
             )),
             _ => {}
         }
@@ -135,7 +136,7 @@ impl Shared {
                 };
                 (
                     Some(format!("--from {from} --cluster {cluster:016x} --zxid {zxid}")),
-                    format!("{exact}{when}. {run}"),
+                    format!("{exact}{when}. {run}{}", environment(&backup.to)),
                 )
             }
             (Restore::DataDir(zxid), _) => {
@@ -187,6 +188,14 @@ impl Shared {
     }
 }
 
+/// The sentence about what a command needs to read the store, with a leading space.
+fn environment(address: &StoreAddress) -> &'static str {
+    match address {
+        StoreAddress::Directory(_) => "",
+        StoreAddress::S3 { .. } => " It needs the server's AWS_* environment variables.",
+    }
+}
+
 fn store(address: &StoreAddress) -> String {
     match address {
         StoreAddress::Directory(dir) => {
@@ -221,5 +230,12 @@ mod tests {
         assert_eq!(quoted("/app/a-1"), "/app/a-1");
         assert_eq!(quoted("/a; $(x) 'b'"), r"'/a; $(x) '\''b'\'''");
         assert_eq!(quoted("/a'\\\u{202e}é"), r"$'/a\x27\x5c\xe2\x80\xaeé'");
+    }
+
+    #[test]
+    fn only_a_command_for_s3_needs_the_environment_of_the_server() {
+        let s3 = StoreAddress::S3 { bucket: "backups".to_owned(), prefix: String::new() };
+        assert!(environment(&s3).contains("AWS_*"));
+        assert_eq!(environment(&StoreAddress::Directory("/backups".into())), "");
     }
 }

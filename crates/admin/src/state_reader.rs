@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use ostler_diagnosis::Record;
+use ostler_diagnosis::FullRecord;
 use ostler_engine::{CHILDREN_AT_ONCE, Recorder, SharedState};
 use ostler_platform::clock;
 use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
@@ -117,8 +117,8 @@ impl StateReader {
     }
 
     /// Returns the recorder's record of a session. Does not wait: a session ends in the last step of its command.
-    pub(crate) fn session_record(&self, recorder: &Recorder, session: SessionId) -> Option<Record> {
-        recorder.record(session, &self.0.read(), clock::now())
+    pub(crate) fn session_record(&self, recorder: &Recorder, session: SessionId) -> Option<FullRecord> {
+        recorder.full_record(session, &self.0.read(), clock::now())
     }
 }
 

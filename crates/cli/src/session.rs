@@ -11,7 +11,7 @@ mod text;
 use std::fmt::Display;
 use std::process::ExitCode;
 
-use ostler_diagnosis::{Finding, diagnose, findings};
+use ostler_diagnosis::{Finding, diagnose_with, findings};
 use ostler_types::{ErrorCode, SessionId};
 use serde_json::{Value, json};
 
@@ -207,15 +207,18 @@ async fn explain(which: &Explain, source: &mut Source) -> Result<SessionReport> 
     let Some(session) = id.or_else(|| args::session(&matches.first()?.listed.session).ok()) else {
         return Err(SessionError::NoMatch { search: search.to_string(), silent: source.gaps() });
     };
-    let Some(life) = source.life(session).await? else {
+    let Some((life, circumstances)) = source.life(session).await? else {
         return Err(SessionError::NoSuchSession { session, silent: source.gaps() });
     };
     let listed = all.iter().find(|listed| listed.session == life.session);
     findings.retain(|finding| listed.is_some_and(|listed| finding.concerns(listed)));
-    let (diagnosis, page) = (diagnose(&life), Page::of_stdout());
+    let (diagnosis, page) = (diagnose_with(&life, &circumstances), Page::of_stdout());
     let mut text =
         text::matches(&search, &matches, page) + &text::explain(&life, &diagnosis, &findings, page);
     let mut json = json!({ "life": life, "diagnosis": diagnosis, "findings": findings });
+    if !circumstances.is_empty() {
+        json["circumstances"] = json!(circumstances);
+    }
     if id.is_none() {
         json["matches"] = json!(matches);
     }

@@ -7,6 +7,7 @@ mod remarks;
 
 use serde::{Deserialize, Serialize};
 
+use crate::circumstances::Circumstances;
 use crate::format::server_list;
 use crate::record::{Life, State};
 pub(crate) use culprit::Culprit;
@@ -29,10 +30,10 @@ pub enum Cause {
     KilledByOperator,
     /// The client process died and restarted with a new session.
     ReplacedByRestart,
-    /// The connection stayed open, but heartbeats stopped. The [finding](crate::Evidence::finding) may blame a proxy.
+    /// The connection stayed open, but heartbeats stopped. The [`Circumstances`] may blame a proxy.
     ClientSilent,
     /// The connection was closed from the client's side, and the client did not reconnect in time. The
-    /// [finding](crate::Evidence::finding) may blame a proxy.
+    /// [`Circumstances`] may blame a proxy.
     ClientGone,
     /// Reported by release 0.2.0 instead of `ClientGone` once the client had reconnected.
     ClientLate,
@@ -80,9 +81,6 @@ impl Cause {
         match finding {
             "client_silent" | "client_not_reading" => Cause::ClientSilent,
             "client_gone" => Cause::ClientGone,
-            // A proxy is on the client's side of the connection.
-            "proxy_silent" | "client_or_proxy_silent" => Cause::ClientSilent,
-            "proxy_gone" | "client_or_proxy_gone" => Cause::ClientGone,
             "client_misbehaved" => Cause::ClientMisbehaved,
             "server_stalled" => Cause::ServerStalled,
             "server_stopped" => Cause::ServerStopped,
@@ -139,8 +137,13 @@ pub struct Diagnosis {
 
 /// Returns the cause of a session's end, or the state of a live session.
 pub fn diagnose(life: &Life) -> Diagnosis {
+    diagnose_with(life, &Circumstances::default())
+}
+
+/// Like [`diagnose`], with the same cause. The explanation also names a failed proxy or an outage.
+pub fn diagnose_with(life: &Life, circumstances: &Circumstances) -> Diagnosis {
     let (cause, mut explanation) = match (&life.end, life.state) {
-        (None, _) | (_, State::Live) => live_session(life),
+        (None, _) | (_, State::Live) => live_session(life, circumstances),
         (Some(end), State::Ended) => match &*end.cause {
             "closed" => closed(life),
             "killed" => (
@@ -156,7 +159,7 @@ pub fn diagnose(life: &Life) -> Diagnosis {
                  restarted and opened a new session, so the old one was removed before its timeout."
                     .to_owned(),
             ),
-            "expired" => expired(life, end),
+            "expired" => expired(life, end, circumstances),
             _ => (
                 Cause::Unknown,
                 "The servers that responded were lagging when the session ended and did not record the \

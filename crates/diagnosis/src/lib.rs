@@ -20,6 +20,7 @@
 //! ```
 
 mod cause;
+mod circumstances;
 pub mod events;
 mod format;
 pub mod health;
@@ -30,7 +31,8 @@ mod record;
 mod search;
 mod timeline;
 
-pub use cause::{Cause, Diagnosis, diagnose};
+pub use cause::{Cause, Diagnosis, diagnose, diagnose_with};
+pub use circumstances::{Circumstances, FullRecord};
 pub use format::{Several, counted, seconds};
 pub use leaks::{Finding, FindingKind, findings};
 pub use losses::{Loss, MassLoss, mass_losses};

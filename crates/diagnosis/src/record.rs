@@ -184,16 +184,14 @@ pub struct Parent {
 /// The cause of an expiry, as the leader logged it. It is the same on every server, and never changes.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Evidence {
-    /// The name of a [`Cause`](crate::Cause), `client_not_reading`, `proxy_gone`, `proxy_silent`, `client_or_proxy_gone` or
-    /// `client_or_proxy_silent`.
+    /// The name of a [`Cause`](crate::Cause), or `client_not_reading`.
     pub finding: String,
     /// The close reason of the last connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requested_timeout_ms: Option<u32>,
-    /// For `server_stalled`, the duration of the stall. Otherwise that of an outage of the whole ensemble after which the client was
-    /// not heard again. The outage is from the responding server's event history, not from the log.
+    /// For `server_stalled`, the duration of the stall.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stalled_ms: Option<u32>,
 }

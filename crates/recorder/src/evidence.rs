@@ -101,14 +101,12 @@ impl ProxyVerdict {
     /// finding that it does not know.
     const SHIFT: u8 = 6;
 
-    /// Returns the name of a finding in session records.
-    pub(super) fn name(self, finding: Finding) -> &'static str {
-        match (self, finding) {
-            (ProxyVerdict::Failed, Finding::Gone) => "proxy_gone",
-            (ProxyVerdict::Failed, Finding::Silent | Finding::NotReading) => "proxy_silent",
-            (ProxyVerdict::Undecided, Finding::Gone) => "client_or_proxy_gone",
-            (ProxyVerdict::Undecided, Finding::Silent | Finding::NotReading) => "client_or_proxy_silent",
-            _ => finding.name(),
+    /// Returns the name in session records.
+    pub(super) fn name(self) -> Option<&'static str> {
+        match self {
+            ProxyVerdict::NotAtFault => None,
+            ProxyVerdict::Undecided => Some("undecided"),
+            ProxyVerdict::Failed => Some("failed"),
         }
     }
 }

@@ -3,12 +3,15 @@
 //! It differs from the serialization of a merged [`Life`](ostler_diagnosis::Life): it omits the server's id from each
 //! connection and stall, and some empty values.
 
-use ostler_diagnosis::{CameBack, Connection, End, Evidence, LateHeartbeats, Notes, Parent, Record, State};
+use ostler_diagnosis::{
+    CameBack, Circumstances, Connection, End, Evidence, FullRecord, LateHeartbeats, Notes, Parent, State,
+};
 use ostler_types::SessionId;
 use serde::Serialize;
 
 /// Encodes this server's record of `session`.
-pub fn record_json(session: SessionId, record: &Record) -> Vec<u8> {
+pub fn record_json(session: SessionId, full: &FullRecord) -> Vec<u8> {
+    let FullRecord { record, circumstances, .. } = full;
     let document = Document {
         version: record.version,
         session: session.to_string(),
@@ -27,6 +30,7 @@ pub fn record_json(session: SessionId, record: &Record) -> Vec<u8> {
             .map(|stall| StallJson { until_ms: stall.until_ms, for_ms: stall.for_ms })
             .collect(),
         notes: Some(&record.notes).filter(|&notes| *notes != Notes::default()),
+        circumstances,
     };
     serde_json::to_vec_pretty(&document).expect("records always serialize")
 }
@@ -48,6 +52,8 @@ struct Document<'a> {
     stalls: Vec<StallJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
     notes: Option<&'a Notes>,
+    #[serde(skip_serializing_if = "Circumstances::is_empty")]
+    circumstances: &'a Circumstances,
 }
 
 #[derive(Serialize)]

@@ -3,7 +3,10 @@
 
 use std::sync::atomic::Ordering;
 
-use ostler_diagnosis::{self as diagnosis, CameBack, End, LateHeartbeats, Listed, Packet, Parent, Record};
+use ostler_diagnosis::{
+    self as diagnosis, CameBack, Circumstances, End, FullRecord, LateHeartbeats, Listed, Packet, Parent,
+    Record,
+};
 use ostler_tree::{EndCause, Session, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot};
@@ -11,7 +14,7 @@ use serde::Serialize;
 
 use super::connection::{Connection, end_name};
 use super::ended::Ended;
-use super::evidence::{Finding, ProxyVerdict};
+use super::evidence::ProxyVerdict;
 use super::identities::IdentityTable;
 use super::notes::{LargePacket, Notes, Series};
 use super::record_json::record_json;
@@ -82,13 +85,18 @@ fn id_of(state: &State, slot: Slot) -> i64 {
 }
 
 impl Recorder {
-    /// Returns the [record](Self::record) of a session as JSON.
+    /// Returns the [record](Self::full_record) of a session as JSON.
     pub fn describe(&self, session: SessionId, state: &State, now: MonoTime) -> Option<Vec<u8>> {
-        self.record(session, state, now).map(|record| record_json(session, &record))
+        self.full_record(session, state, now).map(|record| record_json(session, &record))
     }
 
-    /// Returns the full record of a session, or `None` if the session is unknown.
+    /// Returns the record of a session, or `None` if the session is unknown.
     pub fn record(&self, session: SessionId, state: &State, now: MonoTime) -> Option<Record> {
+        self.full_record(session, state, now).map(|full| full.record)
+    }
+
+    /// Returns the [record](Self::record) of a session with its circumstances.
+    pub fn full_record(&self, session: SessionId, state: &State, now: MonoTime) -> Option<FullRecord> {
         let records = self.records.lock();
         let row = state.session(session);
         let known = records.ended.get(&session);
@@ -104,14 +112,18 @@ impl Recorder {
             stall.until_ms >= since_ms && stall.until_ms - i64::from(stall.for_ms) <= until_ms
         };
         let server = self.settings.server.get();
-        // The verdict about an ended session is in its evidence.
-        let proxy = |connection: &Connection| match row {
-            Some(row) if row.generation.0 as u32 == connection.generation => {
-                records.proxies.verdict(session, connection)
-            }
-            _ => ProxyVerdict::NotAtFault,
+        let proxy = match row {
+            Some(row) => connections
+                .last()
+                .filter(|last| last.generation == row.generation.0 as u32)
+                .map(|last| records.proxies.verdict(session, last)),
+            None => ended.and_then(|ended| Some(ended.evidence.as_ref()?.proxy)),
         };
-        Some(Record {
+        let mut circumstances = Circumstances::default();
+        circumstances.proxy = proxy.and_then(ProxyVerdict::name).map(str::to_owned);
+        circumstances.outage_ms =
+            ended.filter(|ended| ended.evidence.is_some()).and_then(|ended| records.outage_before(ended));
+        let record = Record {
             version: VERSION,
             state: if row.is_some() { diagnosis::State::Live } else { diagnosis::State::Ended },
             server,
@@ -123,10 +135,10 @@ impl Recorder {
             ),
             timeout_ms: row.map_or_else(|| ended.map_or(0, |ended| ended.timeout_ms), |row| row.timeout_ms),
             attached: row.map_or_else(|| ended.map_or(0, |ended| ended.attached), |row| row.generation.0),
-            end: ended.map(|ended| ended.report(records.outage_before(ended))),
+            end: ended.map(|ended| ended.report()),
             connections: connections
                 .iter()
-                .map(|connection| connection.report(server, &records.names, proxy(connection)))
+                .map(|connection| connection.report(server, &records.names))
                 .collect(),
             stalls: records
                 .stalls
@@ -135,7 +147,8 @@ impl Recorder {
                 .map(|&Stall { until_ms, for_ms }| diagnosis::Stall { server, until_ms, for_ms })
                 .collect(),
             notes: records.notes.get(&session).map(Notes::report).unwrap_or_default(),
-        })
+        };
+        Some(FullRecord::new(record, circumstances))
     }
 
     /// Calls `visit` with up to `limit` live sessions in id order, starting at `first`. Returns the id of the next
@@ -296,7 +309,7 @@ impl Records {
 }
 
 impl Ended {
-    fn report(&self, outage_ms: Option<u32>) -> End {
+    fn report(&self) -> End {
         // The silence matters only for expired sessions.
         let expired = self.cause == Some(EndCause::Expired);
         End {
@@ -321,14 +334,10 @@ impl Ended {
             peer: self.peer().map(|peer| peer.to_string()),
             is_clickhouse: self.is_clickhouse,
             evidence: self.evidence.as_ref().map(|evidence| diagnosis::Evidence {
-                finding: evidence.proxy.name(evidence.finding).to_owned(),
+                finding: evidence.finding.name().to_owned(),
                 end: end_name(evidence.end).map(str::to_owned),
                 requested_timeout_ms: nonzero(evidence.requested_ms),
-                stalled_ms: if evidence.finding == Finding::Stalled {
-                    nonzero(evidence.stalled_ms)
-                } else {
-                    outage_ms
-                },
+                stalled_ms: nonzero(evidence.stalled_ms),
             }),
         }
     }
@@ -383,7 +392,7 @@ pub(crate) fn cause_name(cause: Option<EndCause>) -> &'static str {
 }
 
 impl Connection {
-    fn report(&self, server: i64, names: &IdentityTable, proxy: ProxyVerdict) -> diagnosis::Connection {
+    fn report(&self, server: i64, names: &IdentityTable) -> diagnosis::Connection {
         let end = self.end_name();
         let late = LateHeartbeats {
             times: self.gaps.into(),
@@ -404,7 +413,7 @@ impl Connection {
             end: end.map(str::to_owned),
             silent_ms: end.map(|_| self.silent_ms),
             late_heartbeats: (self.gaps > 0).then_some(late),
-            finding: Some(proxy.name(self.marks.finding()).to_owned()),
+            finding: Some(self.marks.finding().name().to_owned()),
             oversized: self.oversized.into(),
             throttled: self.throttled.into(),
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ostler_client::ServerAddress;
 use ostler_client::connection::{Client, ConnectOptions, Error};
-use ostler_diagnosis::{List, Record, VERSION};
+use ostler_diagnosis::{FullRecord, List, VERSION};
 use ostler_types::ErrorCode;
 use ostler_types::member::ServerSpec;
 use serde::de::DeserializeOwned;
@@ -73,9 +73,9 @@ pub(crate) trait Document: DeserializeOwned + Send + 'static {
     fn add(&mut self, _part: Self) {}
 }
 
-impl Document for Record {
+impl Document for FullRecord {
     fn version(&self) -> u32 {
-        self.version
+        self.record.version
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ostler_diagnosis::{Life, List, Listed, PathMatch, Record, State, merge};
+use ostler_diagnosis::{Circumstances, FullRecord, Life, List, Listed, PathMatch, State, merge};
 use ostler_types::SessionId;
 use ostler_wire::changes::RECENT_DELETION_PREFIX;
 use serde::Deserialize;
@@ -38,6 +38,9 @@ pub(super) struct Source {
 struct Response<T> {
     #[serde(alias = "sessions", alias = "life")]
     content: T,
+    /// Accompanies `life`.
+    #[serde(default)]
+    circumstances: Circumstances,
     no_answer: Vec<NoAnswer>,
 }
 
@@ -53,7 +56,7 @@ impl Source {
     /// Returns all recorded sessions: the live ones, then the ended ones, newest first.
     pub(super) async fn sessions(&mut self) -> Result<Vec<Listed>> {
         let all: Vec<Listed> = match &mut self.way {
-            Way::Local(server) => get(server, &whole_list(None), &mut self.gaps).await?,
+            Way::Local(server) => get(server, &whole_list(None), &mut self.gaps).await?.content,
             Way::Servers(servers) => {
                 let lists = servers.read::<List>(&format!("{}/sessions", super::RECORDS)).await?;
                 lists.into_iter().flat_map(|list| list.sessions).collect()
@@ -76,7 +79,7 @@ impl Source {
         }
         match &self.way {
             Way::Local(server) => {
-                let rows: Vec<Row> = get(server, &whole_list(Some(path)), &mut self.gaps).await?;
+                let rows: Vec<Row> = get(server, &whole_list(Some(path)), &mut self.gaps).await?.content;
                 Ok(rows.into_iter().map(|row| (row.session, row.found)).collect())
             }
             Way::Servers(servers) => {
@@ -120,19 +123,20 @@ impl Source {
         answer.filter(|answer| answer.deletion.as_ref().is_some_and(is_request))
     }
 
-    pub(super) async fn life(&mut self, session: SessionId) -> Result<Option<Life>> {
+    pub(super) async fn life(&mut self, session: SessionId) -> Result<Option<(Life, Circumstances)>> {
         match &mut self.way {
             Way::Local(server) => {
                 match get(server, &http::target(&format!("sessions/{session}"), &[]), &mut self.gaps).await {
                     Err(SessionError::Api(error)) if error.status() == Some(StatusCode::NOT_FOUND) => {
                         Ok(None)
                     }
-                    life => life.map(Some),
+                    response => response.map(|it| Some((it.content, it.circumstances))),
                 }
             }
-            Way::Servers(servers) => {
-                Ok(Life::of(session.to_string(), servers.read::<Record>(&record_path(session)).await?))
-            }
+            Way::Servers(servers) => Ok(Life::with_circumstances(
+                session.to_string(),
+                servers.read::<FullRecord>(&record_path(session)).await?,
+            )),
         }
     }
 
@@ -162,8 +166,8 @@ async fn get<T: DeserializeOwned>(
     server: &LocalServer,
     target: &str,
     gaps: &mut BTreeMap<String, String>,
-) -> Result<T> {
-    let Response { content, no_answer } = server.get(target).await?;
-    gaps.extend(no_answer.iter().map(NoAnswer::gap));
-    Ok(content)
+) -> Result<Response<T>> {
+    let response: Response<T> = server.get(target).await?;
+    gaps.extend(response.no_answer.iter().map(NoAnswer::gap));
+    Ok(response)
 }

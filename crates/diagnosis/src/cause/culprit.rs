@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Cause;
+use crate::circumstances::Circumstances;
 use crate::format::seconds;
 use crate::record::Life;
 
@@ -25,7 +26,7 @@ pub(crate) enum Culprit {
 
 impl Culprit {
     /// Returns the culprit of an expiry.
-    pub(crate) fn of(life: &Life) -> Option<Culprit> {
+    pub(crate) fn of(life: &Life, circumstances: &Circumstances) -> Option<Culprit> {
         let evidence = life.end.as_ref()?.evidence.as_ref()?;
         let is_of_servers = matches!(
             Cause::of_finding(&evidence.finding),
@@ -35,16 +36,18 @@ impl Culprit {
                 | Cause::SlowHandshake
                 | Cause::Unknown
         );
-        let outage = evidence.stalled_ms.filter(|_| is_of_servers).map(|for_ms| Culprit::Outage { for_ms });
-        Culprit::of_finding(&evidence.finding).or(outage)
+        let outage =
+            circumstances.outage_ms.filter(|_| is_of_servers).map(|for_ms| Culprit::Outage { for_ms });
+        Culprit::of_finding(&evidence.finding, circumstances).or(outage)
     }
 
-    pub(super) fn of_finding(finding: &str) -> Option<Culprit> {
-        match finding {
-            "proxy_gone" => Some(Culprit::ProxyGone),
-            "proxy_silent" => Some(Culprit::ProxySilent),
-            "client_or_proxy_gone" => Some(Culprit::ClientOrProxyGone),
-            "client_or_proxy_silent" => Some(Culprit::ClientOrProxySilent),
+    /// Returns the part of a proxy in the failure of a connection.
+    pub(super) fn of_finding(finding: &str, circumstances: &Circumstances) -> Option<Culprit> {
+        match (circumstances.proxy.as_deref()?, Cause::of_finding(finding)) {
+            ("failed", Cause::ClientGone) => Some(Culprit::ProxyGone),
+            ("failed", Cause::ClientSilent) => Some(Culprit::ProxySilent),
+            (_, Cause::ClientGone) => Some(Culprit::ClientOrProxyGone),
+            (_, Cause::ClientSilent) => Some(Culprit::ClientOrProxySilent),
             _ => None,
         }
     }

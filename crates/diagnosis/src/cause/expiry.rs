@@ -1,6 +1,7 @@
 //! The cause of an expiry. It depends only on evidence from before the expiry, so later events cannot change it.
 
 use super::{Cause, Culprit, client_error};
+use crate::circumstances::Circumstances;
 use crate::format::seconds;
 use crate::record::{Connection, End, Life, Stall};
 
@@ -15,7 +16,7 @@ struct Verdict<'a> {
     stalled_ms: i64,
 }
 
-pub(super) fn expired(life: &Life, end: &End) -> (Cause, String) {
+pub(super) fn expired(life: &Life, end: &End, circumstances: &Circumstances) -> (Cause, String) {
     let verdict = match &end.evidence {
         Some(evidence) => Verdict {
             cause: Cause::of_finding(&evidence.finding),
@@ -24,7 +25,7 @@ pub(super) fn expired(life: &Life, end: &End) -> (Cause, String) {
         },
         None => infer(life, end),
     };
-    (verdict.cause, explain(life, end, &verdict))
+    (verdict.cause, explain(life, end, &verdict, circumstances))
 }
 
 /// Infers the cause of an expiry that the log does not explain. Only the records of the session's server count.
@@ -54,7 +55,7 @@ fn infer<'a>(life: &'a Life, end: &End) -> Verdict<'a> {
     Verdict { cause, end: last_end, stalled_ms }
 }
 
-fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
+fn explain(life: &Life, end: &End, verdict: &Verdict<'_>, circumstances: &Circumstances) -> String {
     let (server, timeout) = (life.owner, seconds(life.timeout_ms.into()));
     let silent = seconds(end.silent_ms.unwrap_or(i64::from(life.timeout_ms)));
     let peer = end.peer.as_ref().or(life.last_connection().map(|Connection { peer, .. }| peer));
@@ -64,9 +65,8 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>) -> String {
     let back = end.came_back.as_ref().map_or_else(String::new, |back| {
         format!(" The client reconnected {} after the session expired.", seconds(back.first_ms - end.at_ms))
     });
-    let culprit = Culprit::of(life);
-    let outage_ms =
-        end.evidence.as_ref().and_then(|it| it.stalled_ms).filter(|_| verdict.cause != Cause::ServerStalled);
+    let culprit = Culprit::of(life, circumstances);
+    let outage_ms = circumstances.outage_ms.filter(|_| verdict.cause != Cause::ServerStalled);
     let advice = match outage_ms {
         Some(for_ms) if for_ms >= life.timeout_ms => {
             "Many clients give up a session once they have been disconnected for its timeout, or retry less and less often. The \

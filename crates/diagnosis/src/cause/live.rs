@@ -2,6 +2,7 @@
 
 use super::remarks::{MOVES, contest, rejected_reply};
 use super::{Cause, Culprit, client_error};
+use crate::circumstances::Circumstances;
 use crate::format::seconds;
 use crate::record::{Connection, Life, Series};
 
@@ -10,7 +11,7 @@ const CURRENT_MS: i64 = 30_000;
 /// Number of disconnects after a large reply that cannot be a coincidence.
 const REJECTIONS: u32 = 2;
 
-pub(super) fn live_session(life: &Life) -> (Cause, String) {
+pub(super) fn live_session(life: &Life, circumstances: &Circumstances) -> (Cause, String) {
     let is_current =
         |series: &Series, least| series.times >= least && life.now_ms - series.until_ms <= CURRENT_MS;
     if let (Some(series), Some(reply)) = (life.notes.rejections, &life.notes.rejected_reply)
@@ -30,7 +31,8 @@ pub(super) fn live_session(life: &Life) -> (Cause, String) {
     }
     let timeout = seconds(life.timeout_ms.into());
     if let Some(last) = life.last_connection()
-        && let Some(culprit) = last.finding.as_deref().and_then(Culprit::of_finding)
+        && let Some(culprit) =
+            last.finding.as_deref().and_then(|finding| Culprit::of_finding(finding, circumstances))
         && let Some(failure) = culprit.of_proxy(Some(&last.peer), last.server)
     {
         let cause = if last.closed_ms.is_some() { Cause::Disconnected } else { Cause::Silent };

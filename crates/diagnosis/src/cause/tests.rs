@@ -1,6 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::circumstances::FullRecord;
 use crate::record::Record;
 
 /// Returns one server's record of a session with a timeout of 9 s, last contact at 20 s and expiry at 30 s.
@@ -289,33 +290,46 @@ fn the_latest_waiting_of_a_session_is_explained() {
 }
 
 /// Diagnoses an expiry with this evidence. The last connection is from 10.0.0.7:4711.
-fn with_evidence(evidence: Value, is_proxied: bool) -> Diagnosis {
+fn with_evidence(evidence: Value, circumstances: Value, is_proxied: bool) -> Diagnosis {
     let mut changes = connection(Some(("peer_closed", 20_010)));
     changes["connections"][0]["is_proxied"] = is_proxied.into();
     merge(&mut changes, json!({ "end": { "evidence": evidence } }));
-    diagnose(&Life::of("0x1".to_owned(), vec![record(1, changes)]).unwrap())
+    with_circumstances(changes, circumstances)
+}
+
+/// A second server lags, and blames a proxy for an earlier connection.
+fn with_circumstances(changes: Value, circumstances: Value) -> Diagnosis {
+    let full =
+        |record, circumstances| FullRecord::new(record, serde_json::from_value(circumstances).unwrap());
+    let lagging = full(
+        record(2, json!({ "state": "live", "attached": 0, "end": null, "up_since_ms": 50_000 })),
+        json!({ "proxy": "failed" }),
+    );
+    let records = vec![lagging, full(record(1, changes), circumstances)];
+    let (life, circumstances) = Life::with_circumstances("0x1".to_owned(), records).unwrap();
+    diagnose_with(&life, &circumstances)
 }
 
 #[test]
 fn a_proxy_is_named_if_it_has_failed_or_may_have() {
-    for (finding, expected, start, blames_client) in [
-        ("proxy_gone", Cause::ClientGone, "The proxy at 10.0.0.7 exited", false),
-        ("proxy_silent", Cause::ClientSilent, "The proxy at 10.0.0.7 stopped responding", false),
-        ("client_or_proxy_gone", Cause::ClientGone, "The connection of the proxy at 10.0.0.7 to", false),
-        (
-            "client_or_proxy_silent",
-            Cause::ClientSilent,
-            "Heartbeats stopped on the connection of the proxy",
-            false,
-        ),
-        ("client_gone", Cause::ClientGone, "The client behind the proxy at 10.0.0.7:4711 disconnected", true),
-        ("client_silent", Cause::ClientSilent, "The client behind the proxy at 10.0.0.7:4711 stopped", true),
+    for (finding, proxy, start) in [
+        ("client_gone", Some("failed"), "The proxy at 10.0.0.7 exited"),
+        ("client_silent", Some("failed"), "The proxy at 10.0.0.7 stopped responding"),
+        ("client_not_reading", Some("failed"), "The proxy at 10.0.0.7 stopped responding"),
+        ("client_gone", Some("undecided"), "The connection of the proxy at 10.0.0.7 to"),
+        ("client_silent", Some("undecided"), "Heartbeats stopped on the connection of the proxy"),
+        ("client_gone", None, "The client behind the proxy at 10.0.0.7:4711 disconnected"),
+        ("client_silent", None, "The client behind the proxy at 10.0.0.7:4711 stopped"),
     ] {
-        let Diagnosis { cause, explanation } = with_evidence(json!({ "finding": finding }), true);
+        let Diagnosis { cause, explanation } =
+            with_evidence(json!({ "finding": finding }), json!({ "proxy": proxy }), true);
         let has = |text| explanation.contains(text);
-        assert!(cause == expected && explanation.starts_with(start), "{cause:?}: {explanation}");
-        assert_eq!(has("crashed") || has("increase the session timeout"), blames_client, "{explanation}");
-        assert_eq!(has("do not show which"), finding.contains("_or_"), "{explanation}");
+        assert!(
+            cause == Cause::of_finding(finding) && explanation.starts_with(start),
+            "{cause:?}: {explanation}"
+        );
+        assert_eq!(has("crashed") || has("increase the session timeout"), proxy.is_none(), "{explanation}");
+        assert_eq!(has("do not show which"), proxy == Some("undecided"), "{explanation}");
     }
 }
 
@@ -328,26 +342,25 @@ fn an_outage_replaces_the_advice_about_the_connection_string() {
         ("client_gone", "The servers were also down or had no quorum for 23 s"),
     ] {
         let Diagnosis { cause, explanation } =
-            with_evidence(json!({ "finding": finding, "stalled_ms": 23_000 }), false);
+            with_evidence(json!({ "finding": finding }), json!({ "outage_ms": 23_000 }), false);
         assert_eq!(cause, Cause::of_finding(finding));
         assert!(explanation.contains(part) && !explanation.contains("connection string"), "{explanation}");
     }
-    let stall = with_evidence(json!({ "finding": "server_stalled", "stalled_ms": 23_000 }), false);
+    let stall = with_evidence(json!({ "finding": "server_stalled", "stalled_ms": 23_000 }), json!({}), false);
     assert!(!stall.explanation.contains("quorum"), "{}", stall.explanation);
 }
 
 #[test]
 fn a_live_session_without_a_connection_points_to_its_proxy_or_to_a_restart() {
-    for (finding, up_since_ms, part) in [
-        ("proxy_gone", 0, "The proxy at 10.0.0.7 exited"),
-        ("client_gone", 0, "its connection string lists all servers"),
-        ("server_stopped", 50_000, "All responding servers have restarted since"),
+    for (finding, proxy, up_since_ms, part) in [
+        ("client_gone", Some("failed"), 0, "The proxy at 10.0.0.7 exited"),
+        ("client_gone", None, 0, "its connection string lists all servers"),
+        ("server_stopped", None, 50_000, "All responding servers have restarted since"),
     ] {
         let mut changes = connection(Some(("peer_closed", 20_010)));
         changes["connections"][0]["finding"] = finding.into();
         merge(&mut changes, json!({ "state": "live", "up_since_ms": up_since_ms }));
-        let Diagnosis { cause, explanation } =
-            diagnose(&Life::of("0x1".to_owned(), vec![record(1, changes)]).unwrap());
+        let Diagnosis { cause, explanation } = with_circumstances(changes, json!({ "proxy": proxy }));
         assert!(cause == Cause::Disconnected && explanation.contains(part), "{explanation}");
     }
 }

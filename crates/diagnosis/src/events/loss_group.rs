@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::journal::Journal;
 use super::recovery::{Progress, Recovery, RecoveryState};
 use crate::cause::{Cause, Culprit, diagnose};
+use crate::circumstances::Circumstances;
 use crate::losses::{
     EXAMPLES, MAX_DURATION_MS, MAX_GAP_MS, MIN_SESSIONS, MassLoss, NETWORK_SIZES, network_name,
     network_prefix,
@@ -44,6 +45,11 @@ pub struct LostSession {
 impl LostSession {
     /// Returns `None` unless the records show a loss. A session whose end was skipped by a snapshot may have been closed.
     pub fn of(life: &Life) -> Option<LostSession> {
+        LostSession::with_circumstances(life, &Circumstances::default())
+    }
+
+    /// Like [`of`](Self::of). The event also names a failed proxy or an outage.
+    pub fn with_circumstances(life: &Life, circumstances: &Circumstances) -> Option<LostSession> {
         let end = life.end.as_ref().filter(|end| end.cause != "closed")?;
         let zxid = u64::from_str_radix(end.zxid.as_ref()?.trim_start_matches("0x"), 16).ok()?;
         let peer = end.peer.as_ref().or(life.connections.last().map(|last| &last.peer));
@@ -54,7 +60,7 @@ impl LostSession {
             at_ms: end.at_ms,
             last_heard_ms: end.last_heard_ms.unwrap_or(end.at_ms),
             cause: diagnose(life).cause,
-            culprit: Culprit::of(life),
+            culprit: Culprit::of(life, circumstances),
             server: life.owner,
             address: peer.map(|peer| peer.ip().to_canonical()),
             timeout_ms: life.timeout_ms,

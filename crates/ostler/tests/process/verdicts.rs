@@ -50,6 +50,10 @@ fn a_proxy_that_is_killed_or_frozen_is_named() {
         for (_, session) in &clients {
             let explanation = explain(session, servers[0]);
             assert!(explanation.contains(&format!("The proxy at 127.0.0.1 {what}")), "{explanation}");
+            assert!(
+                explanation.contains(r#""proxy":"failed""#) && !explanation.contains(r#""finding":"proxy"#),
+                "{explanation}"
+            );
         }
         wait_for_event(
             &http,

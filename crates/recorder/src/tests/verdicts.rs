@@ -94,7 +94,19 @@ fn an_outage_belongs_to_an_expiry_unless_the_client_was_heard_after_it() {
         let (cause, last_heard_ms) = (Some(EndCause::Expired), T0 + heard_ms);
         let end = Ended { cause, last_heard_ms, ..Ended::unknown(last_heard_ms + 9_000) };
         recorder.ended(SessionId(session), end.with_details(Some(evidence), Vec::new()));
-        let record = recorder.record(SessionId(session), &State::new(), MonoTime(1_000)).unwrap();
-        assert_eq!(record.end.unwrap().evidence.unwrap().stalled_ms, expected, "{session}");
+        let record = described(&recorder, session).unwrap();
+        assert_eq!(record["circumstances"]["outage_ms"].as_u64(), expected, "{session}");
+        assert!(record["end"]["evidence"]["stalled_ms"].is_null());
     }
+}
+
+#[test]
+fn a_verdict_leaves_the_finding_as_earlier_releases_know_it() {
+    let recorder = recorder(10);
+    let evidence = Evidence { finding: Finding::Gone, proxy: ProxyVerdict::Failed, ..Evidence::default() };
+    let end = Ended { cause: Some(EndCause::Expired), ..Ended::unknown(T0) };
+    recorder.ended(SESSION, end.with_details(Some(evidence), Vec::new()));
+    let record = described(&recorder, 1).unwrap();
+    assert_eq!(record["end"]["evidence"]["finding"], "client_gone");
+    assert_eq!(record["circumstances"]["proxy"], "failed");
 }

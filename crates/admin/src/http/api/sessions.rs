@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 
 use hyper::StatusCode;
 use ostler_diagnosis::{
-    Cause, ClientAddress, Diagnosis, Event, Finding, Life, Listed, PathMatch, Record, State, diagnose,
-    findings, merge, timeline,
+    Cause, Circumstances, ClientAddress, Diagnosis, Event, Finding, FullRecord, Life, Listed, PathMatch,
+    Record, State, diagnose, diagnose_with, findings, merge, timeline,
 };
 use ostler_engine::{parse_session, record_json};
 use ostler_platform::clock;
@@ -292,6 +292,8 @@ pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
 #[derive(Serialize)]
 struct SessionDetail {
     life: Life,
+    #[serde(skip_serializing_if = "Circumstances::is_empty")]
+    circumstances: Circumstances,
     diagnosis: Diagnosis,
     events: Vec<Event>,
     /// Number of ephemerals of a live session. For an ended session the count is in `life`.
@@ -315,12 +317,17 @@ pub(super) fn parse(id: &str) -> Result<SessionId> {
 
 /// Returns this server's record of a session.
 pub(super) fn record(session: SessionId, context: &Context) -> Option<Record> {
+    full_record(session, context).map(|full| full.record)
+}
+
+pub(super) fn full_record(session: SessionId, context: &Context) -> Option<FullRecord> {
     context.server.state.session_record(&context.server.recorder, session)
 }
 
 /// Returns this server's record of a session as JSON, in reply to a peer's query.
 pub(super) fn record_of(id: &str, context: &Context) -> Vec<u8> {
-    let json = parse_session(id).and_then(|session| Some(record_json(session, &record(session, context)?)));
+    let json =
+        parse_session(id).and_then(|session| Some(record_json(session, &full_record(session, context)?)));
     json.unwrap_or_else(|| b"null".to_vec())
 }
 
@@ -328,9 +335,10 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
     call.query().finish()?;
     let session = parse(id)?;
     let Replies { answers, no_answer } =
-        query_all(context, &PeerQuery::Session(session.to_string()), record(session, context));
-    let records: Vec<Record> = answers.into_iter().flatten().collect();
-    let life = Life::of(session.to_string(), records).ok_or_else(|| no_session(session))?;
+        query_all(context, &PeerQuery::Session(session.to_string()), full_record(session, context));
+    let records: Vec<FullRecord> = answers.into_iter().flatten().collect();
+    let (life, circumstances) =
+        Life::with_circumstances(session.to_string(), records).ok_or_else(|| no_session(session))?;
     let (ephemerals, ephemeral_paths) = match life.state {
         State::Live => {
             let mut paths = context.server.state.read().ephemerals_of(session);
@@ -340,7 +348,7 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
         }
         State::Ended => (None, Vec::new()),
     };
-    let diagnosis = diagnose(&life);
+    let diagnosis = diagnose_with(&life, &circumstances);
     let may_end = caller.is_super() && life.state == State::Live;
     let events = timeline(&life);
     let all = context.api.sessions.get(|| EnsembleSessions::gather(context));
@@ -350,6 +358,7 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
     let findings = findings.cloned().collect();
     ApiResponse::json(&SessionDetail {
         life,
+        circumstances,
         diagnosis,
         events,
         ephemerals,

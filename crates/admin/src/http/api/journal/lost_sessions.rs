@@ -67,7 +67,9 @@ pub(super) fn record(context: &Context) -> bool {
     let [_, ended] = recorder.ended_ids();
     let through = shared.journal.lock().lost_through();
     let loss = |&session: &SessionId| {
-        LostSession::of(&Life::of(session.to_string(), vec![sessions::record(session, context)?])?)
+        let records = vec![sessions::full_record(session, context)?];
+        let (life, circumstances) = Life::with_circumstances(session.to_string(), records)?;
+        LostSession::with_circumstances(&life, &circumstances)
     };
     let unexamined = ended.iter().rev().take_while(|&&session| Some(session) != recorded.newest);
     let mut losses: Vec<LostSession> =

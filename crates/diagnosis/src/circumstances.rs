@@ -1,0 +1,62 @@
+//! What the servers know about a session's failure beyond its [`Record`] and [`Life`], which cannot get new fields.
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::{Life, Record};
+
+/// The part of a proxy or an outage in the failure of a session's last connection. Releases before 0.4.0 report none.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Circumstances {
+    /// `failed` if `ostler proxy` has failed and not its client, or `undecided` if either may have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
+    /// The duration of an outage of the whole ensemble before an expiry, after which the client was not heard again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outage_ms: Option<u32>,
+}
+
+/// A server's whole response about a session.
+#[derive(Clone, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct FullRecord {
+    #[serde(flatten)]
+    pub record: Record,
+    #[serde(default)]
+    pub circumstances: Circumstances,
+}
+
+impl Circumstances {
+    pub fn is_empty(&self) -> bool {
+        *self == Circumstances::default()
+    }
+}
+
+impl FullRecord {
+    pub fn new(record: Record, circumstances: Circumstances) -> FullRecord {
+        FullRecord { record, circumstances }
+    }
+}
+
+impl Life {
+    /// Like [`Life::of`], and also merges the circumstances.
+    pub fn with_circumstances(session: String, records: Vec<FullRecord>) -> Option<(Life, Circumstances)> {
+        let (records, reported): (Vec<_>, Vec<_>) = records
+            .into_iter()
+            .map(|FullRecord { record, circumstances }| {
+                let progress = (record.state, record.attached);
+                (record, (progress, circumstances))
+            })
+            .unzip();
+        let (life, mut merged) = (Life::of(session, records)?, Circumstances::default());
+        // A lagging server may describe an earlier connection.
+        for (_, theirs) in
+            reported.into_iter().filter(|(progress, _)| *progress == (life.state, life.attached))
+        {
+            merged.proxy = merged.proxy.or(theirs.proxy);
+            merged.outage_ms = merged.outage_ms.max(theirs.outage_ms);
+        }
+        Some((life, merged))
+    }
+}

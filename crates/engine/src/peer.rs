@@ -20,6 +20,8 @@ pub const FRAGMENTS_VERSION: u16 = 8;
 pub(crate) const RECEIPTS_VERSION: u16 = 8;
 /// First version with [`Silences`] and [`DetachedSession`], and with reports that are acknowledged without a confirmation round.
 pub(crate) const SILENCES_VERSION: u16 = 8;
+/// First version in which evidence has a verdict about a proxy.
+pub(crate) const VERDICTS_VERSION: u16 = 8;
 /// First version with service reports.
 pub(crate) const SERVICE_VERSION: u16 = 8;
 /// First version with edited `server.N` lines and their feature level, and with prospective members.

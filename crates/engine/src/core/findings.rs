@@ -12,7 +12,7 @@ use ostler_types::{Generation, SessionId, Slot};
 
 use super::{Core, CoreEffect};
 use crate::evidence::{Findings, SessionEvidence};
-use crate::peer::{EVIDENCE_VERSION, PeerFrame};
+use crate::peer::{EVIDENCE_VERSION, PeerFrame, VERDICTS_VERSION};
 use crate::{Evidence, Finding};
 
 /// Minimum interval between two frames.
@@ -81,6 +81,7 @@ impl Core {
         }
         let shared = self.replica.state().clone();
         let state = shared.read();
+        self.findings.all.are_verdicts_logged = self.all_read_verdicts(&state);
         if must_inherit {
             // This process has not attached a session yet, so these were attached by an earlier one.
             self.findings.has_inherited = true;
@@ -106,6 +107,15 @@ impl Core {
         }
     }
 
+    /// A member that has not been linked since this server started may run an earlier release.
+    fn all_read_verdicts(&self, state: &State) -> bool {
+        let membership = state.membership();
+        membership.members.keys().filter(|&&slot| slot != self.replica.slot()).all(|&slot| {
+            let links = self.links.values().filter(|link| membership.slot_of(link.server) == Some(slot));
+            links.max_by_key(|link| link.up).is_some_and(|link| link.version >= VERDICTS_VERSION)
+        })
+    }
+
     /// Repeats the findings of servers that have failed since, for a leader that has restarted too.
     fn relay_findings(&mut self, state: &State) {
         let linked = self
@@ -123,11 +133,16 @@ impl Core {
     }
 
     fn send_findings(&mut self, all: Vec<SessionEvidence>) {
-        if !all.is_empty() {
-            let frame = PeerFrame::Findings(all).encode();
-            let links = self.links.iter().filter(|(_, link)| link.up && link.version >= EVIDENCE_VERSION);
-            let send = |(&node, _)| CoreEffect::Send { node, frame: frame.clone(), must_deliver: false };
-            self.effects.extend(links.map(send));
+        if all.is_empty() {
+            return;
+        }
+        let plain =
+            all.iter().map(|&found| SessionEvidence { evidence: found.evidence.without_verdict(), ..found });
+        let [plain, full] = [plain.collect(), all].map(|all| PeerFrame::Findings(all).encode());
+        for (&node, link) in self.links.iter().filter(|(_, link)| link.up && link.version >= EVIDENCE_VERSION)
+        {
+            let frame = if link.version >= VERDICTS_VERSION { &full } else { &plain };
+            self.effects.push(CoreEffect::Send { node, frame: frame.clone(), must_deliver: false });
         }
     }
 

@@ -35,6 +35,7 @@ pub(super) enum Action {
     /// The server remains the leader whatever the priorities, unless it fails or becomes a bad leader.
     Move {
         /// Server id of the new leader [default: the best other server]
+        #[arg(allow_negative_numbers = true)]
         id: Option<i64>,
     },
 }
@@ -50,6 +51,7 @@ pub(super) enum Action {
 #[derive(Args, Clone, Debug)]
 pub struct DrainArgs {
     /// Server id
+    #[arg(allow_negative_numbers = true)]
     pub(super) id: i64,
     #[command(flatten)]
     pub(super) common: CommonArgs,
@@ -63,6 +65,7 @@ pub struct DrainArgs {
 #[derive(Args, Clone, Debug)]
 pub struct UndrainArgs {
     /// Server id
+    #[arg(allow_negative_numbers = true)]
     pub(super) id: i64,
     #[command(flatten)]
     pub(super) common: CommonArgs,

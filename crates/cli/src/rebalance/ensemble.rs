@@ -151,7 +151,7 @@ impl Ensemble {
         }
         for report in reports.values() {
             let problem = if !report.is_healthy {
-                "it has no quorum, or is short of disk space or memory"
+                "it has no quorum, is drained, or is short of disk space or memory"
             } else if report.members.len() != members.len() {
                 "its list of members differs from that of the other servers"
             } else {

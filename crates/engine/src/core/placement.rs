@@ -7,7 +7,7 @@ use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use super::{Core, CoreEffect, CoreNotice};
 use crate::placement::{Move, MoveRefusal, Succession, TransferReason};
-use crate::service::{MemberService, ServiceView};
+use crate::service::{MemberService, Presence, ServiceView};
 
 /// Number of measurement intervals for which a handicap must last. It exceeds the time for which one pause affects the means.
 const HANDICAP_INTERVALS: u32 = 15;
@@ -64,7 +64,13 @@ impl Placement {
 impl Core {
     /// Starts a transfer of leadership to `server`, or to the best other voter. Priorities do not reverse it.
     pub fn move_leader(&mut self, server: Option<ServerId>, now: MonoTime) -> Result<Move, MoveRefusal> {
-        let view = self.service_view(now);
+        let mut view = self.service_view(now);
+        for member in view.members.iter_mut().filter(|it| it.presence == Presence::Reporting) {
+            // Its last report is current for longer than it takes to notice a silence.
+            if self.links.get(&member.node).is_some_and(|link| now.since(link.heard) >= RESPONSIVE_MS) {
+                member.presence = Presence::Unreachable;
+            }
+        }
         let succession = self.succession(&view).ok_or(MoveRefusal::NotLeader)?;
         if !self.replicator.may_propose() {
             return Err(MoveRefusal::InProgress);

@@ -15,7 +15,13 @@ const SHORT = 6_000;
 /** Timeout of the sessions that should outlive the tests, in ms. */
 const LONG = 600_000;
 /** Settings that keep occasional one-second stalls of the machine from causing an election or a warning. */
-const TOLERANT_SETTINGS = ["ostler.electionTicks=20", "fsync.warningthresholdms=600000", `maxSessionTimeout=${LONG}`];
+const TOLERANT_SETTINGS = [
+  "ostler.electionTicks=20",
+  "ostler.avoidBadLeader=false",
+  "ostler.slowRequestTime=1m",
+  "fsync.warningthresholdms=600000",
+  `maxSessionTimeout=${LONG}`,
+];
 
 /** @type {Browser | undefined} */
 let browser;

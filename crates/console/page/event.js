@@ -14,7 +14,7 @@ import { to, toEventsAround, toLostSessions, toServer, toSession } from "./route
 export const KINDS = {
   sessions_lost: "Sessions lost",
   quorum_lost: "Quorum lost",
-  server_down: "Server down",
+  server_down: "Server unavailable",
   server_started: "Server started",
   leader_elected: "Leader elected",
   leader_transferred: "Leader transferred",

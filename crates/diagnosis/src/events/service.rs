@@ -57,7 +57,7 @@ struct Episode<'j> {
     servers: Vec<i64>,
 }
 
-fn slowdowns<'j>(journal: &'j Journal) -> impl Iterator<Item = (&'j Observation, &'j Slowdown)> {
+fn slowdowns(journal: &Journal) -> impl Iterator<Item = (&Observation, &Slowdown)> {
     journal.observations().filter_map(|seen| match &seen.fact {
         Fact::Slowdown(slowdown) => Some((seen, slowdown)),
         _ => None,

@@ -49,10 +49,14 @@ struct Member {
 /// Runs the command; see [`LeaderArgs`].
 pub fn run(LeaderArgs { action, common }: &LeaderArgs) -> ExitCode {
     perform(common, async |endpoint| {
-        let Some(Action::Move { id }) = action else {
-            let response = show(endpoint).await?;
-            let table = table(&serde_json::from_value(response.clone())?);
-            return Ok((response, table.lines(Page::of_stdout()).join("\n")));
+        let id = match action {
+            Some(Action::Move { id }) => Some(id),
+            Some(Action::Yield) => None,
+            None => {
+                let response = show(endpoint).await?;
+                let table = table(&serde_json::from_value(response.clone())?);
+                return Ok((response, table.lines(Page::of_stdout()).join("\n")));
+            }
         };
         let response =
             endpoint.change(Method::POST, &http::target("leader", &[]), &json!({ "server": id })).await?;
@@ -71,7 +75,7 @@ pub fn drain(&DrainArgs { id, ref common }: &DrainArgs) -> ExitCode {
         while show(endpoint).await?["leader"] == id {
             if Instant::now() >= deadline {
                 let warning = format!(
-                    "server {id} is still the leader; `ostler leader move` shows why no other can lead"
+                    "server {id} is still the leader; `ostler leader yield` shows why no other can lead"
                 );
                 response["warnings"].as_array_mut().ok_or("invalid response")?.push(warning.into());
                 break;

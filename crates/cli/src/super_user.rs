@@ -17,7 +17,7 @@ use crate::random_text::random_text;
 /// The setting that names the super user.
 pub(crate) const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 
-/// Create super user credentials and print the matching zoo.cfg line
+/// Create super user credentials and their zoo.cfg line
 ///
 /// If FILE exists, its credentials are used. Otherwise it is created, readable only by its owner, with the user `super`
 /// and a random password. Pass the file to other commands with --auth-file.

@@ -84,7 +84,7 @@ pub(crate) enum Command {
     /// all four-letter words. With a ZooKeeper configuration file (zoo.cfg), ZooKeeper's defaults apply. Settings whose
     /// guarantees Ostler cannot provide are rejected, never ignored.
     Serve(Serve),
-    /// Verify and summarize the data of a stopped server (read-only).
+    /// Verify the data of a stopped server (read-only).
     Check(Check),
     /// Benchmark any ZooKeeper-compatible server.
     Bench(Box<ostler_bench::BenchArgs>),
@@ -103,7 +103,7 @@ pub(crate) enum Command {
     /// run the other commands on any one host. They can be interrupted and repeated. See docs/manual/live-migration.md.
     #[command(subcommand)]
     Move(ostler_move::MoveCommand),
-    /// Import the data of a stopped ZooKeeper or ClickHouse Keeper server.
+    /// Import the data of a stopped ZooKeeper or ClickHouse Keeper.
     ///
     /// Supports Apache ZooKeeper 3.4 to 3.9. Reads the newest complete snapshot and the log after it, as the old server
     /// does at startup, without modifying them. Znodes, stats, ACLs, quotas, sessions, ephemeral znodes and the zxid

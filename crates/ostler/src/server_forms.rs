@@ -112,6 +112,7 @@ mod tests {
         let word = |arg: &clap::Arg| {
             let value = match arg.get_id().as_str() {
                 "session" => "0x1",
+                "id" => "1",
                 "add" => "1=a:1:2;3",
                 _ => "/a",
             };

@@ -8,7 +8,7 @@ const EXAMPLES: &str = "\
 Examples:
   sudo ostler leader                   on a server's machine
   sudo ostler leader move 2            make server 2 the leader
-  sudo ostler leader move              choose the best other server
+  sudo ostler leader yield             choose the best other server
   ostler leader move 2 --server zk1:8080 --auth-file admin.txt";
 
 /// Show or move the leader
@@ -34,10 +34,12 @@ pub(super) enum Action {
     ///
     /// The server remains the leader whatever the priorities, unless it fails or becomes a bad leader.
     Move {
-        /// Server id of the new leader [default: the best other server]
+        /// Server id of the new leader
         #[arg(allow_negative_numbers = true)]
-        id: Option<i64>,
+        id: i64,
     },
+    /// Transfer leadership to the best other server
+    Yield,
 }
 
 /// Move a server's clients and leadership to other servers

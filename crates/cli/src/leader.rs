@@ -52,7 +52,7 @@ pub fn run(LeaderArgs { action, common }: &LeaderArgs) -> ExitCode {
         let id = match action {
             Some(Action::Move { id }) => Some(id),
             Some(Action::Yield) => None,
-            None => {
+            Some(Action::Show) | None => {
                 let response = show(endpoint).await?;
                 let table = table(&serde_json::from_value(response.clone())?);
                 return Ok((response, table.lines(Page::of_stdout()).join("\n")));

@@ -30,6 +30,8 @@ pub struct LeaderArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum Action {
+    /// Show the servers. This is the default
+    Show,
     /// Transfer leadership. Clients stay connected
     ///
     /// The server remains the leader whatever the priorities, unless it fails or becomes a bad leader.

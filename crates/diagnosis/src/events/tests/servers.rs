@@ -423,7 +423,7 @@ fn a_slowdown_of_all_servers_is_one_event_that_lasts_as_long_as_it_does() {
     let disks = |disks: &[i64], state: &str, duration_ms| Slowdown {
         delays_requests: true,
         duration_ms,
-        cause: format!("disks are {state}"),
+        cause: format!("{} disks are {state}", disks.len()),
         disks: disks.to_vec(),
         ..Slowdown::default()
     };
@@ -439,7 +439,10 @@ fn a_slowdown_of_all_servers_is_one_event_that_lasts_as_long_as_it_does() {
     let ongoing = |world: &World, kind| Vec::from_iter(world.events(2, kind).iter().map(|it| it.is_ongoing));
     assert_eq!([Kind::SlowService, Kind::SlowFsync].map(|kind| ongoing(&world, kind)), [[true], [true]]);
     let summary = &world.summaries(2, Kind::SlowService)[0];
-    assert!(summary.starts_with("Servers 1, 2, 3: requests are slow: disks are not responding"), "{summary}");
+    assert!(
+        summary.starts_with("Servers 1, 2, 3: requests are slow: 3 disks are not responding"),
+        "{summary}"
+    );
 
     world.slowdowns.clear();
     world.run(4);

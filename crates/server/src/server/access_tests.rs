@@ -13,8 +13,8 @@ use tempfile::TempDir;
 use crate::Server;
 
 /// The routes that need no identity. Adding a route here exposes it to every client that can reach the port.
-const PUBLIC: &str = "/ /api/v1/events /api/v1/history /api/v1/load /api/v1/login /api/v1/logout /api/v1/members /api/v1/overview \
-    /api/v1/whoami /commands /commands/ /commands/get_trace_mask /commands/gtmk /commands/is_read_only /commands/isro /commands/last_snapshot /commands/lead \
+const PUBLIC: &str = "/ /api/v1/events /api/v1/history /api/v1/leader /api/v1/load /api/v1/login /api/v1/logout /api/v1/members \
+    /api/v1/overview /api/v1/whoami /commands /commands/ /commands/get_trace_mask /commands/gtmk /commands/is_read_only /commands/isro /commands/last_snapshot /commands/lead \
     /commands/leader /commands/lsnp /commands/mntr /commands/monitor /commands/observers /commands/obsr /commands/ruok \
     /commands/server_stats /commands/srvr /commands/voting_view /commands/watch_summary /commands/wchs /commands/zabstate /console \
     /health /livez /metrics /ready /readyz /api/v1/servers/ /console/";

@@ -453,7 +453,7 @@ test("an unreachable server is reported, and its last data stays until it recove
   await stop();
   const alert = page.getByRole("alert").filter({ hasText: "Server 1, which serves this page, is not responding." });
   await alert.waitFor();
-  await page.getByRole("heading", { level: 1, name: /^Last known state, at .*: Server 3 is down/ }).waitFor();
+  await page.getByRole("heading", { level: 1, name: /^Last known state, at .*: Server 3 is unreachable/ }).waitFor();
   assert.equal(await alert.getByRole("link", { name: "10.0.0.2" }).count(), 1, "the other servers are linked");
   mock = await startMock("calm", port);
   await page.getByRole("heading", { level: 1, name: /^Healthy: 3 of 3 servers are up/ }).waitFor();

@@ -7,6 +7,7 @@ use ostler_diagnosis::health::DRAINED;
 use ostler_engine::{Presence, ServiceView};
 use ostler_platform::clock;
 use ostler_runtime::stats::{Metric, Mode, Number, Value};
+use ostler_types::time::Millis;
 
 use super::Metrics;
 use super::slowdown::{Assessment, Stage, zone_warning};
@@ -75,40 +76,41 @@ impl Metrics {
         let view = self.service();
         let Some(own) = view.member(view.own) else { return Vec::new() };
         let level = |slowdown: &Slowdown| 1 + u64::from(slowdown.is_severe);
-        let by_stage = |value: &dyn Fn(Stage) -> u64| {
-            Value::Gauges(Stage::ALL.map(|stage| (stage.name().to_owned(), value(stage).into())).into())
+        let seconds = |time: Millis| Number::from(time.to_duration().as_secs_f64());
+        let by_stage = |value: &dyn Fn(Stage) -> Number| {
+            Value::Gauges(Stage::ALL.map(|stage| (stage.name().to_owned(), value(stage))).into())
         };
         let slow = self.slow_requests();
         let slowness =
             |stage| slow.iter().find(|(slowest, _)| *slowest == stage).map_or(0, |(_, it)| level(it));
         let round_trips = view.members.iter().filter_map(|member| {
-            Some((member.server.to_string(), Number::from(own.report.round_trip(member.node)?.recent.get())))
+            Some((member.server.to_string(), seconds(own.report.round_trip(member.node)?.recent)))
         });
         vec![
             Metric::gauge(
-                "ostler_request_time_ms",
-                "Time that a write takes now, milliseconds",
-                own.report.times.total().get(),
+                "ostler_request_time_seconds",
+                "Time that a write takes now, seconds",
+                seconds(own.report.times.total()),
             ),
             Metric {
-                name: "ostler_stage_time_ms",
-                help: "Time that each stage of a request takes now, milliseconds",
-                value: by_stage(&|stage| stage.time(own).get()),
+                name: "ostler_stage_time_seconds",
+                help: "Time that each stage of a request takes now, seconds",
+                value: by_stage(&|stage| seconds(stage.time(own))),
             },
             Metric::gauge(
-                "ostler_fsync_age_ms",
-                "Time that the disk has spent on its unfinished log write, milliseconds",
-                own.report.times.fsync_age.get(),
+                "ostler_fsync_age_seconds",
+                "Time that the disk has spent on its unfinished log write, seconds",
+                seconds(own.report.times.fsync_age),
             ),
             Metric {
-                name: "ostler_round_trip_ms",
-                help: "Round trip to each other server, milliseconds",
+                name: "ostler_round_trip_seconds",
+                help: "Round trip to each other server, seconds",
                 value: Value::Gauges(round_trips.collect()),
             },
             Metric {
                 name: "ostler_slow_requests",
                 help: "For the slowest stage, 1 if requests are slow and 2 if they are very slow; otherwise 0",
-                value: by_stage(&slowness),
+                value: by_stage(&|stage| slowness(stage).into()),
             },
             Metric::gauge(
                 "ostler_slow_disk",

@@ -143,7 +143,7 @@ impl<'v> Succession<'v> {
         let is_disk_slow = report.times.disk.max(report.times.fsync_age) > 2 * own.disk + DISK_MARGIN_MS;
         Some(match member.presence {
             _ if !member.votes => Obstacle::NoVote,
-            Presence::Unreachable | Presence::Silent(_) => Obstacle::Unreachable,
+            Presence::Unreachable | Presence::Silent => Obstacle::Unreachable,
             Presence::Older => Obstacle::OlderRelease,
             Presence::Reporting if !report.is_serving => Obstacle::NotServing,
             _ if report.is_drained => Obstacle::Drained,

@@ -93,8 +93,8 @@ pub enum Presence {
     Reporting,
     /// Its release sends no reports.
     Older,
-    /// It is connected, but has sent no report for this long.
-    Silent(Millis),
+    /// It is connected, but has sent no current report.
+    Silent,
     Unreachable,
 }
 

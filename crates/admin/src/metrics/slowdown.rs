@@ -248,7 +248,7 @@ impl<'v> Assessment<'v> {
     /// Names the servers without which there is no quorum. A frozen process looks like a broken link.
     fn silent_peers(&self) -> Option<Suspect> {
         let is_silent =
-            |member: &&MemberService| matches!(member.presence, Presence::Silent(_) | Presence::Unreachable);
+            |member: &&MemberService| matches!(member.presence, Presence::Silent | Presence::Unreachable);
         let mut silent: Vec<_> = self.view.voters().filter(is_silent).collect();
         if self.view.voters().count() - silent.len() >= self.view.quorum_size() {
             silent.retain(|member| Some(member.node) == self.view.leader);
@@ -380,7 +380,7 @@ mod tests {
             ),
             (|it| times(it, 1).apply = Millis(700), "server 1 is busy applying writes"),
             (|it| times(it, 3).output = Millis(700), "the I/O threads of server 3 are overloaded"),
-            (|it| it.members[0].presence = Presence::Silent(HUNG_MS), "server 1 is not responding"),
+            (|it| it.members[0].presence = Presence::Silent, "server 1 is not responding"),
             (|it| times(it, 3).quorum = Millis(5), "writes wait before they enter the log"),
             // The quorum does not need this disk.
             (

@@ -38,7 +38,6 @@ pub(super) struct Placement {
     /// Each interval with a handicap, or with a preferred server, adds 1. Any other subtracts 2.
     handicapped: u32,
     outranked: u32,
-    pub(super) suspended_until: MonoTime,
     pub(super) stopping_until: MonoTime,
     /// The length and the end of the last suspension for a handicap.
     last_suspension: Option<(Millis, MonoTime)>,
@@ -53,11 +52,14 @@ impl Placement {
         has_alternative || now.since(since) < LAST_RESORT_MS
     }
 
+    pub(super) fn is_suspended(&self, now: MonoTime) -> bool {
+        self.last_suspension.is_some_and(|(_, end)| now < end)
+    }
+
     fn suspend(&mut self, now: MonoTime) {
         let last = self.last_suspension.filter(|&(_, end)| now.since(end) < LONGEST_SUSPENSION_MS);
         let length = last.map_or(FIRST_SUSPENSION_MS, |(last, _)| (4 * last).min(LONGEST_SUSPENSION_MS));
-        self.suspended_until = now + length;
-        self.last_suspension = Some((length, self.suspended_until));
+        self.last_suspension = Some((length, now + length));
     }
 }
 

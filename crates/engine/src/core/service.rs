@@ -79,16 +79,14 @@ impl PeerService {
 
 impl Link {
     fn presence(&self, now: MonoTime) -> Presence {
-        let PeerService { last, linked, .. } = self.service;
-        let silence = now.since(last.map_or(linked, |(_, arrival)| arrival));
         if !self.up {
             Presence::Unreachable
         } else if self.version < SERVICE_VERSION {
             Presence::Older
-        } else if last.is_some() && silence < REPORT_TTL_MS {
+        } else if self.service.last.is_some_and(|(_, arrival)| now.since(arrival) < REPORT_TTL_MS) {
             Presence::Reporting
         } else {
-            Presence::Silent(silence)
+            Presence::Silent
         }
     }
 }
@@ -224,7 +222,7 @@ impl Core {
                 && !self.lease.is_out_of_space()
                 && !self.replicator.is_backlog_full(),
             is_drained: settings.is_drained,
-            is_suspended: now < self.placement.suspended_until,
+            is_suspended: self.placement.is_suspended(now),
             placed_term: self.placement.placed_term,
             times: self.service.times,
             round_trips: linked.filter_map(|(&node, link)| Some((node, link.service.round_trip?))).collect(),

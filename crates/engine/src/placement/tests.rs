@@ -109,7 +109,7 @@ fn a_member_with_an_obstacle_is_never_chosen() {
         (|it| it.votes = false, Obstacle::NoVote),
         (|it| it.report.round_trips.truncate(1), Obstacle::CutOff(3.into())),
         (|it| it.presence = Presence::Unreachable, Obstacle::Unreachable),
-        (|it| it.presence = Presence::Silent(Millis(4_000)), Obstacle::Unreachable),
+        (|it| it.presence = Presence::Silent, Obstacle::Unreachable),
         (|it| it.presence = Presence::Older, Obstacle::OlderRelease),
         (|it| it.report.is_serving = false, Obstacle::NotServing),
         (|it| it.report.is_drained = true, Obstacle::Drained),

@@ -42,7 +42,7 @@ fn without_nulls(mut object: Value) -> Value {
 fn describe(member: &MemberService, view: &ServiceView) -> Value {
     let MemberService { server, votes, presence, report, .. } = member;
     let state = match presence {
-        Presence::Unreachable | Presence::Silent(_) => "unreachable",
+        Presence::Unreachable | Presence::Silent => "unreachable",
         Presence::Older => "older_release",
         Presence::Reporting if report.is_drained => "drained",
         Presence::Reporting if report.is_serving => "serving",

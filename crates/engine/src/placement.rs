@@ -131,7 +131,9 @@ pub struct Move {
 pub(crate) struct Succession<'v> {
     pub(crate) view: &'v ServiceView,
     pub(crate) leader: &'v MemberService,
-    /// The members that respond and whose logs are current, those with the longest log last.
+    /// The members that have just sent something. A report is current for longer than it takes to notice a silence.
+    pub(crate) responsive: Vec<NodeId>,
+    /// The members whose logs are current, those with the longest log last.
     pub(crate) caught_up: Vec<NodeId>,
     /// Whether heavy replication affects the round trips.
     pub(crate) is_loaded: bool,
@@ -145,7 +147,8 @@ impl<'v> Succession<'v> {
             _ if !member.votes => Obstacle::NoVote,
             Presence::Unreachable | Presence::Silent => Obstacle::Unreachable,
             Presence::Older => Obstacle::OlderRelease,
-            Presence::Reporting if !report.is_serving => Obstacle::NotServing,
+            Presence::Reporting if !self.responsive.contains(&member.node) => Obstacle::Unreachable,
+            _ if !report.is_serving => Obstacle::NotServing,
             _ if report.is_drained => Obstacle::Drained,
             _ if report.priority == 0 => Obstacle::ZeroPriority,
             _ if is_disk_slow => Obstacle::SlowDisk,

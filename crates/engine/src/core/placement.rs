@@ -7,7 +7,7 @@ use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use super::{Core, CoreEffect, CoreNotice};
 use crate::placement::{Move, MoveRefusal, Succession, TransferReason};
-use crate::service::{MemberService, Presence, ServiceView};
+use crate::service::{MemberService, ServiceView};
 
 /// Number of measurement intervals for which a handicap must last. It exceeds the time for which one pause affects the means.
 const HANDICAP_INTERVALS: u32 = 15;
@@ -66,13 +66,7 @@ impl Placement {
 impl Core {
     /// Starts a transfer of leadership to `server`, or to the best other voter. Priorities do not reverse it.
     pub fn move_leader(&mut self, server: Option<ServerId>, now: MonoTime) -> Result<Move, MoveRefusal> {
-        let mut view = self.service_view(now);
-        for member in view.members.iter_mut().filter(|it| it.presence == Presence::Reporting) {
-            // Its last report is current for longer than it takes to notice a silence.
-            if self.links.get(&member.node).is_some_and(|link| now.since(link.heard) >= RESPONSIVE_MS) {
-                member.presence = Presence::Unreachable;
-            }
-        }
+        let view = self.service_view(now);
         let succession = self.succession(&view).ok_or(MoveRefusal::NotLeader)?;
         if !self.replicator.may_propose() {
             return Err(MoveRefusal::InProgress);
@@ -150,13 +144,19 @@ impl Core {
 
     fn succession<'v>(&self, view: &'v ServiceView) -> Option<Succession<'v>> {
         let leader = view.member(view.own).filter(|_| self.replicator.is_leader())?;
-        let responds =
-            |node| self.links.get(&node).is_some_and(|link| view.at.since(link.heard) < RESPONSIVE_MS);
+        let links = self.links.iter().filter(|(_, link)| view.at.since(link.heard) < RESPONSIVE_MS);
+        let responsive = links.map(|(&node, _)| node).collect();
         let mut peers = self.replicator.progress();
-        peers.retain(|peer| responds(peer.node) && !peer.in_snapshot && self.is_caught_up(peer.matched));
+        peers.retain(|peer| !peer.in_snapshot && self.is_caught_up(peer.matched));
         peers.sort_by_key(|peer| (peer.matched, Reverse(peer.node)));
         let caught_up = peers.into_iter().map(|peer| peer.node).collect();
-        Some(Succession { view, leader, caught_up, is_loaded: self.service.heavy_through.is_some() })
+        Some(Succession {
+            view,
+            leader,
+            responsive,
+            caught_up,
+            is_loaded: self.service.heavy_through.is_some(),
+        })
     }
 
     /// Whether a follower has all committed entries, or all that are older than a measurement interval or two.

@@ -41,7 +41,14 @@ fn set_links(view: &mut ServiceView, node: u64, shortest: u64, mean: u64) {
 }
 
 fn succession(view: &ServiceView) -> Succession<'_> {
-    Succession { view, leader: &view.members[0], caught_up: vec![NodeId(3), NodeId(2)], is_loaded: false }
+    let others = vec![NodeId(3), NodeId(2)];
+    Succession {
+        view,
+        leader: &view.members[0],
+        responsive: others.clone(),
+        caught_up: others,
+        is_loaded: false,
+    }
 }
 
 fn fault(succession: &Succession<'_>) -> Option<HandicapKind> {
@@ -125,6 +132,13 @@ fn a_member_with_an_obstacle_is_never_chosen() {
         assert_eq!(succession.obstacle(&view.members[1]), Some(obstacle));
         assert_eq!(succession.instead_of_unwilling(), Some((NodeId(3), TransferReason::Priority)));
     }
+}
+
+#[test]
+fn a_member_that_has_just_fallen_silent_is_unreachable() {
+    let view = view();
+    let succession = Succession { responsive: vec![NodeId(3)], ..succession(&view) };
+    assert_eq!(succession.obstacle(&view.members[1]), Some(Obstacle::Unreachable));
 }
 
 #[test]

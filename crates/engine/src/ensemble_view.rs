@@ -35,8 +35,8 @@ impl EnsembleView {
         self.service.lock().clone()
     }
 
-    pub(crate) fn set_service(&self, view: ServiceView) {
-        *self.service.lock() = Arc::new(view);
+    pub(crate) fn set_service(&self, view: Arc<ServiceView>) {
+        *self.service.lock() = view;
     }
 
     /// Records by how much a sleep of random length was exceeded. Only one thread may call this, about twice a second.

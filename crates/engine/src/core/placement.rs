@@ -117,29 +117,35 @@ impl Core {
     /// Transfers leadership to the best voter, before shutdown. Returns whether a transfer is in progress. Call repeatedly
     /// until it returns `false`.
     pub fn hand_over(&mut self) -> bool {
+        if !self.replicator.may_propose() {
+            return self.longest_log().is_some();
+        }
         let now = self.stalls.due();
         let Some(node) = self.any_successor(now) else { return false };
-        if self.replicator.may_propose() {
-            // A successor of lower priority must not return leadership to a server that is about to stop.
-            self.placement.stopping_until = now + TRANSFER_MS;
-            self.send_service_report(now);
-            self.replicator.transfer_leadership(node);
-        }
+        // A successor of lower priority must not return leadership to a server that is about to stop.
+        self.placement.stopping_until = now + TRANSFER_MS;
+        self.send_service_report(now);
+        self.replicator.transfer_leadership(node);
         true
     }
 
     /// Returns the best candidate, or else the voter with the longest log.
     pub(super) fn any_successor(&self, now: MonoTime) -> Option<NodeId> {
+        let longest = self.longest_log()?;
+        let view = self.service_view(now);
+        let best = self.succession(&view).and_then(|succession| succession.best(succession.candidates()));
+        Some(best.map_or(longest, |member| member.node))
+    }
+
+    /// Returns the connected voter with the longest log, if this server leads.
+    fn longest_log(&self) -> Option<NodeId> {
         let is_up = |node| self.links.get(&node).is_some_and(|link| link.up);
         let voters = self
             .replicator
             .progress()
             .into_iter()
             .filter(|peer| peer.voter && peer.active && is_up(peer.node));
-        let longest = voters.max_by_key(|peer| (peer.matched, Reverse(peer.node)))?.node;
-        let view = self.service_view(now);
-        let best = self.succession(&view).and_then(|succession| succession.best(succession.candidates()));
-        Some(best.map_or(longest, |member| member.node))
+        Some(voters.max_by_key(|peer| (peer.matched, Reverse(peer.node)))?.node)
     }
 
     fn succession<'v>(&self, view: &'v ServiceView) -> Option<Succession<'v>> {
@@ -165,13 +171,13 @@ impl Core {
     }
 
     /// Call once in each measurement interval.
-    pub(super) fn place_leader(&mut self, now: MonoTime) {
+    pub(super) fn place_leader(&mut self, view: &ServiceView) {
+        let now = view.at;
         self.placement.transfer.take_if(|transfer| transfer.until <= now);
         if self.leader.is_none() || self.membership.voters.len() < 2 {
             return;
         }
-        let view = self.service_view(now);
-        let Some(succession) = self.succession(&view) else { return };
+        let Some(succession) = self.succession(view) else { return };
         let health_counts = self.settings.placement.avoids_bad_leader;
         let is_placed = view.members.iter().any(|member| member.report.placed_term == self.replicator.term());
         if is_placed {

@@ -1,5 +1,7 @@
 //! Measures this server's service, and exchanges the results with the other servers.
 
+use std::sync::Arc;
+
 use ostler_replication::LogEntry;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId};
@@ -155,12 +157,10 @@ impl Core {
         let is_new_interval = now >= self.service.next_interval;
         if is_new_interval {
             self.close_interval(now);
-        }
-        if is_new_interval || self.service.next_report == MonoTime::ZERO {
+            let view = self.publish_service(now);
+            self.place_leader(&view);
+        } else if self.service.next_report == MonoTime::ZERO {
             self.publish_service(now);
-        }
-        if is_new_interval {
-            self.place_leader(now);
         }
         if is_new_interval || now >= self.service.next_report {
             self.send_service_report(now);
@@ -251,8 +251,8 @@ impl Core {
         ServiceView { at: now, own, leader: self.replicator.leader(), members }
     }
 
-    pub(super) fn publish_service(&mut self, now: MonoTime) {
-        let (view, settings) = (self.service_view(now), &self.settings.placement);
+    pub(super) fn publish_service(&mut self, now: MonoTime) -> Arc<ServiceView> {
+        let (view, settings) = (Arc::new(self.service_view(now)), &self.settings.placement);
         // A drained server serves again while no other does. After a start, it first waits for their reports.
         let has_alternative = view.alternatives().next().is_some();
         self.lease
@@ -260,7 +260,8 @@ impl Core {
         let ensemble = &self.settings.ensemble;
         let fault = view.degradation(settings.slow_request, ensemble.degradation().is_some());
         ensemble.set_degradation(self.lease.is_drained().then_some(Degradation::General).or(fault));
-        ensemble.set_service(view);
+        ensemble.set_service(view.clone());
+        view
     }
 
     pub(super) fn send_service_report(&mut self, now: MonoTime) {

@@ -48,11 +48,8 @@ pub(crate) fn refusal(message: impl Into<String>, remedy: impl Into<String>) -> 
 impl ServerHandle {
     /// Returns the id of the leader.
     pub(crate) fn leader(&self) -> Option<ServerId> {
-        let (status, membership) = (self.metrics.status(), self.state.membership());
-        if status.is_leader {
-            return Some(self.recorder.server());
-        }
-        Some(membership.id_of(membership.server_of(status.leader?)?))
+        let status = self.metrics.status();
+        if status.is_leader { Some(self.recorder.server()) } else { self.state.server_of(status.leader?) }
     }
 
     /// Starts a transfer of leadership.

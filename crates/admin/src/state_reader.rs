@@ -9,7 +9,7 @@ use ostler_diagnosis::FullRecord;
 use ostler_engine::{CHILDREN_AT_ONCE, Recorder, SharedState};
 use ostler_platform::clock;
 use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
-use ostler_types::{LogIndex, SessionId, Zxid};
+use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Zxid};
 use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
 
 use crate::four_letter::DigestReport;
@@ -114,6 +114,12 @@ impl StateReader {
     /// Does not wait: long commands do not change the membership.
     pub(crate) fn membership(&self) -> MappedRwLockReadGuard<'_, Membership> {
         RwLockReadGuard::map(self.0.read(), State::membership)
+    }
+
+    /// Returns the id of the member that runs as this Raft node.
+    pub(crate) fn server_of(&self, node: NodeId) -> Option<ServerId> {
+        let membership = self.membership();
+        Some(membership.id_of(membership.server_of(node)?))
     }
 
     /// Returns the recorder's record of a session. Does not wait: a session ends in the last step of its command.

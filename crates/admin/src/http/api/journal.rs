@@ -33,7 +33,6 @@ use self::exchange::Exchange;
 pub(super) use self::exchange::{Cursor, answer, synchronize};
 pub(super) use self::lost_sessions::opened_sessions;
 use self::lost_sessions::{Recorded, RecoveryWatch};
-pub(super) use self::reading::leader;
 use self::refusals::RefusalWatch;
 use super::history;
 use crate::http::Context;

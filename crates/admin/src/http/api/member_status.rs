@@ -108,9 +108,8 @@ impl MemberStatus {
 
 /// Describes the replication progress of each peer, for operators who wait for a server to join.
 fn progress(status: &CoreStatus, context: &Context) -> Vec<(i64, String)> {
-    let membership = context.server.state.membership();
     let describe = |peer: &PeerProgress| {
-        let id = membership.id_of(membership.server_of(peer.node)?).get();
+        let id = context.server.state.server_of(peer.node)?.get();
         let behind = status.last.0.saturating_sub(peer.matched.0);
         let text = match (peer.active, peer.in_snapshot) {
             (false, _) => INACTIVE.to_owned(),

@@ -15,7 +15,6 @@ use super::access::Need;
 use super::caller::Caller;
 use super::error::{ApiError, Result};
 use super::history::rounded;
-use super::journal::leader;
 use super::overview::{Member, Overview};
 use super::peer_query::{NoAnswer, PeerQuery, query_each};
 use super::{ApiResponse, Call};
@@ -87,7 +86,7 @@ impl Details {
         let (status, sizes, usage) =
             (server.metrics.status(), server.data_sizes(), server.resources.memory().usage());
         let StateSummary { zxid, totals: Totals { data_bytes, znodes, .. }, .. } = server.state.summary();
-        let leader = leader(&status, &server.state.membership());
+        let leader = status.leader.and_then(|node| server.state.server_of(node)).map(ServerId::get);
         let data = &server.config.data;
         let disks = [
             disk("dataDir", &data.data_dir, sizes.snapshot_bytes),

@@ -13,7 +13,7 @@ use ostler_types::{ServerId, SessionId, Zxid};
 
 use super::super::peer_query::{Failure, PeerQuery, others, query_each};
 use super::super::sessions;
-use super::{exchange, reading};
+use super::exchange;
 use crate::http::Context;
 
 /// Longest wait for another thread that is adding a large number of losses.
@@ -48,7 +48,7 @@ fn is_writer(context: &Context) -> bool {
     let is_older = |leader| older.contains(&leader);
     let leaves_it = |peer: &ServerId| is_older(peer.get()) || peer.get() > server.server_id();
     status.is_leader
-        || (reading::leader(&status, &server.state.membership()).is_some_and(is_older)
+        || (status.leader.and_then(|node| server.state.server_of(node)).is_some_and(|id| is_older(id.get()))
             && server.peers().is_some_and(|peers| peers.connected().iter().all(leaves_it)))
 }
 

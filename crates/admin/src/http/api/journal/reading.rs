@@ -1,10 +1,8 @@
 //! Reads the state of this server for the journal.
 
 use ostler_diagnosis::events::{Alarm, AlarmKind, Member, Reading, SlowedClient, Witnesses};
-use ostler_engine::CoreStatus;
 use ostler_fairness::{Client, Load};
 use ostler_platform::clock;
-use ostler_tree::Membership;
 use ostler_types::ServerId;
 use ostler_types::time::MonoTime;
 
@@ -38,7 +36,7 @@ pub(super) fn read(context: &Context) -> Reading {
             true => Witnesses::Some,
             false => Witnesses::All,
         },
-        leader: leader(&status, &membership).map(|leader| (leader, status.term.0)),
+        leader: status.leader.and_then(|node| Some((server.state.server_of(node)?.get(), status.term.0))),
         leading_since_ms: status.leading_since.map(wall_ms),
         is_serving: status.serving && !status.removed,
         version: membership.version.0,
@@ -50,11 +48,6 @@ pub(super) fn read(context: &Context) -> Reading {
         bursts: faults.take(),
         slowed: server.metrics.load().slowed(now).into_iter().map(slowed_client).collect(),
     }
-}
-
-/// Returns the id of the leader.
-pub(in super::super) fn leader(status: &CoreStatus, membership: &Membership) -> Option<i64> {
-    Some(membership.id_of(membership.server_of(status.leader?)?).get())
 }
 
 fn slowed_client((client, load): (Client, Load)) -> SlowedClient {

@@ -11,6 +11,7 @@
 //! replicated log, because it must also grow without a quorum.
 
 mod downtime;
+mod episode;
 mod journal;
 mod loss_group;
 mod observation;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::episode::{Episode, episodes};
 use super::observation::{Fact, Observation};
 use super::observer::COALESCE_MS;
 use super::{Event, Journal, Kind, Level, Span};
@@ -29,44 +30,24 @@ impl Refusals {
     }
 }
 
-/// The observations of one tenant on any servers that are at most a minute apart.
-struct Episode<'a> {
-    first: &'a Observation,
-    refusals: Refusals,
-    until_ms: i64,
-    servers: Vec<i64>,
-}
-
 pub(super) fn events(journal: &Journal) -> Vec<Event> {
-    let mut observations: Vec<&Observation> = journal.observations().collect();
-    observations.sort_by_key(|seen| seen.at_ms);
-    let mut episodes: Vec<Episode<'_>> = Vec::new();
-    for seen in observations {
-        let Fact::Refused(refusals) = &seen.fact else { continue };
-        let continues = |known: &&mut Episode<'_>| {
-            known.refusals.tenant == refusals.tenant && seen.at_ms - known.until_ms <= COALESCE_MS
-        };
-        match episodes.iter_mut().rfind(continues) {
-            Some(known) => {
-                known.refusals.add(refusals.count, refusals.limits);
-                known.until_ms = known.until_ms.max(seen.until_ms);
-                known.servers.push(seen.server);
-            }
-            None => episodes.push(Episode {
-                first: seen,
-                refusals: refusals.clone(),
-                until_ms: seen.until_ms,
-                servers: vec![seen.server],
-            }),
-        }
-    }
+    let read = |seen: &Observation| {
+        let Fact::Refused(refusals) = &seen.fact else { return None };
+        Some((refusals.clone(), Span { from_ms: seen.at_ms, until_ms: seen.until_ms, is_ongoing: false }))
+    };
+    let episodes = episodes(
+        journal,
+        read,
+        |known, next, span| {
+            known.subject.tenant == next.tenant && span.from_ms - known.span.until_ms <= COALESCE_MS
+        },
+        |all, next| all.add(next.count, next.limits),
+    );
     episodes.into_iter().map(event).collect()
 }
 
-fn event(Episode { first, refusals, until_ms, mut servers }: Episode<'_>) -> Event {
-    servers.sort_unstable();
-    servers.dedup();
-    let Refusals { tenant, count, limits } = refusals;
+fn event(Episode { first, subject, span, servers }: Episode<'_, Refusals>) -> Event {
+    let Refusals { tenant, count, limits } = subject;
     let near = limits.map(|limits| uses(&limits, NEAR_PERCENT)).filter(|near| !near.is_empty());
     // Servers count refusals, not their reasons.
     let remedy = match near {
@@ -84,7 +65,7 @@ fn event(Episode { first, refusals, until_ms, mut servers }: Episode<'_>) -> Eve
         used.map(|used| format!(": it used {}", used.join(" and "))).unwrap_or_default()
     );
     Event::new(first.id("tenant_refused"), Kind::TenantRefused, Level::Warning, first.at_ms, servers, summary)
-        .lasting(Span { from_ms: first.at_ms, until_ms, is_ongoing: false })
+        .lasting(span)
         .advising(remedy)
 }
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::episode::{Episode, episodes};
 use super::journal::Journal;
 use super::observation::{Fact, Observation};
 use super::outages::Evidence;
@@ -49,39 +50,19 @@ impl Slowdown {
     }
 }
 
-/// The overlapping observations of one slowdown.
-struct Episode<'j> {
-    first: &'j Observation,
-    worst: &'j Slowdown,
-    span: Span,
-    servers: Vec<i64>,
-}
-
-fn slowdowns(journal: &Journal) -> impl Iterator<Item = (&Observation, &Slowdown)> {
-    journal.observations().filter_map(|seen| match &seen.fact {
-        Fact::Slowdown(slowdown) => Some((seen, slowdown)),
-        _ => None,
-    })
+fn slowdown(seen: &Observation) -> Option<&Slowdown> {
+    if let Fact::Slowdown(slowdown) = &seen.fact { Some(slowdown) } else { None }
 }
 
 pub(super) fn events(journal: &Journal, evidence: &Evidence<'_>) -> Vec<Event> {
-    let mut observations: Vec<_> = slowdowns(journal).collect();
-    observations.sort_by_key(|(seen, _)| seen.at_ms);
-    let mut episodes: Vec<Episode<'_>> = Vec::new();
-    for (seen, slowdown) in observations {
-        let span = evidence.span(seen);
-        let continues = |known: &&mut Episode<'_>| {
-            known.worst.is_same(slowdown) && (known.span.is_ongoing || span.from_ms <= known.span.until_ms)
-        };
-        match episodes.iter_mut().rfind(continues) {
-            Some(known) => {
-                known.span.extend(span);
-                known.servers.push(seen.server);
-                known.worst = std::cmp::max_by_key(known.worst, slowdown, |it| it.duration_ms);
-            }
-            None => episodes.push(Episode { first: seen, worst: slowdown, span, servers: vec![seen.server] }),
-        }
-    }
+    let mut episodes = episodes(
+        journal,
+        |seen| Some((slowdown(seen)?, evidence.span(seen))),
+        |known, next, span| {
+            known.subject.is_same(next) && (known.span.is_ongoing || span.from_ms <= known.span.until_ms)
+        },
+        |worst, next| *worst = std::cmp::max_by_key(*worst, next, |it| it.duration_ms),
+    );
     // Servers see the start and the end of a fault at different times, and meanwhile name only some of its servers.
     let is_brief = |span: Span| !span.is_ongoing && span.until_ms - span.from_ms < BRIEF_MS;
     let lasting: Vec<Span> = episodes.iter().map(|it| it.span).filter(|&span| !is_brief(span)).collect();
@@ -98,13 +79,12 @@ pub(super) fn events(journal: &Journal, evidence: &Evidence<'_>) -> Vec<Event> {
 
 /// Returns the servers whose disks are slow now, each with the time since which that is known.
 pub(super) fn slow_disks(journal: &Journal, evidence: &Evidence<'_>) -> Vec<(i64, i64)> {
-    let ongoing = slowdowns(journal).filter(|(seen, _)| evidence.span(seen).is_ongoing);
+    let slowdowns = journal.observations().filter_map(|seen| Some((seen, slowdown(seen)?)));
+    let ongoing = slowdowns.filter(|(seen, _)| evidence.span(seen).is_ongoing);
     ongoing.flat_map(|(seen, slowdown)| slowdown.disks.iter().map(|&server| (server, seen.at_ms))).collect()
 }
 
-fn slowdown_event(Episode { first, worst, span, mut servers }: Episode<'_>) -> Event {
-    servers.sort_unstable();
-    servers.dedup();
+fn slowdown_event(Episode { first, subject: worst, span, servers }: Episode<'_, &Slowdown>) -> Event {
     let level = if worst.is_severe && worst.delays_requests { Level::Critical } else { Level::Warning };
     let summary = match worst.delays_requests {
         true => sentence(&format!("{}: {}", server_list(&servers), worst.condition())),

@@ -1,43 +1,23 @@
 //! The events of clients that were slowed.
 
-use super::observation::{Fact, Observation, SlowedClient};
+use super::episode::{Episode, episodes};
+use super::observation::{Fact, SlowedClient};
 use super::outages::Evidence;
-use super::{Event, Journal, Kind, Level, Span};
+use super::{Event, Journal, Kind, Level};
 use crate::format::server_list;
 
-/// The overlapping observations of one client on any servers.
-struct Episode<'a> {
-    first: &'a Observation,
-    client: &'a SlowedClient,
-    span: Span,
-    servers: Vec<i64>,
-}
-
 pub(super) fn events(journal: &Journal, evidence: &Evidence<'_>) -> Vec<Event> {
-    let mut observations: Vec<&Observation> = journal.observations().collect();
-    observations.sort_by_key(|seen| seen.at_ms);
-    let mut episodes: Vec<Episode<'_>> = Vec::new();
-    for seen in observations {
-        let Fact::Slowed(client) = &seen.fact else { continue };
-        let span = evidence.span(seen);
-        match episodes
-            .iter_mut()
-            .rfind(|known| known.client.is_same(client) && span.from_ms <= known.span.until_ms)
-        {
-            Some(known) => {
-                known.span.extend(span);
-                known.servers.push(seen.server);
-            }
-            None => episodes.push(Episode { first: seen, client, span, servers: vec![seen.server] }),
-        }
-    }
+    let episodes = episodes(
+        journal,
+        |seen| if let Fact::Slowed(client) = &seen.fact { Some((client, evidence.span(seen))) } else { None },
+        |known, client, span| known.subject.is_same(client) && span.from_ms <= known.span.until_ms,
+        |_, _| {},
+    );
     episodes.into_iter().map(event).collect()
 }
 
-fn event(Episode { first, client, span, mut servers }: Episode<'_>) -> Event {
-    servers.sort_unstable();
-    servers.dedup();
-    let SlowedClient { tenant, address, namespace, by_limit } = client;
+fn event(Episode { first, subject, span, servers }: Episode<'_, &SlowedClient>) -> Event {
+    let SlowedClient { tenant, address, namespace, by_limit } = subject;
     let origin =
         if namespace.is_empty() { address.to_string() } else { format!("{address} under {namespace}") };
     let (who, anonymous) = match tenant {

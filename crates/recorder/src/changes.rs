@@ -33,7 +33,7 @@ pub enum ChangeQueryError {
     ForeignCursor,
 }
 
-/// How far back a [`DeletionSearch`] goes.
+/// The sources that a [`DeletionSearch`] reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchDepth {
     /// Only the change history. The search reads no file and builds no second tree.

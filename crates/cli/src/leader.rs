@@ -113,7 +113,7 @@ fn perform(args: &CommonArgs, work: impl AsyncFnOnce(&Endpoint) -> Result<(Value
 }
 
 async fn show(endpoint: &Endpoint) -> Result<Value> {
-    Ok(endpoint.get("the leader", &http::target("leader", &[]), Duration::MAX).await?)
+    Ok(endpoint.get("leader", &http::target("leader", &[]), Duration::MAX).await?)
 }
 
 fn table(Placement { leader, members }: &Placement) -> Table {

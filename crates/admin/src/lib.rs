@@ -10,3 +10,4 @@ mod quorum_contact;
 pub mod reports;
 pub mod state_reader;
 pub mod supervision;
+mod unavailability;

@@ -24,6 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Size of the read buffer, large enough for the longest TLS handshake message.
 const SCRATCH_BYTES: usize = 128 << 10;
+/// The reason in `srvr` while the server waits for nothing else.
+const LOADING: &str = "it is starting and loading its data; its log shows the progress";
 
 /// Answers four-letter words and disconnects clients until it is dropped.
 pub struct NotServingResponder {
@@ -183,7 +185,8 @@ fn answer(word: Word, whitelist: Whitelist, waits_for: &str) -> String {
         Word::Ruok => four_letter::IMOK.to_owned(),
         Word::Isro => four_letter::isro(None).to_owned(),
         Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
-        Word::Srvr if !waits_for.is_empty() => four_letter::not_serving_because(waits_for),
+        Word::Srvr if waits_for.is_empty() => four_letter::not_serving_because(LOADING),
+        Word::Srvr => four_letter::not_serving_because(waits_for),
         _ => four_letter::NOT_SERVING.to_owned(),
     }
 }
@@ -240,7 +243,10 @@ mod tests {
             waits_for.clone(),
         )
         .unwrap();
-        assert_eq!(exchange(address, b"srvr", false), four_letter::NOT_SERVING);
+        assert_eq!(
+            exchange(address, b"srvr", false),
+            format!("{}Reason: {LOADING}\n", four_letter::NOT_SERVING)
+        );
         *waits_for.lock() = "server 3 is missing".to_owned();
         for hangs_up in [false, true] {
             assert_eq!(exchange(address, b"ruok", hangs_up), "imok");

@@ -1,10 +1,11 @@
 //! Explains from its links to the other voters why a running server has no quorum.
 
 use ostler_diagnosis::health::no_quorum;
+use ostler_engine::Presence;
 
 use crate::handle::ServerHandle;
 
-/// The voters to which this server has no link, if there is no quorum without them.
+/// The voters to which this server has no link, or a silent one, if there is no quorum without them.
 pub(crate) struct MissingVoters {
     ids: Vec<i64>,
     voters: usize,
@@ -12,7 +13,10 @@ pub(crate) struct MissingVoters {
 
 impl MissingVoters {
     pub(crate) fn of(server: &ServerHandle) -> Option<MissingVoters> {
-        let connected = server.peers()?.connected();
+        let (mut connected, view) = (server.peers()?.connected(), server.metrics.service());
+        // A partition or a frozen process leaves the connections open.
+        connected
+            .retain(|&id| !view.members.iter().any(|it| it.server == id && it.presence == Presence::Silent));
         let membership = server.state.membership();
         let members = membership.by_id(&membership.members);
         let voters: Vec<_> =
@@ -28,16 +32,15 @@ impl MissingVoters {
         is_cut_off.then_some(MissingVoters { ids, voters: voters.len() })
     }
 
-    /// Returns the cause and the remedy, for `srvr`.
+    /// Returns the cause and the remedy.
     pub(crate) fn reason(&self) -> String {
         no_quorum(&self.ids)
     }
 
-    /// Like [`reason`](Self::reason), but names no servers, for the health probes.
+    /// Like [`reason`](Self::reason), but names no servers.
     pub(crate) fn anonymous_reason(&self) -> String {
         format!(
-            "the server cannot reach a quorum: it has no connection to {} of the {} voting servers; start those that \
-             are stopped, or check the network",
+            "it has no quorum and cannot reach {} of the {} voting servers; start those that are stopped, or check the network",
             self.ids.len(),
             self.voters
         )

@@ -12,7 +12,7 @@ use ostler_types::SessionId;
 
 use crate::four_letter::{self, Environment, Memory};
 use crate::handle::ServerHandle;
-use crate::quorum_contact::MissingVoters;
+use crate::unavailability::Unavailability;
 
 #[derive(Clone)]
 pub struct Reporter {
@@ -104,19 +104,23 @@ impl Reporter {
         self.text(word).into_bytes()
     }
 
+    /// Returns the reason for not serving, and the notes that `srvr` would lose.
+    fn reason(&self) -> String {
+        let (metrics, reason) = (&self.server.metrics, Unavailability::of(&self.server).reason);
+        let trouble =
+            metrics.trouble().map(|trouble| trouble.to_string()).filter(|trouble| *trouble != reason);
+        trouble
+            .into_iter()
+            .chain(metrics.lines_notice())
+            .fold(reason, |all, note| format!("{all}. Also, {note}"))
+    }
+
     fn text(&self, word: Word) -> String {
         let server = &*self.server;
         if word.needs_serving() && server.metrics.mode().is_none() {
-            let trouble = server.metrics.trouble();
-            return match MissingVoters::of(server).filter(|_| word == Word::Srvr && trouble.is_none()) {
-                Some(missing) => {
-                    let lines = server.metrics.lines_notice().map(|notice| format!(". Also, {notice}"));
-                    four_letter::not_serving_because(missing.reason() + &lines.unwrap_or_default())
-                }
-                None => match server.metrics.blocking_disks().filter(|_| word == Word::Srvr) {
-                    Some(reason) => four_letter::not_serving_because(reason),
-                    None => four_letter::not_serving(trouble),
-                },
+            return match word {
+                Word::Srvr => four_letter::not_serving_because(self.reason()),
+                _ => four_letter::not_serving(server.metrics.full_log()),
             };
         }
         match word {

@@ -8,7 +8,7 @@ use ostler_platform::{service_manager, side_task};
 use ostler_runtime::messages::{CoreEvent, WorkerMessage};
 
 use crate::handle::ServerHandle;
-use crate::quorum_contact::MissingVoters;
+use crate::unavailability::Unavailability;
 
 /// Intervals between checks: until the server first serves, and afterwards.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -62,10 +62,9 @@ fn wait_for_threads(server: &ServerHandle) {
 
 fn status(server: &ServerHandle) -> String {
     let metrics = &server.metrics;
-    let role = match (metrics.mode(), MissingVoters::of(server)) {
-        (Some(mode), _) => format!("serving ({mode})"),
-        (None, Some(missing)) => format!("not serving: {}", missing.anonymous_reason()),
-        (None, None) => "not serving: waiting for a quorum, or catching up".to_owned(),
+    let role = match metrics.mode() {
+        Some(mode) => format!("serving ({mode})"),
+        None => format!("not serving: {}", Unavailability::of(server).summary),
     };
     let troubles = metrics.troubles().map(|trouble| trouble.to_string());
     let slowdowns = metrics.slowdowns().into_iter().map(|slowdown| slowdown.condition());

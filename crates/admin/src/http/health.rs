@@ -17,7 +17,7 @@ use serde::{Serialize, Serializer};
 
 use super::{Context, ContextSlot, Request, Response, Routes, reply};
 use crate::four_letter::Trouble;
-use crate::quorum_contact::MissingVoters;
+use crate::unavailability::Unavailability;
 
 /// A thread that has not answered a probe for this long is stuck. Under the heaviest load a reply takes one or two
 /// seconds.
@@ -119,17 +119,9 @@ impl Check {
                 Some(Mode::ReadOnly) => {
                     Some("the server cannot reach a quorum, and serves only read-only clients".to_owned())
                 }
-                None => Some(MissingVoters::of(&context.server).map_or_else(
-                    || {
-                        match context.server.metrics.blocking_disks() {
-                            Some(_) => {
-                                "the server is not serving, because disks are very slow or not responding"
-                                    .to_owned()
-                            }
-                            None => "the server cannot reach a quorum, or is still catching up".to_owned(),
-                        }
-                    },
-                    |missing| missing.anonymous_reason(),
+                None => Some(format!(
+                    "the server is not serving: {}",
+                    Unavailability::of(&context.server).summary
                 )),
             },
             Check::Disk => context.server.metrics.is_out_of_space().then(|| {

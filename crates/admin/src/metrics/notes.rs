@@ -46,6 +46,11 @@ impl Metrics {
         self.sources.lease.is_out_of_space()
     }
 
+    /// Returns the only trouble that can keep this server from serving.
+    pub(crate) fn full_log(&self) -> Option<Trouble> {
+        self.sources.resources.log_obstacle().map(Trouble::Log)
+    }
+
     /// Returns the most severe of the [troubles](Self::troubles).
     pub(crate) fn trouble(&self) -> Option<Trouble> {
         self.troubles().next()

@@ -48,6 +48,11 @@ impl Metrics {
         self.assess(|assessment| assessment.blocking_disks())
     }
 
+    /// Returns the cause and the remedy of a late contact with the quorum.
+    pub(crate) fn contact_delay(&self) -> Option<String> {
+        self.assess(|assessment| assessment.contact_delay())
+    }
+
     /// Whether this server sends its clients to other servers for maintenance.
     pub(crate) fn is_drained(&self) -> bool {
         self.sources.lease.is_drained()

@@ -18,6 +18,8 @@ const EXPLAINS: u64 = 4;
 const LOSS_MS: Millis = Millis(10);
 /// Time for which the requests that a fault has delayed keep the measurement high.
 const AFTERMATH_MS: Millis = Millis(5_000);
+/// A server stops serving about this long after its last contact with a quorum.
+const LAPSE_MS: Millis = Millis(1_000);
 
 const CHECK_DISK: &str =
     "check the disk of dataLogDir for errors and other load, or move the log to a faster disk";
@@ -101,6 +103,12 @@ impl Suspect {
         Suspect { disks, ..Suspect::new(Stage::Disk, delay, cause, measure, CHECK_DISK) }
     }
 
+    fn replication(delay: Millis) -> Suspect {
+        let cause = "replication takes longer than the measured disks and round trips explain".to_owned();
+        let remedy = "check for large writes with `ostler top --load`, for limited bandwidth, and for servers that pause";
+        Suspect::new(Stage::Quorum, delay, cause, "a quorum responds after", remedy)
+    }
+
     fn into_slowdown(self, request: Option<Millis>, threshold: Millis) -> Slowdown {
         let (mut slowdown, duration) = (Slowdown::default(), request.unwrap_or(self.delay));
         let figures = request.map(|time| format!("requests take {}", shown(time)));
@@ -137,9 +145,7 @@ impl<'v> Assessment<'v> {
     pub(crate) fn requests(&self, last: &mut LastCause) -> Option<(Stage, Slowdown)> {
         let time = Some(self.request_time()).filter(|&time| time >= self.threshold)?;
         let finding = |suspect: Suspect| (suspect.stage, suspect.into_slowdown(Some(time), self.threshold));
-        let explains = |suspect: &Suspect| EXPLAINS * suspect.delay >= time;
-        let slowest = self.suspects().into_iter().rev().max_by_key(|suspect| suspect.delay).filter(explains);
-        if let Some(suspect) = slowest.or_else(|| self.silent_peers()).or_else(|| self.lossy_links()) {
+        if let Some(suspect) = self.explanation(time) {
             last.0 = Some((self.view.at, suspect));
         }
         let recent = last.0.clone().filter(|(at, _)| self.view.at.since(*at) <= AFTERMATH_MS);
@@ -164,6 +170,21 @@ impl<'v> Assessment<'v> {
         }
         let Suspect { cause, remedy, .. } = Suspect::disks(&blocking, Millis::ZERO);
         Some(format!("{cause}; {remedy}"))
+    }
+
+    /// Returns the cause and the remedy of a late contact with the quorum. Without a leader, the measurements may show none.
+    pub(crate) fn contact_delay(&self) -> Option<String> {
+        let time = self.request_time().max(LAPSE_MS);
+        let fallback = || self.view.leader.map(|_| Suspect::replication(time));
+        let Suspect { cause, remedy, .. } = self.explanation(time).or_else(fallback)?;
+        Some(format!("{cause}; {remedy}"))
+    }
+
+    /// Returns the fault that accounts for a delay of `time`.
+    fn explanation(&self, time: Millis) -> Option<Suspect> {
+        let explains = |suspect: &Suspect| EXPLAINS * suspect.delay >= time;
+        let slowest = self.suspects().into_iter().rev().max_by_key(|suspect| suspect.delay).filter(explains);
+        slowest.or_else(|| self.silent_peers()).or_else(|| self.lossy_links())
     }
 
     fn leader(&self) -> Option<&'v MemberService> {
@@ -245,13 +266,13 @@ impl<'v> Assessment<'v> {
         is_lossy.then_some(Suspect { measure: "", ..self.links()? })
     }
 
-    /// Names the servers without which there is no quorum. A frozen process looks like a broken link.
+    /// Names the servers without which there is no quorum, or which may be the leader. A frozen process looks like a broken link.
     fn silent_peers(&self) -> Option<Suspect> {
         let is_silent =
             |member: &&MemberService| matches!(member.presence, Presence::Silent | Presence::Unreachable);
         let mut silent: Vec<_> = self.view.voters().filter(is_silent).collect();
         if self.view.voters().count() - silent.len() >= self.view.quorum_size() {
-            silent.retain(|member| Some(member.node) == self.view.leader);
+            silent.retain(|member| self.view.leader.is_none_or(|leader| leader == member.node));
         }
         let verb = if silent.len() == 1 { "is" } else { "are" };
         let cause = format!("{} {verb} not responding", named(&silent));
@@ -262,9 +283,7 @@ impl<'v> Assessment<'v> {
     fn unexplained(&self, time: Millis) -> Suspect {
         let quorum = self.own.report.times.quorum;
         if EXPLAINS * quorum >= time {
-            let cause = "replication takes longer than the measured disks and round trips explain".to_owned();
-            let remedy = "check for large writes with `ostler top --load`, for limited bandwidth, and for servers that pause";
-            Suspect::new(Stage::Quorum, quorum, cause, "a quorum responds after", remedy)
+            Suspect::replication(quorum)
         } else {
             let cause = "writes wait before they enter the log".to_owned();
             Suspect::new(Stage::Queue, time, cause, "", CHECK_LOAD)
@@ -443,6 +462,33 @@ mod tests {
         assert_eq!((cause(&[]), cause(&[1])), (None, None));
         assert_eq!(cause(&[3]).unwrap(), "the disk of server 3 is not responding");
         assert_eq!(cause(&[1, 2]).unwrap(), "the disks of servers 1 and 2 are not responding");
+    }
+
+    #[test]
+    fn a_late_contact_with_the_quorum_is_explained() {
+        type Fault = fn(&mut ServiceView);
+        let cases: [(Fault, Option<&str>); 6] = [
+            (|it| delay_links(it, 3), Some("the network between server 3 and the leader, server 1, is slow")),
+            (|it| it.members[0].presence = Presence::Silent, Some("server 1 is not responding")),
+            (
+                |it| (it.leader, it.members[0].presence) = (None, Presence::Silent),
+                Some("server 1 is not responding"),
+            ),
+            (|it| times(it, 3).apply = Millis(700), Some("server 3 is busy applying writes")),
+            (
+                |it| (1..=3).for_each(|id| times(it, id).disk = Millis(20)),
+                Some("replication takes longer than the measured disks and round trips explain"),
+            ),
+            (|it| it.leader = None, None),
+        ];
+        for (fault, cause) in cases {
+            let mut view = view(0);
+            fault(&mut view);
+            assert_eq!(
+                assess(&view).contact_delay().as_deref().and_then(|text| text.split(';').next()),
+                cause
+            );
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! `ostler status`, `members`, `top` and `watches`: their output and exit status for people and probes.
 
 use ostler_client::{AddWatchMode, Client, CreateMode};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::member_servers::Ensemble;
@@ -48,6 +49,18 @@ fn an_ensemble_is_healthy_until_it_loses_its_quorum() {
     wait_for("the survivor to name the missing servers", || {
         text(&run(&["status", "--server", &first]).stdout)
             .contains("no quorum and cannot reach servers 2 and 3;")
+    });
+}
+
+#[test]
+fn a_server_whose_peers_are_silent_behind_open_links_always_gives_a_reason() {
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(&[1, 2, 3], "");
+    [2, 3].into_iter().for_each(|id| ensemble.signal(id, Signal::STOP));
+    wait_for("the silent servers to be named", || {
+        let answer = ensemble.word(1, "srvr");
+        assert!(answer.contains("\nMode: ") || answer.contains("\nReason: "), "{answer}");
+        answer.contains("Reason: it has no quorum and cannot reach servers 2 and 3;")
     });
 }
 

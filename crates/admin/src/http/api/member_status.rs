@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::history::rounded;
 use crate::http::Context;
+use crate::unavailability::Unavailability;
 
 /// The [progress](MemberStatus::progress) of a peer from which the leader has no recent message.
 const INACTIVE: &str = "it is unreachable";
-pub(super) const REMOVED: &str = "it has been removed from the ensemble";
 
 /// A server's status, as sent to its peers. The leading fields appear in the member entries of `overview`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -44,8 +44,8 @@ pub(super) struct MemberStatus {
     /// Number of sessions about to expire. Only the leader reports it.
     pub(super) about_to_expire: usize,
     pub(super) is_removed: bool,
-    /// The cause and the remedy, if disks keep the server from serving.
-    pub(super) blocking_disks: Option<String>,
+    /// The cause and the remedy, if the server is not serving. Releases before 0.4.0 report none.
+    pub(super) reason: Option<String>,
     /// None without `ostler.backup.to`.
     pub(super) backup: Option<BackupState>,
 }
@@ -54,12 +54,12 @@ impl MemberStatus {
     pub(super) fn own(context: &Context) -> MemberStatus {
         let metrics = &context.server.metrics;
         let (status, rates) = (metrics.status(), context.api.sampler.rates());
-        let report = metrics.server();
+        let (report, mode) = (metrics.server(), metrics.mode());
         let room = context.server.resources.memory().usage();
         let connected = context.server.peers().map(|peers| peers.connected()).unwrap_or_default();
         MemberStatus {
             server: context.server.server_id(),
-            mode: metrics.mode().map(|mode| mode.to_string()),
+            mode: mode.map(|mode| mode.to_string()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             up_since_ms: metrics.started_ms(),
             zxid: report.zxid.0,
@@ -79,7 +79,7 @@ impl MemberStatus {
             progress: progress(&status, context),
             about_to_expire: status.expiry.about_to_expire,
             is_removed: status.removed,
-            blocking_disks: metrics.blocking_disks(),
+            reason: mode.is_none().then(|| Unavailability::of(&context.server).reason),
             backup: metrics.backups().map(|backups| backups.state()),
         }
     }
@@ -96,8 +96,7 @@ impl MemberStatus {
     /// Converts this status to the input of the health evaluation.
     pub(super) fn health_input(&self, votes: bool) -> Server {
         let service = match self.mode.as_deref() {
-            None if self.is_removed => Service::No { reason: Some(REMOVED.into()) },
-            None => Service::No { reason: self.blocking_disks.clone() },
+            None => Service::No { reason: self.reason.clone() },
             Some("read-only") => Service::ReadOnly,
             Some(mode) => Service::Full { leads: matches!(mode, "leader" | "standalone") },
         };

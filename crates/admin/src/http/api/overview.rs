@@ -10,12 +10,13 @@ use ostler_types::Zxid;
 use serde::Serialize;
 
 use super::history::rounded;
-use super::member_status::{MemberStatus, REMOVED};
+use super::member_status::MemberStatus;
 use super::peer_query::{Failure, PeerQuery, others, query_each};
 use super::{ApiResponse, Call, Result};
 use crate::http::Context;
 use crate::metrics::{MIN_LOST_SESSIONS, RECENT_MINUTES};
 use crate::quorum_contact::MissingVoters;
+use crate::unavailability::REMOVED;
 
 const HOUR_MS: i64 = 3_600_000;
 /// The error of a member whose query timed out.
@@ -167,6 +168,7 @@ impl Overview {
         disconnect_frozen(&mut answers, &late);
         let members = configured(context);
         let voters: Vec<i64> = members.iter().filter(|member| member.votes).map(|member| member.id).collect();
+        answers.iter_mut().for_each(|status| status.reason = why_not_serving(status, &voters, &late));
         let statuses: BTreeMap<i64, &MemberStatus> =
             answers.iter().map(|status| (status.server, status)).collect();
         let has_link = |id: i64| answers.iter().any(|status| status.connected.contains(&id));
@@ -211,9 +213,7 @@ impl Overview {
                 .into_iter()
                 .map(|ConfiguredMember { id, role, address, .. }| {
                     let state = match statuses.get(&id) {
-                        Some(status) => {
-                            State::from_status(status, newest, || why_not_serving(status, &voters, &late))
-                        }
+                        Some(status) => State::from_status(status, newest),
                         None => {
                             if has_link(id) {
                                 State::Connected { reason: error(id) }
@@ -238,13 +238,13 @@ fn disconnect_frozen(statuses: &mut [MemberStatus], late: &[i64]) {
     }
 }
 
-fn why_not_serving(status: &MemberStatus, voters: &[i64], late: &[i64]) -> String {
+/// Late queries show a frozen voter before the server itself notices it.
+fn why_not_serving(status: &MemberStatus, voters: &[i64], late: &[i64]) -> Option<String> {
     let is_reachable = |id| id == status.server || status.connected.contains(&id) && !late.contains(&id);
     match MissingVoters::among(voters, is_reachable) {
-        _ if status.is_removed => REMOVED.to_owned(),
-        // The remedy is in `health`.
-        Some(missing) => missing.reason().split("; ").take(1).collect(),
-        None => status.blocking_disks.as_deref().unwrap_or(health::NOT_READY).split("; ").take(1).collect(),
+        _ if status.is_removed => Some(REMOVED.to_owned()),
+        Some(missing) => Some(missing.reason()),
+        None => status.reason.clone(),
     }
 }
 
@@ -270,10 +270,12 @@ impl Member {
 }
 
 impl State {
-    fn from_status(status: &MemberStatus, newest: Zxid, reason: impl FnOnce() -> String) -> State {
+    fn from_status(status: &MemberStatus, newest: Zxid) -> State {
         let MemberStatus { version, up_since_ms, .. } = status.clone();
         let Some(mode) = status.mode.clone() else {
-            return State::NotServing { reason: reason(), version, up_since_ms };
+            // The remedy is in `health`.
+            let reason = status.reason.as_deref().unwrap_or(health::NOT_READY).split("; ").take(1).collect();
+            return State::NotServing { reason, version, up_since_ms };
         };
         State::Serving(ServingStats {
             mode,
@@ -361,12 +363,10 @@ mod tests {
 
     #[test]
     fn the_reason_names_a_lost_quorum_only_if_too_few_voters_are_reachable() {
-        let status = MemberStatus { server: 1, connected: vec![2], ..MemberStatus::default() };
-        assert_eq!(why_not_serving(&status, &[1, 2, 3], &[]), health::NOT_READY);
-        assert_eq!(
-            why_not_serving(&status, &[1, 2, 3], &[2]),
-            "it has no quorum and cannot reach servers 2 and 3"
-        );
+        let reason = Some("it has no leader".to_owned());
+        let status = MemberStatus { server: 1, connected: vec![2], reason, ..MemberStatus::default() };
+        assert_eq!(why_not_serving(&status, &[1, 2, 3], &[]), status.reason);
+        assert_eq!(why_not_serving(&status, &[1, 2, 3], &[2]), Some(health::no_quorum(&[2, 3])));
     }
 
     #[test]

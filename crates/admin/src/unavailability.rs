@@ -1,0 +1,127 @@
+//! Explains why a running server does not serve. `srvr`, the overview, the probes and the service manager all report this.
+
+use ostler_engine::CoreStatus;
+
+use crate::four_letter::Trouble;
+use crate::handle::ServerHandle;
+use crate::quorum_contact::MissingVoters;
+
+pub(crate) const REMOVED: &str = "it has been removed from the ensemble";
+
+pub(crate) struct Unavailability {
+    /// The cause, and the remedy after a semicolon.
+    pub(crate) reason: String,
+    /// A clause that names no servers, for the probes, which are open to any peer.
+    pub(crate) summary: String,
+}
+
+/// The known faults. Each of the first three is enough to keep a server from serving.
+#[derive(Default)]
+struct Faults {
+    missing: Option<MissingVoters>,
+    full_log: Option<Trouble>,
+    blocking_disks: Option<String>,
+    delay: Option<String>,
+}
+
+impl Unavailability {
+    /// The result is meaningful only while the server has no [mode](crate::metrics::Metrics::mode).
+    pub(crate) fn of(server: &ServerHandle) -> Unavailability {
+        let metrics = &server.metrics;
+        let faults = Faults {
+            missing: MissingVoters::of(server),
+            full_log: metrics.full_log(),
+            blocking_disks: metrics.blocking_disks(),
+            delay: metrics.contact_delay(),
+        };
+        Unavailability::explain(&metrics.status(), faults)
+    }
+
+    fn explain(status: &CoreStatus, faults: Faults) -> Unavailability {
+        let state = |state: &str, link: &str, remedy: &str| {
+            let reason = match &faults.delay {
+                Some(delay) => format!("{state}{link} {delay}"),
+                None => format!("{state}; {remedy}"),
+            };
+            (reason, state.to_owned())
+        };
+        let (reason, summary) = if status.removed {
+            (REMOVED.to_owned(), REMOVED.to_owned())
+        } else if status.diverged {
+            let summary = "its data differs from that of the other servers";
+            (format!("{summary}; see its log"), summary.to_owned())
+        } else if let Some(missing) = &faults.missing {
+            (missing.reason(), missing.anonymous_reason())
+        } else if let Some(trouble) = faults.full_log {
+            (trouble.to_string(), "its log cannot grow".to_owned())
+        } else if let Some(disks) = &faults.blocking_disks {
+            (disks.clone(), "disks are very slow or not responding".to_owned())
+        } else if !status.serving && (status.leader.is_some() || status.applied < status.committed) {
+            state("it has started, but has not caught up yet", ", and", "its log shows the progress")
+        } else if status.leader.is_none() {
+            state(
+                "it has no leader",
+                ", and",
+                "if this lasts longer than an election, check the network between the servers",
+            )
+        } else {
+            state(
+                "it has fallen behind or lost contact with the quorum",
+                ":",
+                "check the network between the servers",
+            )
+        };
+        Unavailability { reason, summary }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_types::{LogIndex, NodeId};
+
+    use super::*;
+
+    const DELAY: &str = "server 1 is not responding; check it";
+
+    #[test]
+    fn every_state_has_a_reason_and_a_summary_without_servers() {
+        type Change = fn(&mut CoreStatus, &mut Faults);
+        let cases: [(Change, &str); 10] = [
+            (|_, _| {}, "it has fallen behind or lost contact with the quorum; check the network"),
+            (
+                |_, faults| faults.delay = Some(DELAY.into()),
+                "it has fallen behind or lost contact with the quorum: server 1 is not responding; check it",
+            ),
+            (|status, _| status.leader = None, "it has no leader; if this lasts"),
+            (
+                |status, faults| (status.leader, faults.delay) = (None, Some(DELAY.into())),
+                "it has no leader, and server 1 is not responding; check it",
+            ),
+            (|status, _| status.serving = false, "it has started, but has not caught up yet;"),
+            (
+                |status, _| (status.serving, status.leader, status.committed) = (false, None, LogIndex(9)),
+                "it has started, but has not caught up yet;",
+            ),
+            (|status, _| status.diverged = true, "its data differs"),
+            (|_, faults| faults.blocking_disks = Some("the disk of server 1 is slow".into()), "the disk of"),
+            (
+                |_, faults| faults.missing = MissingVoters::among(&[5, 6, 7], |id| id == 7),
+                "it has no quorum and cannot reach servers 5 and 6;",
+            ),
+            (
+                |status, faults| {
+                    (status.removed, faults.missing) = (true, MissingVoters::among(&[1], |_| false))
+                },
+                REMOVED,
+            ),
+        ];
+        for (change, start) in cases {
+            let mut status = CoreStatus { serving: true, leader: Some(NodeId(1)), ..CoreStatus::default() };
+            let mut faults = Faults::default();
+            change(&mut status, &mut faults);
+            let Unavailability { reason, summary } = Unavailability::explain(&status, faults);
+            assert!(reason.starts_with(start), "{reason}");
+            assert!(!summary.contains("server 1") && !summary.contains("5 and 6"), "{summary}");
+        }
+    }
+}

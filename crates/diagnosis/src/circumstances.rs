@@ -12,7 +12,7 @@ pub struct Circumstances {
     /// `failed` if `ostler proxy` has failed and not its client, or `undecided` if either may have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
-    /// The duration of an outage of the whole ensemble before an expiry, after which the client was not heard again.
+    /// The duration of an outage of the whole ensemble after which the client of an expired or disconnected session was not heard.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outage_ms: Option<u32>,
 }

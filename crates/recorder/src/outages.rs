@@ -1,8 +1,7 @@
-//! Relates expiries to the outages of the whole ensemble, which only the event history knows.
+//! Relates expiries and lost connections to the outages of the whole ensemble, which only the event history knows.
 
 use std::ops::Range;
 
-use super::ended::Ended;
 use super::{Recorder, Records, clamp};
 
 /// A new leader restarts the silence of sessions. The history dates its quorum at most this much earlier.
@@ -16,11 +15,9 @@ impl Recorder {
 }
 
 impl Records {
-    /// Returns the duration of the last outage before an expiry, unless the client was heard after it.
-    pub(super) fn outage_before(&self, ended: &Ended) -> Option<u32> {
-        let outage =
-            self.outages[..self.outages.partition_point(|outage| outage.end <= ended.at_ms)].last()?;
-        (ended.last_heard_ms.saturating_sub(TAKEOVER_MS) <= outage.end)
-            .then(|| clamp(outage.end.abs_diff(outage.start)))
+    /// Returns the duration of the last outage before `at_ms`, unless the client was heard after it.
+    pub(super) fn outage_before(&self, at_ms: i64, heard_ms: i64) -> Option<u32> {
+        let outage = self.outages[..self.outages.partition_point(|outage| outage.end <= at_ms)].last()?;
+        (heard_ms.saturating_sub(TAKEOVER_MS) <= outage.end).then(|| clamp(outage.end.abs_diff(outage.start)))
     }
 }

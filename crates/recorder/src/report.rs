@@ -112,17 +112,22 @@ impl Recorder {
             stall.until_ms >= since_ms && stall.until_ms - i64::from(stall.for_ms) <= until_ms
         };
         let server = self.settings.server.get();
-        let proxy = match row {
-            Some(row) => connections
-                .last()
-                .filter(|last| last.generation == row.generation.0 as u32)
-                .map(|last| records.proxies.verdict(session, last)),
-            None => ended.and_then(|ended| Some(ended.evidence.as_ref()?.proxy)),
+        let (proxy, outage_ms) = match row {
+            Some(row) => {
+                let last = connections.last().filter(|last| last.generation == row.generation.0 as u32);
+                let closed = last.filter(|last| last.end != 0);
+                let outage_ms = closed.and_then(|last| records.outage_before(i64::MAX, last.closed_ms));
+                (last.map(|last| records.proxies.verdict(session, last)), outage_ms)
+            }
+            None => {
+                let proxy = ended.and_then(|ended| Some(ended.evidence.as_ref()?.proxy));
+                let expired = ended.filter(|ended| ended.evidence.is_some());
+                (proxy, expired.and_then(|ended| records.outage_before(ended.at_ms, ended.last_heard_ms)))
+            }
         };
         let mut circumstances = Circumstances::default();
         circumstances.proxy = proxy.and_then(ProxyVerdict::name).map(str::to_owned);
-        circumstances.outage_ms =
-            ended.filter(|ended| ended.evidence.is_some()).and_then(|ended| records.outage_before(ended));
+        circumstances.outage_ms = outage_ms;
         let record = Record {
             version: VERSION,
             state: if row.is_some() { diagnosis::State::Live } else { diagnosis::State::Ended },

@@ -66,7 +66,7 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>, circumstances: &Circum
         format!(" The client reconnected {} after the session expired.", seconds(back.first_ms - end.at_ms))
     });
     let culprit = Culprit::of(life, circumstances);
-    let outage_ms = circumstances.outage_ms.filter(|_| verdict.cause != Cause::ServerStalled);
+    let outage_ms = circumstances.outage_ms;
     let advice = match outage_ms {
         Some(for_ms) if for_ms >= life.timeout_ms => {
             "Many clients give up a session once they have been disconnected for its timeout, or retry less and less often. The \
@@ -90,13 +90,17 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>, circumstances: &Circum
             seconds(for_ms.into())
         );
     }
-    let outage = outage_ms.map_or_else(String::new, |for_ms| {
-        format!(
-            " The servers were also down or had no quorum for {} before the expiry, which may be why the client did not return: \
-             `ostler events` shows this outage.",
-            seconds(for_ms.into())
-        )
-    });
+    let outage = match outage_ms.map(|for_ms| seconds(for_ms.into())) {
+        None => String::new(),
+        // The stall may be the outage itself.
+        Some(length) if verdict.cause == Cause::ServerStalled => {
+            format!(" No server could resume the session for {length}: `ostler events` shows this outage.")
+        }
+        Some(length) => format!(
+            " The servers were also down or had no quorum for {length} before the expiry, which may be why the client did not \
+             return: `ostler events` shows this outage."
+        ),
+    };
     if let Some(failure) = culprit.and_then(|culprit| culprit.of_proxy(peer.map(String::as_str), server)) {
         return format!("{failure} The session expired after its timeout of {timeout}.{back}{outage}");
     }

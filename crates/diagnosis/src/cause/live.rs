@@ -42,6 +42,10 @@ pub(super) fn live_session(life: &Life, circumstances: &Circumstances) -> (Cause
         );
     }
     let check = match life.last_connection() {
+        _ if let Some(for_ms) = circumstances.outage_ms => &format!(
+            "the client is running and still retries. No server could resume the session for {}: `ostler events` shows this outage",
+            seconds(for_ms.into())
+        ),
         Some(&Connection { closed_ms: Some(closed_ms), .. })
             if life.witnesses.iter().all(|witness| witness.up_since_ms > closed_ms) =>
         {

@@ -340,6 +340,7 @@ fn an_outage_replaces_the_advice_about_the_connection_string() {
         ("server_cut_off", "Many clients give up a session"),
         ("unknown", "The servers were down or had no quorum for 23 s"),
         ("client_gone", "The servers were also down or had no quorum for 23 s"),
+        ("server_stalled", "No server could resume the session for 23 s"),
     ] {
         let Diagnosis { cause, explanation } =
             with_evidence(json!({ "finding": finding }), json!({ "outage_ms": 23_000 }), false);
@@ -347,7 +348,12 @@ fn an_outage_replaces_the_advice_about_the_connection_string() {
         assert!(explanation.contains(part) && !explanation.contains("connection string"), "{explanation}");
     }
     let stall = with_evidence(json!({ "finding": "server_stalled", "stalled_ms": 23_000 }), json!({}), false);
-    assert!(!stall.explanation.contains("quorum"), "{}", stall.explanation);
+    assert!(!stall.explanation.contains("outage"), "{}", stall.explanation);
+
+    let mut live = connection(Some(("peer_closed", 20_010)));
+    merge(&mut live, json!({ "state": "live" }));
+    let Diagnosis { explanation, .. } = with_circumstances(live, json!({ "outage_ms": 23_000 }));
+    assert!(explanation.contains("for 23 s") && !explanation.contains("connection string"), "{explanation}");
 }
 
 #[test]

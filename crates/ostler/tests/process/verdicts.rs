@@ -15,7 +15,15 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Opens a session whose client sends heartbeats until it is dropped, and never reconnects.
 fn open(runtime: &tokio::runtime::Runtime, address: SocketAddr) -> (Client, String) {
-    let options = ConnectOptions { session_timeout: TIMEOUT, ..ConnectOptions::default() };
+    open_for(TIMEOUT, runtime, address)
+}
+
+fn open_for(
+    session_timeout: Duration,
+    runtime: &tokio::runtime::Runtime,
+    address: SocketAddr,
+) -> (Client, String) {
+    let options = ConnectOptions { session_timeout, ..ConnectOptions::default() };
     let (client, _) = runtime.block_on(Client::connect(address, &options)).unwrap();
     let session = client.session().id.to_string();
     (client, session)
@@ -100,5 +108,29 @@ fn an_outage_of_all_servers_is_named() {
         assert!(explanation.contains("The servers were down or had no quorum for"), "{explanation}");
         assert!(!explanation.contains("connection string"), "{explanation}");
         wait_for_event(&http, 1, "kind=sessions_lost", "the servers were down or had no quorum for");
+    }
+}
+
+#[test]
+fn a_freeze_of_all_servers_is_named_before_and_after_the_expiry() {
+    for count in [1, 3] {
+        let ((ensemble, _http), runtime) = (form(count, &[1], ""), runtime());
+        let (_client, session) = open(&runtime, ensemble.address(1));
+        let (_patient, patient) = open_for(6 * TIMEOUT, &runtime, ensemble.address(1));
+        let observed = Instant::now() + Duration::from_secs(1);
+        wait_for("a reading of the quorum", || Instant::now() >= observed);
+        (1..=count).for_each(|id| ensemble.signal(id, Signal::STOP));
+        wait_for("the end of the freeze", || observed.elapsed() >= TIMEOUT);
+        drop(runtime);
+        (1..=count).for_each(|id| ensemble.signal(id, Signal::CONT));
+        let outage = "No server could resume the session for";
+        wait_for("the outage in the state of the live session", || {
+            let live = text(
+                &run(&["session", "explain", &patient, "--server", &ensemble.address(1).to_string()]).stdout,
+            );
+            live.contains("The session is live") && live.contains(outage)
+        });
+        let explanation = explain(&session, ensemble.address(1));
+        assert!(explanation.contains(outage) && !explanation.contains("connection string"), "{explanation}");
     }
 }

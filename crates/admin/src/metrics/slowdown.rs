@@ -202,13 +202,16 @@ impl<'v> Assessment<'v> {
         let disks = self.needed(disk_time).map(|(members, delay)| Suspect::disks(&members, delay));
         all.extend(disks.into_iter().chain(self.links()).filter(|suspect| suspect.delay > busy));
         all.extend(cpus);
+        // After a pause of the whole process, this can run before the core does.
+        let blocked = format!("the core thread of {server} is blocked");
+        let remedy = "check whether the process was paused, and check the load with `ostler top --load`";
+        all.push(Suspect::new(Stage::Apply, self.blocked, blocked, "", remedy));
         let mut add =
             |stage, delay, cause, measure| all.push(Suspect::new(stage, delay, cause, measure, CHECK_LOAD));
         for member in [self.own].into_iter().chain(self.leader()) {
             let cause = format!("{} is busy applying writes", named(&[member]));
             add(Stage::Apply, member.report.times.apply, cause, "committed writes wait for");
         }
-        add(Stage::Apply, self.blocked, format!("the core thread of {server} is blocked"), "");
         let overloaded = format!("the I/O threads of {server} are overloaded");
         add(Stage::Queue, times.input, overloaded.clone(), "requests are read after");
         add(Stage::Output, times.output, overloaded, "replies wait for");

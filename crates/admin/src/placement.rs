@@ -102,7 +102,7 @@ impl ServerHandle {
         let server = self.server_id();
         if !self.ask_core(|reply| CoreEvent::SetDrained(is_drained, reply))? {
             if self.metrics.service().members.iter().any(|member| member.presence == Presence::Older) {
-                let message = "The other servers run an older release, which does not report its health.";
+                let message = "No other server is known to be healthy: those of an older release do not report their health.";
                 return Err(refusal(message, "Upgrade them first."));
             }
             let message = format!("Server {server} is the last healthy server that accepts clients.");

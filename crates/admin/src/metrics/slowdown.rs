@@ -248,15 +248,20 @@ impl<'v> Assessment<'v> {
         let to_quorum = self.view.to_quorum(leader, |time| time.recent).unwrap_or_default();
         let own_link = self.own.report.round_trip(leader.node).unwrap_or_default();
         let to_leader = own_link.recent;
-        let name = named(&[leader]);
         // Packet loss makes the recent times jump, so the mean decides whether the leader's other links are good.
         let mean = self.view.to_quorum(leader, |time| time.unloaded).unwrap_or_default();
-        let cause = match to_leader > 2 * to_quorum && own_link.unloaded.max(to_leader / 4) > 2 * mean {
+        let is_own_link = to_leader > 2 * to_quorum && own_link.unloaded.max(to_leader / 4) > 2 * mean;
+        let remedy = "check it for packet loss and congestion, or raise ostler.slowRequestTime if the servers are far apart";
+        let cause = self.slow_network(leader, is_own_link);
+        Some(Suspect::new(Stage::Quorum, to_quorum.max(to_leader), cause, "a round trip takes", remedy))
+    }
+
+    fn slow_network(&self, leader: &MemberService, is_own_link: bool) -> String {
+        let name = named(&[leader]);
+        match is_own_link {
             true => format!("the network between {} and the leader, {name}, is slow", named(&[self.own])),
             false => format!("the network between the leader, {name}, and the other voters is slow"),
-        };
-        let remedy = "check it for packet loss and congestion, or raise ostler.slowRequestTime if the servers are far apart";
-        Some(Suspect::new(Stage::Quorum, to_quorum.max(to_leader), cause, "a round trip takes", remedy))
+        }
     }
 
     /// A retransmission that delays a write may miss the few samples of the last seconds, but it raises their mean.
@@ -264,9 +269,12 @@ impl<'v> Assessment<'v> {
         let leader = self.leader()?;
         let excess = |time: RoundTrip| time.unloaded.saturating_sub(time.shortest * 3 / 2);
         let own = self.own.report.round_trip(leader.node).map(excess);
-        let worst = own.max(self.view.to_quorum(leader, excess))?;
-        let is_lossy = worst >= LOSS_MS + self.starved()?.delay;
-        is_lossy.then_some(Suspect { measure: "", ..self.links()? })
+        let limit = Some(LOSS_MS + self.starved()?.delay);
+        let suspect = Suspect { measure: "", ..self.links()? };
+        if self.view.to_quorum(leader, excess) >= limit {
+            return Some(suspect);
+        }
+        (own >= limit).then(|| Suspect { cause: self.slow_network(leader, true), ..suspect })
     }
 
     /// Names the servers without which there is no quorum, or which may be the leader. A frozen process looks like a broken link.
@@ -470,7 +478,12 @@ mod tests {
     #[test]
     fn a_late_contact_with_the_quorum_is_explained() {
         type Fault = fn(&mut ServiceView);
-        let cases: [(Fault, Option<&str>); 6] = [
+        let cases: [(Fault, Option<&str>); 7] = [
+            // The first late sample raises only the mean.
+            (
+                |it| it.members[2].report.round_trips[0].1.unloaded = Millis(40),
+                Some("the network between server 3 and the leader, server 1, is slow"),
+            ),
             (|it| delay_links(it, 3), Some("the network between server 3 and the leader, server 1, is slow")),
             (|it| it.members[0].presence = Presence::Silent, Some("server 1 is not responding")),
             (

@@ -27,14 +27,14 @@ struct Faults {
 impl Unavailability {
     /// The result is meaningful only while the server has no [mode](crate::metrics::Metrics::mode).
     pub(crate) fn of(server: &ServerHandle) -> Unavailability {
-        let metrics = &server.metrics;
+        let (metrics, status) = (&server.metrics, server.metrics.status());
         let faults = Faults {
             missing: MissingVoters::of(server),
             full_log: metrics.full_log(),
             blocking_disks: metrics.blocking_disks(),
-            delay: metrics.contact_delay(),
+            delay: metrics.contact_delay(status.leader.is_some()),
         };
-        Unavailability::explain(&metrics.status(), faults)
+        Unavailability::explain(&status, faults)
     }
 
     fn explain(status: &CoreStatus, faults: Faults) -> Unavailability {

@@ -23,7 +23,9 @@ impl Metrics {
         if self.troubles().any(|trouble| matches!(trouble, Trouble::Log(_) | Trouble::LogElsewhere(_))) {
             return None;
         }
-        find(Assessment::new(&self.service(), self.sources.slow_request, clock::now())?)
+        let now = clock::now();
+        let since_stall = self.sources.recorder.last_stall(now).map(|(_, ended)| now.since(ended));
+        find(Assessment::new(&self.service(), self.sources.slow_request, now)?.after_stall(since_stall))
     }
 
     pub(crate) fn slow_requests(&self) -> Option<(Stage, Slowdown)> {
@@ -49,8 +51,8 @@ impl Metrics {
     }
 
     /// Returns the cause and the remedy of a late contact with the quorum.
-    pub(crate) fn contact_delay(&self) -> Option<String> {
-        self.assess(|assessment| assessment.contact_delay())
+    pub(crate) fn contact_delay(&self, has_leader: bool) -> Option<String> {
+        self.assess(|assessment| assessment.contact_delay(has_leader))
     }
 
     /// Whether this server sends its clients to other servers for maintenance.

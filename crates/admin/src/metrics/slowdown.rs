@@ -20,9 +20,12 @@ const LOSS_MS: Millis = Millis(10);
 const AFTERMATH_MS: Millis = Millis(5_000);
 /// A server stops serving about this long after its last contact with a quorum.
 const LAPSE_MS: Millis = Millis(1_000);
+/// Time for which the mean round trip includes a sample.
+const MEAN_MS: Millis = Millis(10_000);
 
 const CHECK_DISK: &str =
     "check the disk of dataLogDir for errors and other load, or move the log to a faster disk";
+const CHECK_PAUSE: &str = "check whether the process was paused, and check the load with `ostler top --load`";
 const CHECK_LOAD: &str = "`ostler top --load` shows the clients that cause the load";
 
 /// The stages of a request, by their names in metrics and JSON.
@@ -128,13 +131,19 @@ pub(crate) struct Assessment<'v> {
     threshold: Millis,
     /// The time for which the core has been blocked.
     blocked: Millis,
+    /// The time since the end of the core's last stall.
+    since_stall: Option<Millis>,
 }
 
 impl<'v> Assessment<'v> {
     /// Returns `None` on a server that is not a member.
     pub(crate) fn new(view: &'v ServiceView, threshold: Millis, now: MonoTime) -> Option<Assessment<'v>> {
         let blocked = now.since(view.at).saturating_sub(VIEW_AGE_MS);
-        Some(Assessment { view, own: view.member(view.own)?, threshold, blocked })
+        Some(Assessment { view, own: view.member(view.own)?, threshold, blocked, since_stall: None })
+    }
+
+    pub(crate) fn after_stall(self, since_stall: Option<Millis>) -> Assessment<'v> {
+        Assessment { since_stall, ..self }
     }
 
     pub(crate) fn request_time(&self) -> Millis {
@@ -173,9 +182,13 @@ impl<'v> Assessment<'v> {
     }
 
     /// Returns the cause and the remedy of a late contact with the quorum. Without a leader, the measurements may show none.
-    pub(crate) fn contact_delay(&self) -> Option<String> {
+    /// `has_leader` may be a second newer than the view.
+    pub(crate) fn contact_delay(&self, has_leader: bool) -> Option<String> {
+        if self.has_stalled_within(LAPSE_MS) {
+            return Some(format!("the core thread of {} has stalled; {CHECK_PAUSE}", named(&[self.own])));
+        }
         let time = self.request_time().max(LAPSE_MS);
-        let fallback = || self.view.leader.map(|_| Suspect::replication(time));
+        let fallback = || has_leader.then(|| Suspect::replication(time));
         let Suspect { cause, remedy, .. } = self.explanation(time).or_else(fallback)?;
         Some(format!("{cause}; {remedy}"))
     }
@@ -185,6 +198,10 @@ impl<'v> Assessment<'v> {
         let explains = |suspect: &Suspect| EXPLAINS * suspect.delay >= time;
         let slowest = self.suspects().into_iter().rev().max_by_key(|suspect| suspect.delay).filter(explains);
         slowest.or_else(|| self.silent_peers()).or_else(|| self.lossy_links())
+    }
+
+    fn has_stalled_within(&self, period: Millis) -> bool {
+        self.since_stall.is_some_and(|since| since <= period)
     }
 
     fn leader(&self) -> Option<&'v MemberService> {
@@ -204,8 +221,7 @@ impl<'v> Assessment<'v> {
         all.extend(cpus);
         // After a pause of the whole process, this can run before the core does.
         let blocked = format!("the core thread of {server} is blocked");
-        let remedy = "check whether the process was paused, and check the load with `ostler top --load`";
-        all.push(Suspect::new(Stage::Apply, self.blocked, blocked, "", remedy));
+        all.push(Suspect::new(Stage::Apply, self.blocked, blocked, "", CHECK_PAUSE));
         let mut add =
             |stage, delay, cause, measure| all.push(Suspect::new(stage, delay, cause, measure, CHECK_LOAD));
         for member in [self.own].into_iter().chain(self.leader()) {
@@ -266,7 +282,8 @@ impl<'v> Assessment<'v> {
 
     /// A retransmission that delays a write may miss the few samples of the last seconds, but it raises their mean.
     fn lossy_links(&self) -> Option<Suspect> {
-        let leader = self.leader()?;
+        // The replies that arrived during a stall have raised the mean too.
+        let leader = self.leader().filter(|_| !self.has_stalled_within(MEAN_MS))?;
         let excess = |time: RoundTrip| time.unloaded.saturating_sub(time.shortest * 3 / 2);
         let own = self.own.report.round_trip(leader.node).map(excess);
         let limit = Some(LOSS_MS + self.starved()?.delay);
@@ -501,9 +518,26 @@ mod tests {
             let mut view = view(0);
             fault(&mut view);
             assert_eq!(
-                assess(&view).contact_delay().as_deref().and_then(|text| text.split(';').next()),
+                assess(&view)
+                    .contact_delay(view.leader.is_some())
+                    .as_deref()
+                    .and_then(|text| text.split(';').next()),
                 cause
             );
+        }
+    }
+
+    #[test]
+    fn a_stall_of_this_server_is_not_blamed_on_the_network() {
+        let mut view = view(0);
+        view.members[2].report.round_trips[0].1.unloaded = Millis(40);
+        for (since_ms, start) in [
+            (0, "the core thread of server 3 has stalled"),
+            (4_000, "replication takes"),
+            (11_000, "the network"),
+        ] {
+            let cause = assess(&view).after_stall(Some(Millis(since_ms))).contact_delay(true).unwrap();
+            assert!(cause.starts_with(start), "{cause}");
         }
     }
 

@@ -10,7 +10,7 @@ use ostler_runtime::stats::{Metric, Mode, Number, Value};
 use ostler_types::time::Millis;
 
 use super::Metrics;
-use super::slowdown::{Assessment, Stage, zone_warning};
+use super::slowdown::{Assessment, Stage, Stall, zone_warning};
 use crate::four_letter::Trouble;
 
 impl Metrics {
@@ -24,8 +24,9 @@ impl Metrics {
             return None;
         }
         let now = clock::now();
-        let since_stall = self.sources.recorder.last_stall(now).map(|(_, ended)| now.since(ended));
-        find(Assessment::new(&self.service(), self.sources.slow_request, now)?.after_stall(since_stall))
+        let stall = self.sources.recorder.last_stall(now);
+        let stall = stall.map(|(began, ended)| Stall { length: ended.since(began), age: now.since(ended) });
+        find(Assessment::new(&self.service(), self.sources.slow_request, now)?.after_stall(stall))
     }
 
     pub(crate) fn slow_requests(&self) -> Option<(Stage, Slowdown)> {

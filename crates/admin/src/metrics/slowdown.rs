@@ -124,6 +124,14 @@ impl Suspect {
     }
 }
 
+/// The core's last stall. Every operation that was in progress seems to have taken that much longer.
+#[derive(Clone, Copy)]
+pub(crate) struct Stall {
+    pub(crate) length: Millis,
+    /// The time since its end.
+    pub(crate) age: Millis,
+}
+
 /// One server's assessment of its service.
 pub(crate) struct Assessment<'v> {
     view: &'v ServiceView,
@@ -131,19 +139,18 @@ pub(crate) struct Assessment<'v> {
     threshold: Millis,
     /// The time for which the core has been blocked.
     blocked: Millis,
-    /// The time since the end of the core's last stall.
-    since_stall: Option<Millis>,
+    stall: Option<Stall>,
 }
 
 impl<'v> Assessment<'v> {
     /// Returns `None` on a server that is not a member.
     pub(crate) fn new(view: &'v ServiceView, threshold: Millis, now: MonoTime) -> Option<Assessment<'v>> {
         let blocked = now.since(view.at).saturating_sub(VIEW_AGE_MS);
-        Some(Assessment { view, own: view.member(view.own)?, threshold, blocked, since_stall: None })
+        Some(Assessment { view, own: view.member(view.own)?, threshold, blocked, stall: None })
     }
 
-    pub(crate) fn after_stall(self, since_stall: Option<Millis>) -> Assessment<'v> {
-        Assessment { since_stall, ..self }
+    pub(crate) fn after_stall(self, stall: Option<Stall>) -> Assessment<'v> {
+        Assessment { stall: stall.filter(|stall| stall.age <= MEAN_MS), ..self }
     }
 
     pub(crate) fn request_time(&self) -> Millis {
@@ -165,13 +172,15 @@ impl<'v> Assessment<'v> {
     pub(crate) fn disk(&self) -> Option<Slowdown> {
         // A single slow write is an event, but no condition until it hangs.
         let times = &self.own.report.times;
-        (times.disk >= self.threshold.max(times.cpu_wait()) || times.fsync_age >= HUNG_MS)
+        let [disk, fsync_age] = [times.disk, times.fsync_age].map(|time| self.without_stall(time));
+        (disk >= self.threshold.max(times.cpu_wait()) || fsync_age >= HUNG_MS)
             .then(|| Suspect::disks(&[self.own], disk_time(self.own)).into_slowdown(None, self.threshold))
     }
 
     /// Returns the cause and the remedy if disks keep this server from serving.
     pub(crate) fn blocking_disks(&self) -> Option<String> {
-        let is_blocking = |member: &&MemberService| disk_time(member) >= SEVERE * self.threshold;
+        let is_blocking =
+            |member: &&MemberService| self.without_stall(disk_time(member)) >= SEVERE * self.threshold;
         let voters: Vec<_> = self.view.reporting().filter(|member| member.votes).collect();
         let mut blocking: Vec<_> = voters.iter().copied().filter(is_blocking).collect();
         if blocking.is_empty() || voters.len() - blocking.len() >= self.view.quorum_size() {
@@ -184,7 +193,7 @@ impl<'v> Assessment<'v> {
     /// Returns the cause and the remedy of a late contact with the quorum. Without a leader, the measurements may show none.
     /// `has_leader` may be a second newer than the view.
     pub(crate) fn contact_delay(&self, has_leader: bool) -> Option<String> {
-        if self.has_stalled_within(LAPSE_MS) {
+        if self.stall.is_some_and(|stall| stall.age <= LAPSE_MS) {
             return Some(format!("the core thread of {} has stalled; {CHECK_PAUSE}", named(&[self.own])));
         }
         let time = self.request_time().max(LAPSE_MS);
@@ -200,8 +209,8 @@ impl<'v> Assessment<'v> {
         slowest.or_else(|| self.silent_peers()).or_else(|| self.lossy_links())
     }
 
-    fn has_stalled_within(&self, period: Millis) -> bool {
-        self.since_stall.is_some_and(|since| since <= period)
+    fn without_stall(&self, time: Millis) -> Millis {
+        self.stall.map_or(time, |stall| time.saturating_sub(stall.length))
     }
 
     fn leader(&self) -> Option<&'v MemberService> {
@@ -283,7 +292,7 @@ impl<'v> Assessment<'v> {
     /// A retransmission that delays a write may miss the few samples of the last seconds, but it raises their mean.
     fn lossy_links(&self) -> Option<Suspect> {
         // The replies that arrived during a stall have raised the mean too.
-        let leader = self.leader().filter(|_| !self.has_stalled_within(MEAN_MS))?;
+        let leader = self.leader().filter(|_| self.stall.is_none())?;
         let excess = |time: RoundTrip| time.unloaded.saturating_sub(time.shortest * 3 / 2);
         let own = self.own.report.round_trip(leader.node).map(excess);
         let limit = Some(LOSS_MS + self.starved()?.delay);
@@ -527,6 +536,20 @@ mod tests {
         }
     }
 
+    fn stall(age_ms: u64) -> Option<Stall> {
+        Some(Stall { length: Millis(6_000), age: Millis(age_ms) })
+    }
+
+    #[test]
+    fn a_stall_of_this_server_is_not_blamed_on_its_disk() {
+        for (disk_ms, age_ms, is_blamed) in [(6_005, 900, false), (7_500, 900, true), (6_005, 11_000, true)] {
+            let mut view = view(0);
+            (times(&mut view, 3).disk, times(&mut view, 3).fsync_age) = (Millis(disk_ms), Millis(disk_ms));
+            let assessment = assess(&view).after_stall(stall(age_ms));
+            assert_eq!([assessment.disk().is_some(), assessment.blocking_disks().is_some()], [is_blamed; 2]);
+        }
+    }
+
     #[test]
     fn a_stall_of_this_server_is_not_blamed_on_the_network() {
         let mut view = view(0);
@@ -536,7 +559,7 @@ mod tests {
             (4_000, "replication takes"),
             (11_000, "the network"),
         ] {
-            let cause = assess(&view).after_stall(Some(Millis(since_ms))).contact_delay(true).unwrap();
+            let cause = assess(&view).after_stall(stall(since_ms)).contact_delay(true).unwrap();
             assert!(cause.starts_with(start), "{cause}");
         }
     }

@@ -6,22 +6,25 @@
 //! single create pays for a reallocation of everything.
 
 mod bulk;
+mod index;
+mod meta;
 
 use std::cmp::Ordering;
 use std::fmt;
 
 use compact_str::CompactString;
-use hashbrown::HashTable;
-use ostler_types::{SessionId, Stat, Zxid};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use ostler_types::Stat;
 
-use crate::acl::{AclCache, AclId};
+use crate::acl::AclCache;
 use crate::digest::ContentHash;
 use crate::history::ChildLinks;
 use crate::pin::Pins;
 use crate::snapshot::Stash;
 
 pub(crate) use bulk::LinkError;
+use index::NameIndex;
+pub(crate) use meta::Meta;
+pub use meta::Owner;
 
 /// A znode's index in the slab. Ids are local to one server: they are reused, and are exported only inside a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,50 +38,6 @@ impl fmt::Debug for ZnodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "#{}", self.0)
     }
-}
-
-/// The owner of a znode, which determines its lifetime.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Owner {
-    /// Exists until deleted.
-    Persistent,
-    /// Deleted when the session ends. Cannot have children.
-    Ephemeral(SessionId),
-    /// May be deleted once its last child is gone.
-    Container,
-    /// May be deleted once it has no children and is unmodified for this many milliseconds.
-    Ttl(i64),
-}
-
-impl Owner {
-    /// ZooKeeper's internal `ephemeralOwner` (protocol, "Stat and how operations change it"), which its tree
-    /// digest covers.
-    pub(crate) fn internal(self) -> i64 {
-        match self {
-            Owner::Persistent => 0,
-            Owner::Ephemeral(session) => session.0,
-            Owner::Container => i64::MIN,
-            Owner::Ttl(ttl_ms) => (0xff << 56) | ttl_ms,
-        }
-    }
-}
-
-/// The stored fields of a znode's Stat, with its owner and ACL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Meta {
-    pub(crate) czxid: Zxid,
-    pub(crate) mzxid: Zxid,
-    pub(crate) pzxid: Zxid,
-    /// Unix milliseconds.
-    pub(crate) ctime: i64,
-    /// Unix milliseconds.
-    pub(crate) mtime: i64,
-    pub(crate) version: i32,
-    /// As ZooKeeper stores it: how many children were created. The Stat shows creates plus deletes.
-    pub(crate) cversion: i32,
-    pub(crate) aversion: i32,
-    pub(crate) owner: Owner,
-    pub(crate) acl: AclId,
 }
 
 #[derive(Clone, Debug)]
@@ -133,30 +92,6 @@ impl Znode {
     #[inline]
     pub(crate) fn stat(&self) -> Stat {
         self.meta.stat(self.data_len(), self.links.child_count)
-    }
-}
-
-impl Meta {
-    /// The Stat of a znode with these fields.
-    #[inline]
-    pub(crate) fn stat(&self, data_len: usize, child_count: u32) -> Stat {
-        let children = child_count.cast_signed();
-        Stat {
-            czxid: self.czxid,
-            mzxid: self.mzxid,
-            ctime: self.ctime,
-            mtime: self.mtime,
-            version: self.version,
-            cversion: self.cversion.wrapping_mul(2).wrapping_sub(children),
-            aversion: self.aversion,
-            ephemeral_owner: match self.owner {
-                Owner::Ephemeral(session) => session,
-                Owner::Persistent | Owner::Container | Owner::Ttl(_) => SessionId::NONE,
-            },
-            data_length: i32::try_from(data_len).unwrap_or(i32::MAX),
-            num_children: children,
-            pzxid: self.pzxid,
-        }
     }
 }
 
@@ -596,68 +531,14 @@ impl PathCursor {
     }
 }
 
-/// (parent, name) to id, in many small tables: growing one of them never takes long.
-struct NameIndex {
-    tables: Vec<HashTable<u32>>,
-    seed: u64,
-}
-
-const TABLES: usize = 1024;
-/// Tables up to this capacity are never shrunk.
-const MIN_SHRINK_CAPACITY: usize = 64;
-
-impl NameIndex {
-    fn new(seed: u64) -> Self {
-        NameIndex { tables: (0..TABLES).map(|_| HashTable::new()).collect(), seed }
-    }
-
-    fn find(&self, parent: u32, name: &str, is_it: impl Fn(u32) -> bool) -> Option<ZnodeId> {
-        let hash = self.hash(parent, name);
-        self.tables[table(hash)].find(hash, |&id| is_it(id)).map(|&id| ZnodeId(id))
-    }
-
-    fn insert<'n>(&mut self, parent: u32, name: &str, id: u32, key: impl Fn(u32) -> (u32, &'n str)) {
-        let hash = self.hash(parent, name);
-        let seed = self.seed;
-        self.tables[table(hash)].insert_unique(hash, id, |&id| {
-            let (parent, name) = key(id);
-            name_hash(seed, parent, name)
-        });
-    }
-
-    fn remove<'n>(&mut self, parent: u32, name: &str, id: u32, key: impl Fn(u32) -> (u32, &'n str)) {
-        let hash = self.hash(parent, name);
-        let seed = self.seed;
-        let table = &mut self.tables[table(hash)];
-        if let Ok(entry) = table.find_entry(hash, |&other| other == id) {
-            entry.remove();
-        }
-        if table.capacity() > MIN_SHRINK_CAPACITY && table.len() < table.capacity() / 8 {
-            table.shrink_to(table.len() * 2, |&id| {
-                let (parent, name) = key(id);
-                name_hash(seed, parent, name)
-            });
-        }
-    }
-
-    fn hash(&self, parent: u32, name: &str) -> u64 {
-        name_hash(self.seed, parent, name)
-    }
-}
-
-#[inline]
-fn name_hash(seed: u64, parent: u32, name: &str) -> u64 {
-    xxh3_64_with_seed(name.as_bytes(), seed ^ u64::from(parent).wrapping_mul(0x9e37_79b9_7f4a_7c15))
-}
-
-/// Middle bits choose the table: the table itself uses the lowest and the highest.
-fn table(hash: u64) -> usize {
-    (hash >> 32) as usize % TABLES
-}
-
 #[cfg(test)]
 mod tests {
+    use hashbrown::HashTable;
+    use ostler_types::Zxid;
+
+    use super::index::{MIN_SHRINK_CAPACITY, TABLES, name_hash, table};
     use super::*;
+    use crate::acl::AclId;
     use crate::digest;
 
     #[test]

@@ -2,7 +2,8 @@
 
 use hashbrown::HashTable;
 
-use super::{CHUNK, Chunk, NONE, Owner, TABLES, Znode, ZnodeId, ZnodeStore, name_hash, table};
+use super::index::{TABLES, name_hash, table};
+use super::{CHUNK, Chunk, NONE, Owner, Znode, ZnodeId, ZnodeStore};
 use crate::snapshot::{Executor, Job};
 
 /// Minimum number of jobs that build the index of a large tree. Each fills its share of the tables, which then stays in

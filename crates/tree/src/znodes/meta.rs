@@ -1,0 +1,73 @@
+//! The stored fields of a znode, apart from its name and data.
+
+use ostler_types::{SessionId, Stat, Zxid};
+
+use crate::acl::AclId;
+
+/// The owner of a znode, which determines its lifetime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// Exists until deleted.
+    Persistent,
+    /// Deleted when the session ends. Cannot have children.
+    Ephemeral(SessionId),
+    /// May be deleted once its last child is gone.
+    Container,
+    /// May be deleted once it has no children and is unmodified for this many milliseconds.
+    Ttl(i64),
+}
+
+impl Owner {
+    /// ZooKeeper's internal `ephemeralOwner` (protocol, "Stat and how operations change it"), which its tree
+    /// digest covers.
+    pub(crate) fn internal(self) -> i64 {
+        match self {
+            Owner::Persistent => 0,
+            Owner::Ephemeral(session) => session.0,
+            Owner::Container => i64::MIN,
+            Owner::Ttl(ttl_ms) => (0xff << 56) | ttl_ms,
+        }
+    }
+}
+
+/// The stored fields of a znode's Stat, with its owner and ACL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Meta {
+    pub(crate) czxid: Zxid,
+    pub(crate) mzxid: Zxid,
+    pub(crate) pzxid: Zxid,
+    /// Unix milliseconds.
+    pub(crate) ctime: i64,
+    /// Unix milliseconds.
+    pub(crate) mtime: i64,
+    pub(crate) version: i32,
+    /// As ZooKeeper stores it: how many children were created. The Stat shows creates plus deletes.
+    pub(crate) cversion: i32,
+    pub(crate) aversion: i32,
+    pub(crate) owner: Owner,
+    pub(crate) acl: AclId,
+}
+
+impl Meta {
+    /// The Stat of a znode with these fields.
+    #[inline]
+    pub(crate) fn stat(&self, data_len: usize, child_count: u32) -> Stat {
+        let children = child_count.cast_signed();
+        Stat {
+            czxid: self.czxid,
+            mzxid: self.mzxid,
+            ctime: self.ctime,
+            mtime: self.mtime,
+            version: self.version,
+            cversion: self.cversion.wrapping_mul(2).wrapping_sub(children),
+            aversion: self.aversion,
+            ephemeral_owner: match self.owner {
+                Owner::Ephemeral(session) => session,
+                Owner::Persistent | Owner::Container | Owner::Ttl(_) => SessionId::NONE,
+            },
+            data_length: i32::try_from(data_len).unwrap_or(i32::MAX),
+            num_children: children,
+            pzxid: self.pzxid,
+        }
+    }
+}

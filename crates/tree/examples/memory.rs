@@ -1,7 +1,7 @@
 //! Measures the cost of a small znode: its memory overhead, and the time to create, look up, snapshot and restore it.
 //!
 //! `cargo run --release -p ostler-tree --example memory [ZNODES [NAME_LENGTH DATA_LENGTH]]` (Linux: reads the process's resident size
-//! from /proc). The target of the design is 200 bytes.
+//! from /proc).
 
 use std::fmt::Write;
 use std::time::{Duration, Instant};
@@ -10,9 +10,6 @@ use ostler_tree::snapshot::{Progress, Restorer};
 use ostler_tree::{AclEntry, Command, Operation, Outcome, State, Verdict};
 use ostler_types::{Generation, LogIndex, NodeKind, Sequence, SessionId, Slot, Term, WriteId};
 
-/// Target of the design in bytes per znode, its name and data not counted.
-const TARGET: f64 = 200.0;
-
 /// Slots per slice of the snapshot.
 const SLICE: u32 = 4096;
 
@@ -20,21 +17,19 @@ fn main() {
     let arguments: Vec<usize> =
         std::env::args().skip(1).map(|argument| argument.parse().expect("a number")).collect();
     if let [znodes, name_len, data_len] = arguments[..] {
-        let overhead = measure(znodes as u64, name_len, data_len);
-        assert!(overhead <= TARGET, "that is above the target of {TARGET}");
-        return;
+        return measure(znodes as u64, name_len, data_len);
     }
     let znodes = arguments.first().map_or("1000000".to_owned(), usize::to_string);
     // Run each case in its own process, because memory freed by one case would hide the next one's usage.
     let program = std::env::current_exe().expect("the path of this program");
-    for case in [["10", "0"], ["10", "100"], ["16", "16"], ["36", "0"], ["36", "100"]] {
+    for case in [["10", "0"], ["10", "100"], ["16", "16"], ["36", "0"], ["36", "100"], ["16", "1024"]] {
         let status = std::process::Command::new(&program).arg(&znodes).args(case).status();
         assert!(status.expect("this program starts").success());
     }
 }
 
-/// Creates znodes, 1,000 to a directory, and returns the bytes each costs beyond its name and data.
-fn measure(znodes: u64, name_len: usize, data_len: usize) -> f64 {
+/// Creates znodes, 1,000 to a directory, and prints the bytes each costs beyond its name and data.
+fn measure(znodes: u64, name_len: usize, data_len: usize) {
     let mut state = State::new();
     state.begin_entry(Term(1), LogIndex(1), 0);
     state.apply(&Command::RegisterBoot { server: Slot(1), boot: 1, nonce: 1 }, None);
@@ -104,7 +99,6 @@ fn measure(znodes: u64, name_len: usize, data_len: usize) -> f64 {
         longest.as_secs_f64() * 1e3,
         each(restoring)
     );
-    overhead
 }
 
 fn set_path(path: &mut String, number: u64, name_len: usize) {

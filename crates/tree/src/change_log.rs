@@ -21,7 +21,7 @@ const BLOCKS_IN_LIMIT: usize = 16;
 const RECENT_ACLS: usize = 4;
 /// Number of ancestors that are examined for a change, and of restricted ones that are recorded. Both bound the cost of a write,
 /// and are several times the depth of ClickHouse's tree, which has about ten levels.
-const EXAMINED_ANCESTORS: usize = 128;
+pub(crate) const EXAMINED_ANCESTORS: usize = 128;
 const RECORDED_ANCESTORS: usize = 32;
 /// Bytes in the ACLs of the recorded ancestors of a change: a quarter of the default history, or about 2,500 entries.
 const ANCESTOR_ACL_BYTES: usize = 256 << 10;

@@ -18,7 +18,7 @@ use crate::settings::Settings;
 use crate::snapshot::{encode_membership, encode_witnessed_clock};
 use crate::state::Position;
 use crate::witnessed_clock::WitnessedClock;
-use crate::znodes::{Meta, Znode};
+use crate::znodes::Meta;
 
 /// Version of ZooKeeper's digest algorithm that [`crate::State::tree_digest`] follows.
 pub const TREE_DIGEST_VERSION: i32 = 2;
@@ -42,9 +42,10 @@ impl Sums {
     }
 }
 
-/// Hashes of a znode's path and data, kept with it so that a change of its Stat alone (every create and delete
+/// Hashes of a znode's path and data. An unpacked znode keeps them, so that a change of its Stat alone (every create and delete
 /// of a child is one) does not read the data again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(C, packed)]
 pub(crate) struct ContentHash {
     /// xxh3 over path and data.
     pub(crate) xxh3: u64,
@@ -55,26 +56,21 @@ pub(crate) struct ContentHash {
 }
 
 /// Hashes of a znode's path and data; the root's path is "".
-pub(crate) fn of_content(path: &str, data: Option<&[u8]>) -> ContentHash {
-    let path = if path == "/" { "" } else { path };
+pub(crate) fn of_content(path: impl AsRef<[u8]>, data: Option<&[u8]>) -> ContentHash {
+    let path = if path.as_ref() == b"/" { &[] } else { path.as_ref() };
     let bytes = data.unwrap_or_default();
-    let seed = xxh3_64_with_seed(path.as_bytes(), u64::from(data.is_some()));
+    let seed = xxh3_64_with_seed(path, u64::from(data.is_some()));
     let mut crc32 = Crc32::new();
-    crc32.update(path.as_bytes());
+    crc32.update(path);
     crc32.update(bytes);
     ContentHash {
         xxh3: xxh3_64_with_seed(bytes, seed),
         crc32: crc32.finalize(),
-        in_tree_digest: !path.starts_with("/zookeeper/"),
+        in_tree_digest: !path.starts_with(b"/zookeeper/"),
     }
 }
 
 /// Returns a znode's contribution to the digests. `acl` is the digest of its ACL.
-pub(crate) fn of_node(znode: &Znode, acl: u64) -> Sums {
-    of_znode(&znode.meta, znode.content, acl)
-}
-
-/// As [`of_node`], from its parts.
 pub(crate) fn of_znode(meta: &Meta, content: ContentHash, acl: u64) -> Sums {
     let meta = meta_bytes(meta);
     let tree = if content.in_tree_digest {
@@ -89,27 +85,6 @@ pub(crate) fn of_znode(meta: &Meta, content: ContentHash, acl: u64) -> Sums {
     item[META_BYTES..META_BYTES + 8].copy_from_slice(&content.xxh3.to_be_bytes());
     item[META_BYTES + 8..].copy_from_slice(&acl.to_be_bytes());
     Sums { agreement: xxh3_64(&item), tree }
-}
-
-/// Remembers the last result of [`of_node`]. Consecutive changes often have the same znode, such as the parent of many creates.
-#[derive(Default)]
-pub(crate) struct LastNode(Option<(Meta, ContentHash, u64, Sums)>);
-
-impl LastNode {
-    pub(crate) fn get_or_compute(&self, znode: &Znode, acl: u64) -> Sums {
-        match &self.0 {
-            Some((meta, content, last_acl, sums))
-                if (content, meta, *last_acl) == (&znode.content, &znode.meta, acl) =>
-            {
-                *sums
-            }
-            _ => of_node(znode, acl),
-        }
-    }
-
-    pub(crate) fn compute(&mut self, znode: &Znode, acl: u64) -> Sums {
-        self.0.insert((znode.meta, znode.content, acl, of_node(znode, acl))).3
-    }
 }
 
 const META_BYTES: usize = 60;

@@ -3,10 +3,21 @@
 use ostler_types::{Acl, AuthId, Perms};
 
 use crate::command::AclEntry;
+use crate::znodes::{Usage, Znode};
 use crate::{State, acl};
 
-/// A znode without its name and data.
-pub const ZNODE: u64 = 180;
+/// A small znode that never had children, without its name and data.
+pub const ZNODE: u64 = 80;
+/// What any other znode takes in addition.
+const UNPACKED: u64 = 96;
+
+pub(crate) fn of_znode(znode: &Znode) -> u64 {
+    of_znodes(1, Usage::of(znode))
+}
+
+fn of_znodes(count: usize, usage: Usage) -> u64 {
+    count as u64 * ZNODE + usage.unpacked * UNPACKED + usage.bytes
+}
 
 /// An entry of an ACL: its fields, the allocations of its two strings, and the parsed network in the index of a long list.
 pub fn of_acl_entry(scheme: &str, id: &str) -> u64 {
@@ -21,7 +32,16 @@ pub(crate) fn of_acl(list: &[Acl]) -> u64 {
 impl State {
     /// Estimated memory of the znodes and their ACLs.
     pub fn footprint(&self) -> u64 {
-        self.tree.znodes.len() as u64 * ZNODE + self.tree.data_size() + self.tree.acls.bytes()
+        of_znodes(self.tree.znodes.len(), self.tree.znodes.usage()) + self.tree.acls.bytes()
+    }
+
+    /// Estimated size of a snapshot file in bytes, if names and data do not compress.
+    pub fn snapshot_size(&self) -> u64 {
+        const COMPRESSED_ZNODE: u64 = 16;
+        const COMPRESSED_SESSION: u64 = 48;
+        let (znodes, sessions) = (&self.tree.znodes, self.sessions.len() as u64);
+        let records = znodes.len() as u64 * COMPRESSED_ZNODE + sessions * COMPRESSED_SESSION;
+        records + znodes.usage().bytes + self.tree.acls.bytes() / 2
     }
 
     /// The memory that storing this ACL for a client would add: none if the list is stored already or is invalid.

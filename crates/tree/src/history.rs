@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use compact_str::CompactString;
 
 use crate::acl::AclList;
+use crate::footprint;
 use crate::znodes::{Meta, Znode, ZnodeId};
 
 /// The number of a pin. The first is 1.
@@ -130,13 +131,13 @@ impl<'h> OldZnode<'h> {
         self.part(&self.history.links).copied().or_else(|| self.removed().map(Znode::family))
     }
 
-    pub(crate) fn meta(self) -> Option<(&'h Meta, &'h AclList)> {
-        let changed = self.part(&self.history.metas).map(|(meta, acl)| (meta, acl));
-        changed.or(self.removed.map(|(znode, acl)| (&znode.meta, acl)))
+    pub(crate) fn meta(self) -> Option<(Meta, &'h AclList)> {
+        let changed = self.part(&self.history.metas).map(|(meta, acl)| (*meta, acl));
+        changed.or(self.removed.map(|(znode, acl)| (znode.meta(), acl)))
     }
 
     pub(crate) fn data(self) -> Option<Option<&'h [u8]>> {
-        self.part(&self.history.data).or(self.removed().map(|znode| &znode.data)).map(Option::as_deref)
+        self.part(&self.history.data).map(Option::as_deref).or(self.removed().map(Znode::data))
     }
 
     fn part<T>(self, versions: &'h Versions<T>) -> Option<&'h T> {
@@ -207,8 +208,9 @@ impl History {
     }
 
     pub(crate) fn save_data(&mut self, id: ZnodeId, znode: &Znode, newest: Newest) -> Option<VersionKey> {
-        self.data
-            .save((Part::Data, id), (self.filled_at(id), newest), || (znode.data.clone(), znode.data_len()))
+        self.data.save((Part::Data, id), (self.filled_at(id), newest), || {
+            (znode.data().map(Into::into), znode.data_len())
+        })
     }
 
     pub(crate) fn save_removed(
@@ -218,12 +220,12 @@ impl History {
         acl: &AclList,
         newest: Newest,
     ) -> Option<VersionKey> {
-        let indexed = OVERHEAD * (size_of::<(NameKey, (ZnodeId, PinNumber))>() + znode.name.len());
-        let bytes = size_of::<(Znode, AclList)>() + znode.data_len() + indexed;
+        let indexed = OVERHEAD * (size_of::<(NameKey, (ZnodeId, PinNumber))>() + znode.name_bytes().len());
+        let bytes = size_of::<AclList>() + footprint::of_znode(znode) as usize + indexed;
         let copy = || (Box::new((znode.clone(), acl.clone())), bytes);
         let key = self.removed.save((Part::Removed, id), (self.filled_at(id), newest), copy)?;
         if let Some(parent) = znode.parent() {
-            self.names.insert((parent, znode.name.clone(), key.until), (id, key.after));
+            self.names.insert((parent, znode.name().into(), key.until), (id, key.after));
         }
         Some(key)
     }
@@ -245,7 +247,9 @@ impl History {
             Part::Data => self.data.0.remove(&(id, until)).is_some(),
             Part::Removed => self.removed.0.remove(&(id, until)).is_some_and(|removed| {
                 let (znode, _) = *removed;
-                znode.parent().is_none_or(|parent| self.names.remove(&(parent, znode.name, until)).is_some())
+                znode
+                    .parent()
+                    .is_none_or(|parent| self.names.remove(&(parent, znode.name().into(), until)).is_some())
             }),
         };
         debug_assert!(was_present, "each version has one key");

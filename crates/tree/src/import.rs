@@ -177,7 +177,7 @@ impl Importer {
                 return Err(ImportError::Twice("/".to_owned()));
             }
             let meta = self.meta(acl, stat);
-            self.state.tree.insert("", None, "", meta, data.map(Into::into));
+            self.state.tree.insert("", None, "", meta, data);
             return Ok(());
         }
         let (parent_path, name) = split(path).ok_or_else(|| ImportError::Path(path.to_owned()))?;
@@ -207,7 +207,7 @@ impl Importer {
         let tree = &mut self.state.tree;
         let acl = tree.acls.intern(acl.unwrap_or_else(open_acl));
         if let Some(id) = tree.znodes.child(parent, name) {
-            let aversion = tree.znodes.get(id).meta.aversion;
+            let aversion = tree.znodes.get(id).meta().aversion;
             tree.set_acl(id, acl, aversion);
         } else {
             let meta = Meta {
@@ -224,7 +224,7 @@ impl Importer {
             };
             insert(tree, path, parent, name, meta, data);
         }
-        let current = tree.znodes.get(parent).meta.cversion;
+        let current = tree.znodes.get(parent).meta().cversion;
         let cversion = parent_cversion.unwrap_or(current.wrapping_add(1));
         // The snapshot may have captured the parent after later children were created.
         if cversion > current {
@@ -241,7 +241,7 @@ impl Importer {
         let Some((parent, name)) = split(path) else { return };
         let Some(parent) = self.find(parent) else { return };
         let tree = &mut self.state.tree;
-        if zxid > tree.znodes.get(parent).meta.pzxid {
+        if zxid > tree.znodes.get(parent).meta().pzxid {
             tree.set_meta(parent, |meta| meta.pzxid = zxid);
         }
         let Some(top) = tree.znodes.child(parent, name) else { return };
@@ -261,7 +261,7 @@ impl Importer {
     /// Replays a setData. If the snapshot's data is newer, a later transaction restores it.
     pub fn set_data(&mut self, path: &str, data: Option<&[u8]>, version: i32, stamp: Stamp) {
         let Some(id) = self.find(path) else { return };
-        self.state.tree.set_data(path, id, data.map(Into::into), |meta| {
+        self.state.tree.set_data(path, id, data, |meta| {
             meta.version = version;
             meta.mzxid = stamp.zxid;
             meta.mtime = stamp.time_ms;
@@ -300,9 +300,12 @@ impl Importer {
         let tree = &self.state.tree;
         let of_znode = |id| {
             let (znode, path) = (tree.znodes.get(id), tree.znodes.path(id));
-            let data = znode.data.as_deref().filter(|_| counted_subtree(&path).is_none());
-            let sums =
-                digest::of_znode(&znode.meta, digest::of_content(&path, data), digest::of_acl(tree.acl(id)));
+            let data = znode.data().filter(|_| counted_subtree(&path).is_none());
+            let sums = digest::of_znode(
+                &znode.meta(),
+                digest::of_content(&path, data),
+                digest::of_acl(tree.acl(id)),
+            );
             // ZooKeeper 3.4 lacks this znode.
             if path == "/zookeeper/config" { 0 } else { sums.agreement }
         };
@@ -457,7 +460,7 @@ fn is_deny_all_acl(list: &[Acl]) -> bool {
 }
 
 fn insert(tree: &mut Tree, path: &str, parent: ZnodeId, name: &str, meta: Meta, data: Option<&[u8]>) {
-    tree.insert(path, Some(parent), name, meta, data.map(Into::into));
+    tree.insert(path, Some(parent), name, meta, data);
     if let Some(QuotaNode::Limits(subtree)) = QuotaNode::at(path) {
         tree.add_quota(subtree);
     }
@@ -524,7 +527,7 @@ impl State {
 
     /// Returns the numbers of containers and of TTL znodes.
     pub fn container_and_ttl_counts(&self) -> (usize, usize) {
-        let owners = || self.tree.cleanable_after(None).map(|id| self.tree.znodes.get(id).meta.owner);
+        let owners = || self.tree.cleanable_after(None).map(|id| self.tree.znodes.get(id).owner());
         let containers = owners().filter(|&owner| owner == Owner::Container).count();
         (containers, owners().count() - containers)
     }
@@ -554,7 +557,7 @@ impl State {
             let (id, path) = cursor.znode();
             let znode = self.tree.znodes.get(id);
             let Meta { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, owner, acl } =
-                znode.meta;
+                znode.meta();
             let ephemeral_owner = owner.internal();
             let stat = StoredStat {
                 czxid,
@@ -567,7 +570,7 @@ impl State {
                 ephemeral_owner,
                 pzxid,
             };
-            show(StoredZnode { path, data: znode.data.as_deref(), acl: acl.0, stat })?;
+            show(StoredZnode { path, data: znode.data(), acl: acl.0, stat })?;
             if !cursor.advance(&self.tree.znodes) {
                 return Ok(());
             }

@@ -99,7 +99,7 @@ impl State {
             return false;
         }
         self.tree.znodes.nearest(path).is_none_or(|id| {
-            let meta = self.tree.znodes.get(id).meta;
+            let meta = self.tree.znodes.get(id).meta();
             !self.unmarked.contains(&id) && meta.czxid.max(meta.mzxid).max(meta.pzxid) <= self.position.zxid
         })
     }

@@ -184,7 +184,7 @@ impl Transaction<'_, '_> {
             found => found?,
         };
         self.permit(id, Perms::READ, requester)?;
-        match expect_version(self.tree.znodes.get(id).meta.version, version) {
+        match expect_version(self.tree.znodes.get(id).meta().version, version) {
             Ok(()) => Err(ErrorCode::NodeExists),
             Err(_) => Ok(()),
         }

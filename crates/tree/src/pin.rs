@@ -207,7 +207,7 @@ impl Pins {
 
     /// Call this before the Stat or ACL of a znode change.
     pub(crate) fn save_meta(&mut self, id: ZnodeId, znode: &Znode, acls: &AclCache) {
-        self.save(|history, newest| history.save_meta(id, &znode.meta, acls.list(znode.meta.acl), newest));
+        self.save(|history, newest| history.save_meta(id, &znode.meta(), acls.list(znode.acl()), newest));
     }
 
     /// Call this before the data of a znode change.
@@ -217,7 +217,7 @@ impl Pins {
 
     /// Call this before a znode is removed.
     pub(crate) fn save_removed(&mut self, id: ZnodeId, znode: &Znode, acls: &AclCache) {
-        self.save(|history, newest| history.save_removed(id, znode, acls.list(znode.meta.acl), newest));
+        self.save(|history, newest| history.save_removed(id, znode, acls.list(znode.acl()), newest));
     }
 
     #[inline]

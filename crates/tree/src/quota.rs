@@ -57,7 +57,7 @@ impl Tree {
     }
 
     pub(crate) fn quota_text(&self, id: Option<ZnodeId>) -> QuotaText {
-        QuotaText::parse(id.and_then(|id| self.znodes.get(id).data.as_deref()))
+        QuotaText::parse(id.and_then(|id| self.znodes.get(id).data()))
     }
 }
 

@@ -6,8 +6,8 @@ use crate::acl::AclList;
 use crate::session::Session;
 use crate::settings::Settings;
 use crate::state::{State, TreeDigest};
-use crate::tree::Tree;
-use crate::znodes::{Owner, ZnodeId};
+use crate::tree::{Paths, Tree};
+use crate::znodes::{Owner, ZnodeId, utf8};
 
 /// A znode of a [`State`].
 #[derive(Clone, Copy)]
@@ -19,7 +19,7 @@ pub struct ZnodeRef<'s> {
 impl<'s> ZnodeRef<'s> {
     /// Returns the data; null is distinct from empty.
     pub fn data(&self) -> Option<&'s [u8]> {
-        self.tree.znodes.get(self.id).data.as_deref()
+        self.tree.znodes.get(self.id).data()
     }
 
     /// Returns the Stat.
@@ -29,7 +29,7 @@ impl<'s> ZnodeRef<'s> {
 
     /// Returns the owner, which determines the znode's lifetime.
     pub fn owner(&self) -> Owner {
-        self.tree.znodes.get(self.id).meta.owner
+        self.tree.znodes.get(self.id).owner()
     }
 
     /// Returns the ACL.
@@ -39,13 +39,13 @@ impl<'s> ZnodeRef<'s> {
 
     /// The number that the next sequential child gets.
     pub fn next_number(&self) -> i32 {
-        self.tree.znodes.get(self.id).meta.cversion
+        self.tree.znodes.get(self.id).meta().cversion
     }
 
     /// The names of its children, in no particular order.
     pub fn children(&self) -> impl ExactSizeIterator<Item = &'s str> + use<'s> {
         let znodes = &self.tree.znodes;
-        znodes.children(self.id).map(|id| znodes.get(id).name.as_str())
+        znodes.children(self.id).map(|id| znodes.get(id).name())
     }
 }
 
@@ -233,8 +233,19 @@ impl State {
 
     /// Paths of a session's ephemerals, sorted.
     pub fn ephemerals_of(&self, session: SessionId) -> Vec<String> {
-        let mut paths: Vec<String> =
-            self.tree.ephemerals(session).map(|id| self.tree.znodes.path(id)).collect();
+        self.ephemerals_with_prefix(session, "")
+    }
+
+    /// Paths of those ephemerals of a session that begin with `prefix`, sorted.
+    pub fn ephemerals_with_prefix(&self, session: SessionId, prefix: &str) -> Vec<String> {
+        let mut builder = Paths::new(&self.tree.znodes);
+        let matching = |id| {
+            builder
+                .of(id)
+                .filter(|path| path.starts_with(prefix.as_bytes()))
+                .map(|path| utf8(path).to_owned())
+        };
+        let mut paths: Vec<String> = self.tree.ephemerals(session).filter_map(matching).collect();
         paths.sort_unstable();
         paths
     }
@@ -264,7 +275,7 @@ impl State {
             scanned += 1;
             last = Some(id);
             if self.is_idle(id, now) {
-                let meta = self.tree.znodes.get(id).meta;
+                let meta = self.tree.znodes.get(id).meta();
                 let path = self.tree.znodes.path(id);
                 found.push(CleanerCandidate { path, czxid: meta.czxid, mzxid: meta.mzxid });
             }

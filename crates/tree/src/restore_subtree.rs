@@ -88,7 +88,7 @@ impl Transaction<'_, '_> {
         match step {
             RestoreStep::Create { path, data, acl, kind, version, aversion, ctime, mtime } => {
                 let id = self.recreate(requester, path, *data, acl, *kind)?;
-                let ages = self.tree.znodes.get(id).meta.owner != Owner::Persistent;
+                let ages = self.tree.znodes.get(id).owner() != Owner::Persistent;
                 self.tree.set_meta(id, |meta| {
                     (meta.version, meta.aversion, meta.ctime) = (*version, *aversion, *ctime);
                     meta.mtime = if ages { meta.mtime } else { *mtime };
@@ -101,7 +101,7 @@ impl Transaction<'_, '_> {
             }
             RestoreStep::SetAcl { path, acl, created, seen, aversion } => {
                 let id = self.valid(path)?;
-                let meta = self.tree.znodes.get(id).meta;
+                let meta = self.tree.znodes.get(id).meta();
                 if (meta.czxid, meta.aversion) != (*created, *seen) {
                     return Err(ErrorCode::BadVersion);
                 }
@@ -125,7 +125,7 @@ impl Transaction<'_, '_> {
     /// The znode at `path`, if no transaction after `seen` has changed its data.
     fn unchanged(&self, path: &str, seen: Zxid) -> Result<ZnodeId, ErrorCode> {
         let id = self.valid(path)?;
-        if self.tree.znodes.get(id).meta.mzxid == seen { Ok(id) } else { Err(ErrorCode::BadVersion) }
+        if self.tree.znodes.get(id).meta().mzxid == seen { Ok(id) } else { Err(ErrorCode::BadVersion) }
     }
 
     fn recreate(
@@ -150,7 +150,7 @@ impl Transaction<'_, '_> {
             Err(error) => return Err(error),
         }
         let parent = self.tree.znodes.lookup(&path[..last_slash(path)?]).ok_or(ErrorCode::NoNode)?;
-        if let Owner::Ephemeral(_) = self.tree.znodes.get(parent).meta.owner {
+        if let Owner::Ephemeral(_) = self.tree.znodes.get(parent).owner() {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
         self.check_quota(path, 1, data.map_or(0, <[u8]>::len) as i64)?;

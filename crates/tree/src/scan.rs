@@ -1,6 +1,6 @@
 //! Scans all znodes incrementally, for operators' queries about the whole tree. Writers can run between the parts.
 
-use ostler_types::AuthId;
+use ostler_types::{AuthId, SessionId};
 
 use crate::read::ZnodeRef;
 use crate::state::State;
@@ -44,6 +44,20 @@ impl State {
         (next < places).then_some(ScanCursor(next))
     }
 
+    /// Adds the paths of up to `most` ephemerals of a session from `cursor` on to `paths`, in no particular order. Returns the next
+    /// cursor, or `None` at the end.
+    pub fn scan_ephemerals(
+        &self,
+        session: SessionId,
+        cursor: ScanCursor,
+        most: usize,
+        paths: &mut Vec<String>,
+    ) -> Option<ScanCursor> {
+        let mut ids = self.tree.ephemerals_from(session, ZnodeId(cursor.0));
+        paths.extend(ids.by_ref().take(most).map(|id| self.tree.znodes.path(id)));
+        ids.next().map(|id| ScanCursor(id.0))
+    }
+
     /// Returns the znode in a [slot](ZnodeRef::place). Slots are reused, so it may differ from an earlier call.
     pub fn znode_at(&self, place: u32) -> Option<ZnodeRef<'_>> {
         let id = ZnodeId(place);
@@ -64,7 +78,7 @@ impl State {
 impl<'s> ZnodeRef<'s> {
     /// The last component of its path; empty for the root.
     pub fn name(&self) -> &'s str {
-        &self.tree.znodes.get(self.id).name
+        self.tree.znodes.get(self.id).name()
     }
 
     pub fn path(&self) -> String {
@@ -139,6 +153,23 @@ mod tests {
         });
         assert_eq!(rest, ["/b", "/c"]);
         assert_eq!(end, None);
+    }
+
+    #[test]
+    fn the_ephemerals_of_a_session_are_scanned_in_parts() {
+        let mut writer = Writer::new();
+        for (path, flags) in [("/c", 1), ("/p", 0), ("/p/a", 1), ("/b", 1)] {
+            let (acl, kind) = (Some(AclEntry::open()), NodeKind::Plain);
+            writer.write(Operation::Create { path, data: None, acl, flags, kind, want_stat: false });
+        }
+        let (state, mut paths) = (&writer.state, Vec::new());
+        let session = state.ephemeral_owners().next().unwrap();
+        let next = state.scan_ephemerals(session, ScanCursor::default(), 2, &mut paths).unwrap();
+        assert_eq!(paths.len(), 2);
+        assert_eq!(state.scan_ephemerals(session, next, 1, &mut paths), None);
+        assert_eq!(paths, ["/c", "/p/a", "/b"]);
+        assert_eq!(state.ephemerals_with_prefix(session, "/p"), ["/p/a"]);
+        assert_eq!(state.ephemerals_of(session), ["/b", "/c", "/p/a"]);
     }
 
     #[test]

@@ -408,7 +408,7 @@ impl State {
 
     fn clean(&mut self, path: &str, czxid: Zxid, mzxid: Zxid, changes: Option<&mut Vec<Change>>) -> Outcome {
         let found = self.tree.znodes.lookup(path).filter(|&id| {
-            let meta = self.tree.znodes.get(id).meta;
+            let meta = self.tree.znodes.get(id).meta();
             meta.czxid == czxid && meta.mzxid == mzxid && self.is_idle(id, self.moment())
         });
         let Some(id) = found else { return Outcome::Ignored(Ignored::NotIdle) };
@@ -438,12 +438,12 @@ impl State {
     /// children, or have had none for long enough if that is set. A TTL znode must be older than its TTL.
     pub(crate) fn is_idle(&self, id: ZnodeId, now: Moment) -> bool {
         let znode = self.tree.znodes.get(id);
-        let age_ms = self.age_ms(&znode.meta, now);
+        let age_ms = self.age_ms(&znode.meta(), now);
         let never_used_ms = self.settings.container_max_never_used_ms;
         znode.child_count() == 0
-            && match znode.meta.owner {
+            && match znode.owner() {
                 // Not `> 0`: the counter wraps (see `transaction`).
-                Owner::Container if znode.meta.cversion != 0 => true,
+                Owner::Container if znode.meta().cversion != 0 => true,
                 Owner::Container => never_used_ms > 0 && age_ms > never_used_ms,
                 Owner::Ttl(ttl_ms) => age_ms > ttl_ms,
                 Owner::Persistent | Owner::Ephemeral(_) => false,

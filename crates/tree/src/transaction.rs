@@ -14,13 +14,13 @@ use ostler_types::{
 
 use crate::Settings;
 use crate::acl::{self, AclId};
-use crate::change_log::{ChangeKind, ChangeLog, Subject, recorded_ancestors};
+use crate::change_log::{ChangeKind, ChangeLog, EXAMINED_ANCESTORS, Subject, recorded_ancestors};
 use crate::command::{AclEntry, Operation};
 use crate::outcome::{Change, MultiResult, OpResult, QuotaExceeded, QuotaResource};
 use crate::quota::{QuotaNode, QuotaText, stats_path};
 use crate::tenants::{Edit, definition_acl};
 use crate::tree::Tree;
-use crate::znodes::{Meta, Owner, ZnodeId};
+use crate::znodes::{Meta, Owner, ZnodeId, ZnodeStore};
 
 /// Largest TTL in milliseconds: ZooKeeper keeps 40 bits for it.
 const MAX_TTL_MS: i64 = (1 << 40) - 1;
@@ -113,7 +113,7 @@ impl Transaction<'_, '_> {
     pub(crate) fn set_config(&mut self, text: &str) -> Stat {
         let Some(id) = self.tree.znodes.lookup(CONFIG_PATH) else { return Stat::default() };
         let (zxid, time_ms) = (self.zxid, self.time_ms);
-        self.tree.set_data(CONFIG_PATH, id, Some(text.as_bytes().into()), |meta| {
+        self.tree.set_data(CONFIG_PATH, id, Some(text.as_bytes()), |meta| {
             meta.version = -1;
             meta.mzxid = zxid;
             meta.mtime = time_ms;
@@ -152,7 +152,7 @@ impl Transaction<'_, '_> {
         if name.is_empty() || self.tree.znodes.child(parent, name).is_some() {
             return Err(ErrorCode::NodeExists);
         }
-        if let Owner::Ephemeral(_) = self.tree.znodes.get(parent).meta.owner {
+        if let Owner::Ephemeral(_) = self.tree.znodes.get(parent).owner() {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
         let tenant = self.check_tenants(requester, path, Edit::Create(owner, data))?;
@@ -165,7 +165,7 @@ impl Transaction<'_, '_> {
 
     /// The number that the next sequential child of `parent` gets.
     fn next_suffix(&self, parent: ZnodeId) -> SequenceSuffix {
-        SequenceSuffix(self.tree.znodes.get(parent).meta.cversion)
+        SequenceSuffix(self.tree.znodes.get(parent).meta().cversion)
     }
 
     /// Adds a znode after validation, and updates its parent, quotas and watch events.
@@ -190,8 +190,8 @@ impl Transaction<'_, '_> {
             acl: self.tree.acls.intern(acl),
         };
         let name = path.rsplit_once('/').map_or(path, |(_, name)| name);
-        let id = self.tree.insert(path, Some(parent), name, meta, data.map(Into::into));
-        let stat = self.tree.znodes.get(id).stat();
+        let id = self.tree.insert(path, Some(parent), name, meta, data);
+        let stat = meta.stat(data.map_or(0, <[u8]>::len), 0);
         self.tree.set_meta(parent, |parent| {
             parent.cversion = parent.cversion.wrapping_add(1);
             parent.pzxid = meta.pzxid;
@@ -223,7 +223,7 @@ impl Transaction<'_, '_> {
         // "/a".
         let id = self.tree.znodes.lookup(path).ok_or(ErrorCode::NoNode)?;
         let znode = self.tree.znodes.get(id);
-        expect_version(znode.meta.version, version)?;
+        expect_version(znode.meta().version, version)?;
         if znode.child_count() > 0 {
             return Err(ErrorCode::NotEmpty);
         }
@@ -243,18 +243,18 @@ impl Transaction<'_, '_> {
         let id = self.valid(path)?;
         self.permit(id, Perms::WRITE, requester)?;
         let znode = self.tree.znodes.get(id);
-        let (current, old_len) = (znode.meta.version, znode.data_len());
+        let (current, old_len) = (znode.meta().version, znode.data_len());
         let growth = data.map_or(0, <[u8]>::len) as i64 - old_len as i64;
         self.check_quota(path, 0, growth)?;
         expect_version(current, version)?;
         let tenant = self.check_tenants(requester, path, Edit::SetData(id, data))?;
         if let Some(acl) = tenant.as_ref().map(definition_acl).filter(|acl| self.tree.acl(id)[..] != *acl) {
             let acl = self.tree.acls.intern(acl);
-            self.tree.set_acl(id, acl, self.tree.znodes.get(id).meta.aversion.wrapping_add(1));
+            self.tree.set_acl(id, acl, self.tree.znodes.get(id).meta().aversion.wrapping_add(1));
         }
 
         let (zxid, time_ms) = (self.zxid, self.time_ms);
-        self.tree.set_data(path, id, data.map(Into::into), |meta| {
+        self.tree.set_data(path, id, data, |meta| {
             meta.version = meta.version.wrapping_add(1);
             meta.mzxid = zxid;
             meta.mtime = time_ms;
@@ -277,7 +277,7 @@ impl Transaction<'_, '_> {
         let acl = acl::fix_up(acl, requester.auth, self.settings.feature_level)?;
         let id = self.tree.znodes.lookup(path).ok_or(ErrorCode::NoNode)?;
         self.permit(id, Perms::ADMIN, requester)?;
-        let aversion = self.tree.znodes.get(id).meta.aversion;
+        let aversion = self.tree.znodes.get(id).meta().aversion;
         expect_version(aversion, version)?;
         self.check_tenants(requester, path, Edit::SetAcl)?;
 
@@ -295,7 +295,7 @@ impl Transaction<'_, '_> {
     ) -> Result<OpResult, ErrorCode> {
         let id = self.valid(path)?;
         self.permit(id, Perms::READ, requester)?;
-        expect_version(self.tree.znodes.get(id).meta.version, version)?;
+        expect_version(self.tree.znodes.get(id).meta().version, version)?;
         Ok(OpResult::Checked)
     }
 
@@ -387,10 +387,10 @@ impl Transaction<'_, '_> {
         }
         let stats_path = stats_path(subtree);
         let Some(id) = self.tree.znodes.lookup(&stats_path) else { return };
-        let mut used = QuotaText::parse(self.tree.znodes.get(id).data.as_deref());
+        let mut used = QuotaText::parse(self.tree.znodes.get(id).data());
         used.count = used.count.saturating_add(count);
         used.bytes = used.bytes.saturating_add(bytes);
-        self.tree.set_data(&stats_path, id, Some(used.format().into_bytes().into()), |_| {});
+        self.tree.set_data(&stats_path, id, Some(used.format().as_bytes()), |_| {});
     }
 
     /// Fills new statistics: counts the subtree, its top included.
@@ -406,7 +406,7 @@ impl Transaction<'_, '_> {
             at = self.tree.znodes.next_below(top, znode);
         }
         let used = QuotaText::new(count, bytes);
-        self.tree.set_data(&stats_path, id, Some(used.format().into_bytes().into()), |_| {});
+        self.tree.set_data(&stats_path, id, Some(used.format().as_bytes()), |_| {});
     }
 
     /// Adds a change of the znode `id` to the history, and to the events if there are watches.
@@ -415,11 +415,12 @@ impl Transaction<'_, '_> {
         let (znode, acl) = (tree.znodes.get(id), tree.acl(id));
         // Queries omit changes of children, so their ancestors are not needed.
         let parent = znode.parent().filter(|_| kind != ChangeKind::Event(EventType::NodeChildrenChanged));
+        let parent = parent.filter(|&parent| !is_open_to_root(&tree.znodes, parent));
         let ancestors = std::iter::successors(parent, |&id| tree.znodes.get(id).parent());
         let ancestors = recorded_ancestors(
-            ancestors.map(|id| (tree.znodes.get(id).meta.acl != AclId::OPEN).then(|| tree.acl(id))),
+            ancestors.map(|id| (tree.znodes.get(id).acl() != AclId::OPEN).then(|| tree.acl(id))),
         );
-        let is_ephemeral = matches!(znode.meta.owner, Owner::Ephemeral(_));
+        let is_ephemeral = matches!(znode.owner(), Owner::Ephemeral(_));
         // skipACL does not apply here, because the history outlasts it.
         self.change_log.push(kind, path, Subject { acl, ancestors, is_ephemeral });
         if kind == ChangeKind::AclChanged {
@@ -438,6 +439,19 @@ impl Transaction<'_, '_> {
         };
         self.note(ChangeKind::Event(EventType::NodeChildrenChanged), path, parent);
     }
+}
+
+/// Whether a znode and all its ancestors have the open ACL, as in most trees. This is several times as cheap as recording them.
+fn is_open_to_root(znodes: &ZnodeStore, mut id: ZnodeId) -> bool {
+    for _ in 0..EXAMINED_ANCESTORS {
+        let znode = znodes.get(id);
+        match znode.parent() {
+            _ if znode.acl() != AclId::OPEN => return false,
+            Some(parent) => id = parent,
+            None => return true,
+        }
+    }
+    false
 }
 
 pub(crate) struct CreatedNode {

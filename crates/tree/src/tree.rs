@@ -13,15 +13,17 @@ use crate::digest::{self, ContentHash, Sums};
 use crate::quota::QuotaPaths;
 use crate::tenants::{Tenant, Tenants};
 use crate::transaction::CONFIG_PATH;
-use crate::znodes::{Meta, Owner, Znode, ZnodeId, ZnodeStore};
+use crate::znodes::{Meta, OldData, Owner, Znode, ZnodeId, ZnodeStore};
+
+pub(crate) use bulk::Paths;
 
 pub(crate) struct Tree {
     pub(crate) znodes: ZnodeStore,
     pub(crate) acls: AclCache,
-    sums: Sums,
-    last_altered: digest::LastNode,
-    /// Bytes of all paths and data.
-    data_size: u64,
+    totals: TreeSums,
+    /// The znode that was changed last, and its contribution to the digests. Consecutive changes often have the same znode, such as the
+    /// parent of many creates.
+    last_altered: Option<(ZnodeId, Sums)>,
     ephemerals: BTreeMap<SessionId, BTreeSet<ZnodeId>>,
     ephemeral_count: usize,
     /// Containers and TTL znodes.
@@ -30,24 +32,33 @@ pub(crate) struct Tree {
     pub(crate) tenants: Arc<Tenants>,
     /// Undo records since [`Tree::begin_undoable`], newest last.
     undo: Vec<Undo>,
-    undoable: bool,
+    /// The totals at [`Tree::begin_undoable`], while changes are recorded.
+    undoable: Option<TreeSums>,
 }
 
-/// The inverse of one primitive.
+/// The totals over all znodes.
+#[derive(Clone, Copy, Default)]
+struct TreeSums {
+    sums: Sums,
+    /// Bytes of all paths and data.
+    data_size: u64,
+}
+
+/// The inverse of one primitive, apart from its effect on the [`TreeSums`].
 enum Undo {
-    Insert { id: ZnodeId, path_len: usize },
-    Remove { id: ZnodeId, parent: Option<ZnodeId>, znode: Box<Znode>, path_len: usize },
+    Insert { id: ZnodeId },
+    Remove { id: ZnodeId, znode: Znode },
     Meta { id: ZnodeId, meta: Meta },
-    Acl { id: ZnodeId, aversion: i32, acl: AclId },
-    Data { id: ZnodeId, meta: Meta, data: Option<Box<[u8]>>, content: ContentHash },
+    Acl { id: ZnodeId, meta: Meta },
+    Data { id: ZnodeId, meta: Meta, data: OldData },
     QuotaAdded(Box<str>),
     QuotaRemoved(Box<str>),
     Tenant { name: Box<str>, before: Option<Arc<Tenant>> },
     Tenants(Arc<Tenants>),
 }
 
-/// The undo records of a transaction, oldest first.
-pub(crate) struct UndoSteps(std::vec::IntoIter<Undo>);
+/// The undo records of a transaction, oldest first, and the totals before it.
+pub(crate) struct UndoSteps(std::vec::IntoIter<Undo>, TreeSums);
 
 impl Tree {
     /// A tree without even a root.
@@ -55,16 +66,15 @@ impl Tree {
         Tree {
             znodes: ZnodeStore::new(index_seed),
             acls: AclCache::new(),
-            sums: Sums::default(),
-            last_altered: digest::LastNode::default(),
-            data_size: 0,
+            totals: TreeSums::default(),
+            last_altered: None,
             ephemerals: BTreeMap::new(),
             ephemeral_count: 0,
             cleanable: BTreeSet::new(),
             quotas: QuotaPaths::default(),
             tenants: Arc::default(),
             undo: Vec::new(),
-            undoable: false,
+            undoable: None,
         }
     }
 
@@ -72,7 +82,7 @@ impl Tree {
     /// `/zookeeper/config` empty.
     pub(crate) fn built_in(index_seed: u64) -> Self {
         let mut tree = Tree::empty(index_seed);
-        tree.insert("", None, "", built_in_meta(AclId::OPEN, 0), Some(Box::default()));
+        tree.insert("", None, "", built_in_meta(AclId::OPEN, 0), Some(&[]));
         tree.add_missing_built_in();
         tree
     }
@@ -94,19 +104,19 @@ impl Tree {
                 self.acls.share(AclId::OPEN);
                 built_in_meta(AclId::OPEN, 0)
             };
-            self.insert(path, Some(parent), name, meta, Some(Box::default()));
+            self.insert(path, Some(parent), name, meta, Some(&[]));
         }
     }
 
     /// Sums over all znodes.
     pub(crate) fn sums(&self) -> Sums {
-        self.sums
+        self.totals.sums
     }
 
     /// Bytes of all paths and data, as ZooKeeper estimates the size of its tree: the root counts its path as
     /// "/" once more.
     pub(crate) fn data_size(&self) -> u64 {
-        self.data_size + 1
+        self.totals.data_size + 1
     }
 
     /// Znodes owned by sessions.
@@ -117,6 +127,15 @@ impl Tree {
     /// The ephemerals of a session, unordered.
     pub(crate) fn ephemerals(&self, session: SessionId) -> impl ExactSizeIterator<Item = ZnodeId> {
         self.ephemerals.get(&session).map(BTreeSet::iter).unwrap_or_default().copied()
+    }
+
+    /// The ephemerals of a session from the slot `first` on, in the order of their slots.
+    pub(crate) fn ephemerals_from(
+        &self,
+        session: SessionId,
+        first: ZnodeId,
+    ) -> impl Iterator<Item = ZnodeId> {
+        self.ephemerals.get(&session).into_iter().flat_map(move |owned| owned.range(first..)).copied()
     }
 
     /// Sessions that own ephemerals, in the order of their ids.
@@ -132,15 +151,14 @@ impl Tree {
 
     #[inline]
     pub(crate) fn acl(&self, id: ZnodeId) -> &AclList {
-        self.acls.list(self.znodes.get(id).meta.acl)
+        self.acls.list(self.znodes.get(id).acl())
     }
 
     /// Recomputes a znode's contribution to the digests from its path, data and Stat.
     pub(crate) fn recompute_sums(&self, id: ZnodeId, path: &str) -> Sums {
         let znode = self.znodes.get(id);
-        let content = digest::of_content(path, znode.data.as_deref());
-        let acl = digest::of_acl(self.acls.list(znode.meta.acl));
-        digest::of_znode(&znode.meta, content, acl)
+        let content = digest::of_content(path, znode.data());
+        digest::of_znode(&znode.meta(), content, digest::of_acl(self.acl(id)))
     }
 
     /// Adds a znode as a child of `parent`, which must exist and have no child of that name. Takes over one reference
@@ -151,45 +169,42 @@ impl Tree {
         parent: Option<ZnodeId>,
         name: &str,
         meta: Meta,
-        data: Option<Box<[u8]>>,
+        data: Option<&[u8]>,
     ) -> ZnodeId {
-        let content = digest::of_content(path, data.as_deref());
-        let id = self.znodes.insert(parent, Znode::new(meta, name, data, content));
-        self.derive(id, path.len());
-        self.remember(Undo::Insert { id, path_len: path.len() });
+        let content = digest::of_content(path, data);
+        let id = self.znodes.insert(parent, Znode::new(meta, name.as_bytes(), data, content));
+        self.totals.sums.add(self.sums_of(&meta, content));
+        self.totals.data_size += (path.len() + data.map_or(0, <[u8]>::len)) as u64;
+        self.register_owner(id, meta.owner);
+        self.remember(Undo::Insert { id });
         id
     }
 
     /// Removes a znode that has no children.
     pub(crate) fn remove(&mut self, path: &str, id: ZnodeId) {
-        self.underive(id, path.len());
-        let znode = self.znodes.remove(id, &self.acls);
-        self.remember(Undo::Remove {
-            id,
-            parent: znode.parent(),
-            znode: Box::new(znode),
-            path_len: path.len(),
-        });
+        self.totals.sums.subtract(self.current_sums(id, |znode| znode.content(path)));
+        let znode = self.take(id);
+        self.totals.data_size -= (path.len() + znode.data_len()) as u64;
+        self.remember(Undo::Remove { id, znode });
     }
 
     /// Changes a znode's Stat, owner and ACL excepted.
     pub(crate) fn set_meta(&mut self, id: ZnodeId, change: impl FnOnce(&mut Meta)) {
-        let before = self.znodes.get(id).meta;
-        self.alter(id, |znode| change(&mut znode.meta));
+        let before = self.znodes.get(id).meta();
+        let mut meta = before;
+        change(&mut meta);
         // Of all the children that one transaction deletes, only the first changes their parent.
-        if self.znodes.get(id).meta != before {
+        if meta != before {
+            self.replace_meta(id, meta);
             self.remember(Undo::Meta { id, meta: before });
         }
     }
 
     /// Changes a znode's ACL. Takes over one reference to `acl`.
     pub(crate) fn set_acl(&mut self, id: ZnodeId, acl: AclId, aversion: i32) {
-        let before = self.znodes.get(id).meta;
-        self.alter(id, |znode| {
-            znode.meta.acl = acl;
-            znode.meta.aversion = aversion;
-        });
-        self.remember(Undo::Acl { id, aversion: before.aversion, acl: before.acl });
+        let before = self.znodes.get(id).meta();
+        self.replace_meta(id, Meta { acl, aversion, ..before });
+        self.remember(Undo::Acl { id, meta: before });
     }
 
     /// Changes a znode's data and the related Stat fields.
@@ -197,19 +212,22 @@ impl Tree {
         &mut self,
         path: &str,
         id: ZnodeId,
-        data: Option<Box<[u8]>>,
+        data: Option<&[u8]>,
         change: impl FnOnce(&mut Meta),
     ) {
-        let new = digest::of_content(path, data.as_deref());
-        let (mut old_data, mut content) = (data, new);
-        let meta = self.znodes.get(id).meta;
+        let znode = self.znodes.get(id);
+        let (before, old_len) = (znode.meta(), znode.data_len());
+        let (mut meta, content) = (before, digest::of_content(path, data));
+        change(&mut meta);
+        self.replace_sums(
+            id,
+            self.current_sums(id, |znode| znode.content(path)),
+            self.sums_of(&meta, content),
+        );
+        self.totals.data_size = self.totals.data_size + data.map_or(0, <[u8]>::len) as u64 - old_len as u64;
         self.znodes.save_data(id);
-        self.alter(id, |znode| {
-            std::mem::swap(&mut znode.data, &mut old_data);
-            std::mem::swap(&mut znode.content, &mut content);
-            change(&mut znode.meta);
-        });
-        self.remember(Undo::Data { id, meta, data: old_data, content });
+        let data = self.znodes.edit(id, &self.acls, |znode| znode.set_data(meta, data, content));
+        self.remember(Undo::Data { id, meta: before, data });
     }
 
     /// Follows the creation of a limits znode.
@@ -237,18 +255,18 @@ impl Tree {
 
     /// Starts recording undo records.
     pub(crate) fn begin_undoable(&mut self) {
-        debug_assert!(!self.undoable && self.undo.is_empty());
-        self.undoable = true;
+        debug_assert!(!self.is_undoable() && self.undo.is_empty());
+        self.undoable = Some(self.totals);
     }
 
     /// Whether changes are recorded so that they can be undone.
     pub(crate) fn is_undoable(&self) -> bool {
-        self.undoable
+        self.undoable.is_some()
     }
 
     /// Commits the changes since [`Tree::begin_undoable`].
     pub(crate) fn keep(&mut self) {
-        self.undoable = false;
+        self.undoable = None;
         let mut undo = std::mem::take(&mut self.undo);
         for step in undo.drain(..) {
             self.forget(step);
@@ -258,7 +276,8 @@ impl Tree {
 
     /// Undoes everything since [`Tree::begin_undoable`], newest first.
     pub(crate) fn roll_back(&mut self) {
-        self.undoable = false;
+        let totals = self.undoable.take().expect("changes were recorded");
+        self.reset_totals(totals);
         let mut undo = std::mem::take(&mut self.undo);
         while let Some(step) = undo.pop() {
             self.reverse(step);
@@ -269,8 +288,8 @@ impl Tree {
     /// Takes the undo records since [`Tree::begin_undoable`], to be [dropped](Self::forget_some) or
     /// [applied](Self::reverse_some) incrementally.
     pub(crate) fn take_undo(&mut self) -> UndoSteps {
-        self.undoable = false;
-        UndoSteps(std::mem::take(&mut self.undo).into_iter())
+        let totals = self.undoable.take().expect("changes were recorded");
+        UndoSteps(std::mem::take(&mut self.undo).into_iter(), totals)
     }
 
     /// Drops the oldest `most` steps, whose changes stay. Returns whether there are more.
@@ -281,12 +300,13 @@ impl Tree {
 
     /// Undoes the newest `most` steps; returns whether there are more.
     pub(crate) fn reverse_some(&mut self, undo: &mut UndoSteps, most: usize) -> bool {
+        self.reset_totals(undo.1);
         undo.0.by_ref().rev().take(most).for_each(|step| self.reverse(step));
         undo.0.len() > 0
     }
 
     fn remember(&mut self, step: Undo) {
-        if self.undoable {
+        if self.is_undoable() {
             self.undo.push(step);
         } else {
             self.forget(step);
@@ -296,8 +316,8 @@ impl Tree {
     /// Drops an undo record, and releases the ACL that it would have restored.
     fn forget(&mut self, step: Undo) {
         match step {
-            Undo::Remove { znode, .. } => self.acls.release(znode.meta.acl),
-            Undo::Acl { acl, .. } => self.acls.release(acl),
+            Undo::Remove { znode, .. } => self.acls.release(znode.acl()),
+            Undo::Acl { meta, .. } => self.acls.release(meta.acl),
             Undo::Insert { .. }
             | Undo::Meta { .. }
             | Undo::Data { .. }
@@ -310,31 +330,23 @@ impl Tree {
 
     fn reverse(&mut self, step: Undo) {
         match step {
-            Undo::Insert { id, path_len } => {
-                self.underive(id, path_len);
-                let znode = self.znodes.remove(id, &self.acls);
-                self.acls.release(znode.meta.acl);
+            Undo::Insert { id } => {
+                let znode = self.take(id);
+                self.acls.release(znode.acl());
             }
-            Undo::Remove { id, parent, znode, path_len } => {
-                self.znodes.reinsert(id, parent, *znode);
-                self.derive(id, path_len);
+            Undo::Remove { id, znode } => {
+                self.register_owner(id, znode.owner());
+                self.znodes.reinsert(id, znode.parent(), znode);
             }
-            Undo::Meta { id, meta } => self.alter(id, |znode| znode.meta = meta),
-            Undo::Acl { id, aversion, acl } => {
-                let undone = self.znodes.get(id).meta.acl;
-                self.alter(id, |znode| {
-                    znode.meta.acl = acl;
-                    znode.meta.aversion = aversion;
-                });
+            Undo::Meta { id, meta } => self.restore_meta(id, meta),
+            Undo::Acl { id, meta } => {
+                let undone = self.znodes.get(id).acl();
+                self.restore_meta(id, meta);
                 self.acls.release(undone);
             }
-            Undo::Data { id, meta, data, content } => {
+            Undo::Data { id, meta, data } => {
                 self.znodes.save_data(id);
-                self.alter(id, |znode| {
-                    znode.meta = meta;
-                    znode.data = data;
-                    znode.content = content;
-                });
+                self.znodes.edit(id, &self.acls, |znode| znode.restore_data(meta, data));
             }
             Undo::QuotaAdded(subtree) => self.quotas.remove(&subtree),
             Undo::QuotaRemoved(subtree) => self.quotas.add(&subtree),
@@ -345,29 +357,43 @@ impl Tree {
         }
     }
 
-    /// Applies a change to a znode and to the sums over all znodes.
-    fn alter(&mut self, id: ZnodeId, change: impl FnOnce(&mut Znode)) {
-        let znode = self.znodes.edit(id, &self.acls);
-        let before = self.last_altered.get_or_compute(znode, self.acls.hash(znode.meta.acl));
-        let size = znode.data_len();
-        change(znode);
-        let after = self.last_altered.compute(znode, self.acls.hash(znode.meta.acl));
-        self.data_size = self.data_size + znode.data_len() as u64 - size as u64;
-        self.sums.subtract(before);
-        self.sums.add(after);
+    fn reset_totals(&mut self, totals: TreeSums) {
+        (self.totals, self.last_altered) = (totals, None);
     }
 
-    /// Adds a new znode to the derived data.
-    fn derive(&mut self, id: ZnodeId, path_len: usize) {
-        let znode = self.znodes.get(id);
-        self.sums.add(digest::of_node(znode, self.acls.hash(znode.meta.acl)));
-        self.data_size += (path_len + znode.data_len()) as u64;
-        self.register_owner(id);
+    fn restore_meta(&mut self, id: ZnodeId, meta: Meta) {
+        let content = || unreachable!("a znode that is packed now was packed before");
+        self.znodes.edit(id, &self.acls, |znode| znode.set_meta(meta, content));
+    }
+
+    fn replace_meta(&mut self, id: ZnodeId, meta: Meta) {
+        let content = self.znodes.content(id);
+        self.replace_sums(id, self.current_sums(id, |_| content), self.sums_of(&meta, content));
+        self.znodes.edit(id, &self.acls, |znode| znode.set_meta(meta, || content));
+    }
+
+    fn sums_of(&self, meta: &Meta, content: ContentHash) -> Sums {
+        digest::of_znode(meta, content, self.acls.hash(meta.acl))
+    }
+
+    /// A znode's contribution to the digests.
+    #[inline]
+    fn current_sums(&self, id: ZnodeId, content: impl FnOnce(&Znode) -> ContentHash) -> Sums {
+        match self.last_altered {
+            Some((last, sums)) if last == id => sums,
+            _ => self.sums_of(&self.znodes.get(id).meta(), content(self.znodes.get(id))),
+        }
+    }
+
+    fn replace_sums(&mut self, id: ZnodeId, before: Sums, after: Sums) {
+        self.totals.sums.subtract(before);
+        self.totals.sums.add(after);
+        self.last_altered = Some((id, after));
     }
 
     /// Adds a new znode to the ephemerals or to the cleaner's candidates, if it is one.
-    fn register_owner(&mut self, id: ZnodeId) {
-        match self.znodes.get(id).meta.owner {
+    fn register_owner(&mut self, id: ZnodeId, owner: Owner) {
+        match owner {
             Owner::Persistent => {}
             Owner::Ephemeral(session) => {
                 self.ephemeral_count += 1;
@@ -379,16 +405,11 @@ impl Tree {
         }
     }
 
-    /// Removes a znode from the derived data.
-    fn underive(&mut self, id: ZnodeId, path_len: usize) {
-        let znode = self.znodes.get(id);
-        self.sums.subtract(digest::of_node(znode, self.acls.hash(znode.meta.acl)));
-        debug_assert!(
-            self.data_size >= (path_len + znode.data_len()) as u64,
-            "the data size includes every znode"
-        );
-        self.data_size -= (path_len + znode.data_len()) as u64;
-        match znode.meta.owner {
+    /// Takes a znode out of the store, and out of the ephemerals or the cleaner's candidates.
+    fn take(&mut self, id: ZnodeId) -> Znode {
+        self.last_altered.take_if(|(last, _)| *last == id);
+        let znode = self.znodes.remove(id, &self.acls);
+        match znode.owner() {
             Owner::Persistent => {}
             Owner::Ephemeral(session) => {
                 debug_assert!(self.ephemeral_count > 0, "the count includes every ephemeral");
@@ -404,6 +425,7 @@ impl Tree {
                 self.cleanable.remove(&id);
             }
         }
+        znode
     }
 }
 

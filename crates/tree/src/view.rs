@@ -98,7 +98,13 @@ impl<'s> View<'s> {
     /// The last component of the path.
     #[inline]
     pub fn name(&self, znode: ZnodeKey) -> &'s str {
-        &self.identity(znode).name
+        self.identity(znode).name()
+    }
+
+    /// The bytes of the [name](Self::name), which are cheaper to get.
+    #[inline]
+    pub fn name_bytes(&self, znode: ZnodeKey) -> &'s [u8] {
+        self.identity(znode).name_bytes()
     }
 
     /// The path. That of the root is empty.
@@ -112,9 +118,7 @@ impl<'s> View<'s> {
     /// The data. Null is not the same as empty.
     #[inline]
     pub fn data(&self, znode: ZnodeKey) -> Option<&'s [u8]> {
-        self.old(znode)
-            .and_then(OldZnode::data)
-            .unwrap_or_else(|| self.tree.znodes.get(znode.0).data.as_deref())
+        self.old(znode).and_then(OldZnode::data).unwrap_or_else(|| self.tree.znodes.get(znode.0).data())
     }
 
     #[inline]
@@ -145,8 +149,8 @@ impl<'s> View<'s> {
         self.old(znode).and_then(OldZnode::meta).map_or_else(|| self.tree.acl(znode.0), |(_, acl)| acl)
     }
 
-    fn meta(&self, znode: ZnodeKey) -> &'s Meta {
-        let current = || &self.tree.znodes.get(znode.0).meta;
+    fn meta(&self, znode: ZnodeKey) -> Meta {
+        let current = || self.tree.znodes.get(znode.0).meta();
         self.old(znode).and_then(OldZnode::meta).map_or_else(current, |(meta, _)| meta)
     }
 

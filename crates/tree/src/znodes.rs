@@ -1,23 +1,19 @@
 //! Znodes in memory: a slab of znodes, one index from (parent, name) to znode, and children as linked lists.
 //!
-//! A small znode costs 158 to 191 bytes beyond its name and data (`cargo run --release -p ostler-tree --example
-//! memory` measures it; the target is 200): 152 for the slot, with names of up to 24 bytes inside it, some 8
-//! for the index and the allocator's overhead for the data. Slab and index grow in small steps, so that no
-//! single create pays for a reallocation of everything.
+//! Slab and index grow in small steps, so that no single create pays for a reallocation of everything. The example `memory` measures
+//! the cost of a znode.
 
 mod bulk;
 mod index;
 mod meta;
+mod packed;
+mod znode;
 
 use std::cmp::Ordering;
 use std::fmt;
 
-use compact_str::CompactString;
-use ostler_types::Stat;
-
 use crate::acl::AclCache;
 use crate::digest::ContentHash;
-use crate::history::ChildLinks;
 use crate::pin::Pins;
 use crate::snapshot::Stash;
 
@@ -25,6 +21,8 @@ pub(crate) use bulk::LinkError;
 use index::NameIndex;
 pub(crate) use meta::Meta;
 pub use meta::Owner;
+use znode::linked;
+pub(crate) use znode::{OldData, Znode, utf8};
 
 /// A znode's index in the slab. Ids are local to one server: they are reused, and are exported only inside a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,65 +38,38 @@ impl fmt::Debug for ZnodeId {
     }
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct Znode {
-    pub(crate) meta: Meta,
-    /// Last component of the path; empty for the root.
-    pub(crate) name: CompactString,
-    pub(crate) data: Option<Box<[u8]>>,
-    pub(crate) content: ContentHash,
-    links: Links,
-}
-
-/// A znode's links in the hierarchy. `NONE` means no znode.
-#[derive(Clone, Copy, Debug)]
-struct Links {
-    parent: u32,
-    first_child: u32,
-    /// Next sibling; `NONE` at the last.
-    next: u32,
-    /// Previous sibling; the first child's is the last child, so that appending needs no other pointer.
-    previous: u32,
-    child_count: u32,
-}
-
+/// The id in a link that leads to no znode.
 const NONE: u32 = u32::MAX;
 
-impl Znode {
-    pub(crate) fn new(meta: Meta, name: &str, data: Option<Box<[u8]>>, content: ContentHash) -> Znode {
-        let links = Links { parent: NONE, first_child: NONE, next: NONE, previous: NONE, child_count: 0 };
-        Znode { meta, name: CompactString::new(name), data, content, links }
-    }
+/// The sums over znodes from which their memory is estimated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    /// Bytes of names and data.
+    pub(crate) bytes: u64,
+    /// Number of znodes that are not packed.
+    pub(crate) unpacked: u64,
+}
 
-    pub(crate) fn parent(&self) -> Option<ZnodeId> {
-        (self.links.parent != NONE).then_some(ZnodeId(self.links.parent))
-    }
-
-    pub(crate) fn child_count(&self) -> u32 {
-        self.links.child_count
-    }
-
-    pub(crate) fn family(&self) -> ChildLinks {
-        let Links { first_child, next, child_count, .. } = self.links;
-        let linked = |id: u32| (id != NONE).then_some(ZnodeId(id));
-        ChildLinks { first_child: linked(first_child), next_sibling: linked(next), child_count }
-    }
-
-    pub(crate) fn data_len(&self) -> usize {
-        self.data.as_ref().map_or(0, |data| data.len())
-    }
-
-    /// The Stat as clients see it.
+impl Usage {
     #[inline]
-    pub(crate) fn stat(&self) -> Stat {
-        self.meta.stat(self.data_len(), self.links.child_count)
+    pub(crate) fn of(znode: &Znode) -> Usage {
+        let bytes = (znode.name_bytes().len() + znode.data_len()) as u64;
+        Usage { bytes, unpacked: u64::from(!znode.is_packed()) }
+    }
+
+    fn add(&mut self, other: Usage) {
+        (self.bytes, self.unpacked) = (self.bytes + other.bytes, self.unpacked + other.unpacked);
+    }
+
+    fn subtract(&mut self, other: Usage) {
+        (self.bytes, self.unpacked) = (self.bytes - other.bytes, self.unpacked - other.unpacked);
     }
 }
 
-/// Nodes per allocation: small enough to be cheap, large enough to be few.
-const CHUNK: usize = 1024;
+/// Slots per allocation. jemalloc adds a page to each allocation of 16 KiB or more.
+const CHUNK: usize = 256;
 /// Number of empty chunks that keep their memory for reuse. Further empty chunks are freed.
-const SPARE_CHUNKS: usize = 16;
+const SPARE_CHUNKS: usize = 64;
 
 /// Nodes in one allocation.
 struct Chunk {
@@ -136,6 +107,7 @@ pub(crate) struct ZnodeStore {
     /// Number of empty chunks that are still allocated.
     spare: usize,
     live: usize,
+    usage: Usage,
     index: NameIndex,
     /// Present during a snapshot walk.
     pub(crate) stash: Option<Stash>,
@@ -151,6 +123,7 @@ impl ZnodeStore {
             vacant: Vec::new(),
             spare: 0,
             live: 0,
+            usage: Usage::default(),
             index: NameIndex::new(index_seed),
             stash: None,
             pins: Pins::default(),
@@ -160,6 +133,10 @@ impl ZnodeStore {
     /// Number of znodes, including the root.
     pub(crate) fn len(&self) -> usize {
         self.live
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        self.usage
     }
 
     /// Exclusive upper bound of all ids.
@@ -179,13 +156,29 @@ impl ZnodeStore {
         self.slot(id).expect("ids are only kept while their znode lives")
     }
 
-    /// Returns a znode for modification, after saving its current version for a snapshot walk and its Stat for the pins.
-    /// `acls` has its list. Call [`save_data`](Self::save_data) too before replacing the data.
-    pub(crate) fn edit(&mut self, id: ZnodeId, acls: &AclCache) -> &mut Znode {
+    /// Changes a znode, after saving its current version for a snapshot walk and its Stat for the pins. `acls` has its list. Call
+    /// [`save_data`](Self::save_data) first if the data are replaced.
+    #[inline]
+    pub(crate) fn edit<T>(
+        &mut self,
+        id: ZnodeId,
+        acls: &AclCache,
+        change: impl FnOnce(&mut Znode) -> T,
+    ) -> T {
         self.stash_slot(id);
         let znode = occupied_mut(&mut self.chunks, id.0);
         self.pins.save_meta(id, znode, acls);
-        znode
+        self.usage.subtract(Usage::of(znode));
+        let result = change(znode);
+        self.usage.add(Usage::of(znode));
+        result
+    }
+
+    /// The hash of a znode's path and data, for a caller that does not have the path.
+    #[inline]
+    pub(crate) fn content(&self, id: ZnodeId) -> ContentHash {
+        let znode = self.get(id);
+        if znode.is_packed() { znode.content(&self.path(id)) } else { znode.content("") }
     }
 
     /// Saves a znode's data for the pins, before they are replaced.
@@ -215,16 +208,17 @@ impl ZnodeStore {
 
     /// The child of `parent` with this name.
     pub(crate) fn child(&self, parent: ZnodeId, name: &str) -> Option<ZnodeId> {
-        self.index.find(parent.0, name, |id| {
+        let key = self.index.key(parent.0, name.as_bytes());
+        self.index.find(key, |id| {
             let znode = self.get(ZnodeId(id));
-            znode.links.parent == parent.0 && znode.name == name
+            (znode.tag, znode.parent) == (key.tag, parent.0) && znode.name_bytes() == name.as_bytes()
         })
     }
 
     /// Returns the children of a znode, oldest first on the server that created them. The order is not guaranteed.
     pub(crate) fn children(&self, id: ZnodeId) -> Children<'_> {
-        let links = self.get(id).links;
-        Children { znodes: self, next: links.first_child, left: links.child_count as usize }
+        let children = self.get(id).children();
+        Children { znodes: self, next: children.first, left: children.count as usize }
     }
 
     /// The children of a znode from one of them on, or all.
@@ -233,52 +227,44 @@ impl ZnodeStore {
         parent: ZnodeId,
         first: Option<ZnodeId>,
     ) -> impl Iterator<Item = ZnodeId> + use<'_> {
-        let first = first.map_or(self.get(parent).links.first_child, |child| child.0);
-        let place = |id: u32| (id != NONE).then_some(ZnodeId(id));
-        std::iter::successors(place(first), move |&child| place(self.get(child).links.next))
+        let first = first.or_else(|| linked(self.get(parent).children().first));
+        std::iter::successors(first, move |&child| linked(self.get(child).next))
     }
 
     /// The znode after `id` when walking `top` and everything below it, parents first. Needs no stack, however
     /// deep the tree.
     pub(crate) fn next_below(&self, top: ZnodeId, id: ZnodeId) -> Option<ZnodeId> {
-        let mut links = &self.get(id).links;
-        if links.first_child != NONE {
-            return Some(ZnodeId(links.first_child));
+        let (mut at, mut znode) = (id, self.get(id));
+        if let Some(child) = linked(znode.children().first) {
+            return Some(child);
         }
-        let mut at = id;
         while at != top {
-            if links.next != NONE {
-                return Some(ZnodeId(links.next));
+            if let Some(sibling) = linked(znode.next) {
+                return Some(sibling);
             }
-            at = ZnodeId(links.parent);
-            links = &self.get(at).links;
+            at = ZnodeId(znode.parent);
+            znode = self.get(at);
         }
         None
     }
 
     pub(crate) fn path(&self, id: ZnodeId) -> String {
-        let mut names = Vec::new();
-        let mut at = self.get(id);
-        while let Some(parent) = at.parent() {
-            names.push(at.name.as_str());
-            at = self.get(parent);
+        let upwards = || std::iter::successors(Some(self.get(id)), |at| Some(self.get(at.parent()?)));
+        let names = || upwards().take_while(|at| at.parent != NONE).map(Znode::name_bytes);
+        let mut end: usize = names().map(|name| 1 + name.len()).sum();
+        let mut path = vec![b'/'; end.max(1)];
+        for name in names() {
+            path[end - name.len()..end].copy_from_slice(name);
+            end -= 1 + name.len();
         }
-        if names.is_empty() {
-            return "/".to_owned();
-        }
-        let mut path = String::with_capacity(names.iter().map(|name| name.len() + 1).sum());
-        for name in names.iter().rev() {
-            path.push('/');
-            path.push_str(name);
-        }
-        path
+        String::from_utf8(path).expect("names are stored from strings")
     }
 
     /// Compares two znodes as their paths compare, without building the paths.
     pub(crate) fn compare_paths(&self, a: ZnodeId, b: ZnodeId) -> Ordering {
         let (first, second) = (self.get(a), self.get(b));
         if first.parent() == second.parent() {
-            return first.name.cmp(&second.name);
+            return first.name_bytes().cmp(second.name_bytes());
         }
         let upwards = |id| std::iter::successors(Some(id), |&id| self.get(id).parent());
         let (depth_a, depth_b) = (upwards(a).count(), upwards(b).count());
@@ -289,7 +275,7 @@ impl ZnodeStore {
             .find(|&(a, b)| self.get(a).parent() == self.get(b).parent())
             .expect("both are below the root");
         // The slash takes part in the order: "/a-b" comes before "/a/b".
-        let component = |fork, end| self.get(fork).name.bytes().chain((fork != end).then_some(b'/'));
+        let component = |fork, end| self.get(fork).name_bytes().iter().chain((fork != end).then_some(&b'/'));
         component(fork_a, a).cmp(component(fork_b, b))
     }
 
@@ -313,59 +299,64 @@ impl ZnodeStore {
 
     /// Makes `id` the last child of `parent`, which has none of that name.
     fn link(&mut self, parent: ZnodeId, id: ZnodeId) {
-        self.append_child(parent, id);
-        self.index_name(parent, id);
-    }
-
-    fn append_child(&mut self, parent: ZnodeId, id: ZnodeId) {
-        let first = self.get(parent).links.first_child;
-        let last = if first == NONE { NONE } else { self.get(ZnodeId(first)).links.previous };
-        {
-            let znode = self.get_mut(id);
-            znode.links.parent = parent.0;
-            znode.links.next = NONE;
-            znode.links.previous = if first == NONE { id.0 } else { last };
+        if self.get(parent).is_packed() {
+            self.unpack(parent, self.content(parent));
         }
-        if first == NONE {
-            self.get_mut(parent).links.first_child = id.0;
-        } else {
-            self.get_mut(ZnodeId(last)).links.next = id.0;
-            self.get_mut(ZnodeId(first)).links.previous = id.0;
-        }
-        self.get_mut(parent).links.child_count += 1;
-    }
-
-    fn index_name(&mut self, parent: ZnodeId, id: ZnodeId) {
+        self.append_children(parent, (id, id), 1);
         let Self { index, chunks, .. } = self;
-        let znode = occupied(chunks, id.0);
-        index.insert(parent.0, &znode.name, id.0, |other| key(chunks, other));
+        let znode = occupied_mut(chunks, id.0);
+        let key = index.key(parent.0, znode.name_bytes());
+        (znode.parent, znode.tag) = (parent.0, key.tag);
+        index.insert(key, id.0, |other| occupied(chunks, other).tag);
+    }
+
+    /// Unpacks a packed znode. Its readers see no change, so neither the pins nor a snapshot walk save it.
+    fn unpack(&mut self, id: ZnodeId, content: ContentHash) {
+        occupied_mut(&mut self.chunks, id.0).unpack(content);
+        self.usage.unpacked += 1;
+    }
+
+    /// Appends `count` znodes, which are linked from `first` to `last`, to the children of an unpacked znode.
+    fn append_children(&mut self, parent: ZnodeId, (first, last): (ZnodeId, ZnodeId), count: u32) {
+        self.get_mut(last).next = NONE;
+        let children = self.get_mut(parent).children_mut();
+        children.count += count;
+        if children.first == NONE {
+            children.first = first.0;
+            occupied_mut(&mut self.chunks, first.0).previous = last.0;
+        } else {
+            let oldest = ZnodeId(children.first);
+            let previous = std::mem::replace(&mut self.get_mut(oldest).previous, last.0);
+            self.get_mut(ZnodeId(previous)).next = first.0;
+            occupied_mut(&mut self.chunks, first.0).previous = previous;
+        }
     }
 
     /// Takes out a znode without children. `acls` has its list.
     pub(crate) fn remove(&mut self, id: ZnodeId, acls: &AclCache) -> Znode {
         self.stash_slot(id);
-        self.pins.save_removed(id, occupied(&self.chunks, id.0), acls);
-        let Links { parent, next, previous, child_count, .. } = self.get(id).links;
-        debug_assert_eq!(child_count, 0);
+        let znode = occupied(&self.chunks, id.0);
+        self.pins.save_removed(id, znode, acls);
+        debug_assert_eq!(znode.child_count(), 0);
+        let Znode { parent, next, previous, .. } = *znode;
         if parent != NONE {
-            let Self { index, chunks, .. } = self;
-            index.remove(parent, &occupied(chunks, id.0).name, id.0, |other| key(chunks, other));
-            let first = self.get(ZnodeId(parent)).links.first_child;
+            let key = self.index.key(parent, znode.name_bytes());
+            self.index.remove(key, id.0, |other| occupied(&self.chunks, other).tag);
+            let children = self.get_mut(ZnodeId(parent)).children_mut();
+            children.count -= 1;
+            let first = children.first;
             if first == id.0 {
-                self.get_mut(ZnodeId(parent)).links.first_child = next;
+                children.first = next;
             } else {
-                self.get_mut(ZnodeId(previous)).links.next = next;
+                self.get_mut(ZnodeId(previous)).next = next;
             }
             // The successor, or for the last child the first one, points back past the gap.
-            let after = if next != NONE { next } else { self.get(ZnodeId(parent)).links.first_child };
-            if after != NONE {
-                self.get_mut(ZnodeId(after)).links.previous = previous;
+            let after = if next != NONE { next } else { first };
+            if after != id.0 {
+                self.get_mut(ZnodeId(after)).previous = previous;
             }
-            self.get_mut(ZnodeId(parent)).links.child_count -= 1;
         }
-        let mut znode = self.clear(id);
-        znode.links.first_child = NONE;
-        znode
+        self.clear(id)
     }
 
     /// A free slot.
@@ -384,7 +375,7 @@ impl ZnodeStore {
         let mut vacant = vacant.filter(|&number| !self.chunks[number as usize].has_memory());
         let number = vacant.next().unwrap_or_else(|| {
             let number = self.chunks.len();
-            // 4 billion znodes need 600 GB for their slots alone.
+            // 4 billion znodes need 300 GB without their names and data.
             assert!((number + 1) * CHUNK < NONE as usize, "more than 2^32 - 1 znodes");
             self.chunks.push(Chunk::new());
             number as u32
@@ -410,6 +401,7 @@ impl ZnodeStore {
             chunk.slots.resize_with(slot + 1, || None);
         }
         debug_assert!(chunk.slots[slot].is_none());
+        self.usage.add(Usage::of(&znode));
         chunk.slots[slot] = Some(znode);
         chunk.free[slot / 64] &= !(1 << (slot % 64));
         chunk.live += 1;
@@ -421,6 +413,7 @@ impl ZnodeStore {
         let (number, slot) = (id.0 as usize / CHUNK, id.0 as usize % CHUNK);
         let chunk = &mut self.chunks[number];
         let znode = chunk.slots[slot].take().expect("ids are only kept while their znode lives");
+        self.usage.subtract(Usage::of(&znode));
         chunk.free[slot / 64] |= 1 << (slot % 64);
         debug_assert!(chunk.live > 0 && self.live > 0, "the counts include every znode");
         chunk.live -= 1;
@@ -454,20 +447,16 @@ impl ZnodeStore {
     }
 }
 
+#[inline]
 fn occupied_mut(chunks: &mut [Chunk], id: u32) -> &mut Znode {
     let znode = &mut chunks[id as usize / CHUNK].slots[id as usize % CHUNK];
     znode.as_mut().expect("ids are only kept while their znode lives")
 }
 
+#[inline]
 fn occupied(chunks: &[Chunk], id: u32) -> &Znode {
     let znode = &chunks[id as usize / CHUNK].slots[id as usize % CHUNK];
     znode.as_ref().expect("the index only holds living znodes")
-}
-
-/// Returns a znode's key in the name index.
-fn key(chunks: &[Chunk], id: u32) -> (u32, &str) {
-    let znode = occupied(chunks, id);
-    (znode.links.parent, &znode.name)
 }
 
 /// Iterator over the children of a znode.
@@ -485,7 +474,7 @@ impl Iterator for Children<'_> {
             return None;
         }
         let id = ZnodeId(self.next);
-        self.next = self.znodes.get(id).links.next;
+        self.next = self.znodes.get(id).next;
         self.left -= 1;
         Some(id)
     }
@@ -525,7 +514,7 @@ impl PathCursor {
             up = znodes.get(up).parent().unwrap_or(ZnodeId::ROOT);
         }
         self.path.push('/');
-        self.path.push_str(&znode.name);
+        self.path.push_str(znode.name());
         self.id = next;
         true
     }
@@ -536,7 +525,7 @@ mod tests {
     use hashbrown::HashTable;
     use ostler_types::Zxid;
 
-    use super::index::{MIN_SHRINK_CAPACITY, TABLES, name_hash, table};
+    use super::index::{Key, MIN_SHRINK_CAPACITY, TABLES};
     use super::*;
     use crate::acl::AclId;
     use crate::digest;
@@ -566,7 +555,7 @@ mod tests {
             owner: Owner::Persistent,
             acl: AclId(0),
         };
-        Znode::new(meta, name, None, digest::of_content("", None))
+        Znode::new(meta, name.as_bytes(), None, digest::of_content("", None))
     }
 
     fn with_memory(znodes: &ZnodeStore) -> usize {
@@ -617,9 +606,9 @@ mod tests {
             one_in_each().for_each(|id| drop(znodes.remove(id, &AclCache::new())));
             assert_eq!(with_memory(&znodes), SPARE_CHUNKS, "round {round}");
         }
-        let Znode { meta, content, .. } = znode("");
+        let one = znode("");
         for _ in 0..CHUNKS * CHUNK {
-            znodes.insert(None, Znode::new(meta, "", None, content));
+            znodes.insert(None, one.clone());
         }
         assert_eq!(znodes.slots() as usize, CHUNKS * CHUNK);
         znodes.remove(ZnodeId(5), &AclCache::new());
@@ -653,7 +642,7 @@ mod tests {
     fn a_large_table_of_the_index_shrinks_when_its_last_name_goes() {
         let mut znodes = ZnodeStore::new(1);
         let root = znodes.insert(None, znode(""));
-        znodes.index.tables[table(name_hash(1, root.0, "last"))] = HashTable::with_capacity(1_000);
+        znodes.index.tables[Key::new(1, root.0, b"last").table] = HashTable::with_capacity(1_000);
         let last = znodes.insert(Some(root), znode("last"));
         znodes.remove(last, &AclCache::new());
         assert!(index_capacity(&znodes) <= MIN_SHRINK_CAPACITY, "{}", index_capacity(&znodes));

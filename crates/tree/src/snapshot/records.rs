@@ -85,7 +85,8 @@ pub(super) struct ZnodeRecord<'a> {
     pub(super) id: u32,
     pub(super) parent: Option<u32>,
     pub(super) meta: Meta,
-    pub(super) name: &'a str,
+    /// Not validated.
+    pub(super) name: &'a [u8],
     pub(super) data: Option<&'a [u8]>,
 }
 
@@ -486,7 +487,8 @@ pub(super) fn acl(payload: &[u8]) -> Option<(u32, Vec<Acl>)> {
 }
 
 pub(super) fn put_znode(out: &mut Vec<u8>, id: ZnodeId, znode: &Znode) {
-    let Meta { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, owner, acl } = znode.meta;
+    let Meta { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, owner, acl } = znode.meta();
+    let (name, data) = (znode.name_bytes(), znode.data());
     record(out, Kind::Znode, |out| {
         put_u32(out, id.0);
         put_u32(out, znode.parent().map_or(NO_PARENT, |parent| parent.0));
@@ -507,9 +509,9 @@ pub(super) fn put_znode(out: &mut Vec<u8>, id: ZnodeId, znode: &Znode) {
         put_i32(out, version);
         put_i32(out, cversion);
         put_i32(out, aversion);
-        put_str(out, &znode.name);
-        out.push(u8::from(znode.data.is_some()));
-        out.extend_from_slice(znode.data.as_deref().unwrap_or_default());
+        put_bytes(out, name);
+        out.push(u8::from(data.is_some()));
+        out.extend_from_slice(data.unwrap_or_default());
     });
 }
 
@@ -537,7 +539,7 @@ pub(super) fn znode(payload: &[u8]) -> Option<ZnodeRecord<'_>> {
             owner,
             acl,
         };
-        let name = fields.str()?;
+        let name = fields.bytes()?;
         let data = if fields.bool()? {
             let data = fields.0;
             fields.0 = &[];
@@ -598,8 +600,12 @@ fn put_i64(out: &mut Vec<u8>, value: i64) {
 }
 
 fn put_str(out: &mut Vec<u8>, text: &str) {
-    put_u32(out, u32::try_from(text.len()).expect("a request is below 2 GiB, and so are its strings"));
-    out.extend_from_slice(text.as_bytes());
+    put_bytes(out, text.as_bytes());
+}
+
+fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_u32(out, u32::try_from(bytes.len()).expect("a request is below 2 GiB, and so are its strings"));
+    out.extend_from_slice(bytes);
 }
 
 /// Decodes a whole payload. Returns `None` for missing bytes, trailing bytes or an invalid value.
@@ -658,7 +664,11 @@ impl<'a> Fields<'a> {
     }
 
     fn str(&mut self) -> Option<&'a str> {
+        std::str::from_utf8(self.bytes()?).ok()
+    }
+
+    fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = self.u32()?;
-        std::str::from_utf8(self.take(usize::try_from(length).ok()?)?).ok()
+        self.take(usize::try_from(length).ok()?)
     }
 }

@@ -260,7 +260,8 @@ impl Restorer {
         let ZnodeRecord { id, parent, meta, name, .. } = record;
         let acl = *self.acls.get(&meta.acl.0).ok_or("its ACL does not come before it")?;
         self.state.tree.acls.share(acl);
-        if parent.is_some() == (name.is_empty() || name.contains('/')) {
+        let is_text = name.is_ascii() || std::str::from_utf8(name).is_ok();
+        if !is_text || parent.is_some() == (name.is_empty() || name.contains(&b'/')) {
             return Err("invalid znode name");
         }
         if let Owner::Ephemeral(session) = meta.owner
@@ -282,7 +283,7 @@ impl Restorer {
         let decode = |&(payload, acl): &ValidZnode<'_>| {
             let ZnodeRecord { parent, meta, name, data, .. } =
                 records::znode(payload).expect("the record was validated");
-            (Znode::new(Meta { acl, ..meta }, name, data.map(Into::into), content), parent)
+            (Znode::new(Meta { acl, ..meta }, name, data, content), parent)
         };
         self.state.tree.znodes.extend_unlinked(znodes, decode, executor);
     }
@@ -307,22 +308,56 @@ fn record_length(bytes: &[u8]) -> Option<usize> {
 
 /// The snapshot's znode ids, which are ascending and nearly dense. The position of each is its id in the state.
 #[derive(Default)]
-struct ZnodeIds(Vec<u32>);
+struct ZnodeIds {
+    blocks: Vec<IdBlock>,
+    len: u32,
+}
+
+/// Those ids of an aligned range of 64 that are in use. There is at least one.
+struct IdBlock {
+    number: u32,
+    /// The position of the first.
+    first: u32,
+    used: u64,
+}
 
 impl ZnodeIds {
     /// Returns `None` unless `id` is greater than all before it.
     fn push(&mut self, id: u32) -> Option<ZnodeId> {
-        self.0.last().is_none_or(|&last| last < id).then(|| {
-            self.0.push(id);
-            ZnodeId((self.0.len() - 1) as u32)
-        })
+        let (number, bit) = (id / u64::BITS, 1 << (id % u64::BITS));
+        match self.blocks.last_mut() {
+            Some(last) if (last.number, last.used) >= (number, bit) => return None,
+            Some(last) if last.number == number => last.used |= bit,
+            _ => self.blocks.push(IdBlock { number, first: self.len, used: bit }),
+        }
+        self.len += 1;
+        Some(ZnodeId(self.len - 1))
     }
 
     fn get(&self, id: u32) -> Option<ZnodeId> {
-        // An id exceeds its position by at most the number of unused ids.
-        let unused = *self.0.last()? as usize + 1 - self.0.len();
-        let from = (id as usize).saturating_sub(unused);
-        let candidates = self.0.get(from..self.0.len().min(id as usize + 1))?;
-        Some(ZnodeId((from + candidates.binary_search(&id).ok()?) as u32))
+        let (number, bit) = (id / u64::BITS, 1 << (id % u64::BITS));
+        // A block's number exceeds its position by at most the number of unused blocks.
+        let unused = self.blocks.last()?.number as usize + 1 - self.blocks.len();
+        let from = (number as usize).saturating_sub(unused);
+        let candidates = self.blocks.get(from..self.blocks.len().min(number as usize + 1))?;
+        let block = &candidates[candidates.binary_search_by_key(&number, |block| block.number).ok()?];
+        (block.used & bit != 0).then(|| ZnodeId(block.first + (block.used & (bit - 1)).count_ones()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ascending_ids_map_to_their_positions() {
+        let (mut ids, used) = (ZnodeIds::default(), [0, 1, 63, 64, 70, 640, 703, u32::MAX]);
+        for (&id, position) in used.iter().zip(0..) {
+            assert_eq!(ids.push(id), Some(ZnodeId(position)));
+            assert_eq!([id, id / 2, id.saturating_sub(1)].map(|earlier| ids.push(earlier)), [None; 3]);
+        }
+        for id in (0..1_000).chain([u32::MAX - 1, u32::MAX]) {
+            assert_eq!(ids.get(id).map(|found| found.0 as usize), used.iter().position(|&used| used == id));
+        }
     }
 }

@@ -166,7 +166,7 @@ impl State {
                 }
                 None => {
                     if let Some(znode) = self.tree.znodes.slot(id) {
-                        self.write_acl_once(walk, znode.meta.acl, out);
+                        self.write_acl_once(walk, znode.acl(), out);
                         records::put_znode(out, id, znode);
                     }
                 }
@@ -289,7 +289,7 @@ impl Stash {
             let kept = znode.map(|znode| {
                 let mut record = Vec::with_capacity(128 + znode.data_len());
                 records::put_znode(&mut record, id, znode);
-                StashedZnode { acl: znode.meta.acl, record: record.into() }
+                StashedZnode { acl: znode.acl(), record: record.into() }
             });
             added = bytes(&kept);
             kept

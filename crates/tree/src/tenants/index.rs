@@ -72,10 +72,10 @@ impl Tenants {
         let children = znodes.lookup(TENANTS_ROOT).into_iter().flat_map(|root| znodes.children(root));
         let mut all: Vec<_> =
             children.filter(|&id| is_definition(tree, id)).map(|id| znodes.get(id)).collect();
-        all.sort_unstable_by_key(|&znode| &znode.name);
+        all.sort_unstable_by_key(|&znode| znode.name());
         let mut tenants = Tenants::default();
         for znode in all {
-            match Tenant::parse(&znode.name, znode.data.as_deref().unwrap_or_default()) {
+            match Tenant::parse(znode.name(), znode.data().unwrap_or_default()) {
                 Ok(tenant) if tenants.check(&tenant).is_ok() => tenants.insert(Arc::new(tenant)),
                 _ => tenants.is_partial = true,
             }

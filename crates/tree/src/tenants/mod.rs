@@ -75,7 +75,7 @@ pub(crate) fn definition_acl(tenant: &Tenant) -> Vec<Acl> {
 }
 
 fn is_definition(tree: &Tree, id: ZnodeId) -> bool {
-    tree.znodes.get(id).meta.owner == Owner::Persistent && tree.acl(id).first() == Some(&marker())
+    tree.znodes.get(id).owner() == Owner::Persistent && tree.acl(id).first() == Some(&marker())
 }
 
 /// The part of `path` after `/zookeeper/tenants/`.

@@ -64,7 +64,7 @@ impl Transaction<'_, '_> {
         {
             // Any client could edit the statistics of an adopted quota. New ones have just been counted.
             let [_, stats] = self.tree.quota_znodes(subtree);
-            if stats.is_some_and(|id| self.tree.znodes.get(id).meta.czxid != self.zxid) {
+            if stats.is_some_and(|id| self.tree.znodes.get(id).meta().czxid != self.zxid) {
                 self.recount(subtree);
             }
         }
@@ -100,7 +100,7 @@ pub(super) fn check_conflicts(tree: &Tree, tenant: &Tenant) -> Result<(), Tenant
         return Err(TenantError::NestedQuota(other.to_owned()));
     }
     let mut quota = tree.quota_znodes(subtree).into_iter().flatten();
-    match quota.find(|&id| tree.znodes.get(id).meta.owner != Owner::Persistent) {
+    match quota.find(|&id| tree.znodes.get(id).owner() != Owner::Persistent) {
         Some(id) => Err(TenantError::Occupied(tree.znodes.path(id))),
         None => Ok(()),
     }

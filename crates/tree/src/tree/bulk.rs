@@ -6,23 +6,24 @@ use ostler_types::threshold::scaled;
 
 use super::Tree;
 use crate::digest::{self, ContentHash, Sums};
-use crate::quota::QuotaNode;
+use crate::quota::{QUOTA_ROOT, QuotaNode};
 use crate::snapshot::Executor;
-use crate::znodes::{Owner, ZnodeId, ZnodeStore};
+use crate::znodes::{Owner, ZnodeId, ZnodeStore, utf8};
 
 /// Znodes per job.
 const JOB_ZNODES: usize = 4_096;
 /// Jobs per thread whose results are held at the same time.
-const JOBS_PER_THREAD: usize = 8;
+const JOBS_PER_THREAD: usize = 64;
 
 /// The contribution of a range of znodes to the derived data.
 #[derive(Default)]
 struct Derived {
-    contents: Vec<ContentHash>,
+    /// The hashes of the znodes that keep theirs.
+    contents: Vec<(ZnodeId, ContentHash)>,
     sums: Sums,
     data_size: u64,
     /// Znodes that are not persistent.
-    owned: Vec<ZnodeId>,
+    owned: Vec<(ZnodeId, Owner)>,
     quotas: Vec<String>,
 }
 
@@ -34,14 +35,12 @@ impl Tree {
         let ranges: Vec<Range<usize>> = (0..count).step_by(step).map(|at| at..count.min(at + step)).collect();
         for ranges in ranges.chunks(JOBS_PER_THREAD * executor.threads()) {
             let results = executor.map(ranges, |range| self.derive_range(range.clone()));
-            for (range, derived) in ranges.iter().zip(results) {
+            for derived in results {
                 let Derived { contents, sums, data_size, owned, quotas } = derived?;
-                for (id, content) in range.clone().zip(contents) {
-                    self.znodes.edit(ZnodeId(id as u32), &self.acls).content = content;
-                }
-                self.sums.add(sums);
-                self.data_size += data_size;
-                owned.into_iter().for_each(|id| self.register_owner(id));
+                contents.into_iter().for_each(|(id, content)| self.znodes.set_content(id, content));
+                self.totals.sums.add(sums);
+                self.totals.data_size += data_size;
+                owned.into_iter().for_each(|(id, owner)| self.register_owner(id, owner));
                 quotas.iter().for_each(|subtree| self.quotas.add(subtree));
             }
         }
@@ -49,18 +48,22 @@ impl Tree {
     }
 
     fn derive_range(&self, range: Range<usize>) -> Option<Derived> {
-        let mut derived = Derived { contents: Vec::with_capacity(range.len()), ..Derived::default() };
+        let mut derived = Derived::default();
         let mut paths = Paths::new(&self.znodes);
         for id in range.map(|id| ZnodeId(id as u32)) {
             let (znode, path) = (self.znodes.get(id), paths.of(id)?);
-            let content = digest::of_content(path, znode.data.as_deref());
-            derived.contents.push(content);
-            derived.sums.add(digest::of_znode(&znode.meta, content, self.acls.hash(znode.meta.acl)));
-            derived.data_size += (path.len() + znode.data_len()) as u64;
-            if znode.meta.owner != Owner::Persistent {
-                derived.owned.push(id);
+            let (meta, content) = (znode.meta(), digest::of_content(path, znode.data()));
+            if !znode.is_packed() {
+                derived.contents.push((id, content));
             }
-            if let Some(QuotaNode::Limits(subtree)) = QuotaNode::at(path) {
+            derived.sums.add(self.sums_of(&meta, content));
+            derived.data_size += (path.len() + znode.data_len()) as u64;
+            if meta.owner != Owner::Persistent {
+                derived.owned.push((id, meta.owner));
+            }
+            if path.starts_with(QUOTA_ROOT.as_bytes())
+                && let Some(QuotaNode::Limits(subtree)) = QuotaNode::at(utf8(path))
+            {
                 derived.quotas.push(subtree.to_owned());
             }
         }
@@ -69,21 +72,21 @@ impl Tree {
 }
 
 /// Builds paths. That is fastest for a sibling or a child of the previous znode.
-struct Paths<'z> {
+pub(crate) struct Paths<'z> {
     znodes: &'z ZnodeStore,
     /// The previous znode and its path. The root's is "".
     id: ZnodeId,
-    path: String,
-    names: Vec<&'z str>,
+    path: Vec<u8>,
+    names: Vec<&'z [u8]>,
 }
 
 impl<'z> Paths<'z> {
-    fn new(znodes: &'z ZnodeStore) -> Paths<'z> {
-        Paths { znodes, id: ZnodeId::ROOT, path: String::new(), names: Vec::new() }
+    pub(crate) fn new(znodes: &'z ZnodeStore) -> Paths<'z> {
+        Paths { znodes, id: ZnodeId::ROOT, path: Vec::new(), names: Vec::new() }
     }
 
     /// Returns `None` if the znode's ancestors form a cycle.
-    fn of(&mut self, id: ZnodeId) -> Option<&str> {
+    pub(crate) fn of(&mut self, id: ZnodeId) -> Option<&[u8]> {
         let previous = self.znodes.get(self.id);
         let mut at = id;
         let common = loop {
@@ -91,20 +94,20 @@ impl<'z> Paths<'z> {
                 break self.path.len();
             }
             if Some(at) == previous.parent() {
-                break self.path.len() - previous.name.len() - 1;
+                break self.path.len() - previous.name_bytes().len() - 1;
             }
             let znode = self.znodes.get(at);
             let Some(parent) = znode.parent() else { break 0 };
             if self.names.len() == self.znodes.len() {
                 return None;
             }
-            self.names.push(&znode.name);
+            self.names.push(znode.name_bytes());
             at = parent;
         };
         self.path.truncate(common);
         while let Some(name) = self.names.pop() {
-            self.path.push('/');
-            self.path.push_str(name);
+            self.path.push(b'/');
+            self.path.extend_from_slice(name);
         }
         self.id = id;
         Some(&self.path)

@@ -2,15 +2,17 @@
 
 use hashbrown::HashTable;
 
-use super::index::{TABLES, name_hash, table};
-use super::{CHUNK, Chunk, NONE, Owner, Znode, ZnodeId, ZnodeStore};
-use crate::snapshot::{Executor, Job};
+use super::index::{Key, TABLES, table_hash};
+use super::{CHUNK, Chunk, NONE, Owner, Usage, Znode, ZnodeId, ZnodeStore, occupied, occupied_mut};
+use crate::digest::{self, ContentHash};
+use crate::snapshot::Executor;
 
-/// Minimum number of jobs that build the index of a large tree. Each fills its share of the tables, which then stays in
-/// the processor's cache.
-const INDEX_JOBS: usize = 8;
 /// Chunks per job when parents are resolved.
-const JOB_CHUNKS: usize = 16;
+const JOB_CHUNKS: usize = 128;
+const JOB: usize = JOB_CHUNKS * CHUNK;
+const _: () = assert!(JOB <= u16::MAX as usize);
+/// Tables of the index that one job fills.
+const JOB_TABLES: usize = 32;
 
 /// The reason why a znode cannot be linked. If several apply to one znode, the first is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +20,36 @@ pub(crate) enum LinkError {
     NoParent,
     EphemeralParent,
     SamePath,
+}
+
+/// The znodes of one job, sorted by their table of the index. Two bytes for each add little to the peak memory of a restore.
+struct ByTable {
+    first: u32,
+    /// Ids relative to `first`.
+    offsets: Vec<u16>,
+    /// The position in `offsets` at which each table begins, and the end of the last.
+    starts: Vec<u16>,
+}
+
+impl ByTable {
+    /// Sorts pairs of an offset and its table. The offsets of one table keep their order.
+    fn new(first: u32, tables: &[(u16, u16)]) -> ByTable {
+        let mut starts = vec![0; TABLES + 1];
+        tables.iter().for_each(|&(_, table)| starts[usize::from(table)] += 1);
+        (1..=TABLES).for_each(|table| starts[table] += starts[table - 1]);
+        let mut offsets = vec![0; tables.len()];
+        for &(offset, table) in tables.iter().rev() {
+            let start = &mut starts[usize::from(table)];
+            *start -= 1;
+            offsets[usize::from(*start)] = offset;
+        }
+        ByTable { first, offsets, starts }
+    }
+
+    fn ids(&self, table: usize) -> impl Iterator<Item = u32> {
+        let offsets = &self.offsets[self.starts[table].into()..self.starts[table + 1].into()];
+        offsets.iter().map(|&offset| self.first + u32::from(offset))
+    }
 }
 
 impl ZnodeStore {
@@ -38,16 +70,20 @@ impl ZnodeStore {
             (share, records) = records.split_at(records.len().min(CHUNK - chunk.live));
             (chunk, share)
         });
-        executor.map(shares, |(chunk, share)| {
+        let usages = executor.map(shares, |(chunk, share)| {
+            let mut usage = Usage::default();
             chunk.slots.reserve_exact(CHUNK - chunk.live);
             for record in share {
                 let (mut znode, parent) = decode(record);
-                znode.links.parent = parent.unwrap_or(NONE);
+                znode.parent = parent.unwrap_or(NONE);
+                usage.add(Usage::of(&znode));
                 chunk.slots.push(Some(znode));
                 chunk.free[chunk.live / 64] &= !(1 << (chunk.live % 64));
                 chunk.live += 1;
             }
+            usage
         });
+        usages.into_iter().for_each(|usage| self.usage.add(usage));
     }
 
     /// Links every znode but the root to the parent that `resolve` finds, in the order of the ids.
@@ -63,95 +99,103 @@ impl ZnodeStore {
             last.is_non_full = true;
             self.non_full.push(self.chunks.len() as u32 - 1);
         }
-        let (hashes, orphan) = self.resolve_parents(resolve, executor);
-
+        let (sorted, orphans): (Vec<_>, Vec<_>) = self.resolve_parents(resolve, executor).into_iter().unzip();
         // A small tree has a single job for the index.
-        let parts = INDEX_JOBS.max(executor.threads()).min(self.live.div_ceil(CHUNK));
-        let share = TABLES.div_ceil(parts);
-        let mut tables = std::mem::take(&mut self.index.tables);
-        let mut collisions = vec![Vec::new(); parts];
-        let mut below_ephemeral = None;
-        let mut jobs: Vec<Job> = vec![Box::new(|| below_ephemeral = self.link_siblings())];
-        for (number, (tables, collisions)) in tables.chunks_mut(share).zip(&mut collisions).enumerate() {
-            let hashes = &hashes;
-            jobs.push(Box::new(move || *collisions = index_names(hashes, number * share, tables)));
-        }
-        executor.run(jobs);
-        self.index.tables = tables;
-        let duplicate = self.index_collisions(collisions.concat());
-
+        let share = if sorted.len() > 1 { JOB_TABLES } else { TABLES };
+        let shares = self.index.tables.chunks_mut(share).zip((0..).step_by(share));
+        let duplicates = executor.map(shares, |(tables, first)| {
+            let fill = |(table, number)| fill_table(table, number, &sorted, &self.chunks);
+            tables.iter_mut().zip(first..).filter_map(fill).min()
+        });
         let errors = [
-            (orphan, LinkError::NoParent),
-            (below_ephemeral, LinkError::EphemeralParent),
-            (duplicate, LinkError::SamePath),
+            (orphans.into_iter().flatten().next(), LinkError::NoParent),
+            (self.link_siblings(), LinkError::EphemeralParent),
+            (duplicates.into_iter().flatten().min(), LinkError::SamePath),
         ];
         let first = errors.into_iter().filter_map(|(id, error)| Some((id?, error))).min();
         first.map_or(Ok(()), |(_, error)| Err(error))
     }
 
-    /// Replaces the references to parents by their ids. Returns each znode's hash for the index, and the first znode
-    /// without a parent. Such znodes become children of the root.
+    /// Sets the hash of a znode's path and data, which is unknown until it is linked.
+    pub(crate) fn set_content(&mut self, id: ZnodeId, content: ContentHash) {
+        occupied_mut(&mut self.chunks, id.0).set_content(content);
+    }
+
+    /// Replaces the references to parents by their ids, and sets the tags. Each job also returns its first znode without a parent.
+    /// Such znodes become children of the root.
     fn resolve_parents(
         &mut self,
         resolve: impl Fn(u32) -> Option<ZnodeId> + Sync,
         executor: &dyn Executor,
-    ) -> (Vec<u64>, Option<ZnodeId>) {
-        const JOB: usize = JOB_CHUNKS * CHUNK;
-        let (mut hashes, seed) = (vec![0; self.live], self.index.seed);
-        let shares = self.chunks.chunks_mut(JOB_CHUNKS).zip(hashes.chunks_mut(JOB)).zip((0..).step_by(JOB));
-        let orphans = executor.map(shares, |((chunks, hashes), first): (_, u32)| {
-            let (mut orphan, mut last) = (None, (NONE, None));
-            let znodes = chunks.iter_mut().flat_map(|chunk| chunk.slots.iter_mut().flatten());
-            for ((znode, hash), id) in znodes.zip(hashes).zip(first..).filter(|&(_, id)| id != 0) {
-                if last.0 != znode.links.parent {
-                    last = (znode.links.parent, resolve(znode.links.parent));
+    ) -> Vec<(ByTable, Option<ZnodeId>)> {
+        let seed = self.index.seed;
+        executor.map(
+            self.chunks.chunks_mut(JOB_CHUNKS).zip((0..).step_by(JOB)),
+            |(chunks, first): (_, u32)| {
+                let (mut orphan, mut last) = (None, (NONE, None));
+                let mut tables = Vec::with_capacity(chunks.len() * CHUNK);
+                let znodes = chunks.iter_mut().flat_map(|chunk| chunk.slots.iter_mut().flatten());
+                for (znode, offset) in znodes.zip(0_u16..).skip(usize::from(first == ZnodeId::ROOT.0)) {
+                    if last.0 != znode.parent {
+                        last = (znode.parent, resolve(znode.parent));
+                    }
+                    orphan = orphan.or(last.1.is_none().then_some(ZnodeId(first + u32::from(offset))));
+                    znode.parent = last.1.unwrap_or(ZnodeId::ROOT).0;
+                    let key = Key::new(seed, znode.parent, znode.name_bytes());
+                    znode.tag = key.tag;
+                    tables.push((offset, key.table as u16));
                 }
-                orphan = orphan.or(last.1.is_none().then_some(ZnodeId(id)));
-                znode.links.parent = last.1.unwrap_or(ZnodeId::ROOT).0;
-                *hash = name_hash(seed, znode.links.parent, &znode.name);
-            }
-            orphan
-        });
-        (hashes, orphans.into_iter().flatten().next())
+                (ByTable::new(first, &tables), orphan)
+            },
+        )
     }
 
-    /// Builds the lists of children. Stops at the first child of an ephemeral znode, and returns it.
+    /// Builds the lists of children, from runs of siblings with consecutive ids. Stops at the first child of an ephemeral znode, and
+    /// returns it.
     fn link_siblings(&mut self) -> Option<ZnodeId> {
-        (1..self.live as u32).map(ZnodeId).find(|&id| {
-            let parent = ZnodeId(self.get(id).links.parent);
-            self.append_child(parent, id);
-            matches!(self.get(parent).meta.owner, Owner::Ephemeral(_))
-        })
-    }
-
-    /// Indexes the znodes whose hash an earlier znode has. Stops at the first that has its path too, and returns it.
-    fn index_collisions(&mut self, mut ids: Vec<ZnodeId>) -> Option<ZnodeId> {
-        ids.sort_unstable();
-        for id in ids {
-            let znode = self.get(id);
-            let parent = ZnodeId(znode.links.parent);
-            if self.child(parent, &znode.name).is_some() {
-                return Some(id);
+        let (mut first, end) = (1, self.live as u32);
+        while first < end {
+            let parent = ZnodeId(self.get(ZnodeId(first)).parent);
+            if let Owner::Ephemeral(_) = self.get(parent).owner() {
+                return Some(ZnodeId(first));
             }
-            self.index_name(parent, id);
+            if self.get(parent).is_packed() {
+                self.unpack(parent, digest::of_content("", None));
+            }
+            let mut last = first;
+            while last + 1 < end && occupied(&self.chunks, last + 1).parent == parent.0 {
+                occupied_mut(&mut self.chunks, last).next = last + 1;
+                occupied_mut(&mut self.chunks, last + 1).previous = last;
+                last += 1;
+            }
+            self.append_children(parent, (ZnodeId(first), ZnodeId(last)), last - first + 1);
+            first = last + 1;
         }
         None
     }
 }
 
-/// Fills `tables`, of which the first has the number `first`, without reading any znode. Returns the znodes that it has
-/// left out because an earlier znode has the same hash.
-fn index_names(hashes: &[u64], first: usize, tables: &mut [HashTable<u32>]) -> Vec<ZnodeId> {
-    let hash_of = |&id: &u32| hashes[id as usize];
-    tables.iter_mut().for_each(|table| table.reserve(hashes.len() / TABLES, hash_of));
-    let mut collisions = Vec::new();
-    for (&hash, id) in hashes.iter().zip(0..).skip(1) {
-        let Some(table) = tables.get_mut(table(hash).wrapping_sub(first)) else { continue };
-        if table.find(hash, |other| hash_of(other) == hash).is_some() {
-            collisions.push(ZnodeId(id));
-        } else {
-            table.insert_unique(hash, id, hash_of);
+/// Fills one table of the index. Stops at the first znode that has the path of an earlier one, and returns it.
+fn fill_table(
+    table: &mut HashTable<u32>,
+    number: usize,
+    sorted: &[ByTable],
+    chunks: &[Chunk],
+) -> Option<ZnodeId> {
+    let hash_of = |&id: &u32| table_hash(occupied(chunks, id).tag);
+    // Nearly every tag is a cache miss. In a loop of their own, the misses overlap.
+    let mut entries = Vec::new();
+    sorted.iter().for_each(|job| entries.extend(job.ids(number).map(|id| (id, hash_of(&id)))));
+    table.reserve(entries.len(), hash_of);
+    for (id, hash) in entries {
+        let is_same = |&other: &u32| {
+            let (znode, other) = (occupied(chunks, id), occupied(chunks, other));
+            (znode.tag, znode.parent) == (other.tag, other.parent) && znode.name_bytes() == other.name_bytes()
+        };
+        if table.find(hash, is_same).is_some() {
+            return Some(ZnodeId(id));
         }
+        table.insert_unique(hash, id, hash_of);
     }
-    collisions
+    None
 }

@@ -1,11 +1,13 @@
 //! The index from a parent and a name to a znode.
 
+use std::num::NonZeroU32;
+
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::ZnodeId;
 
-/// (parent, name) to id, in many small tables: growing one of them never takes long.
+/// Many small tables, so that growing one of them never takes long.
 pub(super) struct NameIndex {
     pub(super) tables: Vec<HashTable<u32>>,
     pub(super) seed: u64,
@@ -14,64 +16,73 @@ pub(super) struct NameIndex {
 pub(super) const TABLES: usize = 1024;
 /// Tables up to this capacity are never shrunk.
 pub(super) const MIN_SHRINK_CAPACITY: usize = 64;
+/// Set in every tag. A table uses the seven bits above it, and is never large enough to use all below it.
+const TAG_MARK: NonZeroU32 = NonZeroU32::new(1 << 24).expect("it is not 0");
+
+/// The hash of a parent and a name.
+#[derive(Clone, Copy)]
+pub(super) struct Key {
+    pub(super) table: usize,
+    pub(super) tag: NonZeroU32,
+}
+
+impl Key {
+    #[inline]
+    pub(super) fn new(seed: u64, parent: u32, name: &[u8]) -> Key {
+        let hash = xxh3_64_with_seed(name, seed ^ u64::from(parent).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        // The last table gets twice the share of the first. With equal shares, all would double at the same size of the tree.
+        const ONE: u64 = 1 << 16;
+        let fraction = hash >> 48;
+        let table = fraction * (4 * ONE - fraction) / (3 * ONE * ONE / TABLES as u64);
+        Key { table: table as usize, tag: TAG_MARK | hash as u32 }
+    }
+}
+
+/// The hash within a table, which uses the lowest and the highest bits.
+#[inline]
+pub(super) fn table_hash(tag: NonZeroU32) -> u64 {
+    u64::from(tag.get()) << 32 | u64::from(tag.get())
+}
 
 impl NameIndex {
     pub(super) fn new(seed: u64) -> Self {
         NameIndex { tables: (0..TABLES).map(|_| HashTable::new()).collect(), seed }
     }
 
-    pub(super) fn find(&self, parent: u32, name: &str, is_it: impl Fn(u32) -> bool) -> Option<ZnodeId> {
-        let hash = self.hash(parent, name);
-        self.tables[table(hash)].find(hash, |&id| is_it(id)).map(|&id| ZnodeId(id))
+    #[inline]
+    pub(super) fn key(&self, parent: u32, name: &[u8]) -> Key {
+        Key::new(self.seed, parent, name)
     }
 
-    pub(super) fn insert<'n>(
-        &mut self,
-        parent: u32,
-        name: &str,
-        id: u32,
-        key: impl Fn(u32) -> (u32, &'n str),
-    ) {
-        let hash = self.hash(parent, name);
-        let seed = self.seed;
-        self.tables[table(hash)].insert_unique(hash, id, |&id| {
-            let (parent, name) = key(id);
-            name_hash(seed, parent, name)
-        });
+    #[inline]
+    pub(super) fn find(&self, key: Key, is_it: impl Fn(u32) -> bool) -> Option<ZnodeId> {
+        self.tables[key.table].find(table_hash(key.tag), |&id| is_it(id)).map(|&id| ZnodeId(id))
     }
 
-    pub(super) fn remove<'n>(
-        &mut self,
-        parent: u32,
-        name: &str,
-        id: u32,
-        key: impl Fn(u32) -> (u32, &'n str),
-    ) {
-        let hash = self.hash(parent, name);
-        let seed = self.seed;
-        let table = &mut self.tables[table(hash)];
-        if let Ok(entry) = table.find_entry(hash, |&other| other == id) {
+    pub(super) fn insert(&mut self, key: Key, id: u32, tag_of: impl Fn(u32) -> NonZeroU32) {
+        self.tables[key.table].insert_unique(table_hash(key.tag), id, |&id| table_hash(tag_of(id)));
+    }
+
+    pub(super) fn remove(&mut self, key: Key, id: u32, tag_of: impl Fn(u32) -> NonZeroU32) {
+        let table = &mut self.tables[key.table];
+        if let Ok(entry) = table.find_entry(table_hash(key.tag), |&other| other == id) {
             entry.remove();
         }
         if table.capacity() > MIN_SHRINK_CAPACITY && table.len() < table.capacity() / 8 {
-            table.shrink_to(table.len() * 2, |&id| {
-                let (parent, name) = key(id);
-                name_hash(seed, parent, name)
-            });
+            table.shrink_to(table.len() * 2, |&id| table_hash(tag_of(id)));
         }
     }
+}
 
-    fn hash(&self, parent: u32, name: &str) -> u64 {
-        name_hash(self.seed, parent, name)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_tables_get_twice_the_names_of_the_first() {
+        let mut counts = [0_u32; TABLES];
+        (0..400_000).for_each(|parent| counts[Key::new(1, parent, b"lock").table] += 1);
+        let [first, last] = [&counts[..16], &counts[TABLES - 16..]].map(|tables| tables.iter().sum::<u32>());
+        assert!((18..=22).contains(&(10 * last / first)) && !counts.contains(&0), "{first} {last}");
     }
-}
-
-#[inline]
-pub(super) fn name_hash(seed: u64, parent: u32, name: &str) -> u64 {
-    xxh3_64_with_seed(name.as_bytes(), seed ^ u64::from(parent).wrapping_mul(0x9e37_79b9_7f4a_7c15))
-}
-
-/// Middle bits choose the table: the table itself uses the lowest and the highest.
-pub(super) fn table(hash: u64) -> usize {
-    (hash >> 32) as usize % TABLES
 }

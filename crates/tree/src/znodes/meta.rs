@@ -17,7 +17,32 @@ pub enum Owner {
     Ttl(i64),
 }
 
+/// The kind of an [`Owner`]. Those with a session or TTL have bit 1 set.
+pub(super) type OwnerKind = u8;
+
 impl Owner {
+    /// Returns its kind, and its session or TTL.
+    #[inline]
+    pub(super) fn split(self) -> (OwnerKind, Option<i64>) {
+        match self {
+            Owner::Persistent => (0, None),
+            Owner::Container => (1, None),
+            Owner::Ephemeral(session) => (2, Some(session.0)),
+            Owner::Ttl(ttl_ms) => (3, Some(ttl_ms)),
+        }
+    }
+
+    /// The inverse of [`split`](Self::split).
+    #[inline]
+    pub(super) fn join(kind: OwnerKind, value: impl FnOnce() -> i64) -> Owner {
+        match kind {
+            0 => Owner::Persistent,
+            1 => Owner::Container,
+            2 => Owner::Ephemeral(SessionId(value())),
+            _ => Owner::Ttl(value()),
+        }
+    }
+
     /// ZooKeeper's internal `ephemeralOwner` (protocol, "Stat and how operations change it"), which its tree
     /// digest covers.
     pub(crate) fn internal(self) -> i64 {
@@ -69,5 +94,42 @@ impl Meta {
             num_children: children,
             pzxid: self.pzxid,
         }
+    }
+}
+
+/// A [`Meta`] without padding.
+#[derive(Clone, Copy, Debug)]
+#[repr(C, packed)]
+pub(super) struct DenseMeta {
+    zxids: [Zxid; 3],
+    times: [i64; 2],
+    owner: i64,
+    versions: [i32; 3],
+    acl: AclId,
+    owner_kind: OwnerKind,
+}
+
+impl From<Meta> for DenseMeta {
+    #[inline]
+    fn from(meta: Meta) -> DenseMeta {
+        let (owner_kind, owner) = meta.owner.split();
+        DenseMeta {
+            zxids: [meta.czxid, meta.mzxid, meta.pzxid],
+            times: [meta.ctime, meta.mtime],
+            owner: owner.unwrap_or(0),
+            versions: [meta.version, meta.cversion, meta.aversion],
+            acl: meta.acl,
+            owner_kind,
+        }
+    }
+}
+
+impl DenseMeta {
+    #[inline(always)]
+    pub(super) fn get(&self) -> Meta {
+        let ([czxid, mzxid, pzxid], [ctime, mtime]) = (self.zxids, self.times);
+        let [version, cversion, aversion] = self.versions;
+        let (owner, acl) = (Owner::join(self.owner_kind, || self.owner), self.acl);
+        Meta { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, owner, acl }
     }
 }

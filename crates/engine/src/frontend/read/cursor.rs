@@ -273,9 +273,9 @@ impl ReadCursor {
                         if !part.spend(1) {
                             return Ok(false);
                         }
-                        let name = view.name(child);
+                        let name = view.name_bytes(child);
                         part.writer.length(Some(name.len()));
-                        part.writer.bytes(name.as_bytes());
+                        part.writer.bytes(name);
                         *next = view.next_sibling(child);
                     }
                     let count = view.child_count(*top) as usize;

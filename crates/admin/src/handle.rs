@@ -189,11 +189,23 @@ impl ServerHandle {
                 session: facts.session,
             })
             .collect();
-        // Lock once per session, so that millions of ephemerals do not starve writers.
         let owners: Vec<SessionId> = self.state.read().ephemeral_owners().collect();
-        let of_owner = |session| (session, self.state.read().ephemerals_of(session));
+        let of_owner = |session| (session, self.ephemerals_of(session));
         let ephemerals = owners.into_iter().map(of_owner).filter(|(_, paths)| !paths.is_empty()).collect();
         DumpReport { sessions, ephemerals, connections }
+    }
+
+    /// Returns the sorted paths of a session's ephemerals. They are read in parts, so that millions of them do not block writers.
+    pub(crate) fn ephemerals_of(&self, session: SessionId) -> Vec<String> {
+        const PER_LOCK: usize = 2_048;
+        let (mut paths, mut next) = (Vec::new(), Some(ostler_tree::ScanCursor::default()));
+        while let Some(cursor) = next {
+            next = self.state.read().scan_ephemerals(session, cursor, PER_LOCK, &mut paths);
+        }
+        paths.sort_unstable();
+        // An ephemeral may have been deleted and created again meanwhile.
+        paths.dedup();
+        paths
     }
 
     /// Returns the expiry times of sessions. Only the leader tracks them.

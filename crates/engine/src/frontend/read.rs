@@ -149,10 +149,10 @@ impl Frontend {
                 let prefix = prefix.as_deref().unwrap_or_default();
                 // Java's `trim`: control characters too, but none beyond ASCII.
                 let all = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
-                let paths = cx.state.ephemerals_of(self.connections[id].session);
-                self.charge_read(id, cost::of_visits(paths.len()), cx.now);
-                let shown = paths.iter().filter(|path| all || path.starts_with(prefix));
-                self.begin_reply(cx).strings(shown);
+                let session = self.connections[id].session;
+                let paths = cx.state.ephemerals_with_prefix(session, if all { "" } else { prefix });
+                self.charge_read(id, cost::of_visits(cx.state.ephemeral_count_of(session)), cx.now);
+                self.begin_reply(cx).strings(paths.iter());
             }
             Request::WhoAmI => {
                 let auth = self.connections[id].auth.clone();

@@ -341,7 +341,7 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
         Life::with_circumstances(session.to_string(), records).ok_or_else(|| no_session(session))?;
     let (ephemerals, ephemeral_paths) = match life.state {
         State::Live => {
-            let mut paths = context.server.state.read().ephemerals_of(session);
+            let mut paths = context.server.ephemerals_of(session);
             let count = paths.len();
             paths.truncate(MAX_EPHEMERAL_PATHS);
             (Some(count), paths)

@@ -48,10 +48,9 @@ fn owners(path: &str, context: &Context) -> Vec<(SessionId, PathMatch)> {
     if state.read().lookup(path).is_none() {
         return Vec::new();
     }
-    // Lock once per session, so that millions of ephemerals do not starve writers.
     let owners: Vec<SessionId> = state.read().ephemeral_owners().collect();
     let matched = |session| {
-        let paths = state.read().ephemerals_of(session);
+        let paths = context.server.ephemerals_of(session);
         Some((session, PathMatch::among(&paths, path)?))
     };
     owners.into_iter().filter_map(matched).collect()

@@ -7,7 +7,7 @@ use crate::Identity;
 use crate::data_dir::{identity_path, in_use_by, read_identity, subdirectories};
 use crate::disk::Disk;
 use crate::error::OpenError;
-use crate::log::{HardState, Scan, TornTail, has_segments, scan};
+use crate::log::{EntrySink, HardState, Scan, TornTail, has_segments, scan};
 use crate::snapshot::{Origin, SnapshotInfo, SnapshotReader, files};
 
 /// The contents of a server's directories, and any problems found.
@@ -212,7 +212,13 @@ impl Report {
         let expected = marker.or(newest.map(|s| s.meta.identity));
         let needed = newest.map_or(1, |s| s.meta.index + 1);
         let problem = match has_segments(disk, &self.log_dir) {
-            Ok(true) => match scan(disk, &self.log_dir, expected, needed) {
+            Ok(true) => match scan(
+                disk,
+                &self.log_dir,
+                expected,
+                needed,
+                Some(EntrySink { retained_bytes: 0, take: &mut drop }),
+            ) {
                 Ok(Some(scan)) => return Some(scan),
                 Ok(None) => format!("the log in {} is missing", self.log_dir.display()),
                 Err(e) => e.to_string(),

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use crate::disk::{Disk, DiskLock, LockError, OpenMode, read_full};
 use crate::error::{AppendError, DiskError, IoContext, OpenError};
 use crate::log::{
-    Batch, Entry, HardState, Log, LogOptions, LogStart, Recovered, has_segments, scan_valid_prefix,
+    Batch, Entry, EntrySink, HardState, Log, LogOptions, LogStart, Recovered, has_segments, scan_valid_prefix,
 };
-use crate::snapshot::{Origin, SnapshotError, SnapshotInfo, SnapshotStore, files};
+use crate::snapshot::{Origin, SnapshotError, SnapshotInfo, SnapshotReader, SnapshotStore, files};
 use crate::{ExpectIdentity, Identity};
 
 /// Subdirectory of dataDir and dataLogDir that holds all of Ostler's files.
@@ -120,6 +120,38 @@ pub struct RecoveredData {
     pub completed_install: bool,
 }
 
+/// Builds the state while [`DataDir::recover_into`] verifies the files, so that each is read only once. If recovery fails, the state
+/// must be discarded.
+pub trait Loader {
+    /// Reads a snapshot, which replaces any earlier one. The next older one follows if this one turns out to be unusable.
+    ///
+    /// # Errors
+    /// Any error of the reader.
+    fn load_snapshot(&mut self, reader: &mut SnapshotReader) -> Result<(), SnapshotError>;
+
+    /// Called before the log is read, with the snapshot that it continues. If that is `None`, none of those loaded was usable.
+    /// Returns [`EntrySink::retained_bytes`].
+    fn begin_log(&mut self, snapshot: Option<&SnapshotInfo>) -> usize;
+
+    /// See [`EntrySink::take`].
+    fn apply(&mut self, entry: Entry);
+}
+
+/// Leaves the snapshot and all entries to the caller.
+struct VerifyOnly;
+
+impl Loader for VerifyOnly {
+    fn load_snapshot(&mut self, _: &mut SnapshotReader) -> Result<(), SnapshotError> {
+        Ok(())
+    }
+
+    fn begin_log(&mut self, _: Option<&SnapshotInfo>) -> usize {
+        usize::MAX
+    }
+
+    fn apply(&mut self, _: Entry) {}
+}
+
 /// The readable part of corrupt data. A server must not use it automatically, because the lost part may have been
 /// acknowledged.
 #[derive(Debug)]
@@ -216,11 +248,25 @@ impl DataDir {
         identity: ExpectIdentity,
         options: LogOptions,
     ) -> Result<RecoveredData, RecoverError> {
+        self.recover_into(identity, options, &mut VerifyOnly)
+    }
+
+    /// Like [`recover`](Self::recover), but passes the snapshot and the older entries after it to `loader`.
+    ///
+    /// # Errors
+    /// See [`RecoverError`].
+    pub fn recover_into(
+        &self,
+        identity: ExpectIdentity,
+        options: LogOptions,
+        loader: &mut dyn Loader,
+    ) -> Result<RecoveredData, RecoverError> {
         let fresh = self.is_fresh().map_err(OpenError::from)?;
         let marker = self.read_identity();
         let snapshots =
             SnapshotStore::open(Arc::clone(&self.disk), &self.snapshot_dir).map_err(OpenError::from)?;
-        let newest = snapshots.newest().map_err(OpenError::from)?;
+        let newest =
+            snapshots.load_newest(&mut |reader| loader.load_snapshot(reader)).map_err(OpenError::from)?;
         let snapshot = newest.usable;
         let has_log =
             has_segments(&*self.disk, &self.log_dir).on("list", &self.log_dir).map_err(OpenError::from)?;
@@ -249,7 +295,14 @@ impl DataDir {
         }
 
         let needed = snapshot.as_ref().map_or(1, |s| s.meta.index + 1);
-        let opened = Log::open(Arc::clone(&self.disk), &self.log_dir, expected, options, needed);
+        let retained_bytes = loader.begin_log(snapshot.as_ref());
+        let mut has_streamed = false;
+        let take = &mut |entry| {
+            has_streamed = true;
+            loader.apply(entry);
+        };
+        let sink = EntrySink { retained_bytes, take };
+        let opened = Log::open_into(Arc::clone(&self.disk), &self.log_dir, expected, options, needed, sink);
         let (log, recovered) = match opened {
             Ok(opened) => opened,
             Err(log) if newest.unusable.is_empty() || matches!(log, OpenError::Disk(_)) => {
@@ -271,7 +324,7 @@ impl DataDir {
             completed_install: false,
         };
         if let Some(snapshot) = data.snapshot.clone() {
-            self.reconcile(&mut data, &snapshot)?;
+            self.reconcile(&mut data, &snapshot, has_streamed)?;
         }
         Ok(data)
     }
@@ -303,7 +356,12 @@ impl DataDir {
     }
 
     /// Checks that the log continues the snapshot, and completes an interrupted snapshot installation.
-    fn reconcile(&self, data: &mut RecoveredData, snapshot: &SnapshotInfo) -> Result<(), RecoverError> {
+    fn reconcile(
+        &self,
+        data: &mut RecoveredData,
+        snapshot: &SnapshotInfo,
+        has_streamed: bool,
+    ) -> Result<(), RecoverError> {
         let meta = &snapshot.meta;
         let last = data.recovered.last_index;
         let what = match data.recovered.term_before {
@@ -311,7 +369,8 @@ impl DataDir {
             Some(term) if term != meta.term => format!("has term {term} there"),
             _ => return Ok(()),
         };
-        if meta.origin == Origin::Local {
+        // Committed entries after a received snapshot cannot be those of the log that it replaces.
+        if meta.origin == Origin::Local || has_streamed {
             return Err(RecoverError::LogLostEntries {
                 snapshot: snapshot.path.clone(),
                 index: meta.index,

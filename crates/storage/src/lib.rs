@@ -54,7 +54,7 @@ mod write_failure;
 pub use archived_log::{ArchivedLog, ArchivedLogError};
 pub use check::{LogReport, Report, SegmentReport, SnapshotReport, check};
 pub use data_dir::{
-    DataDir, DataDirError, RecoverError, RecoveredData, SUBDIRECTORY, SalvagedData, stored_identity,
+    DataDir, DataDirError, Loader, RecoverError, RecoveredData, SUBDIRECTORY, SalvagedData, stored_identity,
 };
 pub use disk::{
     Disk, DiskFile, DiskLock, LockError, OpenMode, PREALLOCATION_CHUNK, RealDisk, private_file,
@@ -63,8 +63,8 @@ pub use disk::{
 pub use error::{AppendError, Damage, DiskError, OpenError, REMEDY};
 pub use identity::{ExpectIdentity, Identity};
 pub use log::{
-    Batch, Entry, HardState, Log, LogOptions, LogReadError, LogReader, LogStart, MAX_ENTRY_BYTES, Recovered,
-    SegmentAllocator, Space, TornTail,
+    Batch, Entry, EntrySink, HardState, Log, LogOptions, LogReadError, LogReader, LogStart, MAX_ENTRY_BYTES,
+    Recovered, SegmentAllocator, Space, TornTail,
 };
 #[cfg(any(test, feature = "simulation"))]
 pub use sim_disk::{Fault, SimDisk};

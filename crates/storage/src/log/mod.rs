@@ -20,6 +20,7 @@ use growth::Growth;
 pub use reader::{LogReadError, LogReader};
 pub use record::MAX_ENTRY_BYTES;
 use record::{ChecksumSeed, Encoder, Uncopied};
+pub use replay::EntrySink;
 pub(crate) use replay::{Scan, has_segments, scan, scan_valid_prefix};
 use segment::{SEGMENT_HEADER, SegmentHeader, Spare};
 pub use spare::SegmentAllocator;
@@ -103,9 +104,31 @@ impl Log {
         options: LogOptions,
         first_needed_index: u64,
     ) -> Result<(Log, Recovered), OpenError> {
+        let sink = EntrySink { retained_bytes: usize::MAX, take: &mut drop };
+        Log::open_into(disk, dir, identity, options, first_needed_index, sink)
+    }
+
+    /// Like [`open`](Self::open), but passes the older committed entries to `sink` instead of returning them.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub fn open_into(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        identity: ExpectIdentity,
+        options: LogOptions,
+        first_needed_index: u64,
+        sink: EntrySink<'_>,
+    ) -> Result<(Log, Recovered), OpenError> {
         options.check()?;
         let needed = first_needed_index.max(1);
-        let found = scan(&*disk, dir, identity.required(), needed)?;
+        let mut growth = Growth::new(options.segment_bytes / 16);
+        let take = &mut |entry: Entry| {
+            growth.append(entry.index, record::entry_size(entry.data.len()) as u64);
+            (sink.take)(entry);
+        };
+        let counting = EntrySink { retained_bytes: sink.retained_bytes, take };
+        let found = scan(&*disk, dir, identity.required(), needed, Some(counting))?;
         let created = found.is_none();
         let mut scan = match found {
             Some(scan) => scan,
@@ -121,7 +144,7 @@ impl Log {
             term_before: scan.term_before,
             cut: scan.cut.clone(),
         };
-        let mut log = Log::resume(disk, dir, options, scan)?;
+        let mut log = Log::resume(disk, dir, options, scan, growth)?;
         recovered.entries.iter().for_each(|entry| log.count(entry));
         Ok((log, recovered))
     }
@@ -148,11 +171,17 @@ impl Log {
             segment_bytes: options.segment_bytes,
         };
         segment::make(disk, dir, 1, options.segment_bytes, None, Some(&header), &|| false)?;
-        scan(disk, dir, Some(identity), needed)?.ok_or_else(|| OpenError::NoLog { dir: dir.to_owned() })
+        scan(disk, dir, Some(identity), needed, None)?.ok_or_else(|| OpenError::NoLog { dir: dir.to_owned() })
     }
 
     /// Durably applies the repairs that [`scan`] found necessary, and opens the log for appending.
-    fn resume(disk: Arc<dyn Disk>, dir: &Path, options: LogOptions, scan: Scan) -> Result<Log, OpenError> {
+    fn resume(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: LogOptions,
+        scan: Scan,
+        growth: Growth,
+    ) -> Result<Log, OpenError> {
         for path in &scan.leftovers {
             disk.remove(path).on("remove", path)?;
         }
@@ -199,7 +228,7 @@ impl Log {
             options,
             spares,
             closed,
-            growth: Growth::new(options.segment_bytes / 16),
+            growth,
             first_index: scan.base + 1,
             last_index: scan.last_index,
             last_term: scan.last_term,

@@ -6,6 +6,7 @@
 //! therefore *corrupt* if later data proves that it was once durable, or if all its sectors were written. It is a *torn
 //! tail*, and is truncated, if there is no such proof and some of its sectors still hold the preallocated zeros.
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use super::record::{self, ChecksumSeed, Payload, Slot};
@@ -17,6 +18,17 @@ use crate::error::{Damage, IoContext, OpenError};
 
 /// Bytes of a segment that are read at a time.
 const READ_STEP: usize = 64 << 10;
+
+/// Approximate memory of an entry without its data, here and in the consensus module.
+const ENTRY_BYTES: usize = 256;
+
+/// Takes committed entries as soon as they are read, so that a long log is never in memory at once.
+pub struct EntrySink<'a> {
+    /// Memory for the newest entries, which are not passed to `take`. Uncommitted entries may exceed it.
+    pub retained_bytes: usize,
+    /// Receives consecutive entries from the first needed index on. They must be discarded if the log turns out to be invalid.
+    pub take: &'a mut dyn FnMut(Entry),
+}
 
 /// One segment that belongs to the log.
 #[derive(Clone, Debug)]
@@ -54,7 +66,7 @@ pub(crate) struct Scan {
     pub(crate) in_doubt: (u64, Vec<u8>),
     pub(crate) cut: Option<TornTail>,
     pub(crate) hard_state: Option<HardState>,
-    /// From the first needed index on, without gaps.
+    /// From the first needed index on, or from the last that a sink has taken, without gaps.
     pub(crate) entries: Vec<Entry>,
     /// The index before the first one that this log can hold.
     pub(crate) base: u64,
@@ -79,8 +91,9 @@ pub(crate) fn scan(
     dir: &Path,
     expected: Option<Identity>,
     needed: u64,
+    sink: Option<EntrySink<'_>>,
 ) -> Result<Option<Scan>, OpenError> {
-    let mut scanner = Scanner::new(dir, expected, needed);
+    let mut scanner = Scanner { sink, ..Scanner::new(dir, expected, needed) };
     match read_all(&mut scanner, disk)? {
         Some((spare, leftovers)) => scanner.finish(spare, leftovers).map(Some),
         None => Ok(None),
@@ -103,13 +116,13 @@ pub(crate) fn scan_valid_prefix(
     }
     let is_continued = scanner.base < needed;
     let Scanner { identity, hard_state, entries, .. } = scanner;
-    Ok(ValidPrefix { identity, hard_state, entries: if is_continued { entries } else { Vec::new() } })
+    Ok(ValidPrefix { identity, hard_state, entries: if is_continued { entries.into() } else { Vec::new() } })
 }
 
 type SpareAndLeftovers = (Option<ScannedSpare>, Vec<PathBuf>);
 
 /// Reads all segments. The final consistency checks are in [`Scanner::finish`].
-fn read_all(scanner: &mut Scanner<'_>, disk: &dyn Disk) -> Result<Option<SpareAndLeftovers>, OpenError> {
+fn read_all(scanner: &mut Scanner<'_, '_>, disk: &dyn Disk) -> Result<Option<SpareAndLeftovers>, OpenError> {
     let dir = scanner.dir;
     let names = disk.list(dir).on("list", dir)?;
     let mut leftovers: Vec<PathBuf> =
@@ -223,7 +236,7 @@ fn is_zero(bytes: &[u8]) -> bool {
     bytes.split_first().is_none_or(|(first, rest)| *first == 0 && *rest == bytes[..rest.len()])
 }
 
-struct Scanner<'a> {
+struct Scanner<'a, 's> {
     dir: &'a Path,
     expected: Option<Identity>,
     needed: u64,
@@ -234,7 +247,12 @@ struct Scanner<'a> {
     in_doubt: (u64, Vec<u8>),
     cut: Option<TornTail>,
     hard_state: Option<HardState>,
-    entries: Vec<Entry>,
+    entries: VecDeque<Entry>,
+    /// Memory of `entries`.
+    bytes: usize,
+    sink: Option<EntrySink<'s>>,
+    /// The last index that the sink has taken, or 0.
+    taken: u64,
     base: u64,
     /// Whether `base` still comes from the oldest header, because no [`super::LogStart`] was read yet.
     base_is_from_header: bool,
@@ -243,8 +261,8 @@ struct Scanner<'a> {
     term_before: Option<u64>,
 }
 
-impl<'a> Scanner<'a> {
-    fn new(dir: &'a Path, expected: Option<Identity>, needed: u64) -> Scanner<'a> {
+impl<'a, 's> Scanner<'a, 's> {
+    fn new(dir: &'a Path, expected: Option<Identity>, needed: u64) -> Scanner<'a, 's> {
         Scanner {
             dir,
             expected,
@@ -255,7 +273,10 @@ impl<'a> Scanner<'a> {
             in_doubt: (0, Vec::new()),
             cut: None,
             hard_state: None,
-            entries: Vec::new(),
+            entries: VecDeque::new(),
+            bytes: 0,
+            sink: None,
+            taken: 0,
             base: 0,
             base_is_from_header: true,
             last_index: 0,
@@ -424,18 +445,25 @@ impl<'a> Scanner<'a> {
                 self.last_index = entry.index;
                 self.last_term = entry.term;
                 self.note_term(entry.index, entry.term);
-                while self.entries.last().is_some_and(|e| e.index >= entry.index) {
-                    self.entries.pop();
+                self.check_uncommitted(entry.index, segment, at)?;
+                while let Some(replaced) = self.entries.pop_back_if(|e| e.index >= entry.index) {
+                    self.bytes -= memory_of(&replaced);
                 }
                 if entry.index >= self.needed {
-                    self.entries.push(entry);
+                    self.bytes += memory_of(&entry);
+                    self.entries.push_back(entry);
                 }
             }
-            Payload::HardState(state) => self.hard_state = Some(state),
+            Payload::HardState(state) => {
+                self.hard_state = Some(state);
+                self.stream(state.commit);
+            }
             Payload::LogStart(start) => {
+                self.check_uncommitted(start.index + 1, segment, at)?;
                 self.base_is_from_header = false;
                 segment.note_index(start.index);
                 self.entries.clear();
+                self.bytes = 0;
                 self.base = start.index;
                 self.last_index = start.index;
                 self.last_term = start.term;
@@ -443,6 +471,28 @@ impl<'a> Scanner<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Passes the oldest entries up to `commit` to the sink. A commit index is written after the entries that it covers.
+    fn stream(&mut self, commit: u64) {
+        let next = self.needed.max(self.taken + 1);
+        let is_next = self.entries.front().is_some_and(|first| first.index == next);
+        let Some(sink) = self.sink.as_mut().filter(|_| is_next) else { return };
+        while self.bytes > sink.retained_bytes
+            && let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= commit)
+        {
+            (self.bytes, self.taken) = (self.bytes - memory_of(&entry), entry.index);
+            (sink.take)(entry);
+        }
+    }
+
+    /// Checks that a record that replaces the log from `index` on replaces nothing that the sink has taken.
+    fn check_uncommitted(&self, index: u64, segment: &ScannedSegment, at: usize) -> Result<(), OpenError> {
+        if index > self.taken {
+            return Ok(());
+        }
+        let found = format!("the record replaces entry {index}, which was committed");
+        Err(Damage::new(&segment.path, at as u64, found).into())
     }
 
     fn note_term(&mut self, index: u64, term: u64) {
@@ -473,7 +523,7 @@ impl<'a> Scanner<'a> {
             in_doubt: self.in_doubt,
             cut: self.cut,
             hard_state: self.hard_state,
-            entries: self.entries,
+            entries: self.entries.into(),
             base: self.base,
             last_index: self.last_index,
             last_term: self.last_term,
@@ -487,6 +537,10 @@ impl ScannedSegment {
         self.max_index = self.max_index.max(index);
         self.min_index = if self.min_index == 0 { index } else { self.min_index.min(index) };
     }
+}
+
+fn memory_of(entry: &Entry) -> usize {
+    entry.data.len() + ENTRY_BYTES
 }
 
 fn bad_record(file: &Path, at: usize, slot: &Slot, proof: &str) -> OpenError {

@@ -121,7 +121,8 @@ pub struct Recovered {
     pub created: bool,
     /// The newest hard state; `None` if none was ever written.
     pub hard_state: Option<HardState>,
-    /// The entries from the first needed index on, contiguous. All of them are durable.
+    /// The entries from the first needed index on, or after those that an [`EntrySink`](super::EntrySink) has taken. They are
+    /// contiguous and durable.
     pub entries: Vec<Entry>,
     /// The first index that the log could hold: everything before is only in snapshots.
     pub first_index: u64,

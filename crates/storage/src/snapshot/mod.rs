@@ -175,9 +175,18 @@ impl SnapshotStore {
     /// # Errors
     /// Fails if the directory cannot be listed.
     pub fn newest(&self) -> Result<Newest, DiskError> {
+        self.load_newest(&mut |_| Ok(()))
+    }
+
+    /// Like [`newest`](Self::newest), but lets `load` read each candidate. The rest of the file is verified afterwards.
+    pub(crate) fn load_newest(
+        &self,
+        load: &mut dyn FnMut(&mut SnapshotReader) -> Result<(), SnapshotError>,
+    ) -> Result<Newest, DiskError> {
         let mut unusable = Vec::new();
         for path in files(&*self.disk, &self.dir)? {
-            match SnapshotReader::open(&*self.disk, &path).and_then(SnapshotReader::verify) {
+            let load = |mut reader| load(&mut reader).and_then(|()| reader.verify());
+            match SnapshotReader::open(&*self.disk, &path).and_then(load) {
                 Ok(info) => return Ok(Newest { usable: Some(info), unusable }),
                 Err(e) => unusable.push(e),
             }

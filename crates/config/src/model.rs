@@ -86,6 +86,8 @@ pub struct ServerConfig {
     pub snapshot_bytes_per_second: Option<NonZeroU64>,
     /// `ostler.memoryLimit`.
     pub memory_limit: MemoryLimit,
+    /// `ostler.ioThreads`; `None` derives the number from the processors and the memory.
+    pub io_threads: Option<NonZeroU32>,
     /// Authentication and TLS between servers.
     pub quorum: QuorumSecurity,
     /// `ostler.test.peerVersions`: restricts the supported versions of the peer protocol, for upgrade tests. `None` is

@@ -74,6 +74,7 @@ pub(crate) fn resolve(reader: &mut Reader, context: &ResolveContext<'_>) -> Opti
     let availability_zone = reader.text("ostler.availabilityZone").filter(|zone| !zone.is_empty());
     let snapshot_rate = reader.number("ostler.snapshotBytesPerSecond", 0..=i64::MAX).unsigned_abs();
     let memory_limit = memory_limit(reader);
+    let io_threads = NonZeroU32::new(reader.number("ostler.ioThreads", 0..=256) as u32);
     let quorum = quorum::resolve(reader);
     let peer_versions = peer_versions(reader);
     let ensemble = ensemble.ok()?;
@@ -113,6 +114,7 @@ pub(crate) fn resolve(reader: &mut Reader, context: &ResolveContext<'_>) -> Opti
         elections,
         snapshot_bytes_per_second: NonZeroU64::new(snapshot_rate),
         memory_limit,
+        io_threads,
         quorum,
         peer_versions,
     })

@@ -50,6 +50,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
         elections,
         snapshot_bytes_per_second,
         memory_limit,
+        io_threads,
         quorum,
         peer_versions,
     } = config;
@@ -95,6 +96,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
         MemoryLimit::None => json!(0),
     };
     all.push(("ostler.memoryLimit", memory_limit));
+    all.push(("ostler.ioThreads", or_zero(*io_threads)));
     all.push(("ostler.exactErrors", json!(sends_exact_errors)));
     all.push(("ostler.migrationTrial", json!(is_migration_trial)));
     let ExpiryConfig { per_second, jitter_percent, alarm_percent } = expiry;

@@ -93,6 +93,13 @@ pub(super) const SETTINGS: &[Setting] = &[
     )
     .alias(&["memoryLimit"]),
     honoured(
+        "ostler.ioThreads",
+        "0",
+        "threads",
+        "Sets the number of threads that serve client connections, at most 256. 0 starts one per processor, but at \
+         most 8, and at most one per 64 MiB of memory. See [sizing](../manual/sizing.md#processors).",
+    ),
+    honoured(
         "ostler.changeHistorySize",
         "(1/64 of the memory limit, from 256K to 16M)",
         "bytes",

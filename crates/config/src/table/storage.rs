@@ -66,14 +66,14 @@ pub(super) const SETTINGS: &[Setting] = &[
         "snapCount",
         "100000",
         "transactions",
-        "Triggers a snapshot after 50 to 100 % of this many transactions. If the number of znodes and \
-         sessions is larger, it is used instead. Values below 2 are treated as 2.",
+        "Triggers a snapshot after 50 to 100 % of this many transactions, provided that the log since \
+         the last one is [in proportion to the tree](../manual/sizing.md#disk). Values below 2 are treated as 2.",
     ),
     honoured(
         "snapSizeLimitInKb",
         "4194304",
         "KiB",
-        "Triggers a snapshot after 50 to 100 % of this much log has been written. 0 or less disables the \
+        "Triggers a snapshot after this much log has been written. 0 or less disables the \
          limit.",
     ),
     no_effect(

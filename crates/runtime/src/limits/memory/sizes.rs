@@ -44,7 +44,7 @@ pub struct Sizes {
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 const PAGE: u64 = 4 << 10;
-/// Maximum number of I/O threads. Beyond this, the core is the bottleneck.
+/// Maximum number of I/O threads by default. Each adds to the cost of a write, and only reads gain from more.
 const MAX_WORKERS: usize = 8;
 
 /// The environment variable that jemalloc reads at program start.
@@ -57,17 +57,23 @@ const ONE_ARENA_CONF: &str = "narenas:1";
 const LOW_MEMORY_CONF: &str = "narenas:1,dirty_decay_ms:500";
 /// With more memory the delay does not matter.
 const LOW_MEMORY_BYTES: u64 = 1 << 30;
+/// A server with this much memory usually has enough threads to contend for a single arena.
+const MANY_ARENAS_BYTES: u64 = 8 << 30;
 
 /// Returns the environment variable and value that make the allocator conserve memory. Returns `None` if the server has
-/// a large machine to itself, or if the operator has set the variable.
+/// much memory or a large machine to itself, or if the operator has set the variable.
 pub fn allocator_environment(config: &ServerConfig) -> Option<(&'static str, &'static str)> {
     let room = MemoryLimits::of(config.memory_limit)?.read()?;
-    let value = if room.limit < LOW_MEMORY_BYTES {
-        Some(LOW_MEMORY_CONF)
-    } else {
-        (room.whose != LimitSource::Machine).then_some(ONE_ARENA_CONF)
-    };
+    let value = allocator_options(room.limit, room.whose);
     value.filter(|_| std::env::var_os(ALLOCATOR_VARIABLE).is_none()).map(|value| (ALLOCATOR_VARIABLE, value))
+}
+
+fn allocator_options(limit: u64, source: LimitSource) -> Option<&'static str> {
+    match limit {
+        ..LOW_MEMORY_BYTES => Some(LOW_MEMORY_CONF),
+        LOW_MEMORY_BYTES..MANY_ARENAS_BYTES if source != LimitSource::Machine => Some(ONE_ARENA_CONF),
+        _ => None,
+    }
 }
 
 fn limit(config: &ServerConfig) -> Option<u64> {
@@ -76,17 +82,19 @@ fn limit(config: &ServerConfig) -> Option<u64> {
 
 impl Sizes {
     pub fn new(config: &ServerConfig) -> Sizes {
-        let sizes = Sizes::within(limit(config), std::thread::available_parallelism().map_or(1, usize::from));
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        let sizes =
+            Sizes::within(limit(config), cpus, config.io_threads.map(|threads| threads.get() as usize));
         Sizes { history: config.data.change_history.bytes.unwrap_or(sizes.history), ..sizes }
     }
 
-    fn within(limit: Option<u64>, cpus: usize) -> Sizes {
+    fn within(limit: Option<u64>, cpus: usize, workers: Option<usize>) -> Sizes {
         // A fraction of the limit, clamped between the smallest workable and the largest useful size.
         let part = |parts: u64, least: usize, most: usize| {
             let part = limit.map_or(usize::MAX, |limit| usize::try_from(limit / parts).unwrap_or(usize::MAX));
             part.clamp(least, most)
         };
-        let workers = part(64 * MIB as u64, 1, cpus.min(MAX_WORKERS));
+        let workers = workers.unwrap_or_else(|| part(64 * MIB as u64, 1, cpus.min(MAX_WORKERS)));
         Sizes {
             unsent: part(8, MIB, workers * 256 * MIB) / workers,
             held: part(32, MIB, workers * 32 * MIB) / workers,
@@ -118,6 +126,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_small_limit_selects_a_single_arena() {
+        let options = |source| [512 << 20, 4 << 30, 8 << 30].map(|limit| allocator_options(limit, source));
+        assert_eq!(options(LimitSource::Container), [Some(LOW_MEMORY_CONF), Some(ONE_ARENA_CONF), None]);
+        assert_eq!(options(LimitSource::Machine), [Some(LOW_MEMORY_CONF), None, None]);
+    }
+
+    #[test]
     fn buffers_scale_with_the_limit_up_to_a_maximum() {
         let small = Sizes {
             unsent: 8 * MIB,
@@ -136,7 +151,7 @@ mod tests {
             workers: 1,
             segment: 2 << 20,
         };
-        assert_eq!(Sizes::within(Some(64 << 20), 4), small);
+        assert_eq!(Sizes::within(Some(64 << 20), 4, None), small);
         let large = Sizes {
             unsent: 256 * MIB,
             held: 32 * MIB,
@@ -154,9 +169,11 @@ mod tests {
             workers: 8,
             segment: 1 << 30,
         };
-        assert_eq!([Some(32 << 30), None].map(|limit| Sizes::within(limit, 64)), [large; 2]);
-        let Sizes { workers, unsent, held, .. } = Sizes::within(Some(512 << 20), 4);
+        assert_eq!([Some(32 << 30), None].map(|limit| Sizes::within(limit, 64, None)), [large; 2]);
+        let Sizes { workers, unsent, held, .. } = Sizes::within(Some(512 << 20), 4, None);
         assert_eq!((workers, unsent, held), (4, 16 * MIB, 4 * MIB));
+        let Sizes { workers, unsent, held, .. } = Sizes::within(Some(512 << 20), 4, Some(16));
+        assert_eq!((workers, unsent, held), (16, 4 * MIB, MIB), "the threads share the same memory");
         let wanted = |mib: u64| NonZeroU64::new(mib << 20).unwrap();
         assert_eq!([1, 64].map(|mib| small.segment(wanted(mib))), [wanted(1), wanted(2)]);
     }

@@ -7,13 +7,13 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use ostler_config::DataConfig;
-use ostler_node::{DataError, DataPaths};
+use ostler_node::{DataError, DataPaths, StateLoader};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_storage::{
     DataDir, ExpectIdentity, Identity, LogOptions, RealDisk, SUBDIRECTORY, SnapshotInfo, SnapshotReader,
 };
-use ostler_tree::State;
+use ostler_tree::{HistoryLimits, State};
 use ostler_types::NodeId;
 use ostler_types::time::{Millis, MonoTime};
 
@@ -107,10 +107,19 @@ fn log_options(config: &DataConfig) -> LogOptions {
 
 /// Checks and reads the data directory, or initializes an empty one with the identity `fresh`.
 pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Result<Recovered, RecoveryError> {
+    let mut snapshot_took = None;
+    let began = Instant::now();
+    let on_restored = &mut || snapshot_took = Some(began.elapsed());
+    let (threads, options) = (Threads::one_per_core(), log_options(config));
+    // The size of a segment follows the memory limit, as the default size of the history does.
+    let bytes = config.change_history.bytes.unwrap_or((options.segment_bytes / 4) as usize);
+    let age_ms = config.change_history.age.as_millis() as i64;
+    let history = HistoryLimits { bytes, age_ms, ..HistoryLimits::default() };
+    let mut loader = StateLoader::new(random_id(), options, &threads, on_restored).with_history(history);
     let report =
-        |read_mib, of_mib| tracing::info!(read_mib, of_mib, "checking the newest snapshot and the log");
+        |read_mib, of_mib| tracing::info!(read_mib, of_mib, "reading the newest snapshot and the log");
     let data = with_progress(&data_dir, PROGRESS_MS.to_duration(), report, || {
-        data_dir.recover(ExpectIdentity::OrCreate(fresh), log_options(config))
+        data_dir.recover_into(ExpectIdentity::OrCreate(fresh), options, &mut loader)
     })?;
     for error in &data.unusable {
         tracing::warn!(%error, "a snapshot is corrupt; recovering from an older one and the log");
@@ -123,20 +132,16 @@ pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Resul
             "truncated a write that a crash had interrupted; nothing in it was acknowledged"
         );
     }
-    let (began, created) = (Instant::now(), data.recovered.created);
-    let mut progress = Progress::new();
-    let threads = Threads::one_per_core();
-    let data = ostler_node::Recovered::read_on(data_dir, data, random_id(), &threads, &mut |info, read| {
-        progress.report(info, read)
-    })?;
+    let (created, snapshot_index) =
+        (data.recovered.created, data.snapshot.as_ref().map_or(0, |info| info.meta.index));
+    let data = loader.finish(data_dir, data)?;
     tracing::info!(
         identity = %data.identity,
-        snapshot_index = data.log_tail.snapshot.0,
-        entries = data.log_tail.entries.len(),
+        snapshot_index,
+        entries = data.last().0 - snapshot_index,
         created,
         "data directory opened"
     );
-    let snapshot_took = data.snapshot.as_ref().map(|_| began.elapsed());
     Ok(Recovered { data, snapshot_took })
 }
 

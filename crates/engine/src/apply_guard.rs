@@ -17,6 +17,8 @@ use crate::operation::to_keeper_operation;
 const PACK_FROM: usize = 1_024;
 /// Number of operations that take about a millisecond.
 const SLOW_WORK: usize = 512;
+/// Steps after which a command is suspended, if it can be, so that the core can send heartbeats. They take some 20 milliseconds.
+const SUSPEND_AFTER_PAUSES: usize = 256;
 /// With up to this many frontends, a guard needs no allocation.
 const INLINE_TURNS: usize = 8;
 
@@ -102,6 +104,11 @@ impl<'l> ApplyGuard<'l> {
         std::mem::take(&mut self.has_paused)
     }
 
+    /// Continues a suspended command, which has packed these changes.
+    pub(crate) fn resume(&mut self, packed: PackedChanges, is_audited: bool) {
+        (self.packed, self.is_audited, self.has_paused) = (packed, is_audited, true);
+    }
+
     /// Checks whether any frontend has watches. Watches are added only while readers hold the lock.
     fn refresh_is_watched(&mut self) {
         self.is_watched = self.inboxes.iter().any(|inbox| inbox.is_watching());
@@ -140,6 +147,10 @@ impl StateLock for ApplyGuard<'_> {
 
     fn is_watched(&self) -> bool {
         self.is_watched || self.is_audited
+    }
+
+    fn should_suspend(&self) -> bool {
+        self.pauses >= scaled(SUSPEND_AFTER_PAUSES)
     }
 
     fn pack(&mut self, changes: &mut Vec<Change>) {

@@ -699,7 +699,11 @@ impl Core {
         self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);
         self.budget.slow =
             if slices.is_some() { SlowCommands::None } else { SlowCommands::Leading(APPLY_BUDGET_SLOW) };
+        let was_suspended = self.has_suspended_command();
         self.apply(now, between_steps)?;
+        if was_suspended {
+            self.detect_stall(now);
+        }
         // The followers must learn of a commit first, so that they apply a slow command at the same time.
         self.budget.slow = SlowCommands::None;
         loop {
@@ -707,7 +711,7 @@ impl Core {
             if self.replicator.is_disk_behind() {
                 self.rounds.overtake(self.replicator.committed(), now);
             }
-            if std::mem::take(&mut self.has_leader_work) {
+            if std::mem::take(&mut self.has_leader_work) && !self.replica.has_suspended_command() {
                 self.run_leader_tasks(now, wall_ms);
             }
             self.forward_commands(now);
@@ -739,6 +743,11 @@ impl Core {
     /// Whether committed entries wait to be applied.
     pub fn has_backlog(&self) -> bool {
         !self.committed.is_empty()
+    }
+
+    /// Whether a command is partially applied. Some readers wait for its end, so the core must not stop before it.
+    pub fn has_suspended_command(&self) -> bool {
+        self.replica.has_suspended_command() && self.has_backlog()
     }
 
     /// Returns the time at which [`advance`](Self::advance) must be called even without an event.
@@ -841,7 +850,8 @@ impl Core {
 
     /// Records an iteration, and passes on a stall before it. Call this before anything is applied or decided.
     fn detect_stall(&mut self, now: MonoTime) {
-        if let Some(leader) = &mut self.leader {
+        // No client can reconnect during a suspended command, so for expiry it is one stall.
+        if let Some(leader) = self.leader.as_mut().filter(|_| !self.replica.has_suspended_command()) {
             leader.expiry.observe(now);
         }
         if let Some(stall) = self.stalls.observe(STALL_MS, now) {

@@ -3,50 +3,86 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ostler_recorder::Ended;
 use ostler_replication::{EntryKind, LogEntry, MembershipEntry};
 use ostler_tree::{Author, KeeperOperation, Operation, State};
+use ostler_types::SessionId;
 use ostler_types::time::MonoTime;
 
 use crate::SharedState;
 use crate::batch::{Batch, split_entry};
 use crate::command::{AuthCache, DecodedCommand, parse_membership_context};
 use crate::core::{CoreError, to_tree};
-use crate::replica::{ApplyBudget, Replica, ReplicaSettings};
+use crate::replica::{ApplyBudget, LogAmount, Replica, ReplicaSettings};
+
+/// Applies entries one at a time.
+pub struct Replayer {
+    replica: Replica,
+}
+
+/// What a server must know about entries that were applied before it started.
+#[derive(Debug, Default)]
+pub struct Replayed {
+    pub(crate) amount: LogAmount,
+    /// The newest ends of sessions, oldest first.
+    pub(crate) ended: Vec<(SessionId, Ended)>,
+}
+
+impl Replayer {
+    pub fn new(state: SharedState) -> Replayer {
+        let settings = ReplicaSettings {
+            server: 0.into(),
+            nonce: 0,
+            snap_count: u64::MAX,
+            snap_bytes: None,
+            recorder: Arc::default(),
+            audit: None,
+        };
+        Replayer { replica: Replica::new(settings, state, Vec::new()) }
+    }
+
+    /// Applies the entry that follows the state. The caller decides which entries count as committed.
+    ///
+    /// # Errors
+    /// The entry cannot be read. Some of it may be applied.
+    pub fn apply(&mut self, entry: &LogEntry) -> Result<(), CoreError> {
+        const NEVER: MonoTime = MonoTime::ZERO;
+        let (at, index, woken) = ((entry.term, entry.index), entry.index, &mut Vec::new());
+        match entry.kind {
+            EntryKind::Normal => {
+                let mut budget = ApplyBudget::unlimited();
+                while !self
+                    .replica
+                    .apply(at, &entry.data, (&mut budget, None), None, NEVER, woken)
+                    .map_err(|error| CoreError::Entry { index, error })?
+                {
+                    budget.slices = usize::MAX;
+                }
+            }
+            EntryKind::Membership => {
+                let change = MembershipEntry::decode(&entry.data)
+                    .map_err(|error| CoreError::Membership { index, error })?;
+                let server = parse_membership_context(&change.context);
+                self.replica.apply_membership(at, to_tree(&change), server, woken);
+            }
+        }
+        // Nobody logs these.
+        drop((self.replica.take_ended(), self.replica.take_over_quota()));
+        Ok(())
+    }
+
+    pub fn finish(self) -> Replayed {
+        Replayed { amount: self.replica.since_snapshot(), ended: self.replica.recorder().take_ended() }
+    }
+}
 
 /// Applies `entries`, which must follow `state`. The caller decides which entries count as committed.
 ///
 /// # Errors
 /// An entry cannot be read. The earlier ones are applied.
 pub fn replay(state: &SharedState, entries: &[LogEntry]) -> Result<(), CoreError> {
-    const NEVER: MonoTime = MonoTime::ZERO;
-    let recorder = Arc::default();
-    let settings = ReplicaSettings {
-        server: 0.into(),
-        nonce: 0,
-        snap_count: u64::MAX,
-        snap_bytes: None,
-        recorder,
-        audit: None,
-    };
-    let mut replica = Replica::new(settings, state.clone(), Vec::new());
-    let mut woken = Vec::new();
-    for entry in entries {
-        let (at, index) = ((entry.term, entry.index), entry.index);
-        match entry.kind {
-            EntryKind::Normal => {
-                replica
-                    .apply(at, &entry.data, (&mut ApplyBudget::unlimited(), None), None, NEVER, &mut woken)
-                    .map_err(|error| CoreError::Entry { index, error })?;
-            }
-            EntryKind::Membership => {
-                let change = MembershipEntry::decode(&entry.data)
-                    .map_err(|error| CoreError::Membership { index, error })?;
-                let server = parse_membership_context(&change.context);
-                replica.apply_membership(at, to_tree(&change), server, &mut woken);
-            }
-        }
-    }
-    Ok(())
+    let mut replayer = Replayer::new(state.clone());
+    entries.iter().try_for_each(|entry| replayer.apply(entry))
 }
 
 /// Returns the wall time at which an entry was proposed, in Unix milliseconds, or `None` for an entry without commands.

@@ -7,6 +7,7 @@ mod audited;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 pub(crate) mod restore_subtree;
+mod snapshot_interval;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use ostler_fairness::Run;
 use ostler_recorder::{Ended, Recorder};
-use ostler_tree::incremental_apply::StateLock as _;
+use ostler_tree::incremental_apply::{StateLock as _, Suspension};
 use ostler_tree::{
     Author, Change, Command, EndCause, EndCondition, Moment, Outcome, PackedChanges, QuotaExceeded,
     SecretChange, Session, SessionEnded, State, Verdict, Void, incremental_apply,
@@ -34,7 +35,10 @@ use crate::pending::{Pending, Waiter};
 use crate::reply;
 use crate::silence::SilenceTracker;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};
-use crate::{Evidence, Finding};
+use crate::{Evidence, Finding, Replayed};
+use audited::Audited;
+pub(crate) use snapshot_interval::LogAmount;
+use snapshot_interval::SnapshotInterval;
 
 /// Commands that are applied under one hold of the state's write lock; each operation of a multi and each ephemeral of
 /// an ending session counts as one. They take one to three microseconds each, so readers wait a fraction of a
@@ -67,8 +71,8 @@ pub struct ReplicaSettings {
     pub server: ServerId,
     /// A random number that distinguishes the lanes of this run of the server from those of other runs.
     pub nonce: u64,
-    /// Transactions after which a snapshot is due (`snapCount`), or the number of znodes and sessions if that is larger. The
-    /// snapshot is taken at a point between half and all of it.
+    /// Transactions after which a snapshot is due (`snapCount`), if the log has also grown in proportion to the state. The snapshot is
+    /// taken at a point between half and all of it.
     pub snap_count: u64,
     /// Bytes of log after which a snapshot is due (`snapSizeLimitInKb`); `None` is no limit.
     pub snap_bytes: Option<u64>,
@@ -212,6 +216,15 @@ struct Origin<'a> {
     evidence: Option<&'a Evidence>,
 }
 
+/// What a [suspended](incremental_apply::apply_some) command needs in order to continue.
+struct SuspendedCommand {
+    suspension: Suspension,
+    audited: Audited,
+    is_audited: bool,
+    changes: Vec<Change>,
+    packed: PackedChanges,
+}
+
 /// Applies the log to the shared state and publishes the results. See the module documentation.
 pub struct Replica {
     settings: ReplicaSettings,
@@ -247,12 +260,10 @@ pub struct Replica {
     /// The reconfig of a client of this server that is pending, if writes are audited.
     audited_reconfig: Option<(WriteId, Arc<[AuthId]>)>,
     checkpoints: VecDeque<(LogIndex, u64)>,
-    since_snapshot: u64,
-    bytes_since_snapshot: u64,
-    /// Bytes of memory that a restart would need for the log after the newest snapshot.
-    replayed_bytes: u64,
-    /// Memory available for that replay, in bytes.
-    replay_limit: u64,
+    suspended: Option<Box<SuspendedCommand>>,
+    snapshot_interval: SnapshotInterval,
+    /// The `stash_bytes` from which writes wait.
+    stash_budget: u64,
     is_snapshot_running: bool,
     /// Memory for old znodes that the running snapshot keeps, as of the last entry.
     stash_bytes: u64,
@@ -260,7 +271,6 @@ pub struct Replica {
     held_back: VecDeque<Run>,
     /// The last [`CommandBuffer::held_bytes`] of each frontend.
     held_bytes: Vec<usize>,
-    snapshot_threshold: u64,
 }
 
 /// Returns the command that closes an earlier session of a restarted program.
@@ -305,15 +315,13 @@ impl Replica {
             over_quota: Vec::new(),
             audited_reconfig: None,
             checkpoints: VecDeque::new(),
-            since_snapshot: 0,
-            bytes_since_snapshot: 0,
-            replayed_bytes: 0,
-            replay_limit: u64::MAX,
+            suspended: None,
+            snapshot_interval: SnapshotInterval::default(),
+            stash_budget: u64::MAX,
             is_snapshot_running: false,
             stash_bytes: 0,
             held_back: VecDeque::new(),
             held_bytes,
-            snapshot_threshold: 0,
         };
         let shared = replica.state.clone();
         replica.find_slot(&shared.read());
@@ -325,6 +333,15 @@ impl Replica {
     /// session ids. At least half of the numbers remain.
     pub fn with_random_first_boot(self, random: u64) -> Replica {
         Replica { first_boot: 1 + (random % u64::from(ostler_tree::MAX_BOOT / 2)) as u32, ..self }
+    }
+
+    /// Continues after a [`Replayer`](crate::Replayer) that has applied the first entries after the snapshot.
+    pub fn after_replay(mut self, replayed: Replayed) -> Replica {
+        self.snapshot_interval.applied = replayed.amount;
+        for (session, end) in replayed.ended {
+            self.settings.recorder.ended(session, end);
+        }
+        self
     }
 
     /// Looks up this server's slot after a change of the membership. Each lane belongs to one slot, so another slot
@@ -553,11 +570,13 @@ impl Replica {
         let mut batch = Batch::parse(data)?;
         batch.skip(budget.done)?;
         let inboxes = self.inboxes.clone();
-        let mut begun = budget.done > 0;
+        let mut begun = budget.done > 0 || self.has_suspended_command();
         let mut next = None;
         loop {
             if next.is_none() {
-                if budget.stops_before(batch.next_len() > scaled(SLOW_COMMAND_BYTES)) {
+                if budget.stops_before(
+                    self.has_suspended_command() || batch.next_len() > scaled(SLOW_COMMAND_BYTES),
+                ) {
                     return Ok(false);
                 }
                 next = batch.next(&mut self.auth_cache)?;
@@ -573,8 +592,7 @@ impl Replica {
             }
             if !begun {
                 begun = true;
-                self.bytes_since_snapshot += data.len() as u64;
-                self.replayed_bytes += data.len() as u64 + ENTRY_BYTES;
+                self.snapshot_interval.applied.bytes += data.len() as u64;
                 match batch.witnessed_ms {
                     None => guard.state.begin_entry(term, index, batch.time_ms),
                     Some(witnessed_ms) => {
@@ -599,7 +617,11 @@ impl Replica {
                 if self.pin_for_earlier_reads(command, &guard.state) && work > scaled(SLICE) {
                     self.publish(&guard.state, woken);
                 }
-                self.apply_one(&mut guard, command, leader.as_deref_mut(), now)?;
+                if !self.apply_one(&mut guard, command, leader.as_deref_mut(), now)? {
+                    self.publish(&guard.state, woken);
+                    budget.slices = 0;
+                    return Ok(false);
+                }
                 budget.done += 1;
                 next = if batch.is_next_long() { None } else { batch.next(&mut self.auth_cache)? };
             }
@@ -638,6 +660,7 @@ impl Replica {
 
     fn end_entry(&mut self, state: &State, index: LogIndex, woken: &mut Vec<FrontendId>) {
         self.stash_bytes = state.stash_bytes();
+        self.snapshot_interval.snapshot_bytes = state.snapshot_size();
         if index.0.is_multiple_of(CHECKPOINT_ENTRIES) {
             if self.checkpoints.len() == CHECKPOINTS {
                 self.checkpoints.pop_front();
@@ -661,6 +684,7 @@ impl Replica {
     /// Pins the state for the frontend if the command is a write that reads precede. Returns whether it did.
     fn pin_for_earlier_reads(&mut self, command: &DecodedCommand<'_>, state: &State) -> bool {
         if !self.pin_before.is_empty()
+            && !self.has_suspended_command()
             && let Some(Key::Write(id)) = Key::of(command)
             && self.pin_before.contains(&id)
             && let Some(frontend) = self.frontend_of(id)
@@ -693,17 +717,35 @@ impl Replica {
         self.has_versions_backlog.then_some(self.free_versions_at)
     }
 
-    /// Applies one command and dispatches its outcome.
+    /// Whether a command is partially applied between two calls of [`apply`](Self::apply).
+    pub(crate) fn has_suspended_command(&self) -> bool {
+        self.suspended.is_some()
+    }
+
+    /// Applies one command and dispatches its outcome. Returns `false` if it is suspended.
     fn apply_one(
         &mut self,
         guard: &mut ApplyGuard<'_>,
         command: &DecodedCommand<'_>,
         leader: Option<&mut Leader>,
         now: MonoTime,
-    ) -> Result<(), CommandError> {
+    ) -> Result<bool, CommandError> {
         let zxid_before = guard.state.last_zxid();
-        let audited = self.begin_audit(guard, command);
-        let outcome = self.change_state(guard, command)?;
+        let (audited, mut suspension) = match self.suspended.take() {
+            None => (self.begin_audit(guard, command), Suspension::default()),
+            Some(suspended) => {
+                guard.resume(suspended.packed, suspended.is_audited);
+                self.changes = suspended.changes;
+                (suspended.audited, suspended.suspension)
+            }
+        };
+        let Some(outcome) = self.change_state(guard, command, &mut suspension)? else {
+            let (changes, packed) = (std::mem::take(&mut self.changes), std::mem::take(&mut guard.packed));
+            let is_audited = guard.is_audited;
+            self.suspended =
+                Some(Box::new(SuspendedCommand { suspension, audited, is_audited, changes, packed }));
+            return Ok(false);
+        };
         guard.pack(&mut self.changes);
         let packed = (!guard.packed.is_empty()).then(|| Arc::new(std::mem::take(&mut guard.packed)));
         self.audit(audited, &outcome, packed.as_ref());
@@ -711,7 +753,7 @@ impl Replica {
             self.published.iter_mut().for_each(|items| items.push(Published::CommandCompleted));
         }
         let state = &*guard.state;
-        self.since_snapshot += u64::from(state.last_zxid() != zxid_before);
+        self.snapshot_interval.applied.transactions += u64::from(state.last_zxid() != zxid_before);
         if matches!(
             outcome,
             Outcome::Reconfigured { .. } | Outcome::MembersAdopted { .. } | Outcome::MembersForgotten { .. }
@@ -733,18 +775,20 @@ impl Replica {
             if let DecodedCommand::Explained(_, evidence) = command { Some(&**evidence) } else { None };
         let origin = Origin { key, is_ours: completed.is_some(), waiter: completed.flatten(), evidence };
         self.dispatch_outcome(outcome, origin, state, leader, now);
-        Ok(())
+        Ok(true)
     }
 
-    /// Applies a command to the state, and records a write's outcome if its client requested that (invariant 5d).
+    /// Applies a command to the state, and records a write's outcome if its client requested that (invariant 5d). Returns `None` if it is
+    /// suspended.
     fn change_state(
         &mut self,
         guard: &mut ApplyGuard<'_>,
         command: &DecodedCommand<'_>,
-    ) -> Result<Outcome, CommandError> {
+        suspension: &mut Suspension,
+    ) -> Result<Option<Outcome>, CommandError> {
         let (id, auth, xid, any_id, introduction, request) = match command {
             DecodedCommand::Plain(command) | DecodedCommand::Explained(command, _) => {
-                return Ok(incremental_apply::apply(guard, command, &mut self.changes));
+                return Ok(incremental_apply::apply_some(guard, command, &mut self.changes, suspension));
             }
             DecodedCommand::Write { id, auth, xid, any_id, introduction, request } => {
                 (*id, auth, *xid, *any_id, *introduction, request)
@@ -756,17 +800,20 @@ impl Replica {
             if matches!(outcome, Outcome::Write(Verdict::Applied { .. })) {
                 guard.state.attribute(author);
             }
-            return Ok(outcome);
+            return Ok(Some(outcome));
         }
-        if xid.is_some_and(ostler_wire::proxy::is_after_read) {
+        if xid.is_some_and(ostler_wire::proxy::is_after_read) && !suspension.is_suspended() {
             guard.state.pin_before_write(id.session);
         }
         let is_long = guard.work_of(command) > scaled(SLICE);
         let to_operation = || request.to_operation(any_id);
         let operation = if is_long { guard.released(to_operation) } else { to_operation() };
         let operation = operation.ok_or(CommandError::Malformed("operation kind"))?;
-        let outcome =
-            incremental_apply::apply(guard, &Command::Write { id, auth, operation }, &mut self.changes);
+        let write = Command::Write { id, auth, operation };
+        let Some(outcome) = incremental_apply::apply_some(guard, &write, &mut self.changes, suspension)
+        else {
+            return Ok(None);
+        };
         if matches!(outcome, Outcome::Write(Verdict::Applied { .. })) {
             guard.state.attribute(author);
         }
@@ -782,7 +829,7 @@ impl Replica {
                 self.program_started(id.session, program, &guard.state);
             }
         }
-        Ok(outcome)
+        Ok(Some(outcome))
     }
 
     /// Handles the first session of a restarted program. Its earlier sessions on this server are closed if their
@@ -1040,8 +1087,10 @@ impl Replica {
         self.checkpoints.clear();
         self.silence.install(&state);
         self.auth_cache = AuthCache::default();
+        let was_suspended = self.suspended.take().is_some();
         for items in &mut self.published {
             items.push(Published::StateReplaced);
+            items.extend(was_suspended.then_some(Published::CommandCompleted));
         }
         let shared = self.state.clone();
         let mut current = shared.write();
@@ -1084,24 +1133,24 @@ impl Replica {
         self.slot
     }
 
-    /// Sets the memory, in bytes, that a restart will have for replaying the log after the newest snapshot.
-    pub(crate) fn limit_replay(&mut self, bytes: u64) {
-        self.replay_limit = bytes;
+    /// Sets the memory for old znodes, in bytes, from which writes wait for the running snapshot.
+    pub(crate) fn set_stash_budget(&mut self, bytes: u64) {
+        self.stash_budget = bytes;
     }
 
     /// Whether enough has been applied since the last snapshot for another.
     pub(crate) fn snapshot_due(&self) -> bool {
-        self.since_snapshot >= self.snapshot_threshold
-            || self.replayed_bytes >= self.replay_limit
-            || (self.since_snapshot >= self.settings.snap_count && self.replayed_bytes >= REPLAYED_BYTES)
-            || self.settings.snap_bytes.is_some_and(|bytes| self.bytes_since_snapshot >= bytes)
+        self.snapshot_interval.is_over(&self.settings)
     }
 
-    /// Whether writes must wait for the running snapshot. If they outran it, its stash and the log that a restart replays would grow
-    /// without a bound.
+    /// The amount of log that was applied since the last snapshot.
+    pub(crate) fn since_snapshot(&self) -> LogAmount {
+        self.snapshot_interval.applied
+    }
+
+    /// Whether writes must wait for the running snapshot. If they outran it, its stash would grow without a bound.
     fn is_snapshot_behind(&self) -> bool {
-        !self.held_back.is_empty()
-            || self.is_snapshot_running && self.replayed_bytes + self.stash_bytes >= self.replay_limit
+        !self.held_back.is_empty() || self.is_snapshot_running && self.stash_bytes >= self.stash_budget
     }
 
     /// Records that a snapshot has started, or has completed or failed, and releases the writes that waited for it.
@@ -1114,31 +1163,8 @@ impl Replica {
 
     /// Resets the snapshot triggers after a snapshot was started at the current index.
     pub(crate) fn snapshot_taken(&mut self) {
-        self.since_snapshot = 0;
-        self.bytes_since_snapshot = 0;
-        self.replayed_bytes = 0;
-        let state = self.state.read();
-        let records = state.node_count() + state.sessions().len();
-        let spread = state.applied_index().0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-        let server = self.settings.server.get().cast_unsigned();
-        let spread = spread.wrapping_add(server.wrapping_mul(7919));
-        self.snapshot_threshold = transactions_to_next_snapshot(self.settings.snap_count, records, spread);
+        self.snapshot_interval = SnapshotInterval::begin(&self.state.read(), self.settings.server);
     }
-}
-
-/// A restart keeps the log after the newest snapshot in memory. When it has grown to this size, a snapshot is due after
-/// `snap_count` transactions, however many znodes there are.
-const REPLAYED_BYTES: u64 = 512 << 20;
-/// Approximate memory overhead of an entry, in bytes.
-const ENTRY_BYTES: u64 = 256;
-
-/// The cost of a snapshot grows with its records, the znodes and sessions. With a fixed interval, a server with many of them
-/// would write snapshots all the time. So the interval is their number if that is larger than `snap_count`: each
-/// transaction then adds the same cost, and a restart replays about as many transactions as it reads records. `spread`
-/// chooses a point between half and all of it, so that the servers of an ensemble do not all write at once.
-fn transactions_to_next_snapshot(snap_count: u64, records: usize, spread: u64) -> u64 {
-    let half = (snap_count.max(records as u64) / 2).max(1);
-    half + spread % half
 }
 
 #[cfg(test)]

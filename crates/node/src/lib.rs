@@ -39,7 +39,7 @@ pub use initial_state::{initial_state, write_initial_snapshot, write_initial_sta
 pub use log_reads::{LogCursorError, LogCursors, LogPurge};
 pub use log_space::LogSpace;
 pub use lost_data::{LostData, SetAside};
-pub use recovery::{DataError, Recovered, log_entries, replicator, restore, restore_on};
+pub use recovery::{DataError, Recovered, StateLoader, log_entries, replicator, restore, restore_on};
 pub use rejoin::Rejoin;
 pub use server_lines::SERVER_LINES_FILE;
 pub use snapshots::{SnapshotInProgress, SnapshotRequest, SnapshotWriteProgress, offer, ticket_from};

@@ -1,10 +1,13 @@
 //! Recovery at startup: loads the newest usable snapshot, then the log after it.
 
+mod loader;
+
 use std::path::PathBuf;
 
-use ostler_engine::parse_membership_context;
+use ostler_engine::{Replayed, parse_membership_context};
 use ostler_replication::{
-    EntryKind, HardState, LogEntry, MembershipEntry, Nodes, Recovered as LogTail, Replicator, Settings, Step,
+    EntryKind, HardState, LogEntry, MembershipEntry, Nodes, Recovered as LogTail, Replicator, Settings,
+    SnapshotOffer, Step,
 };
 use ostler_storage::{
     DataDir, DataDirError, DiskError, Entry, Identity, Log, RecoverError, RecoveredData, SnapshotError,
@@ -15,6 +18,7 @@ use ostler_tree::snapshot::{Executor, RestoreError, Restorer, Sequential};
 use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use crate::snapshots;
+pub use loader::StateLoader;
 
 /// Bytes of a snapshot that are decompressed at a time, per thread.
 const BATCH_BYTES_PER_THREAD: u64 = 16 << 20;
@@ -42,6 +46,9 @@ pub enum DataError {
     /// The log and the state are both intact but contradict each other.
     #[error("{0}; restore dataDir and dataLogDir from the same point in time")]
     Inconsistent(String),
+    /// A committed entry cannot be applied, for example because a newer release wrote it.
+    #[error(transparent)]
+    Replay(#[from] ostler_engine::CoreError),
     /// The data directory belongs to another member, or is a copy of that member's.
     #[error(
         "the data directory belongs to server {owner}, but myid is {server}. If myid or the volume is \
@@ -57,10 +64,23 @@ pub struct Recovered {
     pub identity: Identity,
     pub state: State,
     pub log: Log,
+    /// The entries after the state, which may be later than the snapshot.
     pub log_tail: LogTail,
+    /// The entries between the snapshot and the state.
+    pub replayed: Replayed,
     pub snapshots: SnapshotStore,
-    /// The snapshot from which the state was restored. It can be offered to other servers.
+    /// The snapshot from which the state was restored.
     pub snapshot: Option<SnapshotInfo>,
+    /// That snapshot as it is offered to other servers, with the membership at its own index.
+    pub offer: Option<SnapshotOffer>,
+}
+
+/// The entries after the snapshot that were applied during recovery.
+struct Replay {
+    nodes_at_snapshot: Nodes,
+    /// Index and term of the last.
+    last: (u64, u64),
+    replayed: Replayed,
 }
 
 impl Recovered {
@@ -89,16 +109,35 @@ impl Recovered {
         executor: &dyn Executor,
         on_progress: &mut dyn FnMut(&SnapshotInfo, u64),
     ) -> Result<Recovered, DataError> {
-        let RecoveredData { log, recovered, snapshots, snapshot, .. } = data;
-        let state = match &snapshot {
-            Some(info) => restore_on(snapshots.read(info)?, info, hash_seed, executor, &mut |bytes| {
+        let state = match &data.snapshot {
+            Some(info) => restore_on(data.snapshots.read(info)?, info, hash_seed, executor, &mut |bytes| {
                 on_progress(info, bytes)
             })?,
             None => State::with_index_seed(hash_seed),
         };
+        Recovered::new(data_dir, data, state, None)
+    }
+
+    fn new(
+        data_dir: DataDir,
+        data: RecoveredData,
+        state: State,
+        replay: Option<Replay>,
+    ) -> Result<Recovered, DataError> {
+        let RecoveredData { log, recovered, snapshots, snapshot, .. } = data;
+        let at_snapshot = snapshot.as_ref().map_or((0, 0), |info| (info.meta.index, info.meta.term));
+        let Replay { mut nodes_at_snapshot, last, replayed } = replay.unwrap_or_else(|| Replay {
+            nodes_at_snapshot: nodes(&state),
+            last: at_snapshot,
+            replayed: Replayed::default(),
+        });
+        if nodes_at_snapshot.voters.is_empty() {
+            nodes_at_snapshot = standalone(recovered.identity);
+        }
+        let offer = snapshot.as_ref().map(|info| snapshots::offer(&info.ticket(), nodes_at_snapshot));
         let hard_state = recovered.hard_state.unwrap_or_default();
         let log_tail = LogTail {
-            snapshot: snapshot.as_ref().map_or((0, 0), |info| (info.meta.index, info.meta.term)),
+            snapshot: last,
             hard_state: HardState {
                 term: hard_state.term,
                 vote: NodeId(hard_state.vote),
@@ -106,7 +145,17 @@ impl Recovered {
             },
             entries: log_entries(recovered.entries)?,
         };
-        Ok(Recovered { data_dir, identity: recovered.identity, state, log, log_tail, snapshots, snapshot })
+        Ok(Recovered {
+            data_dir,
+            identity: recovered.identity,
+            state,
+            log,
+            log_tail,
+            replayed,
+            snapshots,
+            snapshot,
+            offer,
+        })
     }
 
     /// Whether the cluster has other nodes, taking unapplied membership entries into account.
@@ -143,7 +192,7 @@ impl Recovered {
         }
     }
 
-    /// The membership entries in the log after the snapshot.
+    /// The membership entries in the log after the state.
     fn membership_entries(&self) -> Result<Vec<MembershipEntry>, DataError> {
         let entries = self.log_tail.entries.iter().filter(|entry| entry.kind == EntryKind::Membership);
         let decode = |entry: &LogEntry| {
@@ -159,17 +208,21 @@ impl Recovered {
         tail.entries.last().map_or(tail.snapshot, |entry| (entry.index.0, entry.term.0))
     }
 
-    /// Returns the voters and learners as of the snapshot. A state without members belongs to a standalone server,
+    /// Returns the voters and learners of the state. A state without members belongs to a standalone server,
     /// whose own node is the only voter. The exception is a server that is configured with peers and has no data yet:
     /// it has just joined.
     pub fn membership(&self, is_configured_with_others: bool) -> Nodes {
         let nodes = nodes(&self.state);
         let is_new = self.log_tail.snapshot.0 == 0 && self.log_tail.entries.is_empty();
         if nodes.voters.is_empty() && !(is_configured_with_others && is_new) {
-            return Nodes { voters: vec![NodeId(self.identity.node_id)], learners: Vec::new() };
+            return standalone(self.identity);
         }
         nodes
     }
+}
+
+fn standalone(identity: Identity) -> Nodes {
+    Nodes { voters: vec![NodeId(identity.node_id)], learners: Vec::new() }
 }
 
 fn nodes(state: &State) -> Nodes {
@@ -187,13 +240,14 @@ fn nodes(state: &State) -> Nodes {
 pub fn replicator(
     settings: Settings,
     log_tail: LogTail,
-    snapshot: Option<&SnapshotInfo>,
+    offer: Option<SnapshotOffer>,
     membership: Nodes,
 ) -> Result<Replicator, DataError> {
     let mut replicator = Replicator::new(settings, log_tail, &membership)
         .map_err(|error| DataError::Inconsistent(error.to_string()))?;
-    if let Some(info) = snapshot {
-        replicator.offer_snapshot(snapshots::offer(&info.ticket(), membership));
+    replicator.set_log_start(offer.as_ref().map_or(LogIndex(0), |offer| offer.index));
+    if let Some(offer) = offer {
+        replicator.offer_snapshot(offer);
     }
     Ok(replicator)
 }
@@ -222,12 +276,22 @@ pub fn restore_on(
     executor: &dyn Executor,
     on_progress: &mut dyn FnMut(u64),
 ) -> Result<State, DataError> {
+    restore_from(&mut reader, info, hash_seed, executor, on_progress)
+}
+
+fn restore_from(
+    reader: &mut SnapshotReader,
+    info: &SnapshotInfo,
+    hash_seed: u64,
+    executor: &dyn Executor,
+    on_progress: &mut dyn FnMut(u64),
+) -> Result<State, DataError> {
     let wrap = |source| DataError::Snapshot { file: info.path.clone(), source };
     let mut restorer = Restorer::new(hash_seed);
     let batch_bytes = (info.raw_bytes / MIN_BATCHES).min(BATCH_BYTES_PER_THREAD * executor.threads() as u64);
     let (mut batch, mut bytes) = (Vec::new(), 0);
     loop {
-        let has_more = read_batch(&mut reader, batch_bytes, executor, &mut batch);
+        let has_more = read_batch(reader, batch_bytes, executor, &mut batch);
         if !batch.is_empty() {
             bytes += batch.len() as u64;
             on_progress(bytes);
@@ -288,12 +352,13 @@ fn read_batch(
 /// # Errors
 /// Fails if an entry has an unknown kind.
 pub fn log_entries(entries: Vec<Entry>) -> Result<Vec<LogEntry>, DataError> {
-    let entry = |entry: Entry| {
-        let kind = EntryKind::from_code(entry.kind)
-            .map_err(|error| DataError::Inconsistent(format!("log entry {}: {error}", entry.index)))?;
-        Ok(LogEntry { term: Term(entry.term), index: LogIndex(entry.index), kind, data: entry.data })
-    };
-    entries.into_iter().map(entry).collect()
+    entries.into_iter().map(log_entry).collect()
+}
+
+fn log_entry(entry: Entry) -> Result<LogEntry, DataError> {
+    let kind = EntryKind::from_code(entry.kind)
+        .map_err(|error| DataError::Inconsistent(format!("log entry {}: {error}", entry.index)))?;
+    Ok(LogEntry { term: Term(entry.term), index: LogIndex(entry.index), kind, data: entry.data })
 }
 
 #[cfg(test)]
@@ -322,6 +387,91 @@ mod tests {
         let data_dir = open(disk);
         let data = data_dir.recover(ExpectIdentity::OrCreate(ME), options()).unwrap();
         Recovered::read(data_dir, data, 7, &mut |_, _| {}).unwrap()
+    }
+
+    /// Like [`start`], but applies the older entries while they are read.
+    fn start_streaming(disk: &SimDisk) -> Result<Recovered, DataError> {
+        let (data_dir, on_restored) = (open(disk), &mut || {});
+        let mut loader = StateLoader::new(7, options(), &Sequential, on_restored);
+        let data = data_dir.recover_into(ExpectIdentity::OrCreate(ME), options(), &mut loader)?;
+        loader.finish(data_dir, data)
+    }
+
+    /// Appends entries without commands, and then the commit index.
+    fn append(disk: &SimDisk, term: u64, indexes: std::ops::RangeInclusive<u64>, commit: u64) {
+        let entries = indexes.map(|index| Entry { term, index, ..Entry::default() }).collect();
+        let hard_state = Some(Written { term, vote: 0, commit });
+        start(disk)
+            .log
+            .append(&[Batch { entries, hard_state, must_sync: true, ..Batch::default() }])
+            .unwrap();
+    }
+
+    #[test]
+    fn only_committed_entries_are_applied_while_a_long_log_is_read() {
+        let disk = SimDisk::new(1);
+        // Half a segment holds 128 of these entries.
+        for (term, indexes, commit, applied) in [
+            (1, 1..=128, 128, (0, 0)),
+            (1, 129..=1_000, 300, (300, 1)),
+            (2, 400..=500, 300, (300, 1)),
+            (2, 501..=1_000, 1_000, (872, 2)),
+        ] {
+            append(&disk, term, indexes, commit);
+            let (whole, bytes) = {
+                let whole = start(&disk);
+                (whole.log_tail, whole.log.bytes_after(0))
+            };
+            let Recovered { log, log_tail, state, .. } = start_streaming(&disk).unwrap();
+            assert_eq!([log_tail.snapshot, (state.applied_index().0, state.applied_term().0)], [applied; 2]);
+            assert_eq!(log_tail.entries, whole.entries[applied.0 as usize..]);
+            assert_eq!((log_tail.hard_state, log.bytes_after(0)), (whole.hard_state, bytes));
+        }
+        append(&disk, 3, 800..=1_000, 1_000);
+        let error = start_streaming(&disk).err().unwrap().to_string();
+        assert!(error.contains("replaces entry 800, which was committed"), "{error}");
+    }
+
+    #[test]
+    fn the_snapshot_is_offered_with_its_own_membership() {
+        let disk = SimDisk::new(1);
+        let mut data = bootstrapped(&disk, &[2]);
+        let add_voter_9 = vec![1, 0, 0, 0, 0, 0, 0, 0, 0, 9].into();
+        let entries = vec![Entry { term: 1, index: 2, kind: EntryKind::Membership as u8, data: add_voter_9 }];
+        data.log.append(&[Batch { entries, must_sync: true, ..Batch::default() }]).unwrap();
+        drop(data);
+        append(&disk, 1, 3..=500, 500);
+        let data = start_streaming(&disk).unwrap();
+        assert_eq!(data.membership(true).voters, [1, 2, 9].map(NodeId));
+        assert_eq!(data.offer.unwrap().voters, [1, 2].map(NodeId));
+    }
+
+    #[test]
+    fn an_entry_that_cannot_be_applied_stops_the_start() {
+        let disk = SimDisk::new(1);
+        let entries = vec![Entry { term: 1, index: 1, data: vec![0xff].into(), ..Entry::default() }];
+        start(&disk).log.append(&[Batch { entries, must_sync: true, ..Batch::default() }]).unwrap();
+        append(&disk, 1, 2..=500, 500);
+        assert!(matches!(start_streaming(&disk), Err(DataError::Replay(_))));
+    }
+
+    #[test]
+    fn a_snapshot_whose_end_is_corrupt_leaves_nothing_in_the_state() {
+        let disk = SimDisk::new(1);
+        append(&disk, 1, 1..=1, 1);
+        let mut state = crate::initial_state(BTreeMap::new(), 7, 1);
+        crate::write_initial_snapshot(&start(&disk).snapshots, ME, &mut state, 1).unwrap();
+        let path = start_streaming(&disk).unwrap().snapshot.unwrap().path;
+        // Every block is intact.
+        disk.damage(&path, |bytes| {
+            let footer = bytes.split_off(bytes.len() - 64);
+            bytes.extend([&footer[..], &footer].concat());
+        });
+        let recovered = start_streaming(&disk).unwrap();
+        assert_eq!(
+            (recovered.state.applied_index().0, recovered.last(), recovered.snapshot),
+            (0, (1, 1), None)
+        );
     }
 
     #[test]
@@ -433,7 +583,7 @@ mod tests {
         let data = bootstrapped(&SimDisk::new(1), &[2]);
         assert_eq!(data.last(), (1, 1));
         let (nodes, info) = (data.membership(true), data.snapshot.unwrap());
-        let mut leader = replicator(Settings::new(NodeId(1)), data.log_tail, Some(&info), nodes).unwrap();
+        let mut leader = replicator(Settings::new(NodeId(1)), data.log_tail, data.offer, nodes).unwrap();
         let mut empty =
             replicator(Settings::new(NodeId(2)), LogTail::default(), None, Nodes::default()).unwrap();
         leader.campaign();

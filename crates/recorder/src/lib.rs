@@ -396,6 +396,13 @@ impl Recorder {
         Some(history.0.last()?.end_name())
     }
 
+    /// Removes and returns the ended sessions, oldest first.
+    pub fn take_ended(&self) -> Vec<(SessionId, Ended)> {
+        let records = &mut *self.records.lock();
+        let sessions = std::mem::take(&mut records.past).oldest_first(&records.ended);
+        sessions.into_iter().filter_map(|session| Some((session, *records.ended.remove(&session)?))).collect()
+    }
+
     /// Records a client's attempt to reconnect to a session that has ended.
     pub fn late_reconnect(&self, session: SessionId, now: MonoTime) {
         let at_ms = self.wall_ms(now);

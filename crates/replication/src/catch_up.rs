@@ -212,6 +212,11 @@ impl Replicator {
         }
     }
 
+    /// Sets the index after which the log on disk is complete. Call this first, if the recovered state was later than its snapshot.
+    pub fn set_log_start(&mut self, index: LogIndex) {
+        self.catch_ups = CatchUps::new(index.0);
+    }
+
     /// Returns the index after which followers need the log on disk, if any is catching up. A follower whose entries
     /// are purged nevertheless receives another snapshot.
     pub fn log_needed_after(&self) -> Option<LogIndex> {

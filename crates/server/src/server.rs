@@ -278,8 +278,17 @@ impl Server {
         started: MonoTime,
     ) -> Result<(Server, Parts), StartError> {
         let Recovered { data, snapshot_took } = recovered;
-        let ostler_node::Recovered { data_dir, identity, state, log, log_tail, snapshots: store, snapshot } =
-            data;
+        let ostler_node::Recovered {
+            data_dir,
+            identity,
+            state,
+            log,
+            log_tail,
+            replayed,
+            snapshots: store,
+            snapshot,
+            offer,
+        } = data;
         let addresses = ports.addresses;
         let worker_count = Sizes::new(&config).workers;
         let proxy_support =
@@ -304,7 +313,7 @@ impl Server {
         let pace = BandwidthLimit::new(config.snapshot_bytes_per_second);
         let archive = SnapshotDownloads::new(store.clone(), workers.handles.clone(), core.clone(), pace);
         let backups = (archive_sender.clone(), store.clone());
-        let recovered = RecoveredState { identity, log_tail, snapshot, membership, store };
+        let recovered = RecoveredState { identity, log_tail, replayed, offer, membership, store };
         let channels = Channels { events, log, snapshots, archive: archive_sender, peers };
         let mut consensus = Consensus::new(&config, &shared, recovered, &workers, channels)?;
         if let Some(reader) = log_reads {

@@ -3,27 +3,30 @@
 //! Such a command is still one transaction. Until it completes, the state's zxid does not change, and readers must not
 //! see its changes; they check [`State::is_settled_at`]. A changed znode has the command's zxid, which is newer than
 //! the state's; after a delete, the parent has it. The few changes that leave no zxid are tracked separately.
+//!
+//! The size of a request bounds most commands. Only the tree bounds a recursive delete and the end of a session, so these can also be
+//! [suspended](apply_some) while their thread does other work.
+
+mod ending;
 
 use ostler_types::threshold::scaled;
-use ostler_types::{AuthId, ErrorCode, SessionId, WriteId};
+use ostler_types::{ErrorCode, WriteId};
 
 use crate::acl;
 use crate::command::{Command, Operation};
-use crate::deleted_ephemerals::DeletedEphemerals;
-use crate::keeper::{KeeperOperation, KeeperResult, is_removal, removal_limit};
-use crate::outcome::{Change, MultiResult, OpResult, Outcome, Verdict};
+use crate::keeper::{KeeperOperation, KeeperResult, Removal, is_removal, removal_limit};
+use crate::outcome::{Change, MultiResult, OpResult, Outcome, QuotaExceeded, Verdict};
 use crate::quota::QUOTA_ROOT;
 use crate::state::{EndDetails, State};
 use crate::transaction::{Requester, failed_multi};
-use crate::znodes::ZnodeId;
+use crate::tree::UndoSteps;
+use ending::Ending;
 
 /// Operations, or znodes of a recursive delete or of an ending session, in one step. They take one to three microseconds
 /// each, so readers wait a fraction of a millisecond. Commands of no more than this are applied at once.
 pub const STEP: usize = 64;
 /// Undo records that are dropped in one step. This only frees memory.
 const UNDO_DROP_STEP: usize = 16 * STEP;
-/// Ephemerals that are merged in one step of a sort.
-const MERGE_STEP: usize = 64 * STEP;
 
 /// The write lock of the state, held by the thread that applies commands.
 pub trait StateLock {
@@ -36,6 +39,57 @@ pub trait StateLock {
     fn is_watched(&self) -> bool;
     /// May move `changes` into a more compact store. Called only when the command cannot fail any more.
     fn pack(&mut self, _changes: &mut Vec<Change>) {}
+    /// Whether a command that can be suspended should be. Called after a [`pause`](Self::pause).
+    fn should_suspend(&self) -> bool {
+        false
+    }
+}
+
+/// Yields to readers. Returns `None` if the command must be suspended.
+fn pause_or_suspend(hold: &mut impl StateLock) -> Option<()> {
+    hold.pause();
+    (!hold.should_suspend()).then_some(())
+}
+
+/// How far a suspended command has been applied. The default is that of a command that has not begun.
+#[derive(Default)]
+pub struct Suspension(Option<Box<Suspended>>);
+
+enum Suspended {
+    Multi(Multi),
+    Removal(Removal),
+    Ending(Ending),
+}
+
+impl Suspension {
+    pub fn is_suspended(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Runs a command until it completes or is suspended.
+    fn run<P, R>(
+        &mut self,
+        (mut progress, suspended): (P, fn(P) -> Suspended),
+        run: impl FnOnce(&mut P) -> Option<R>,
+    ) -> Option<R> {
+        let result = run(&mut progress);
+        self.0 = result.is_none().then(|| Box::new(suspended(progress)));
+        result
+    }
+}
+
+/// The progress of a multi.
+struct Multi {
+    /// Number of changes before it.
+    noted: usize,
+    results: Vec<MultiResult>,
+    over_quota: Vec<QuotaExceeded>,
+    /// Number of znodes that its recursive deletes may still delete.
+    removable: u32,
+    /// Set once no further undo records are needed.
+    undo: Option<UndoSteps>,
+    /// The recursive delete in progress.
+    removal: Option<Removal>,
 }
 
 /// Progress of a command that is applied in steps.
@@ -130,213 +184,219 @@ impl State {
 /// Applies a command as [`State::apply`] does. A large command is applied in steps, and nothing else may be applied
 /// between them.
 pub fn apply(hold: &mut impl StateLock, command: &Command<'_>, changes: &mut Vec<Change>) -> Outcome {
-    // The paths of even a few ephemerals can be far larger than the command.
-    if matches!(command, Command::EndSession { .. }) || hold.state().work_of(command) > scaled(STEP) {
-        match command {
-            Command::Write { id, auth, operation: Operation::Multi(operations) } => {
-                let auth = acl::known(auth, hold.state().settings.feature_level);
-                return Outcome::Write(multi(hold, *id, &auth, operations, changes));
-            }
-            Command::Write {
-                id,
-                auth,
-                operation: Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit }),
-            } => {
-                let auth = acl::known(auth, hold.state().settings.feature_level);
-                return Outcome::Write(remove_recursive(hold, *id, &auth, (path, *limit), changes));
-            }
-            Command::EndSession { session, condition, cause, last_heard_ms, owner } => {
-                let details = EndDetails { cause: *cause, last_heard_ms: *last_heard_ms, owner: *owner };
-                return match hold.state().validate_end(*session, *condition) {
-                    Err(reason) => Outcome::EndVoid { session: *session, reason },
-                    Ok(()) => end_session(hold, *session, details, changes),
-                };
-            }
-            _ => {}
+    let mut suspension = Suspension::default();
+    loop {
+        if let Some(outcome) = apply_some(hold, command, changes, &mut suspension) {
+            return outcome;
         }
     }
+}
+
+/// Like [`apply`], but returns `None` if the command is [suspended](StateLock::should_suspend). The next change of the state must then
+/// be another call with the same command, `changes` and `suspension`.
+#[inline]
+pub fn apply_some(
+    hold: &mut impl StateLock,
+    command: &Command<'_>,
+    changes: &mut Vec<Change>,
+    suspension: &mut Suspension,
+) -> Option<Outcome> {
+    // The paths of even a few ephemerals can be far larger than the command.
+    let is_end = matches!(command, Command::EndSession { .. });
+    if is_end || suspension.is_suspended() || hold.state().work_of(command) > scaled(STEP) {
+        return apply_in_steps(hold, command, changes, suspension);
+    }
+    Some(apply_at_once(hold, command, changes))
+}
+
+fn apply_at_once(hold: &mut impl StateLock, command: &Command<'_>, changes: &mut Vec<Change>) -> Outcome {
     let is_watched = hold.is_watched();
     hold.state().apply(command, is_watched.then_some(changes))
 }
 
-fn multi(
+fn apply_in_steps(
     hold: &mut impl StateLock,
-    id: WriteId,
-    auth: &[AuthId],
-    operations: &[Operation<'_>],
+    command: &Command<'_>,
     changes: &mut Vec<Change>,
+    suspension: &mut Suspension,
+) -> Option<Outcome> {
+    let resumed = suspension.0.take().map(|suspended| *suspended);
+    let (id, auth, operation) = match command {
+        Command::Write { id, auth, operation } => (*id, auth, operation),
+        &Command::EndSession { session, condition, cause, last_heard_ms, owner } => {
+            let ending = match (resumed, hold.state().validate_end(session, condition)) {
+                (Some(Suspended::Ending(ending)), _) => ending,
+                (_, Ok(())) => Ending::new(hold.state(), session),
+                (_, Err(reason)) => return Some(Outcome::EndVoid { session, reason }),
+            };
+            let run = |ending: &mut Ending| ending.run(hold, cause, changes);
+            let deleted = suspension.run((ending, Suspended::Ending), run)?;
+            return Some(hold.state().session_ended(
+                session,
+                EndDetails { cause, last_heard_ms, owner },
+                deleted,
+            ));
+        }
+        _ => return Some(apply_at_once(hold, command, changes)),
+    };
+    if let Err(void) = hold.state().validate_write(id) {
+        return Some(Outcome::Write(Verdict::Void(void)));
+    }
+    let auth = acl::known(auth, hold.state().settings.feature_level);
+    let requester = Requester { session: id.session, auth: &auth };
+    let verdict = match operation {
+        Operation::Multi(operations) => {
+            let progress = match resumed {
+                Some(Suspended::Multi(progress)) => progress,
+                _ => Multi::begin(hold.state(), operations, changes.len()),
+            };
+            let run = |multi: &mut Multi| multi.run(hold, requester, operations, changes);
+            let (results, over_quota) = suspension.run((progress, Suspended::Multi), run)?;
+            complete(hold.state(), id, Ok(OpResult::Multi(results)), over_quota)
+        }
+        Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit }) => {
+            let mut removal =
+                if let Some(Suspended::Removal(removal)) = resumed { Some(removal) } else { None };
+            let mut removable = removal_limit(&[], &hold.state().settings);
+            let result =
+                remove_subtree(hold, requester, (path, *limit), (&mut removable, &mut removal), changes);
+            suspension.0 = removal.map(|removal| Box::new(Suspended::Removal(removal)));
+            complete(hold.state(), id, result?, Vec::new())
+        }
+        _ => return Some(apply_at_once(hold, command, changes)),
+    };
+    Some(Outcome::Write(verdict))
+}
+
+/// Completes the transaction of a write.
+fn complete(
+    state: &mut State,
+    id: WriteId,
+    result: Result<OpResult, ErrorCode>,
+    over_quota: Vec<QuotaExceeded>,
 ) -> Verdict {
-    let state = hold.state();
-    if let Err(void) = state.validate_write(id) {
-        return Verdict::Void(void);
-    }
-    state.tree.begin_undoable();
-    state.begin_changing();
-    let noted = changes.len();
-    let (mut results, mut over_quota) = (Vec::with_capacity(operations.len()), Vec::new());
-    let (mut failed, mut removable) = (None, removal_limit(operations, &state.settings));
-    let requester = Requester { session: id.session, auth };
-    // A recursive delete makes steps of its own.
-    let parts = operations.chunk_by(|a, b| !is_removal(a) && !is_removal(b));
-    let mut undo = None;
-    for part in parts.flat_map(|part| part.chunks(scaled(STEP))) {
-        let done = if let [Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit })] = part {
-            // It fails before its first change or not at all, so as the last operation it needs no undo records.
-            if results.len() + 1 == operations.len() {
-                undo = Some(hold.state().tree.take_undo());
-            }
-            let removed = remove_subtree(hold, requester, (path, *limit), &mut removable, changes);
-            removed.map(|result| results.push(MultiResult::Done(result)))
-        } else {
-            let is_watched = hold.is_watched();
-            let State { tree, unmarked, .. } = hold.state();
-            unmarked.extend(part.iter().filter_map(|operation| match operation {
-                Operation::RestoreStep(step) => tree.znodes.lookup(step.unmarked()?),
-                _ => None,
-            }));
-            let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
-            let done = transaction.run_all(requester, part, &mut results);
-            over_quota.append(&mut transaction.over_quota);
-            done
-        };
-        if let Err(error) = done {
-            failed = Some(error);
-            break;
-        }
-        hold.pause();
-    }
-    if let Some(error) = failed {
-        results = failed_multi(operations.len(), results.len(), error);
-    }
-    let mut undo = undo.unwrap_or_else(|| hold.state().tree.take_undo());
-    if failed.is_some() {
-        changes.truncate(noted);
-        hold.state().change_log.roll_back();
-        hold.state().apply_progress = ApplyProgress::Undoing;
-        while hold.state().tree.reverse_some(&mut undo, scaled(STEP)) {
-            hold.pause();
-        }
-    } else {
-        while hold.state().tree.forget_some(&mut undo, scaled(UNDO_DROP_STEP)) {
-            hold.pause();
-        }
-    }
-    let state = hold.state();
     let zxid = state.position.zxid.next();
     state.apply_progress = ApplyProgress::Nothing;
     state.unmarked.clear();
     state.consume(id);
     state.commit(zxid);
-    Verdict::Applied { zxid, result: Ok(OpResult::Multi(results)), over_quota }
+    Verdict::Applied { zxid, result, over_quota }
 }
 
-fn remove_recursive(
-    hold: &mut impl StateLock,
-    id: WriteId,
-    auth: &[AuthId],
-    what: (&str, u32),
-    changes: &mut Vec<Change>,
-) -> Verdict {
-    if let Err(void) = hold.state().validate_write(id) {
-        return Verdict::Void(void);
+impl Multi {
+    fn begin(state: &mut State, operations: &[Operation<'_>], noted: usize) -> Multi {
+        state.tree.begin_undoable();
+        state.begin_changing();
+        let (results, removable) =
+            (Vec::with_capacity(operations.len()), removal_limit(operations, &state.settings));
+        Multi { noted, results, over_quota: Vec::new(), removable, undo: None, removal: None }
     }
-    let requester = Requester { session: id.session, auth };
-    let mut removable = removal_limit(&[], &hold.state().settings);
-    let result = remove_subtree(hold, requester, what, &mut removable, changes);
-    let state = hold.state();
-    let zxid = state.position.zxid.next();
-    state.apply_progress = ApplyProgress::Nothing;
-    state.consume(id);
-    state.commit(zxid);
-    Verdict::Applied { zxid, result, over_quota: Vec::new() }
+
+    /// Runs the operations that have no result yet, and undoes all if one fails. Returns `None` if it is suspended.
+    fn run(
+        &mut self,
+        hold: &mut impl StateLock,
+        requester: Requester<'_>,
+        operations: &[Operation<'_>],
+        changes: &mut Vec<Change>,
+    ) -> Option<(Vec<MultiResult>, Vec<QuotaExceeded>)> {
+        let Multi { noted, results, over_quota, removable, undo, removal } = self;
+        let mut failed = None;
+        // A recursive delete makes steps of its own.
+        let parts = operations[results.len()..].chunk_by(|a, b| !is_removal(a) && !is_removal(b));
+        for part in parts.flat_map(|part| part.chunks(scaled(STEP))) {
+            let done = if let [Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit })] = part {
+                // It fails before its first change or not at all, so as the last operation it needs no undo records.
+                if results.len() + 1 == operations.len() {
+                    undo.get_or_insert_with(|| hold.state().tree.take_undo());
+                }
+                let removed = remove_subtree(hold, requester, (path, *limit), (removable, removal), changes)?;
+                removed.map(|result| results.push(MultiResult::Done(result)))
+            } else {
+                let is_watched = hold.is_watched();
+                let State { tree, unmarked, .. } = hold.state();
+                unmarked.extend(part.iter().filter_map(|operation| match operation {
+                    Operation::RestoreStep(step) => tree.znodes.lookup(step.unmarked()?),
+                    _ => None,
+                }));
+                let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
+                let done = transaction.run_all(requester, part, results);
+                over_quota.append(&mut transaction.over_quota);
+                done
+            };
+            if let Err(error) = done {
+                failed = Some(error);
+                break;
+            }
+            hold.pause();
+        }
+        if let Some(error) = failed {
+            *results = failed_multi(operations.len(), results.len(), error);
+        }
+        let mut undo = undo.take().unwrap_or_else(|| hold.state().tree.take_undo());
+        if failed.is_some() {
+            changes.truncate(*noted);
+            hold.state().change_log.roll_back();
+            hold.state().apply_progress = ApplyProgress::Undoing;
+            while hold.state().tree.reverse_some(&mut undo, scaled(STEP)) {
+                hold.pause();
+            }
+        } else {
+            while hold.state().tree.forget_some(&mut undo, scaled(UNDO_DROP_STEP)) {
+                hold.pause();
+            }
+        }
+        Some((std::mem::take(results), std::mem::take(over_quota)))
+    }
 }
 
 /// Deletes a znode with everything below it, if those are at most `limit` znodes, and at most as many as the request may still
-/// delete.
+/// delete. Returns `None` if it is suspended, and only then leaves its progress in `suspended`.
 fn remove_subtree(
     hold: &mut impl StateLock,
     requester: Requester<'_>,
     (path, limit): (&str, u32),
-    removable: &mut u32,
+    (removable, suspended): (&mut u32, &mut Option<Removal>),
     changes: &mut Vec<Change>,
-) -> Result<OpResult, ErrorCode> {
-    let removed = Ok(OpResult::Keeper(KeeperResult::RemovedRecursive));
-    let Some(mut removal) = hold.state().transaction(None).begin_removal(requester, path)? else {
-        return removed;
+) -> Option<Result<OpResult, ErrorCode>> {
+    let removed = OpResult::Keeper(KeeperResult::RemovedRecursive);
+    let begin = || hold.state().transaction(None).begin_removal(requester, path);
+    let mut removal = match suspended.take().map_or_else(begin, |removal| Ok(Some(removal))) {
+        Ok(Some(removal)) => removal,
+        nothing => return Some(nothing.map(|_| removed)),
     };
-    let limit = limit.min(*removable);
-    while hold.state().transaction(None).find_some(requester, &mut removal, limit, scaled(STEP))? {
-        hold.pause();
-    }
-    *removable -= removal.len();
-    hold.state().begin_changing();
     loop {
-        let is_watched = hold.is_watched();
-        let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
-        if !transaction.remove_some(&mut removal, scaled(STEP)) {
-            return removed;
-        }
-        if !hold.state().tree.is_undoable() {
-            hold.pack(changes);
-        }
-        hold.pause();
-    }
-}
-
-fn end_session(
-    hold: &mut impl StateLock,
-    session: SessionId,
-    details: EndDetails,
-    changes: &mut Vec<Change>,
-) -> Outcome {
-    let owned = sorted_ephemerals(hold, session);
-    hold.state().begin_changing();
-    let mut deleted = DeletedEphemerals::default();
-    for (done, &id) in owned.iter().enumerate() {
-        if done > 0 && done.is_multiple_of(scaled(STEP)) {
-            hold.pause();
-        }
-        let is_watched = hold.is_watched();
-        let path = hold.state().tree.znodes.path(id);
-        hold.state().transaction(is_watched.then_some(&mut *changes)).delete_node(&path, id);
-        hold.pack(changes);
-        deleted.add(path, details.cause);
-    }
-    let state = hold.state();
-    state.apply_progress = ApplyProgress::Nothing;
-    state.session_ended(session, details, deleted)
-}
-
-/// Returns a session's ephemerals sorted by path. The paths might exhaust memory, so only ids are sorted. Comparing ids
-/// needs the state, and the standard library's sort cannot yield to readers, hence a merge sort.
-fn sorted_ephemerals(hold: &mut impl StateLock, session: SessionId) -> Vec<ZnodeId> {
-    let mut ids: Vec<ZnodeId> = hold.state().tree.ephemerals(session).collect();
-    let mut merged = Vec::with_capacity(ids.len());
-    let (mut width, mut budget) = (1, MERGE_STEP);
-    while width < ids.len() {
-        for pair in ids.chunks(2 * width) {
-            let (mut left, mut right) = pair.split_at(width.min(pair.len()));
-            while let (Some(&a), Some(&b)) = (left.first(), right.first()) {
-                let is_left = hold.state().tree.znodes.compare_paths(a, b).is_le();
-                merged.extend(if is_left { &mut left } else { &mut right }.split_off_first());
-                budget -= 1;
-                if budget == 0 {
-                    hold.pause();
-                    budget = MERGE_STEP;
+        if removal.is_collected() {
+            let is_watched = hold.is_watched();
+            let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
+            if !transaction.remove_some(&mut removal, scaled(STEP)) {
+                return Some(Ok(removed));
+            }
+            if !hold.state().tree.is_undoable() {
+                hold.pack(changes);
+            }
+        } else {
+            let limit = limit.min(*removable);
+            match hold.state().transaction(None).find_some(requester, &mut removal, limit, scaled(STEP)) {
+                Err(error) => return Some(Err(error)),
+                Ok(true) => {}
+                Ok(false) => {
+                    *removable -= removal.len();
+                    hold.state().begin_changing();
+                    continue;
                 }
             }
-            merged.extend(left.iter().chain(right));
         }
-        std::mem::swap(&mut ids, &mut merged);
-        merged.clear();
-        width *= 2;
+        if pause_or_suspend(hold).is_none() {
+            *suspended = Some(removal);
+            return None;
+        }
     }
-    ids
 }
 
 #[cfg(test)]
 mod tests {
-    use ostler_types::{Generation, LogIndex, NodeKind, Sequence, Slot, Stat, Term};
+    use ostler_types::{Generation, LogIndex, NodeKind, Sequence, SessionId, Slot, Stat, Term};
 
     use super::*;
     use crate::{
@@ -392,6 +452,10 @@ mod tests {
 
         fn is_watched(&self) -> bool {
             true
+        }
+
+        fn should_suspend(&self) -> bool {
+            !self.pauses.is_multiple_of(3)
         }
     }
 
@@ -570,6 +634,22 @@ mod tests {
     }
 
     #[test]
+    fn recursive_deletes_and_the_end_of_a_session_are_suspended() {
+        let multi = Operation::Multi(vec![create("/p/new", 0), remove("/p", 202)]);
+        let session = state(&[]).1;
+        for command in [write(session, 2, remove("/p", 201)), write(session, 2, multi), end(session)] {
+            let (mut reader, mut suspension) = (Reader::new(state(&names()).0, &[]), Suspension::default());
+            let mut calls = 1;
+            while apply_some(&mut reader, &command, &mut Vec::new(), &mut suspension).is_none() {
+                assert!(suspension.is_suspended());
+                calls += 1;
+            }
+            assert!(calls > 2 && !suspension.is_suspended() && reader.state.is_settled(), "{calls}");
+            assert!(reader.state.node_count() < 5 + 7 + 201);
+        }
+    }
+
+    #[test]
     fn readers_see_nothing_of_a_multi_that_fails_behind_a_large_subtree() {
         for last in [Operation::Check { path: "/missing", version: -1 }, remove("/e", 200)] {
             let (reader, outcome) = compare(&names(), |session| {
@@ -662,8 +742,16 @@ mod tests {
             transaction.removable = removable;
             assert_eq!(paths.map(|path| transaction.run(requester, &remove(path, 9))), expected);
             let mut reader = Reader::new(state(&[]).0, &[]);
-            let in_steps =
-                |path| remove_subtree(&mut reader, requester, (path, 9), &mut removable, &mut Vec::new());
+            let in_steps = |path| {
+                remove_subtree(
+                    &mut reader,
+                    requester,
+                    (path, 9),
+                    (&mut removable, &mut None),
+                    &mut Vec::new(),
+                )
+                .unwrap()
+            };
             assert_eq!(paths.map(in_steps), expected);
         }
     }

@@ -107,6 +107,7 @@ pub(crate) struct Removal {
     /// Number of validated znodes and their children.
     counted: usize,
     is_allowed: bool,
+    is_collected: bool,
 }
 
 impl Removal {
@@ -120,7 +121,13 @@ impl Removal {
             sibling: None,
             counted: 1,
             is_allowed: true,
+            is_collected: false,
         }
+    }
+
+    /// Whether all its znodes are found and may be deleted.
+    pub(crate) fn is_collected(&self) -> bool {
+        self.is_collected
     }
 
     /// Number of znodes found.
@@ -239,6 +246,7 @@ impl Transaction<'_, '_> {
             } else if removal.level_end < removal.found.len() {
                 removal.level_end = removal.found.len();
             } else {
+                removal.is_collected = true;
                 return Ok(false);
             }
         }

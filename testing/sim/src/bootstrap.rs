@@ -6,15 +6,17 @@ use std::path::Path;
 
 use ostler_node::{
     BootstrapOutcome, DataError, DataPaths, Discovery, LostData, PeerAnnouncement, PeerStatus, PriorData,
-    Recovered, StartupHooks, StartupState, Uninitialized, announcement,
+    Recovered, StartupHooks, StartupState, StateLoader, Uninitialized, announcement,
 };
 use ostler_storage::{DataDir, ExpectIdentity, Fault, Identity};
+use ostler_tree::snapshot::Sequential;
 use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
 
 use crate::Promise;
 use crate::faults::Trigger;
 use crate::promises::Violation;
+use crate::server::snapshot_index;
 use crate::server::{BOOTSTRAP_MS, CoreMessage, Server};
 use crate::world::{Event, World};
 use crate::{Micros, Random};
@@ -54,8 +56,10 @@ impl StartupHooks for SimStartup<'_> {
     }
 
     fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Recovered, DataError> {
-        let data = data_dir.recover(ExpectIdentity::OrCreate(fresh), self.home.log)?;
-        Recovered::read(data_dir, data, self.random.number(), &mut |_, _| {})
+        let on_restored = &mut || {};
+        let mut loader = StateLoader::new(self.random.number(), self.home.log, &Sequential, on_restored);
+        let data = data_dir.recover_into(ExpectIdentity::OrCreate(fresh), self.home.log, &mut loader)?;
+        loader.finish(data_dir, data)
     }
 
     fn permanent_failure(&mut self, error: &DataError) -> Option<String> {
@@ -117,7 +121,7 @@ impl World {
                     return self.fail(format!("server {} starts as {is}, and was node {was}", server + 1));
                 }
                 machine.cluster = is.cluster_id;
-                if std::mem::take(&mut machine.is_uninitialized) && data.log_tail.snapshot.0 == 1 {
+                if std::mem::take(&mut machine.is_uninitialized) && snapshot_index(&data) == 1 {
                     // The process had crashed in the last step of its bootstrap.
                     self.record_bootstrap(is.cluster_id, &[]);
                 }

@@ -18,7 +18,7 @@ use ostler_replication::{
     EntryKind, LogEntry, LogRead, LogReadOutcome, Nodes, Recovered as LogTail, Replicator, SnapshotOffer,
 };
 use ostler_storage::{
-    DataDir, HardState, Identity, IncomingSnapshot, Log, LogOptions, SimDisk, SnapshotInfo, SnapshotStore,
+    DataDir, HardState, Identity, IncomingSnapshot, Log, LogOptions, LogReader, SimDisk, SnapshotStore,
     SnapshotTicket,
 };
 use ostler_tree::{Member, Settings, State};
@@ -200,6 +200,26 @@ pub(crate) struct Fetch {
     pub(crate) file: IncomingSnapshot,
     /// Number of steps without progress.
     pub(crate) stalled_steps: u32,
+}
+
+pub(crate) fn snapshot_index(recovered: &Recovered) -> u64 {
+    recovered.snapshot.as_ref().map_or(0, |info| info.meta.index)
+}
+
+/// Returns all entries after the snapshot, so that the checkers also see those that recovery has applied.
+pub(crate) fn log_after_snapshot(recovered: &Recovered, disk: &SimDisk) -> Result<Mirror, String> {
+    let (first, applied) = (snapshot_index(recovered) + 1, recovered.log_tail.snapshot.0);
+    let mut entries = Vec::new();
+    if first <= applied {
+        let copy = disk.fork();
+        copy.clear_faults();
+        let mut reader =
+            LogReader::new(Arc::new(copy), recovered.data_dir.log_dir(), recovered.identity, first);
+        let read = reader.read(applied, usize::MAX).map_err(|error| error.to_string())?;
+        entries = ostler_node::log_entries(read).map_err(|error| error.to_string())?;
+        entries.retain(|entry| entry.index.0 <= applied);
+    }
+    Ok(entries.iter().chain(&recovered.log_tail.entries).map(known).collect())
 }
 
 /// Returns the checkers' record of an entry: its index, its term, and a hash.
@@ -388,12 +408,12 @@ impl Server {
         let lost = lost.map_err(|error| error.to_string())?;
         let rejoin = Rejoin::new((1..=voters).map(Into::into).collect(), lost.map(|lost| lost.why));
         let tail = &recovered.log_tail;
-        let started_on = (tail.hard_state.term, tail.hard_state.vote.0, tail.snapshot.0);
-        let mirror = tail.entries.iter().map(known).collect();
+        let started_on = (tail.hard_state.term, tail.hard_state.vote.0, snapshot_index(&recovered));
+        let mirror = log_after_snapshot(&recovered, &self.disk)?;
+        let compared = snapshot_index(&recovered);
         let membership = recovered.membership(true);
-        let Recovered { data_dir, state, log, log_tail, snapshots: store, snapshot, .. } = recovered;
-        let replicator = self.replicator(log_tail, snapshot.as_ref(), membership, random)?;
-        let compared = state.applied_index().0;
+        let Recovered { data_dir, state, log, log_tail, replayed, snapshots: store, offer, .. } = recovered;
+        let replicator = self.replicator(log_tail, offer, membership, random)?;
         let now = self.clock.now(at);
         let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
         state.write().set_history_limits(self.bounds.history);
@@ -437,7 +457,7 @@ impl Server {
             recorder: recorder.clone(),
             audit: None,
         };
-        let replica = Replica::new(settings, state.clone(), inboxes);
+        let replica = Replica::new(settings, state.clone(), inboxes).after_replay(replayed);
         let cleaner = CleanerSettings { interval_ms: Millis(CLEANER_MS), ..CleanerSettings::default() };
         let settings = CoreSettings {
             placement: Default::default(),
@@ -495,7 +515,7 @@ impl Server {
     fn replicator(
         &self,
         mut log_tail: LogTail,
-        snapshot: Option<&SnapshotInfo>,
+        offer: Option<SnapshotOffer>,
         membership: Nodes,
         random: &mut Random,
     ) -> Result<Replicator, String> {
@@ -513,7 +533,7 @@ impl Server {
             backlog_bytes: self.bounds.backlog_bytes.unwrap_or(usual.backlog_bytes),
             ..usual
         };
-        ostler_node::replicator(settings, log_tail, snapshot, membership).map_err(|error| error.to_string())
+        ostler_node::replicator(settings, log_tail, offer, membership).map_err(|error| error.to_string())
     }
 
     fn frontend_settings(

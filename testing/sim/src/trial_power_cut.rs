@@ -8,11 +8,11 @@ use std::sync::Arc;
 use ostler_node::{DataPaths, StartupState};
 use ostler_storage::{Origin, SnapshotStore};
 
-use crate::Random;
 use crate::bootstrap::SimStartup;
-use crate::promises::{CheckResult, violation};
-use crate::server::{Mirror, known};
+use crate::promises::{CheckResult, Violation, violation};
+use crate::server::{log_after_snapshot, snapshot_index};
 use crate::world::World;
+use crate::{Promise, Random};
 
 /// Above this size, the probability of a trial falls with the size of the disk, because the whole disk is copied.
 const SMALL_BYTES: u64 = 512 << 10;
@@ -47,9 +47,10 @@ impl World {
         let why = match home.start(&mut SimStartup { home: &home, random, at: self.now }) {
             Ok(StartupState::Data(data)) => {
                 let tail = &data.log_tail;
-                let log: Mirror = tail.entries.iter().map(known).collect();
+                let log =
+                    log_after_snapshot(&data, &copy).map_err(|why| Violation::new(Promise::Durable, why))?;
                 self.promises.votes.are_kept(machine.node.0, tail.hard_state.term, tail.hard_state.vote.0)?;
-                return self.promises.durable.are_kept(machine.node.0, tail.snapshot.0, &log);
+                return self.promises.durable.are_kept(machine.node.0, snapshot_index(&data), &log);
             }
             Ok(StartupState::Uninitialized(unborn)) => format!("{:?}", unborn.prior_data),
             Err(error) => error.to_string(),

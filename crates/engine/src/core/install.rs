@@ -198,9 +198,13 @@ impl Core {
         }
     }
 
+    fn is_within_entry(&self) -> bool {
+        self.budget.done > 0 || self.replica.has_suspended_command()
+    }
+
     /// Begins a snapshot of the state at the last applied entry.
     fn start_snapshot(&mut self, is_ahead_of_log: bool) {
-        debug_assert_eq!(self.budget.done, 0, "invariant 16: a snapshot starts between two entries");
+        debug_assert!(!self.is_within_entry(), "invariant 16: a snapshot starts between two entries");
         self.snapshot_running = true;
         self.replica.set_snapshot_running(true);
         self.is_snapshot_requested = false;
@@ -219,7 +223,7 @@ impl Core {
             // Without a backoff, a nearly full disk would be filled and cleared continuously.
             self.no_snapshot_before = now + SNAPSHOT_PAUSE_MS;
         }
-        if now < self.no_snapshot_before || self.budget.done > 0 {
+        if now < self.no_snapshot_before || self.is_within_entry() {
             return;
         }
         let is_wanted = self.replicator.wanted_snapshot().is_some_and(|wanted| self.applied() >= wanted);

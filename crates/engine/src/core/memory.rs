@@ -64,10 +64,9 @@ impl Core {
         self.shortage.others.retain(|_, at| now.since(*at) <= REPORT_TTL_MS);
     }
 
-    /// Sets the memory, in bytes, that a restart will have for replaying the log after the newest snapshot. A snapshot
-    /// becomes due before the log needs more.
-    pub fn limit_replay(&mut self, bytes: u64) {
-        self.replica.limit_replay(bytes);
+    /// Sets the memory, in bytes, for the old znodes that a running snapshot keeps. Beyond it, writes of this server's clients wait.
+    pub fn set_stash_budget(&mut self, bytes: u64) {
+        self.replica.set_stash_budget(bytes);
     }
 
     /// Returns another voter that is short of memory, in which case the tree must not grow. Observers are ignored: if

@@ -32,15 +32,13 @@ impl Replica {
             audited_reconfig,
             // Bounded by `CHECKPOINTS`.
             checkpoints: _,
-            since_snapshot: _,
-            bytes_since_snapshot: _,
-            replayed_bytes: _,
-            replay_limit: _,
+            suspended,
+            snapshot_interval: _,
+            stash_budget: _,
             is_snapshot_running: _,
             stash_bytes: _,
             held_back,
             held_bytes: _,
-            snapshot_threshold: _,
             remote_resumes: _,
         } = self;
         let state = state.read();
@@ -54,6 +52,7 @@ impl Replica {
             ("writes that need a pin", pin_before.len()),
             ("pins and old versions of znodes", state.retained_for_pins()),
             ("handshakes that wait for a number", early.len()),
+            ("suspended commands", usize::from(suspended.is_some())),
             ("changes of znodes", changes.len()),
             ("publications", published.iter().map(Vec::len).sum()),
             ("ends of sessions to be told", ended.len()),

@@ -53,8 +53,6 @@ impl Replica {
         begin: &str,
     ) -> Outcome {
         let bytes = steps(guard, begin);
-        // A replay after a restart needs the same memory.
-        self.replayed_bytes += memory_for(&guard.state, begin);
         let steps = guard.released(|| put_back::decode(&bytes));
         let outcome = match &steps {
             Ok(steps) => {

@@ -350,23 +350,6 @@ fn nothing_of_before_a_snapshot_is_waited_for() {
 }
 
 #[test]
-fn a_snapshot_is_due_before_the_log_after_it_needs_more_memory_than_there_is() {
-    let mut world = World::new();
-    world.replica.register();
-    world.settle();
-    world.replica.snapshot_taken();
-    world.replica.limit_replay(3 * ENTRY_BYTES);
-    for _ in 0..3 {
-        assert!(!world.replica.snapshot_due());
-        world.ask_session();
-        world.settle();
-    }
-    assert!(world.replica.snapshot_due());
-    world.replica.snapshot_taken();
-    assert!(!world.replica.snapshot_due());
-}
-
-#[test]
 fn frontends_are_notified_before_and_after_a_snapshot_replaces_the_state() {
     let mut world = World::new();
     let mut woken = Vec::new();
@@ -386,21 +369,6 @@ fn the_log_before_an_installed_snapshot_counts_no_more() {
     assert!(world.replica.snapshot_due() && world.replica.checkpoints().next_back().is_some());
     world.replica.install(State::with_index_seed(7), &mut Vec::new());
     assert_eq!((world.replica.snapshot_due(), world.replica.checkpoints().next_back()), (false, None));
-}
-
-#[test]
-fn a_large_tree_is_written_more_rarely() {
-    for (snap_count, znodes, range) in [
-        (100_000, 1_000, 50_000..100_000),
-        (100_000, 5_000_000, 2_500_000..5_000_000),
-        (2, 0, 1..2),
-        (2, 9, 4..8),
-    ] {
-        for spread in [0, 1, 77_777_777, u64::MAX] {
-            let count = transactions_to_next_snapshot(snap_count, znodes, spread);
-            assert!(range.contains(&count), "{count} with snapCount {snap_count} and {znodes} znodes");
-        }
-    }
 }
 
 /// A write of a session's client, which is a program of this name.

@@ -265,7 +265,7 @@ impl CoreTask for CoreThread {
     }
 
     fn has_stopped(&mut self) -> bool {
-        if !self.is_stopping {
+        if !self.is_stopping || self.core.has_suspended_command() {
             return false;
         }
         let now = clock::now();
@@ -446,7 +446,7 @@ impl CoreThread {
     fn exchange_memory_state(&mut self, now: MonoTime) {
         let memory = self.resources.memory();
         self.core.update_memory_shortage(memory.is_short(), now);
-        self.core.limit_replay(memory.replay_limit());
+        self.core.set_stash_budget(memory.stash_budget());
         memory.set_short_peer(self.core.short_of_memory());
     }
 

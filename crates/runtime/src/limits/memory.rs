@@ -105,15 +105,14 @@ impl Memory {
     /// Returns the memory limit for old znode versions retained by a snapshot. Writes of this server's clients wait
     /// from half of it on.
     ///
-    /// Writes through other servers do not wait, and could overflow every attempt while the log grows beyond what a restart can
-    /// replay. So the limit doubles with each of the `failures` in a row.
+    /// Writes through other servers do not wait, and could overflow every attempt while the log grows without a
+    /// bound. So the limit doubles with each of the `failures` in a row.
     pub(crate) fn stash_limit(&self, failures: u32) -> u64 {
-        self.replay_limit().saturating_mul(2_u64.saturating_pow(failures.saturating_add(1)))
+        self.stash_budget().saturating_mul(2_u64.saturating_pow(failures.saturating_add(1)))
     }
 
-    /// Returns the memory that a restart may use to replay the log after the newest snapshot. Releasing it takes a few
-    /// seconds, during which the tree should be able to grow.
-    pub(crate) fn replay_limit(&self) -> u64 {
+    /// Returns the memory for old znode versions from which writes wait for the running snapshot.
+    pub(crate) fn stash_budget(&self) -> u64 {
         let bytes = |room: MemoryUsage| u64::try_from(room.spare() / 2).unwrap_or(0).max(room.reserve() / 4);
         self.usage().map_or(u64::MAX, bytes)
     }

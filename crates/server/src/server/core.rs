@@ -8,7 +8,9 @@ use ostler_datadir::recovery::RecoveryError;
 use ostler_engine::{Core, CoreStatus, Replica};
 use ostler_peers::Peers;
 use ostler_platform::clock;
-use ostler_replication::{Nodes, Recovered as LogTail, Replicator, Settings as ConsensusSettings};
+use ostler_replication::{
+    Nodes, Recovered as LogTail, Replicator, Settings as ConsensusSettings, SnapshotOffer,
+};
 use ostler_runtime::core::core_thread::{CoreParts, CoreThread};
 use ostler_runtime::core::peer_addresses::PeerAddressBook;
 use ostler_runtime::core::rejoin::Rejoin;
@@ -19,7 +21,7 @@ use ostler_runtime::disk::snapshots::SnapshotJob;
 use ostler_runtime::limits::memory::Sizes;
 use ostler_runtime::messages::{CoreEvent, DownloadEvent};
 use ostler_runtime::stats::CoreStats;
-use ostler_storage::{Identity, SnapshotInfo, SnapshotStore};
+use ostler_storage::{Identity, SnapshotStore};
 use ostler_types::NodeId;
 use ostler_types::time::Millis;
 use parking_lot::Mutex;
@@ -42,8 +44,9 @@ pub(super) struct Consensus {
 pub(super) struct RecoveredState {
     pub(super) identity: Identity,
     pub(super) log_tail: LogTail,
+    pub(super) replayed: ostler_engine::Replayed,
     /// The snapshot that the state was restored from. It can be sent to other servers.
-    pub(super) snapshot: Option<SnapshotInfo>,
+    pub(super) offer: Option<SnapshotOffer>,
     pub(super) membership: Nodes,
     pub(super) store: SnapshotStore,
 }
@@ -65,11 +68,12 @@ impl Consensus {
         workers: &Workers,
         channels: Channels,
     ) -> Result<Consensus, RecoveryError> {
-        let RecoveredState { identity, log_tail, snapshot, membership, store } = recovered;
-        let replicator = replicator(config, identity, log_tail, snapshot, membership)?;
+        let RecoveredState { identity, log_tail, replayed, offer, membership, store } = recovered;
+        let replicator = replicator(config, identity, log_tail, offer, membership)?;
         let (serving_sender, serving) = sync_channel(1);
         let replica =
             Replica::new(replica_settings(config, shared), shared.state.clone(), workers.inboxes.clone())
+                .after_replay(replayed)
                 .with_random_first_boot(ostler_platform::random::random_id());
         let settings = core_settings(config, shared, NodeId(identity.node_id));
         let frontends = workers.workers.len();
@@ -105,7 +109,7 @@ fn replicator(
     config: &ServerConfig,
     identity: Identity,
     log_tail: LogTail,
-    snapshot: Option<SnapshotInfo>,
+    offer: Option<SnapshotOffer>,
     membership: Nodes,
 ) -> Result<Replicator, RecoveryError> {
     let sizes = Sizes::new(config);
@@ -118,5 +122,5 @@ fn replicator(
         backlog_bytes: sizes.backlog,
         ..ConsensusSettings::new(NodeId(identity.node_id))
     };
-    Ok(ostler_node::replicator(settings, log_tail, snapshot.as_ref(), membership)?)
+    Ok(ostler_node::replicator(settings, log_tail, offer, membership)?)
 }

@@ -229,3 +229,42 @@ fn commands_are_forwarded_again_to_a_leader_that_was_silent_only_if_its_link_bro
         assert_eq!(forwards.count(), 1 + usize::from(is_broken));
     }
 }
+
+#[test]
+fn the_leader_sends_heartbeats_during_a_long_command_and_expires_no_session_for_its_duration() {
+    let mut world = World::led_by_first(2);
+    world.ask_session(1);
+    world.settle();
+    let open = ostler_types::open_acl();
+    let create = |number: usize| {
+        let (form, path) = (ostler_wire::CreateForm::Create, format!("/{number}").into());
+        let acl = Some(open.iter().map(Into::into).collect());
+        ostler_wire::multi::WriteOp::Create(ostler_wire::Create { form, path, data: None, acl, flags: 1 })
+    };
+    write(&mut world, 1, 1, &Request::Multi((0..60_000).map(create).collect()));
+    world.settle();
+    let advance = |world: &mut World| {
+        let now = world.now;
+        world.core(1).advance(now, now.get() as i64).unwrap();
+    };
+    advance(&mut world);
+    world.ask_session(2);
+    world.settle();
+    let (now, owner) = (world.now, world.core(1).replica.state().read().ephemeral_owners().next().unwrap());
+    assert!(world.core(1).kill(owner, now, now.get() as i64));
+    world.settle();
+    advance(&mut world);
+    assert!(world.core(1).has_suspended_command());
+    world.core(1).request_snapshot();
+
+    // The other session has a timeout of 4 s.
+    let (term, snapshots) = (world.core(1).status().term, world.snapshots);
+    world.pass(Millis(10_000));
+    assert_eq!((world.core(2).status().term, world.core(2).status().leader), (term, Some(NodeId(1))));
+    assert_eq!(world.snapshots, snapshots, "a snapshot starts between two entries");
+    while world.core(1).has_suspended_command() {
+        advance(&mut world);
+    }
+    world.pass(Millis(500));
+    assert_eq!((world.sessions(1), world.core(1).status().stalled_ms), (1, Millis(10_000)));
+}

@@ -70,13 +70,3 @@ fn a_shortage_is_reported_once_a_second() {
     world.pass_short(Millis(2_500), &[2]);
     assert_eq!(frames(&world, 2, 1).filter(|frame| matches!(frame, PeerFrame::Memory { .. })).count(), 3);
 }
-
-#[test]
-fn a_snapshot_is_due_before_the_log_needs_more_memory_than_a_restart_has() {
-    let mut world = World::led_by_first(1);
-    for (bytes, snapshots) in [(1 << 20, 0), (100, 1)] {
-        world.core(1).limit_replay(bytes);
-        world.settle();
-        assert_eq!(world.snapshots, snapshots, "with {bytes} bytes");
-    }
-}

@@ -51,17 +51,6 @@ fn the_recorded_outcome_matches_the_reply() {
 }
 
 #[test]
-fn the_memory_that_a_restart_would_need_for_the_steps_makes_a_snapshot_due() {
-    for (data, is_due) in [(&[][..], false), (&[7; 10_000], true)] {
-        let (mut world, mut client) = with_steps(data);
-        world.replica.snapshot_taken();
-        world.replica.limit_replay(20_000);
-        world.carry_out(&[client.restore_subtree()]);
-        assert_eq!(world.replica.snapshot_due(), is_due);
-    }
-}
-
-#[test]
 fn pieces_of_more_than_64_mib_are_no_steps() {
     const MOST: usize = 64 << 20;
     let (mut world, mut client) = World::with_client();

@@ -16,9 +16,8 @@ fn an_entry_may_span_several_budgets() {
     at_once.apply(&commands);
     let entry = in_turns.entry(&commands);
     assert_eq!(in_turns.apply_in_turns(&entry, 2), [128, 256]);
-    let result = |World { replica, .. }: &World| {
-        (replica.state.read().agreement_digest(), replica.bytes_since_snapshot, replica.replayed_bytes)
-    };
+    let result =
+        |World { replica, .. }: &World| (replica.state.read().agreement_digest(), replica.since_snapshot());
     assert_eq!(result(&in_turns), result(&at_once));
 }
 
@@ -78,4 +77,54 @@ fn a_reader_never_sees_a_state_that_is_ahead_of_its_inbox() {
         world.carry_out(&[(); SLICE].map(|()| client.set()));
     }
     reader.join().unwrap();
+}
+
+/// Returns a world whose client owns more ephemerals than one call deletes, and the entry that ends its session.
+fn with_many_ephemerals() -> (World, Bytes) {
+    let (mut world, mut client) = World::with_client();
+    let creates: Vec<Bytes> =
+        (0..300 * SLICE).map(|number| client.create(&format!("/{number}"), b"", 1)).collect();
+    creates.chunks(1_000).for_each(|creates| world.apply(creates));
+    let mut end = CommandBuffer::default();
+    end.push_command(&end_of_replaced(
+        client.last.session,
+        client.last.generation,
+        &world.replica.state.read(),
+    ));
+    let entry = world.entry(&[end.take_bytes()]);
+    (world, entry)
+}
+
+#[test]
+fn the_end_of_a_session_with_many_ephemerals_spans_several_calls_and_loses_no_event() {
+    let ((world, entry), (mut watched, _)) = (with_many_ephemerals(), with_many_ephemerals());
+    crate::replay(&world.replica.state.clone(), &[log_entry(world.index + 1, &entry)]).unwrap();
+    watched.replica.inboxes[0].set_watching(true);
+    let (before, calls) = (watched.replica.since_snapshot(), watched.apply_in_turns(&entry, usize::MAX));
+    assert!(calls.len() > 1 && calls.iter().all(|&done| done == 0), "{calls:?}");
+    assert_eq!(watched.replica.since_snapshot().bytes, before.bytes + entry.len() as u64);
+    let [digest, expected] = [&watched, &world].map(|world| world.replica.state.read().agreement_digest());
+    assert_eq!((digest, watched.replica.state.read().ephemeral_count()), (expected, 0));
+    let events = |item: &Published| match item {
+        Published::ChangedMany(packed) => packed.clone().unpack().count(),
+        item => usize::from(matches!(item, Published::Changed(_))),
+    };
+    let published = watched.replica.inboxes[0].take();
+    assert_eq!(published.iter().flat_map(|it| &it.items).map(events).sum::<usize>(), 2 * 300 * SLICE);
+}
+
+#[test]
+fn a_snapshot_replaces_a_suspended_command() {
+    let (mut world, entry) = with_many_ephemerals();
+    let (at, budget) = ((Term(1), LogIndex(world.index + 1)), &mut ApplyBudget::unlimited());
+    assert!(!world.replica.apply(at, &entry, (budget, None), None, NOW, &mut Vec::new()).unwrap());
+    world.replied();
+    world.replica.install(State::with_index_seed(7), &mut Vec::new());
+    assert_eq!(world.replied(), [["replaced", "settled"]]);
+    assert!(!world.replica.has_suspended_command());
+}
+
+fn log_entry(index: u64, data: &Bytes) -> ostler_replication::LogEntry {
+    let kind = ostler_replication::EntryKind::Normal;
+    ostler_replication::LogEntry { term: Term(1), index: LogIndex(index), kind, data: data.clone() }
 }

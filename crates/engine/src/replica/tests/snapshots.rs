@@ -2,10 +2,9 @@
 
 use super::*;
 
-/// Starts a snapshot, and counts the writes until the next one is due, given this much additional replay memory.
-fn writes_until_due(world: &mut World, client: &mut Client, replayed_bytes: u64) -> Option<u64> {
+/// Starts a snapshot, and counts the writes until the next one is due.
+fn writes_until_due(world: &mut World, client: &mut Client) -> Option<u64> {
     world.replica.snapshot_taken();
-    world.replica.replayed_bytes = replayed_bytes;
     (1..100).find(|_| {
         world.carry_out(&[client.set()]);
         world.replica.snapshot_due()
@@ -13,14 +12,18 @@ fn writes_until_due(world: &mut World, client: &mut Client, replayed_bytes: u64)
 }
 
 #[test]
-fn with_many_records_a_snapshot_waits_for_more_writes_unless_the_log_is_large() {
+fn a_snapshot_waits_for_more_than_half_its_size_in_log_also_across_a_restart() {
     let (mut world, mut client) = World::with_client();
-    world.replica.settings.snap_count = 5;
-    world.apply(&sessions_of(Slot(2), 59));
-    let records = 60 + world.replica.state.read().node_count() as u64;
-    let writes = writes_until_due(&mut world, &mut client, 511 << 20).unwrap();
-    assert!((records / 2..records).contains(&writes), "{writes} writes, {records} records");
-    assert_eq!(writes_until_due(&mut world, &mut client, 512 << 20), Some(5));
+    world.replica.settings.snap_count = 2;
+    assert!(writes_until_due(&mut world, &mut client).unwrap() < 5);
+    world.apply(&[client.create("/large", &[7; 4_000], 0)]);
+    writes_until_due(&mut world, &mut client).unwrap();
+    let amount = world.replica.since_snapshot();
+    assert!((2_200..3_200).contains(&amount.bytes), "{amount:?}");
+    let restarted = Replica::new(world.replica.settings.clone(), world.replica.state.clone(), Vec::new());
+    assert!(!restarted.snapshot_due());
+    let amount = LogAmount { bytes: 3_200, ..amount };
+    assert!(restarted.after_replay(Replayed { amount, ended: Vec::new() }).snapshot_due());
 }
 
 #[test]
@@ -29,7 +32,7 @@ fn a_snapshot_is_due_when_the_log_has_reached_its_size_limit() {
     let one = world.entry(&[world.newest_client().set()]).len() as u64;
     for (limit, writes) in [(3 * one, 3), (3 * one + 1, 4)] {
         world.replica.settings.snap_bytes = Some(limit);
-        assert_eq!(writes_until_due(&mut world, &mut client, 0), Some(writes));
+        assert_eq!(writes_until_due(&mut world, &mut client), Some(writes));
     }
 }
 
@@ -45,13 +48,14 @@ fn writes_wait_for_a_snapshot_that_they_have_outrun_and_sessions_do_not() {
         world.settle();
         world.replied().concat()
     };
-    world.replica.limit_replay(1);
+    world.replica.set_stash_budget(1);
     assert_eq!(write(&mut world, 1), ["reply"], "no snapshot is running");
     world.replica.snapshot_taken();
     world.replica.set_snapshot_running(true);
     assert_eq!(write(&mut world, 2), ["reply"]);
+    world.replica.stash_bytes = 1;
     assert!(write(&mut world, 3).is_empty());
-    world.replica.limit_replay(u64::MAX);
+    world.replica.set_stash_budget(u64::MAX);
     assert!(write(&mut world, 4).is_empty(), "it must not overtake the one before");
     world.ask_session();
     world.settle();

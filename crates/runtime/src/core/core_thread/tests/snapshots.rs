@@ -148,17 +148,3 @@ fn an_offer_counts_as_lost_when_the_link_is_full() {
     }
     assert!(!is_offered(leader));
 }
-
-#[test]
-fn each_tick_updates_the_replay_limit() {
-    let mut server = Server::serving();
-    for (is_tick, snapshots) in [(true, 0), (false, 1)] {
-        // Simulate an earlier memory shortage. There is no limit now.
-        server.core.core.limit_replay(1);
-        if is_tick {
-            server.tick();
-        }
-        server.settle();
-        assert_eq!(server.jobs.try_iter().count(), snapshots);
-    }
-}

@@ -1,0 +1,77 @@
+//! Decides when the log since the last snapshot is long enough for another.
+//!
+//! The cost of a snapshot grows with the state, so with a fixed interval a large server would write snapshots all the time. The log must
+//! therefore also reach more than half of the snapshot's size. Snapshots then write less than twice the bytes of the log, and the time
+//! of a restart grows in proportion to the state.
+
+use std::ops::Range;
+
+use ostler_tree::State;
+use ostler_types::ServerId;
+
+use super::ReplicaSettings;
+
+/// The log that makes a snapshot due, in percent of the snapshot's estimated size.
+const LOG_PERCENT: Range<u64> = 55..70;
+
+/// An amount of log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogAmount {
+    pub(crate) transactions: u64,
+    pub(crate) bytes: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SnapshotInterval {
+    pub(super) applied: LogAmount,
+    /// The estimated size of a snapshot, as of the last entry.
+    pub(super) snapshot_bytes: u64,
+    /// Varies the interval, so that the servers of an ensemble do not all write at once.
+    spread: u64,
+}
+
+impl SnapshotInterval {
+    /// The interval after a snapshot of `state`.
+    pub(super) fn begin(state: &State, server: ServerId) -> SnapshotInterval {
+        let spread = state.applied_index().0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        let spread = spread.wrapping_add(server.get().cast_unsigned().wrapping_mul(7919));
+        SnapshotInterval { applied: LogAmount::default(), snapshot_bytes: state.snapshot_size(), spread }
+    }
+
+    pub(super) fn is_over(&self, settings: &ReplicaSettings) -> bool {
+        let is_at_limit = settings.snap_bytes.is_some_and(|bytes| self.applied.bytes >= bytes);
+        is_at_limit || self.is_long_enough(settings.snap_count)
+    }
+
+    fn is_long_enough(&self, snap_count: u64) -> bool {
+        let LogAmount { transactions, bytes } = self.applied;
+        let half = (snap_count / 2).max(1);
+        let percent = || LOG_PERCENT.start + self.spread % (LOG_PERCENT.end - LOG_PERCENT.start);
+        transactions >= half
+            && transactions - half >= self.spread % half
+            && bytes * 100 >= self.snapshot_bytes * percent()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_interval_is_the_longer_of_snap_count_and_a_share_of_the_state() {
+        for (snap_count, snapshot_bytes, range) in
+            [(1_000, 10_000, 500..1_000), (1_000, 10_000_000, 55_000..70_000), (2, 0, 1..2), (2, 1_000, 6..8)]
+        {
+            let mut lengths = std::collections::BTreeSet::new();
+            for spread in [0, 1, 77_777_777, u64::MAX] {
+                let is_due = |&transactions: &u64| {
+                    let applied = LogAmount { transactions, bytes: 100 * transactions };
+                    SnapshotInterval { applied, snapshot_bytes, spread }.is_long_enough(snap_count)
+                };
+                lengths.extend((0..).find(is_due));
+            }
+            assert!(lengths.iter().all(|length| range.contains(length)), "{lengths:?} in {range:?}");
+            assert!(snap_count == 2 || lengths.len() > 2, "servers differ: {lengths:?}");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Builds the state while the data directory is verified, so that a restart reads each file once and holds little of the log.
+
+use std::sync::Arc;
+
+use ostler_engine::{Replayer, SharedState};
+use ostler_replication::Nodes;
+use ostler_storage::{
+    DataDir, Entry, Loader, LogOptions, RecoveredData, SnapshotError, SnapshotInfo, SnapshotReader,
+};
+use ostler_tree::snapshot::Executor;
+use ostler_tree::{HistoryLimits, State};
+
+use super::{DataError, Recovered, Replay, log_entry, nodes, restore_from};
+
+/// Pass it to [`DataDir::recover_into`], and then call [`finish`](Self::finish).
+pub struct StateLoader<'a> {
+    hash_seed: u64,
+    retained_bytes: usize,
+    executor: &'a dyn Executor,
+    on_restored: &'a mut dyn FnMut(),
+    /// An error is kept until the end, because any error in the files explains more.
+    state: Result<SharedState, DataError>,
+    history: HistoryLimits,
+    /// Once an entry is applied: the nodes before the first, and the index and term of the last.
+    replayer: Option<(Nodes, (u64, u64), Replayer)>,
+}
+
+impl<'a> StateLoader<'a> {
+    /// `on_restored` is called when a usable snapshot has been read. The newest half segment of the log is left for the server
+    /// to apply.
+    pub fn new(
+        hash_seed: u64,
+        log: LogOptions,
+        executor: &'a dyn Executor,
+        on_restored: &'a mut dyn FnMut(),
+    ) -> StateLoader<'a> {
+        let (retained_bytes, state) =
+            ((log.segment_bytes / 2) as usize, Ok(shared(State::with_index_seed(hash_seed))));
+        StateLoader {
+            hash_seed,
+            retained_bytes,
+            executor,
+            on_restored,
+            state,
+            history: HistoryLimits::default(),
+            replayer: None,
+        }
+    }
+
+    /// Sets the limits of the change history during recovery.
+    pub fn with_history(self, history: HistoryLimits) -> StateLoader<'a> {
+        StateLoader { history, ..self }
+    }
+
+    fn reset(&mut self) {
+        self.state = Ok(shared(State::with_index_seed(self.hash_seed)));
+    }
+
+    /// # Errors
+    /// Fails if the files are intact but cannot be decoded, or are inconsistent.
+    pub fn finish(self, data_dir: DataDir, data: RecoveredData) -> Result<Recovered, DataError> {
+        let finish = |(nodes_at_snapshot, last, replayer): (_, _, Replayer)| Replay {
+            nodes_at_snapshot,
+            last,
+            replayed: replayer.finish(),
+        };
+        let replayed = self.replayer.map(finish);
+        let state = Arc::into_inner(self.state?).expect("the replayer has finished");
+        Recovered::new(data_dir, data, state.into_inner(), replayed)
+    }
+}
+
+fn shared(state: State) -> SharedState {
+    Arc::new(state.into())
+}
+
+impl Loader for StateLoader<'_> {
+    fn load_snapshot(&mut self, reader: &mut SnapshotReader) -> Result<(), SnapshotError> {
+        // Two states may not fit into memory.
+        self.reset();
+        let info = reader.info();
+        match restore_from(reader, &info, self.hash_seed, self.executor, &mut |_| {}) {
+            Err(DataError::Read(error)) => return Err(error),
+            state => self.state = state.map(shared),
+        }
+        Ok(())
+    }
+
+    fn begin_log(&mut self, snapshot: Option<&SnapshotInfo>) -> usize {
+        match snapshot {
+            Some(_) => (self.on_restored)(),
+            None => self.reset(),
+        }
+        self.retained_bytes
+    }
+
+    fn apply(&mut self, entry: Entry) {
+        let Ok(state) = &self.state else { return };
+        let (_, last, replayer) = self.replayer.get_or_insert_with(|| {
+            state.write().set_history_limits(self.history);
+            let nodes = nodes(&state.read());
+            (nodes, (0, 0), Replayer::new(state.clone()))
+        });
+        *last = (entry.index, entry.term);
+        if let Err(error) = log_entry(entry).and_then(|entry| Ok(replayer.apply(&entry)?)) {
+            self.state = Err(error);
+        }
+    }
+}

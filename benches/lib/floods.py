@@ -28,9 +28,9 @@ def frames(requests: list[Request]) -> bytes:
     return b"".join(encode(encode(xid, code) + body) for xid, (code, body) in enumerate(requests, 1))
 
 
-def create(path: str) -> Request:
+def create(path: str, flags: int = 0) -> Request:
     """Creates an empty znode that is open to all."""
-    return CREATE, encode(path, b"", 1, 31, "world", "anyone", 0)
+    return CREATE, encode(path, b"", 1, 31, "world", "anyone", flags)
 
 
 def write(path: str, size: int = 100) -> Request:
@@ -56,7 +56,8 @@ def _multi(operations: list[Request]) -> Request:
     return MULTI, b"".join(struct.pack(">i?i", code, code == -1, -1) + body for code, body in [*operations, (-1, b"")])
 
 
-def _children(operation: Callable[[str], Request], parent: str, count: int) -> list[Request]:
+def children(operation: Callable[[str], Request], parent: str, count: int) -> list[Request]:
+    """Multis that apply an operation to `count` children."""
     return [_multi([operation(f"{parent}/child-{n}") for n in range(first, first + BATCH)]) for first in range(0, count, BATCH)]
 
 
@@ -80,12 +81,12 @@ def _multis(root: str, _kind: str) -> Script:
 def _recursive_deletes(root: str, kind: str) -> Script:
     top, count = f"{root}/t", 50_000
     # ZooKeeper lacks the operation. Its `deleteall` sends multis.
-    remove = [*_children(_delete, top, count), _delete(top)] if kind == "zookeeper" else [(REMOVE_RECURSIVE, encode(top, count + 1))]
-    return Script([create(top), *_children(create, top, count), *remove])
+    remove = [*children(_delete, top, count), _delete(top)] if kind == "zookeeper" else [(REMOVE_RECURSIVE, encode(top, count + 1))]
+    return Script([create(top), *children(create, top, count), *remove])
 
 
 def _listings(root: str, _kind: str) -> Script:
-    return Script([read(root, GET_CHILDREN)] * 16, _children(create, root, 50_000))
+    return Script([read(root, GET_CHILDREN)] * 16, children(create, root, 50_000))
 
 
 @dataclass(frozen=True)

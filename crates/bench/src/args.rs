@@ -10,6 +10,7 @@ use ostler_values::duration;
 use super::compare::CompareArgs;
 use super::failover::FailoverArgs;
 use super::fan_out::WatchArgs;
+use super::fill::FillArgs;
 use super::memory::MemoryArgs;
 use super::process::listening;
 use super::restart::RestartArgs;
@@ -43,6 +44,8 @@ pub enum BenchCommand {
     Restart(RestartArgs),
     /// Measure the memory used per znode, session and watch
     Memory(MemoryArgs),
+    /// Create a large tree shaped like ClickHouse's, and leave it in place
+    Fill(FillArgs),
     /// Compare the throughput of two servers in alternating runs
     Compare(CompareArgs),
 }

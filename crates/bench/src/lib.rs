@@ -16,6 +16,7 @@ mod failover;
 #[cfg(test)]
 mod fake_server;
 mod fan_out;
+mod fill;
 mod fleet;
 mod memory;
 mod paths;
@@ -37,6 +38,7 @@ pub use args::{BenchArgs, BenchCommand, TargetArgs};
 pub use compare::{Cell, CompareArgs};
 pub use failover::{Action, FailoverArgs, PidFile, ServerPid};
 pub use fan_out::WatchArgs;
+pub use fill::FillArgs;
 pub use memory::{MemoryArgs, WatchOn};
 pub use restart::RestartArgs;
 pub use sessions::SessionsArgs;
@@ -81,6 +83,10 @@ enum BenchError {
     ProbesTooSlow { pause_ms: u64 },
     #[error("there are too few znodes for that many watches: raise --znodes, or see --watch")]
     TooFewZnodes,
+    #[error(
+        "the largest parent has {found} children instead of {expected}: check the server's log and quotas"
+    )]
+    Incomplete { found: i32, expected: u64 },
     #[error("timeout: {unanswered} requests had no reply {waited_s} s after the last one was sent")]
     Unanswered { unanswered: usize, waited_s: u64 },
     #[error("{in_flight} requests are outstanding: the server cannot sustain this --rate")]
@@ -161,6 +167,7 @@ pub fn run(args: &BenchArgs) -> ExitCode {
         BenchCommand::Failover(failover) => failover::run(failover),
         BenchCommand::Restart(restart) => restart::run(restart),
         BenchCommand::Memory(memory) => memory::run(memory),
+        BenchCommand::Fill(fill) => fill::run(fill),
         BenchCommand::Compare(compare) => compare::run(compare),
     };
     match outcome {

@@ -112,7 +112,7 @@ pub(super) fn in_root<T>(target: &TargetArgs, measure: impl FnOnce() -> Result<T
     Ok(measurement)
 }
 
-async fn make_root(client: &Client, root: &str) -> Result<()> {
+pub(super) async fn make_root(client: &Client, root: &str) -> Result<()> {
     client.create(root, ROOT_MARKER, &open_acl(), CreateMode::Persistent).await?;
     Ok(())
 }

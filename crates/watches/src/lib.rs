@@ -4,8 +4,10 @@
 //! path) has one entry with a set of [`Modes`], which takes a fraction of the memory. Each path is stored once, with
 //! the connections that watch it, and each connection has a list of its paths.
 
+mod index;
 mod paths;
 mod popular;
+mod slots;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,6 +21,7 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use paths::{PathId, Paths};
+use slots::Slots;
 
 /// Index of a connection in its frontend. Indexes are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -165,7 +168,7 @@ struct Watcher {
 #[derive(Debug, Default)]
 pub struct WatchTable {
     paths: Paths<Holders>,
-    shared: Slab<HashMap<WatcherId, Hold, FixedState>>,
+    shared: Slots<HashMap<WatcherId, Hold, FixedState>>,
     watchers: Slab<Watcher>,
     by_connection: HashMap<ConnId, WatcherId, FixedState>,
     /// Closed connections whose watches are not all removed yet.
@@ -352,9 +355,7 @@ impl WatchTable {
             Holders::Empty => {}
             Holders::One(watcher, hold) => visit(*watcher, hold),
             Holders::Many(at) if modes == Modes::RECURSIVE && !self.popular.has_recursive(*at) => {}
-            Holders::Many(at) => {
-                self.shared[*at as usize].iter().for_each(|(&watcher, hold)| visit(watcher, hold))
-            }
+            Holders::Many(at) => self.shared[*at].iter().for_each(|(&watcher, hold)| visit(watcher, hold)),
         }
     }
 
@@ -428,7 +429,7 @@ impl WatchTable {
             match self.paths.get(id) {
                 Holders::Empty => {}
                 Holders::One(watcher, hold) => visit(*watcher, hold),
-                Holders::Many(at) => self.shared[*at as usize].iter().for_each(|(&id, hold)| visit(id, hold)),
+                Holders::Many(at) => self.shared[*at].iter().for_each(|(&id, hold)| visit(id, hold)),
             }
         }
         all
@@ -441,7 +442,7 @@ impl WatchTable {
         let watcher_count = |id: PathId| match self.paths.get(id) {
             Holders::Empty => 0,
             Holders::One(..) => 1,
-            Holders::Many(at) => self.shared[*at as usize].len(),
+            Holders::Many(at) => self.shared[*at].len(),
         };
         let ids = cursor..self.paths.id_limit().min(next);
         let most_watched =
@@ -455,7 +456,7 @@ impl WatchTable {
         match self.paths.get(path) {
             Holders::One(holder, hold) if *holder == watcher => Some(hold),
             Holders::Empty | Holders::One(..) => None,
-            Holders::Many(at) => self.shared[*at as usize].get(&watcher),
+            Holders::Many(at) => self.shared[*at].get(&watcher),
         }
     }
 
@@ -463,7 +464,7 @@ impl WatchTable {
         match self.paths.get_mut(path) {
             Holders::One(holder, hold) if *holder == watcher => Some(hold),
             Holders::Empty | Holders::One(..) => None,
-            Holders::Many(at) => self.shared[*at as usize].get_mut(&watcher),
+            Holders::Many(at) => self.shared[*at].get_mut(&watcher),
         }
     }
 
@@ -474,11 +475,11 @@ impl WatchTable {
             Holders::One(first, its) => {
                 let both = [(first, its), (watcher, hold)].into_iter().collect();
                 let at = self.shared.insert(both);
-                self.popular.start(at, its.modes);
-                *holders = Holders::Many(at as u32);
+                self.popular.start(at as usize, its.modes);
+                *holders = Holders::Many(at);
             }
             Holders::Many(at) => {
-                self.shared[at as usize].insert(watcher, hold);
+                self.shared[at].insert(watcher, hold);
             }
         }
     }
@@ -505,11 +506,11 @@ impl WatchTable {
         let is_unwatched = match *self.paths.get(path) {
             Holders::Empty | Holders::One(..) => true,
             Holders::Many(at) => {
-                let shared = &mut self.shared[at as usize];
+                let shared = &mut self.shared[at];
                 shared.remove(&watcher);
                 let is_unwatched = shared.is_empty();
                 if is_unwatched {
-                    self.shared.remove(at as usize);
+                    self.shared.remove(at);
                 } else if shared.len() < shared.capacity() / 8 {
                     shared.shrink_to_fit();
                 }

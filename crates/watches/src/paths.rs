@@ -7,7 +7,9 @@ use std::hash::BuildHasher;
 
 use compact_str::CompactString;
 use foldhash::fast::FixedState;
-use hashbrown::HashTable;
+
+use crate::index::HashIndex;
+use crate::slots::Slots;
 
 /// The id of an interned path. Ids are reused after removal.
 pub(super) type PathId = u32;
@@ -20,14 +22,13 @@ const ENTRY_BYTES: usize = 56;
 #[derive(Debug, Default)]
 pub(super) struct Paths<T> {
     directories: Directories,
-    index: HashTable<PathId>,
-    entries: Vec<Entry<T>>,
-    free: Vec<PathId>,
+    index: HashIndex,
+    entries: Slots<Entry<T>>,
     /// Memory of the paths without their directories.
     bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Entry<T> {
     directory: DirectoryId,
     name: CompactString,
@@ -47,11 +48,11 @@ impl<T: Default> Paths<T> {
     }
 
     fn find_in(&self, directory: DirectoryId, name: &str) -> Option<PathId> {
-        let is_match = |&id: &PathId| {
-            let entry = &self.entries[id as usize];
+        let is_match = |id: PathId| {
+            let entry = &self.entries[id];
             entry.directory == directory && entry.name == name
         };
-        self.index.find(hash(directory, name), is_match).copied()
+        self.index.find(hash(directory, name), is_match)
     }
 
     /// Returns the id of a path, inserting the path if necessary.
@@ -64,46 +65,40 @@ impl<T: Default> Paths<T> {
         }
         self.bytes += ENTRY_BYTES + name.len();
         let entry = Entry { directory, name: name.into(), value: T::default() };
-        let id = insert_entry(&mut self.entries, &mut self.free, entry);
+        let id = self.entries.insert(entry);
         let entries = &self.entries;
-        self.index.insert_unique(hash(directory, name), id, |&id| {
-            let entry = &entries[id as usize];
+        self.index.insert(hash(directory, name), id, |id| {
+            let entry = &entries[id];
             hash(entry.directory, &entry.name)
         });
         id
     }
 
     pub(super) fn get(&self, id: PathId) -> &T {
-        &self.entries[id as usize].value
+        &self.entries[id].value
     }
 
     pub(super) fn get_mut(&mut self, id: PathId) -> &mut T {
-        &mut self.entries[id as usize].value
+        &mut self.entries[id].value
     }
 
     pub(super) fn text(&self, id: PathId) -> String {
-        let entry = &self.entries[id as usize];
+        let entry = &self.entries[id];
         [self.directories.text(entry.directory), &entry.name].concat()
     }
 
     /// Returns an exclusive upper bound for all ids.
     pub(super) fn id_limit(&self) -> u32 {
-        self.entries.len() as u32
+        self.entries.id_limit()
     }
 
     /// Removes a path and returns its value.
     pub(super) fn remove(&mut self, id: PathId) -> T {
-        let Entry { directory, name, value } = std::mem::replace(
-            &mut self.entries[id as usize],
-            Entry { directory: 0, name: CompactString::default(), value: T::default() },
-        );
-        if let Ok(found) = self.index.find_entry(hash(directory, &name), |&other| other == id) {
-            found.remove();
-        }
+        let Entry { directory, name, value } = self.entries.remove(id);
+        self.index.remove(hash(directory, &name), id);
         self.directories.release(directory);
         self.bytes -= ENTRY_BYTES + name.len();
-        self.free.push(id);
-        if self.index.is_empty() {
+        if self.entries.is_empty() {
             // Release the capacity, which may have held a million watches.
             *self = Paths::default();
         }
@@ -112,7 +107,7 @@ impl<T: Default> Paths<T> {
 
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.index.is_empty() && self.directories.index.is_empty()
+        self.entries.is_empty() && self.directories.entries.is_empty()
     }
 }
 
@@ -125,25 +120,14 @@ fn hash(directory: DirectoryId, name: &str) -> u64 {
     FixedState::with_seed(0).hash_one((directory, name))
 }
 
-/// Stores an entry in a free slot, or at the end. Returns its index.
-fn insert_entry<T>(entries: &mut Vec<T>, free: &mut Vec<u32>, entry: T) -> u32 {
-    if let Some(id) = free.pop() {
-        entries[id as usize] = entry;
-        return id;
-    }
-    entries.push(entry);
-    (entries.len() - 1) as u32
-}
-
 #[derive(Debug, Default)]
 struct Directories {
-    index: HashTable<DirectoryId>,
-    entries: Vec<Directory>,
-    free: Vec<DirectoryId>,
+    index: HashIndex,
+    entries: Slots<Directory>,
     bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Directory {
     text: Box<str>,
     /// Number of paths in the directory.
@@ -152,39 +136,36 @@ struct Directory {
 
 impl Directories {
     fn find(&self, text: &str) -> Option<DirectoryId> {
-        self.index.find(hash(0, text), |&id| &*self.entries[id as usize].text == text).copied()
+        self.index.find(hash(0, text), |id| &*self.entries[id].text == text)
     }
 
     /// Interns a directory and increments its reference count.
     fn acquire(&mut self, text: &str) -> DirectoryId {
         if let Some(id) = self.find(text) {
-            self.entries[id as usize].uses += 1;
+            self.entries[id].uses += 1;
             return id;
         }
         self.bytes += ENTRY_BYTES + text.len();
         let directory = Directory { text: text.into(), uses: 1 };
-        let id = insert_entry(&mut self.entries, &mut self.free, directory);
+        let id = self.entries.insert(directory);
         let entries = &self.entries;
-        self.index.insert_unique(hash(0, text), id, |&id| hash(0, &entries[id as usize].text));
+        self.index.insert(hash(0, text), id, |id| hash(0, &entries[id].text));
         id
     }
 
     /// Decrements a directory's reference count, and removes the directory at zero.
     fn release(&mut self, id: DirectoryId) {
-        let directory = &mut self.entries[id as usize];
+        let directory = &mut self.entries[id];
         directory.uses -= 1;
         if directory.uses == 0 {
-            let text = std::mem::take(&mut directory.text);
+            let text = self.entries.remove(id).text;
             self.bytes -= ENTRY_BYTES + text.len();
-            if let Ok(found) = self.index.find_entry(hash(0, &text), |&other| other == id) {
-                found.remove();
-            }
-            self.free.push(id);
+            self.index.remove(hash(0, &text), id);
         }
     }
 
     fn text(&self, id: DirectoryId) -> &str {
-        &self.entries[id as usize].text
+        &self.entries[id].text
     }
 }
 
@@ -206,10 +187,24 @@ mod tests {
                 paths.remove(id);
             }
         }
-        let Directories { index, entries, .. } = &paths.directories;
-        assert_eq!((index.len(), entries.len(), paths.id_limit()), (1, 2, 3));
+        assert_eq!((paths.directories.entries.id_limit(), paths.id_limit()), (2, 3));
+        assert_eq!(paths.directories.find("/99/"), None);
         paths.remove(stays);
         assert_eq!(paths.id_limit(), 0);
+    }
+
+    #[test]
+    fn paths_keep_their_ids_in_a_table_of_several_chunks_and_shards() {
+        let mut paths = Paths::<u8>::default();
+        let text = |number: u32| format!("/{}/{number}", number / 2);
+        let numbers = 0..100_000;
+        assert!(numbers.clone().all(|number| paths.intern(&text(number)) == number));
+        numbers.clone().filter(|number| number % 3 > 0).for_each(|number| _ = paths.remove(number));
+        for number in numbers {
+            let found = paths.find(&text(number)).map(|id| (id, paths.text(id)));
+            assert_eq!(found, (number % 3 == 0).then(|| (number, text(number))));
+        }
+        assert_eq!(paths.intern("/new"), 99_998);
     }
 
     proptest! {

@@ -30,6 +30,10 @@ pub struct ConnId(pub u32);
 /// Number of watches of closed connections that are removed in one step. A step takes a fraction of a millisecond, even
 /// if a client watched millions of znodes.
 const SWEEP_BATCH: usize = 2_048;
+/// With more closed connections than this waiting to be swept, the end of another removes only [`BACKLOG_SWEEP_BATCH`]
+/// watches. Thousands may end in one iteration of an I/O thread.
+const SWEEP_BACKLOG: usize = 8;
+const BACKLOG_SWEEP_BATCH: usize = 16;
 /// Memory of a watch excluding its path: its entries in the connection's list and among the path's holders.
 const WATCH_BYTES: usize = 24;
 
@@ -232,13 +236,18 @@ impl WatchTable {
         if let Some(watcher) = self.by_connection.remove(&connection) {
             self.watchers[watcher as usize].is_closed = true;
             self.closed.push(watcher);
-            self.sweep();
+            let most = if self.closed.len() > SWEEP_BACKLOG { BACKLOG_SWEEP_BATCH } else { usize::MAX };
+            self.sweep_up_to(scaled(SWEEP_BATCH).min(most));
         }
     }
 
     /// Removes some of the watches of closed connections.
     pub fn sweep(&mut self) {
-        for _ in 0..scaled(SWEEP_BATCH) {
+        self.sweep_up_to(scaled(SWEEP_BATCH));
+    }
+
+    fn sweep_up_to(&mut self, watches: usize) {
+        for _ in 0..watches {
             let Some(&watcher) = self.closed.last() else { break };
             match self.watchers[watcher as usize].paths.last() {
                 Some(&path) => self.take(path, watcher, Modes::ALL),
@@ -655,6 +664,18 @@ mod tests {
                 && table.watchers.is_empty()
                 && table.shared.is_empty()
         );
+    }
+
+    #[test]
+    fn many_connections_that_end_at_once_leave_most_watches_to_the_sweep() {
+        let mut table = WatchTable::default();
+        for path in (0..2 * SWEEP_BATCH).map(|i| format!("/{i}")) {
+            (0..50).for_each(|id| table.add(ConnId(id), &path, Modes::DATA));
+        }
+        let before = table.count();
+        (0..50).for_each(|id| table.remove_connection(ConnId(id)));
+        assert!(before - table.count() < 10 * SWEEP_BATCH);
+        assert_eq!(table.watches().count(), 0);
     }
 
     const A: ConnId = ConnId(1);

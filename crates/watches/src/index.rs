@@ -18,7 +18,7 @@ pub(crate) struct HashIndex {
 impl HashIndex {
     #[inline]
     pub(crate) fn find(&self, hash: u64, is_match: impl Fn(u32) -> bool) -> Option<u32> {
-        let table = self.shards.get(shard_of(hash)).unwrap_or(&self.undivided);
+        let table = if self.shards.is_empty() { &self.undivided } else { &self.shards[shard_of(hash)] };
         table.find(hash, |&id| is_match(id)).copied()
     }
 
@@ -49,7 +49,7 @@ impl HashIndex {
 
     #[inline]
     fn table_mut(&mut self, hash: u64) -> &mut HashTable<u32> {
-        self.shards.get_mut(shard_of(hash)).unwrap_or(&mut self.undivided)
+        if self.shards.is_empty() { &mut self.undivided } else { &mut self.shards[shard_of(hash)] }
     }
 }
 

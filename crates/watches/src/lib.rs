@@ -2,12 +2,17 @@
 //!
 //! ZooKeeper has two tables of (connection, path, mode), one for data and one for children. Here each (connection,
 //! path) has one entry with a set of [`Modes`], which takes a fraction of the memory. Each path is stored once, with
-//! the connections that watch it, and each connection has a list of its paths.
+//! the connections that watch it, and each connection has a list of its paths. A path with many watchers uses bitmaps
+//! instead (`crowd`).
 
+mod crowd;
 mod index;
 mod paths;
 mod popular;
+mod shared;
 mod slots;
+mod sparse_words;
+mod watcher;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,8 +25,11 @@ use ostler_wire::proxy::WatchModes;
 use slab::Slab;
 use smallvec::SmallVec;
 
+use crowd::CrowdTotals;
 use paths::{PathId, Paths};
+use shared::{Shared, SharedId, take_listed};
 use slots::Slots;
+use watcher::{Watcher, WatcherId};
 
 /// Index of a connection in its frontend. Indexes are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,8 +42,10 @@ const SWEEP_BATCH: usize = 2_048;
 /// watches. Thousands may end in one iteration of an I/O thread.
 const SWEEP_BACKLOG: usize = 8;
 const BACKLOG_SWEEP_BATCH: usize = 16;
-/// Memory of a watch excluding its path: its entries in the connection's list and among the path's holders.
+/// Memory of a watch outside a crowd, excluding its path: its entries in the connection's list and among the path's holders.
 const WATCH_BYTES: usize = 24;
+/// Capacity up to which a connection's list never shrinks.
+const KEPT_LIST: usize = 256;
 
 /// A set of watch modes one connection holds on one path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +65,7 @@ impl Modes {
     /// The modes that match events of the child table.
     const CHILD_TABLE: Modes = Modes(2 | 4);
     const ALL: Modes = Modes(15);
+    const NONE: Modes = Modes(0);
 
     /// The modes that `event` triggers on its own path.
     fn triggered_by(event: EventType) -> Modes {
@@ -80,6 +91,11 @@ impl Modes {
 
     fn is_empty(self) -> bool {
         self.0 == 0
+    }
+
+    /// The number of ZooKeeper's tables that have an entry for these modes.
+    fn entries(self) -> usize {
+        usize::from(self.intersects(Modes::DATA_TABLE)) + usize::from(self.intersects(Modes::CHILD_TABLE))
     }
 
     /// Whether ZooKeeper counts any of these modes as a data watch.
@@ -136,8 +152,7 @@ enum Holders {
     #[default]
     Empty,
     One(WatcherId, Hold),
-    /// Index in [`WatchTable::shared`].
-    Many(u32),
+    Many(SharedId),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -157,22 +172,12 @@ impl Hold {
     }
 }
 
-type WatcherId = u32;
-
-/// A connection with watches.
-#[derive(Debug)]
-struct Watcher {
-    connection: ConnId,
-    /// Set once the connection has closed. Its watches no longer fire.
-    is_closed: bool,
-    paths: Vec<PathId>,
-}
-
 /// The watches of every connection of one frontend.
 #[derive(Debug, Default)]
 pub struct WatchTable {
     paths: Paths<Holders>,
-    shared: Slots<HashMap<WatcherId, Hold, FixedState>>,
+    shared: Slots<Shared>,
+    crowds: CrowdTotals,
     watchers: Slab<Watcher>,
     by_connection: HashMap<ConnId, WatcherId, FixedState>,
     /// Closed connections whose watches are not all removed yet.
@@ -181,32 +186,31 @@ pub struct WatchTable {
     suspended: HashSet<ConnId, FixedState>,
     /// Number of (connection, path) pairs with a recursive mode, by the length of the path.
     recursive: BTreeMap<usize, usize>,
-    /// Number of (connection, path) pairs in each of ZooKeeper's two tables. A persistent watch is in both.
-    data_entries: usize,
-    child_entries: usize,
+    /// Number of (connection, path) pairs in ZooKeeper's two tables together. A persistent watch is in both.
+    entries: usize,
     popular: popular::Popular,
 }
 
 impl WatchTable {
     /// Adds `modes` to the watches of `connection` on `path`.
     pub fn add(&mut self, connection: ConnId, path: &str, modes: Modes) {
-        let watcher = *self.by_connection.entry(connection).or_insert_with(|| {
-            self.watchers.insert(Watcher { connection, is_closed: false, paths: Vec::new() }) as WatcherId
-        });
+        let watcher = *self
+            .by_connection
+            .entry(connection)
+            .or_insert_with(|| self.watchers.insert(Watcher::new(connection)) as WatcherId);
         let path = self.paths.intern(path);
-        let before = match self.hold_mut(path, watcher) {
-            Some(hold) => {
-                let before = hold.modes;
-                hold.modes = before | modes;
-                before
-            }
-            None => {
-                let list = &mut self.watchers[watcher as usize].paths;
-                let hold = Hold::new(list.len(), modes);
-                list.push(path);
-                self.put(path, watcher, hold);
-                Modes(0)
-            }
+        let before = if let Some(crowd) = self.crowd_for(path) {
+            self.change_in_crowd(crowd, watcher, |held| held | modes)
+        } else if let Some(hold) = self.hold_mut(path, watcher) {
+            let before = hold.modes;
+            hold.modes = before | modes;
+            before
+        } else {
+            let list = &mut self.watchers[watcher as usize].listed;
+            let hold = Hold::new(list.len(), modes);
+            list.push(path);
+            self.put(path, watcher, hold);
+            Modes::NONE
         };
         self.recount(path, before, before | modes);
     }
@@ -226,7 +230,7 @@ impl WatchTable {
     fn holder(&self, connection: ConnId, path: &str, kind: WatcherKind) -> Option<(PathId, WatcherId)> {
         let watcher = *self.by_connection.get(&connection)?;
         let path = self.paths.find(path)?;
-        self.hold(path, watcher)?.modes.intersects(modes_of(kind)).then_some((path, watcher))
+        self.modes(path, watcher).intersects(modes_of(kind)).then_some((path, watcher))
     }
 
     /// Removes a connection. If it has very many watches, [`sweep`](Self::sweep) removes the rest later. A new
@@ -249,8 +253,8 @@ impl WatchTable {
     fn sweep_up_to(&mut self, watches: usize) {
         for _ in 0..watches {
             let Some(&watcher) = self.closed.last() else { break };
-            match self.watchers[watcher as usize].paths.last() {
-                Some(&path) => self.take(path, watcher, Modes::ALL),
+            match self.last_path(watcher) {
+                Some(path) => self.take(path, watcher, Modes::ALL),
                 None => {
                     self.watchers.remove(watcher as usize);
                     self.closed.pop();
@@ -321,7 +325,7 @@ impl WatchTable {
         let watcher = *self.by_connection.get(&connection)?;
         let held = |path, modes| {
             let id = self.paths.find(path)?;
-            self.hold(id, watcher).filter(|hold| hold.modes.intersects(modes)).map(|hold| (id, hold.modes))
+            Some((id, self.modes(id, watcher))).filter(|(_, held)| held.intersects(modes))
         };
         if let Some((id, modes)) = held(path, Modes::triggered_by(event)) {
             self.take(id, watcher, Modes::consumed_by(event));
@@ -348,77 +352,85 @@ impl WatchTable {
         one_shot: &mut SmallVec<[WatcherId; 8]>,
         connections: &mut Vec<ConnId>,
     ) {
-        let mut visit = |id: WatcherId, hold: &Hold| {
+        if modes == Modes::RECURSIVE
+            && matches!(self.paths.get(path), Holders::Many(at) if !self.popular.has_recursive(*at))
+        {
+            return;
+        }
+        self.for_each_holder(path, |id, held| {
             let watcher = &self.watchers[id as usize];
-            if hold.modes.intersects(modes)
-                && !watcher.is_closed
-                && !self.suspended.contains(&watcher.connection)
-            {
-                if hold.modes.intersects(Modes::DATA | Modes::CHILD) {
+            if held.intersects(modes) && !watcher.is_closed && !self.suspended.contains(&watcher.connection) {
+                if held.intersects(Modes::DATA | Modes::CHILD) {
                     one_shot.push(id);
                 }
                 connections.push(watcher.connection);
             }
-        };
+        });
+    }
+
+    #[inline]
+    fn for_each_holder(&self, path: PathId, mut visit: impl FnMut(WatcherId, Modes)) {
         match self.paths.get(path) {
             Holders::Empty => {}
-            Holders::One(watcher, hold) => visit(*watcher, hold),
-            Holders::Many(at) if modes == Modes::RECURSIVE && !self.popular.has_recursive(*at) => {}
-            Holders::Many(at) => self.shared[*at].iter().for_each(|(&watcher, hold)| visit(watcher, hold)),
+            Holders::One(watcher, hold) => visit(*watcher, hold.modes),
+            Holders::Many(at) => match &self.shared[*at] {
+                Shared::Listed(holds) => holds.iter().for_each(|(&watcher, hold)| visit(watcher, hold.modes)),
+                Shared::Crowd(crowd) => crowd.iter().for_each(|(watcher, modes)| visit(watcher, modes)),
+            },
         }
     }
 
     /// Whether there are no watches.
     pub fn is_empty(&self) -> bool {
-        self.data_entries + self.child_entries == 0
+        self.entries == 0
     }
 
     /// Watches as ZooKeeper's `zk_watch_count` counts them: entries of both tables.
     pub fn count(&self) -> usize {
-        self.data_entries + self.child_entries
+        self.entries
     }
 
     /// Estimated memory of all watches.
     pub fn bytes(&self) -> usize {
-        self.paths.bytes() + self.count() * WATCH_BYTES
+        self.paths.bytes() + (self.count() - self.crowds.watches) * WATCH_BYTES + self.crowds.bytes
     }
 
     /// The number of paths that a connection watches.
     pub fn paths_of(&self, connection: ConnId) -> usize {
-        self.by_connection.get(&connection).map_or(0, |&watcher| self.watchers[watcher as usize].paths.len())
+        self.by_connection.get(&connection).map_or(0, |&watcher| self.watchers[watcher as usize].len())
     }
 
     /// The paths that a connection watches.
     pub fn watched_by(&self, connection: ConnId) -> impl Iterator<Item = String> {
-        let watcher = self.by_connection.get(&connection).map(|&watcher| &self.watchers[watcher as usize]);
-        watcher.into_iter().flat_map(|watcher| &watcher.paths).map(|&path| self.paths.text(path))
+        let watcher = self.by_connection.get(&connection);
+        watcher.into_iter().flat_map(|&watcher| self.path_ids(watcher)).map(|path| self.paths.text(path))
     }
 
     /// The paths that a connection watches, with their modes.
     pub fn watches_of(&self, connection: ConnId) -> impl Iterator<Item = (String, Modes)> {
         self.by_connection.get(&connection).into_iter().flat_map(move |&watcher| {
-            let paths = self.watchers[watcher as usize].paths.iter();
-            paths.filter_map(move |&path| Some((self.paths.text(path), self.hold(path, watcher)?.modes)))
+            self.path_ids(watcher).map(move |path| (self.paths.text(path), self.modes(path, watcher)))
         })
     }
 
     /// Estimates from a sample how many of a connection's paths satisfy `holds`. `None` if it has only few.
     pub fn estimate(&self, connection: ConnId, holds: impl Fn(&str) -> bool) -> Option<usize> {
         const SAMPLE: usize = 32;
-        let paths = &self.watchers[*self.by_connection.get(&connection)? as usize].paths;
+        let watcher = *self.by_connection.get(&connection)?;
+        let len = self.watchers[watcher as usize].len();
         // The square keeps the sample from following a period in the client's paths.
-        let sample = (0..SAMPLE).map(|at| paths[(at * paths.len() / SAMPLE + at * at % 29) % paths.len()]);
+        let sample =
+            (0..SAMPLE).filter_map(|at| self.nth_path(watcher, (at * len / SAMPLE + at * at % 29) % len));
         let holding = || sample.filter(|&path| holds(&self.paths.text(path))).count();
-        (paths.len() >= SAMPLE * SAMPLE / 2).then(|| paths.len() * holding() / SAMPLE)
+        (len >= SAMPLE * SAMPLE / 2).then(|| len * holding() / SAMPLE)
     }
 
     /// Returns every watch as connection, path and modes.
     pub fn watches(&self) -> impl Iterator<Item = (ConnId, String, Modes)> {
         self.watchers.iter().filter(|(_, watcher)| !watcher.is_closed).flat_map(move |(id, watcher)| {
-            watcher.paths.iter().filter_map(move |&path| {
-                let modes = self.hold(path, id as WatcherId)?.modes;
-                Some((watcher.connection, self.paths.text(path), modes))
-            })
+            let id = id as WatcherId;
+            self.path_ids(id)
+                .map(move |path| (watcher.connection, self.paths.text(path), self.modes(path, id)))
         })
     }
 
@@ -429,17 +441,12 @@ impl WatchTable {
         for watched in [path].into_iter().chain(self.ancestors(path)) {
             let Some(id) = self.paths.find(watched) else { continue };
             let modes = if watched == path { Modes::ALL } else { Modes::RECURSIVE };
-            let mut visit = |watcher: WatcherId, hold: &Hold| {
+            self.for_each_holder(id, |watcher, held| {
                 let Watcher { connection, is_closed, .. } = self.watchers[watcher as usize];
-                if hold.modes.intersects(modes) && !is_closed {
-                    all.push((connection, watched, Modes(hold.modes.0 & modes.0)));
+                if held.intersects(modes) && !is_closed {
+                    all.push((connection, watched, Modes(held.0 & modes.0)));
                 }
-            };
-            match self.paths.get(id) {
-                Holders::Empty => {}
-                Holders::One(watcher, hold) => visit(*watcher, hold),
-                Holders::Many(at) => self.shared[*at].iter().for_each(|(&id, hold)| visit(id, hold)),
-            }
+            });
         }
         all
     }
@@ -461,19 +468,22 @@ impl WatchTable {
         (most_watched, (next < self.paths.id_limit()).then_some(next))
     }
 
-    fn hold(&self, path: PathId, watcher: WatcherId) -> Option<&Hold> {
+    /// The modes of a watcher on a path, which may be none.
+    fn modes(&self, path: PathId, watcher: WatcherId) -> Modes {
         match self.paths.get(path) {
-            Holders::One(holder, hold) if *holder == watcher => Some(hold),
-            Holders::Empty | Holders::One(..) => None,
-            Holders::Many(at) => self.shared[*at].get(&watcher),
+            Holders::One(holder, hold) if *holder == watcher => hold.modes,
+            Holders::Empty | Holders::One(..) => Modes::NONE,
+            Holders::Many(at) => self.shared[*at].modes(watcher),
         }
     }
 
+    /// The hold of a watcher on a path without a crowd.
+    #[inline]
     fn hold_mut(&mut self, path: PathId, watcher: WatcherId) -> Option<&mut Hold> {
         match self.paths.get_mut(path) {
             Holders::One(holder, hold) if *holder == watcher => Some(hold),
             Holders::Empty | Holders::One(..) => None,
-            Holders::Many(at) => self.shared[*at].get_mut(&watcher),
+            Holders::Many(at) => self.shared[*at].holds_mut().get_mut(&watcher),
         }
     }
 
@@ -483,80 +493,88 @@ impl WatchTable {
             Holders::Empty => *holders = Holders::One(watcher, hold),
             Holders::One(first, its) => {
                 let both = [(first, its), (watcher, hold)].into_iter().collect();
-                let at = self.shared.insert(both);
+                let at = self.shared.insert(Shared::Listed(both));
                 self.popular.start(at as usize, its.modes);
                 *holders = Holders::Many(at);
             }
             Holders::Many(at) => {
-                self.shared[at].insert(watcher, hold);
+                self.shared[at].holds_mut().insert(watcher, hold);
             }
         }
     }
 
     /// Removes `modes` from a watcher's watches on a path, and drops the path if no watch remains.
     fn take(&mut self, path: PathId, watcher: WatcherId, modes: Modes) {
-        let Some(hold) = self.hold_mut(path, watcher) else { return };
-        let (at, before) = (hold.at(), hold.modes);
-        hold.modes = before.without(modes);
-        let after = hold.modes;
+        let (before, list_index, is_last) = match self.paths.get_mut(path) {
+            Holders::One(holder, hold) if *holder == watcher => {
+                let before = hold.modes;
+                hold.modes = before.without(modes);
+                (before, Some(hold.at()), true)
+            }
+            Holders::Empty | Holders::One(..) => return,
+            &mut Holders::Many(at) => match &mut self.shared[at] {
+                Shared::Listed(holds) => {
+                    let Some(hold) = take_listed(holds, watcher, modes) else { return };
+                    (hold.modes, Some(hold.at()), holds.is_empty())
+                }
+                Shared::Crowd(_) => {
+                    let before = self.change_in_crowd(at, watcher, |held| held.without(modes));
+                    (before, None, self.shared[at].len() == 0)
+                }
+            },
+        };
+        let after = before.without(modes);
         self.recount(path, before, after);
         if !after.is_empty() {
             return;
         }
-        let list = &mut self.watchers[watcher as usize].paths;
-        list.swap_remove(at);
-        if let Some(&moved) = list.get(at) {
-            let hold = self.hold_mut(moved, watcher).expect("the path is in the watcher's list");
-            *hold = Hold::new(at, hold.modes);
-        } else if list.is_empty() && !self.watchers[watcher as usize].is_closed {
+        if let Some(at) = list_index {
+            self.unlist(watcher, at);
+        }
+        let holder = &self.watchers[watcher as usize];
+        if !holder.is_closed && holder.len() == 0 {
             let connection = self.watchers.remove(watcher as usize).connection;
             self.by_connection.remove(&connection);
         }
-        let is_unwatched = match *self.paths.get(path) {
-            Holders::Empty | Holders::One(..) => true,
-            Holders::Many(at) => {
-                let shared = &mut self.shared[at];
-                shared.remove(&watcher);
-                let is_unwatched = shared.is_empty();
-                if is_unwatched {
-                    self.shared.remove(at);
-                } else if shared.len() < shared.capacity() / 8 {
-                    shared.shrink_to_fit();
-                }
-                is_unwatched
-            }
-        };
-        if is_unwatched {
-            self.paths.remove(path);
+        if is_last && let Holders::Many(at) = self.paths.remove(path) {
+            self.shared.remove(at);
         }
     }
 
+    /// Removes the path at an index from a watcher's list.
+    #[inline(always)]
+    fn unlist(&mut self, watcher: WatcherId, at: usize) {
+        let list = &mut self.watchers[watcher as usize].listed;
+        list.swap_remove(at);
+        if list.capacity() > KEPT_LIST && list.len() < list.capacity() / 8 {
+            list.shrink_to(2 * list.len());
+        }
+        if let Some(&moved) = list.get(at) {
+            let hold = self.hold_mut(moved, watcher).expect("the path is in the watcher's list");
+            *hold = Hold::new(at, hold.modes);
+        }
+    }
+
+    #[inline(always)]
     fn recount(&mut self, path: PathId, before: Modes, after: Modes) {
+        self.entries = self.entries + after.entries() - before.entries();
+        if Modes(before.0 ^ after.0).intersects(Modes::PERSISTENT | Modes::RECURSIVE) {
+            self.recount_persistent(path, before, after);
+        }
+    }
+
+    #[inline(never)]
+    fn recount_persistent(&mut self, path: PathId, before: Modes, after: Modes) {
         self.count_popular(path, before, after);
-        let shift = |count: &mut usize, was: bool, is: bool| match (was, is) {
-            (false, true) => *count += 1,
-            (true, false) => *count -= 1,
-            _ => {}
-        };
         let [was_recursive, is_recursive] = [before, after].map(|modes| modes.intersects(Modes::RECURSIVE));
         if was_recursive != is_recursive {
             let len = self.paths.text(path).len();
             let count = self.recursive.entry(len).or_default();
-            shift(count, was_recursive, is_recursive);
+            *count = if is_recursive { *count + 1 } else { *count - 1 };
             if *count == 0 {
                 self.recursive.remove(&len);
             }
         }
-        shift(
-            &mut self.data_entries,
-            before.intersects(Modes::DATA_TABLE),
-            after.intersects(Modes::DATA_TABLE),
-        );
-        shift(
-            &mut self.child_entries,
-            before.intersects(Modes::CHILD_TABLE),
-            after.intersects(Modes::CHILD_TABLE),
-        );
     }
 }
 

@@ -44,30 +44,34 @@ impl<T: Default> Paths<T> {
     pub(super) fn find(&self, path: &str) -> Option<PathId> {
         let (directory, name) = split(path);
         let directory = self.directories.find(directory)?;
-        self.find_in(directory, name)
+        self.find_in(directory, name, hash(directory, name))
     }
 
-    fn find_in(&self, directory: DirectoryId, name: &str) -> Option<PathId> {
+    #[inline]
+    fn find_in(&self, directory: DirectoryId, name: &str, hash: u64) -> Option<PathId> {
         let is_match = |id: PathId| {
             let entry = &self.entries[id];
             entry.directory == directory && entry.name == name
         };
-        self.index.find(hash(directory, name), is_match)
+        self.index.find(hash, is_match)
     }
 
     /// Returns the id of a path, inserting the path if necessary.
     pub(super) fn intern(&mut self, path: &str) -> PathId {
         let (directory, name) = split(path);
-        let directory = self.directories.acquire(directory);
-        if let Some(id) = self.find_in(directory, name) {
-            self.directories.release(directory);
+        let directory =
+            self.directories.find(directory).unwrap_or_else(|| self.directories.insert(directory));
+        self.directories.latest = Some(directory);
+        let name_hash = hash(directory, name);
+        if let Some(id) = self.find_in(directory, name, name_hash) {
             return id;
         }
+        self.directories.entries[directory].uses += 1;
         self.bytes += ENTRY_BYTES + name.len();
         let entry = Entry { directory, name: name.into(), value: T::default() };
         let id = self.entries.insert(entry);
         let entries = &self.entries;
-        self.index.insert(hash(directory, name), id, |id| {
+        self.index.insert(name_hash, id, |id| {
             let entry = &entries[id];
             hash(entry.directory, &entry.name)
         });
@@ -113,7 +117,8 @@ impl<T: Default> Paths<T> {
 
 /// Splits a path after its last slash.
 fn split(path: &str) -> (&str, &str) {
-    path.split_at(path.rfind('/').map_or(0, |slash| slash + 1))
+    // For short names this is faster than `rfind`.
+    path.split_at(path.bytes().rposition(|byte| byte == b'/').map_or(0, |slash| slash + 1))
 }
 
 fn hash(directory: DirectoryId, name: &str) -> u64 {
@@ -124,6 +129,8 @@ fn hash(directory: DirectoryId, name: &str) -> u64 {
 struct Directories {
     index: HashIndex,
     entries: Slots<Directory>,
+    /// The directory of the latest path that was interned. The next one is often the same, and then needs no hash.
+    latest: Option<DirectoryId>,
     bytes: usize,
 }
 
@@ -135,18 +142,16 @@ struct Directory {
 }
 
 impl Directories {
+    #[inline]
     fn find(&self, text: &str) -> Option<DirectoryId> {
-        self.index.find(hash(0, text), |id| &*self.entries[id].text == text)
+        let is_match = |id| &*self.entries[id].text == text;
+        self.latest.filter(|&id| is_match(id)).or_else(|| self.index.find(hash(0, text), is_match))
     }
 
-    /// Interns a directory and increments its reference count.
-    fn acquire(&mut self, text: &str) -> DirectoryId {
-        if let Some(id) = self.find(text) {
-            self.entries[id].uses += 1;
-            return id;
-        }
+    /// Inserts a directory without paths.
+    fn insert(&mut self, text: &str) -> DirectoryId {
         self.bytes += ENTRY_BYTES + text.len();
-        let directory = Directory { text: text.into(), uses: 1 };
+        let directory = Directory { text: text.into(), uses: 0 };
         let id = self.entries.insert(directory);
         let entries = &self.entries;
         self.index.insert(hash(0, text), id, |id| hash(0, &entries[id].text));
@@ -161,6 +166,7 @@ impl Directories {
             let text = self.entries.remove(id).text;
             self.bytes -= ENTRY_BYTES + text.len();
             self.index.remove(hash(0, &text), id);
+            self.latest = None;
         }
     }
 

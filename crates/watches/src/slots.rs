@@ -15,6 +15,7 @@ pub(crate) struct Slots<T> {
 }
 
 impl<T: Default> Slots<T> {
+    #[inline]
     pub(crate) fn insert(&mut self, value: T) -> u32 {
         if let Some(id) = self.free.pop() {
             self[id] = value;
@@ -28,6 +29,7 @@ impl<T: Default> Slots<T> {
         self.id_limit - 1
     }
 
+    #[inline]
     pub(crate) fn remove(&mut self, id: u32) -> T {
         self.free.push(id);
         std::mem::take(&mut self[id])
@@ -49,7 +51,7 @@ impl<T> Index<u32> for Slots<T> {
     #[inline]
     fn index(&self, id: u32) -> &T {
         let id = id as usize;
-        self.first.get(id).unwrap_or_else(|| &self.rest[id / CHUNK - 1][id % CHUNK])
+        if id < self.first.len() { &self.first[id] } else { &self.rest[id / CHUNK - 1][id % CHUNK] }
     }
 }
 
@@ -57,6 +59,6 @@ impl<T> IndexMut<u32> for Slots<T> {
     #[inline]
     fn index_mut(&mut self, id: u32) -> &mut T {
         let id = id as usize;
-        self.first.get_mut(id).unwrap_or_else(|| &mut self.rest[id / CHUNK - 1][id % CHUNK])
+        if id < self.first.len() { &mut self.first[id] } else { &mut self.rest[id / CHUNK - 1][id % CHUNK] }
     }
 }

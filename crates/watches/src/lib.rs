@@ -245,8 +245,9 @@ impl WatchTable {
         }
     }
 
-    /// Removes some of the watches of closed connections.
+    /// Removes some of the watches of closed connections, and frees some of the memory of a table that has become empty.
     pub fn sweep(&mut self) {
+        self.paths.release_chunk();
         self.sweep_up_to(scaled(SWEEP_BATCH));
     }
 
@@ -263,9 +264,9 @@ impl WatchTable {
         }
     }
 
-    /// Whether all watches of closed connections are removed.
+    /// Whether [`sweep`](Self::sweep) has nothing to do.
     pub fn is_swept(&self) -> bool {
-        self.closed.is_empty()
+        self.closed.is_empty() && !self.paths.has_chunks_to_release()
     }
 
     /// Appends to `notified` the connections to which `event` on `path` must be sent, each once, and uses
@@ -694,6 +695,20 @@ mod tests {
         (0..50).for_each(|id| table.remove_connection(ConnId(id)));
         assert!(before - table.count() < 10 * SWEEP_BATCH);
         assert_eq!(table.watches().count(), 0);
+    }
+
+    #[test]
+    fn a_large_table_that_has_become_empty_is_freed_by_the_sweep() {
+        let mut table = WatchTable::default();
+        let paths = || (0..70_000).map(|i| format!("/{i}"));
+        paths().for_each(|path| table.add(A, &path, Modes::DATA));
+        assert!(paths().all(|path| table.remove(A, &path, WatcherKind::Any)));
+        table.add(A, "/x", Modes::DATA);
+        for _ in 0..2 {
+            assert!(!table.is_swept());
+            table.sweep();
+        }
+        assert!(table.is_swept() && table.holds(A, "/x", WatcherKind::Data));
     }
 
     const A: ConnId = ConnId(1);

@@ -26,6 +26,8 @@ pub(super) struct Paths<T> {
     entries: Slots<Entry<T>>,
     /// Memory of the paths without their directories.
     bytes: usize,
+    /// Chunks from before the table was last empty, for [`release_chunk`](Self::release_chunk).
+    retired: (Vec<Vec<Entry<T>>>, Vec<Vec<Directory>>),
 }
 
 #[derive(Debug, Default)]
@@ -103,10 +105,27 @@ impl<T: Default> Paths<T> {
         self.directories.release(directory);
         self.bytes -= ENTRY_BYTES + name.len();
         if self.entries.is_empty() {
-            // Release the capacity, which may have held a million watches.
-            *self = Paths::default();
+            self.retire();
         }
         value
+    }
+
+    /// Gives up the capacity, which may have held millions of watches.
+    fn retire(&mut self) {
+        let Paths { entries, directories, retired, .. } = std::mem::take(self);
+        self.retired = retired;
+        self.retired.0.append(&mut entries.into_later_chunks());
+        self.retired.1.append(&mut directories.entries.into_later_chunks());
+    }
+
+    /// Frees a part of the memory that the table had before it became empty.
+    pub(super) fn release_chunk(&mut self) {
+        self.retired.0.pop();
+        self.retired.1.pop();
+    }
+
+    pub(super) fn has_chunks_to_release(&self) -> bool {
+        !self.retired.0.is_empty() || !self.retired.1.is_empty()
     }
 
     #[cfg(test)]

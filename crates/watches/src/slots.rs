@@ -35,6 +35,11 @@ impl<T: Default> Slots<T> {
         std::mem::take(&mut self[id])
     }
 
+    /// Drops all but the later chunks, and returns those. Dropping millions of values at once would be a long pause.
+    pub(crate) fn into_later_chunks(self) -> Vec<Vec<T>> {
+        self.rest
+    }
+
     /// Returns an exclusive upper bound for all ids.
     pub(crate) fn id_limit(&self) -> u32 {
         self.id_limit

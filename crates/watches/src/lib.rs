@@ -9,6 +9,7 @@ mod crowd;
 mod index;
 mod paths;
 mod popular;
+mod scan;
 mod shared;
 mod slots;
 mod sparse_words;
@@ -27,6 +28,7 @@ use smallvec::SmallVec;
 
 use crowd::CrowdTotals;
 use paths::{PathId, Paths};
+pub use scan::WatchCursor;
 use shared::{Shared, SharedId, take_listed};
 use slots::Slots;
 use watcher::{Watcher, WatcherId};
@@ -61,10 +63,11 @@ impl Modes {
     /// Until removed: data and existence of the path and everything below.
     pub const RECURSIVE: Modes = Modes(8);
     /// The modes that match events of the data table on the path itself.
-    const DATA_TABLE: Modes = Modes(1 | 4 | 8);
+    pub const DATA_TABLE: Modes = Modes(1 | 4 | 8);
     /// The modes that match events of the child table.
     const CHILD_TABLE: Modes = Modes(2 | 4);
-    const ALL: Modes = Modes(15);
+    /// Every mode.
+    pub const ALL: Modes = Modes(15);
     const NONE: Modes = Modes(0);
 
     /// The modes that `event` triggers on its own path.
@@ -212,7 +215,7 @@ impl WatchTable {
             self.put(path, watcher, hold);
             Modes::NONE
         };
-        self.recount(path, before, before | modes);
+        self.recount(path, watcher, before, before | modes);
     }
 
     /// Whether the connection holds any of `kind`'s modes on exactly this path.
@@ -525,7 +528,7 @@ impl WatchTable {
             },
         };
         let after = before.without(modes);
-        self.recount(path, before, after);
+        self.recount(path, watcher, before, after);
         if !after.is_empty() {
             return;
         }
@@ -557,7 +560,9 @@ impl WatchTable {
     }
 
     #[inline(always)]
-    fn recount(&mut self, path: PathId, before: Modes, after: Modes) {
+    fn recount(&mut self, path: PathId, watcher: WatcherId, before: Modes, after: Modes) {
+        let data_paths = &mut self.watchers[watcher as usize].data_paths;
+        *data_paths = *data_paths + u32::from(after.is_data()) - u32::from(before.is_data());
         self.entries = self.entries + after.entries() - before.entries();
         if Modes(before.0 ^ after.0).intersects(Modes::PERSISTENT | Modes::RECURSIVE) {
             self.recount_persistent(path, before, after);

@@ -14,6 +14,8 @@ pub(crate) struct Watcher {
     pub(crate) connection: ConnId,
     /// Set once the connection has closed. Its watches no longer fire.
     pub(crate) is_closed: bool,
+    /// Number of its paths with a mode of the data table.
+    pub(crate) data_paths: u32,
     /// Its paths without a [`Crowd`](crate::crowd::Crowd).
     pub(crate) listed: Vec<PathId>,
     crowds: Option<Box<CrowdSet>>,
@@ -28,7 +30,7 @@ struct CrowdSet {
 
 impl Watcher {
     pub(crate) fn new(connection: ConnId) -> Watcher {
-        Watcher { connection, is_closed: false, listed: Vec::new(), crowds: None }
+        Watcher { connection, is_closed: false, data_paths: 0, listed: Vec::new(), crowds: None }
     }
 
     /// The number of its paths.

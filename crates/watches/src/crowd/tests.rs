@@ -90,10 +90,13 @@ impl Model {
     }
 
     fn check(&self, table: &WatchTable) {
+        let data_watchers: BTreeMap<_, _> = table.data_watchers().collect();
         for id in (0..CONNECTIONS).map(ConnId) {
             let own = self.0.range((id, 0)..(id, PATHS));
             let own: BTreeMap<_, _> = own.map(|(&(_, number), &modes)| (path(number), modes)).collect();
             assert_eq!(table.paths_of(id), own.len());
+            let data_paths = own.values().filter(|modes| modes.is_data()).count();
+            assert_eq!(data_watchers.get(&id), Some(&data_paths).filter(|_| data_paths > 0));
             assert_eq!(table.watches_of(id).collect::<BTreeMap<_, _>>(), own);
         }
         if table.is_swept() {

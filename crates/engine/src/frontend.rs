@@ -570,6 +570,17 @@ impl Frontend {
         }
     }
 
+    /// Sends a part of the response to a four-letter word, which [`answer_text`](Self::answer_text) ends. Returns the number
+    /// of unsent bytes, or `None` if the connection has closed.
+    pub fn answer_text_part(&mut self, connection: ConnToken, text: &[u8]) -> Option<usize> {
+        if !self.connections.is_open(connection) {
+            return None;
+        }
+        self.connections[connection.id].output.bytes().extend_from_slice(text);
+        self.flush(connection.id);
+        Some(self.connections[connection.id].output.len())
+    }
+
     /// Returns the statistics of every connection, for `cons` and `stat`.
     pub fn connection_info(&self, now: MonoTime) -> Vec<ConnectionInfo> {
         self.connections.iter().map(|c| c.facts(now)).collect()
@@ -582,7 +593,17 @@ impl Frontend {
         }
     }
 
-    /// Returns all watches with their sessions.
+    /// Returns the watches, for scans in pages.
+    pub fn watch_table(&self) -> &WatchTable {
+        &self.watches
+    }
+
+    /// Returns the session of a connection, or `None` if there is no such connection.
+    pub fn session_of(&self, id: ConnId) -> Option<SessionId> {
+        Some(self.connections.get(id)?.session)
+    }
+
+    /// Returns all watches with their sessions, in one step however many they are.
     pub fn watch_info(&self) -> Vec<WatchInfo> {
         self.watches
             .watches()

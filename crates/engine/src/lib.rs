@@ -68,7 +68,7 @@ pub use ostler_recorder::{
     Authors, CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, DeletionSearch, Evidence, Finding,
     LargePacket, Recorder, RecorderSettings, SearchDepth, Viewer, author_json, parse_session, record_json,
 };
-pub use ostler_watches::{ConnId, Modes};
+pub use ostler_watches::{ConnId, Modes, WatchCursor, WatchTable};
 pub use peer::{
     EVIDENCE_VERSION, FAIRNESS_VERSION, FRAGMENTS_VERSION, FrameError, LARGE_REMOVALS_VERSION, LINES_VERSION,
     PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk, oldest_version_for,

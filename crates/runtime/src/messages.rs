@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Sender, SyncSender};
+use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
 
 use mio::Waker;
 use ostler_engine::{
-    ConnToken, ConnectionInfo, FrontendId, FrontendRequests, LoginAnswer, Move, MoveRefusal, PathStats,
-    SnapshotRead, WatchInfo,
+    ConnToken, ConnectionInfo, Frontend, FrontendId, FrontendRequests, LoginAnswer, Move, MoveRefusal,
+    PathStats, SnapshotRead, WatchInfo,
 };
 use ostler_peers::PeerEvent;
 use ostler_replication::{LogRead, LogReadOutcome, SnapshotOffer};
@@ -135,10 +135,14 @@ pub enum WorkerMessage {
     Stop,
 }
 
+/// A bounded step of a long report. A worker runs one in each iteration, and serves its clients in between.
+pub(crate) type Step = Box<dyn FnOnce(&mut Frontend) + Send>;
+
 /// Sends messages to a worker and wakes it.
 #[derive(Clone)]
 pub struct WorkerHandle {
     messages: Sender<WorkerMessage>,
+    steps: Sender<Step>,
     waker: Arc<Waker>,
     /// Number of connections assigned to the worker and not yet closed.
     connections: Arc<AtomicUsize>,
@@ -147,10 +151,11 @@ pub struct WorkerHandle {
 impl WorkerHandle {
     pub(crate) fn new(
         messages: Sender<WorkerMessage>,
+        steps: Sender<Step>,
         waker: Arc<Waker>,
         connections: Arc<AtomicUsize>,
     ) -> WorkerHandle {
-        WorkerHandle { messages, waker, connections }
+        WorkerHandle { messages, steps, waker, connections }
     }
 
     /// Sends a message and wakes the worker. The message is dropped if the worker has exited at shutdown.
@@ -158,6 +163,19 @@ impl WorkerHandle {
         if self.messages.send(message).is_ok() {
             self.wake();
         }
+    }
+
+    /// Has the worker run a short `step` on its frontend. The result is never sent if the worker has exited.
+    pub fn run_step<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Frontend) -> T + Send + 'static,
+    ) -> Receiver<T> {
+        let (sender, result) = sync_channel(1);
+        // The caller may have timed out, so a send error is ignored.
+        if self.steps.send(Box::new(move |frontend| _ = sender.send(step(frontend)))).is_ok() {
+            self.wake();
+        }
+        result
     }
 
     /// Queues a connection. The worker picks it up after [`wake`](Self::wake).
@@ -182,9 +200,17 @@ impl WorkerHandle {
 #[cfg(test)]
 impl WorkerHandle {
     /// Returns a handle without a worker. It wakes `poll`, and the test receives its messages.
-    pub(crate) fn waking(poll: &mio::Poll) -> (WorkerHandle, std::sync::mpsc::Receiver<WorkerMessage>) {
+    pub(crate) fn waking(poll: &mio::Poll) -> (WorkerHandle, Receiver<WorkerMessage>) {
         let waker = Arc::new(Waker::new(poll.registry(), mio::Token(usize::MAX)).unwrap());
         let (messages, receiver) = std::sync::mpsc::channel();
-        (WorkerHandle { messages, waker, connections: Arc::default() }, receiver)
+        (
+            WorkerHandle {
+                messages,
+                steps: std::sync::mpsc::channel().0,
+                waker,
+                connections: Arc::default(),
+            },
+            receiver,
+        )
     }
 }

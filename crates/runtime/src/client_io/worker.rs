@@ -28,7 +28,9 @@ use crate::client_io::tls::Handshakes;
 use crate::combiner::{CoreSender, FollowUp};
 use crate::disk::log_writer::InlineLogWriter;
 use crate::limits::admission::ConnectionPermit;
-use crate::messages::{AcceptedConnection, CoreEvent, DownloadEvent, FourLetterRequest, SnapshotRequester};
+use crate::messages::{
+    AcceptedConnection, CoreEvent, DownloadEvent, FourLetterRequest, SnapshotRequester, Step,
+};
 use crate::session_log;
 use crate::tls_stream::TlsStream;
 
@@ -127,6 +129,7 @@ impl Socket {
 pub struct Worker {
     poll: Poll,
     messages: Receiver<WorkerMessage>,
+    steps: Receiver<Step>,
     frontend: Frontend,
     frontend_id: FrontendId,
     sockets: Vec<Option<Socket>>,
@@ -141,7 +144,7 @@ pub struct Worker {
     close_pacer: ClosePacer,
     /// Number of loop iterations so far.
     iteration: u64,
-    /// Whether messages are left for the next iteration.
+    /// Whether messages or steps may be left for the next iteration.
     has_messages: bool,
     /// Whether the frontend's inbox has items for which no wake-up will arrive.
     has_inbox_work: bool,
@@ -180,10 +183,12 @@ impl Worker {
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), WAKE)?);
         let (sender, messages) = std::sync::mpsc::channel();
+        let (step_sender, steps) = std::sync::mpsc::channel();
         let connections = Arc::new(AtomicUsize::new(0));
         let worker = Worker {
             poll,
             messages,
+            steps,
             frontend: make_frontend(clock::now()),
             frontend_id,
             sockets: Vec::new(),
@@ -211,7 +216,7 @@ impl Worker {
             stopping: false,
             stop_by: MonoTime::MAX,
         };
-        Ok((worker, WorkerHandle::new(sender, waker, connections)))
+        Ok((worker, WorkerHandle::new(sender, step_sender, waker, connections)))
     }
 
     /// Runs one iteration of the event loop.
@@ -250,6 +255,10 @@ impl Worker {
         }
         if self.take_messages(now).is_none() {
             return Next::Stop;
+        }
+        if let Ok(step) = self.steps.try_recv() {
+            step(&mut self.frontend);
+            self.has_messages = true;
         }
         for taken in 0.. {
             let Some(id) = self.ready.next_of_batch(taken, self.batch(READS_PER_ITERATION)) else { break };

@@ -222,3 +222,37 @@ fn it_describes_its_connections_watches_and_paths() {
     assert_eq!(ask(fixture, |reply| WorkerMessage::WatchedMost(0, 1, reply)).0, [("/".to_owned(), 1)]);
     assert!(ask(fixture, WorkerMessage::Paths).iter().all(|facts| &*facts.path == "/"));
 }
+
+#[test]
+fn it_runs_one_step_in_each_iteration() {
+    let fixture = &mut Fixture::new();
+    let results = [1, 2].map(|number| fixture.handle.run_step(move |_| number));
+    fixture.iterate();
+    assert_eq!(results.each_ref().map(|result| result.try_recv().ok()), [Some(1), None]);
+    assert!(!fixture.worker.is_idle());
+    fixture.iterate();
+    assert_eq!(results[1].try_recv(), Ok(2));
+}
+
+#[test]
+fn a_word_is_answered_in_parts_as_the_client_reads() {
+    for connection in both() {
+        let fixture = &mut Fixture::new();
+        let mut client = fixture.admit(connection);
+        client.send(b"wchp");
+        fixture.settle();
+        let token = fixture.four_letter_requests.try_recv().unwrap().connection;
+        let part = |fixture: &mut Fixture, bytes| {
+            let unsent = fixture.handle.run_step(move |it| it.answer_text_part(token, &vec![1; bytes]));
+            fixture.settle();
+            unsent.try_recv().unwrap()
+        };
+        assert_eq!(part(fixture, LARGE_BYTES), Some(LARGE_BYTES));
+        assert!(part(fixture, 0) > Some(0));
+        assert_eq!(fixture.drain(&mut client).len(), LARGE_BYTES);
+        assert_eq!((part(fixture, 0), client.has_ended), (Some(0), false));
+        fixture.handle.send(WorkerMessage::Answer(token, vec![2]));
+        assert_eq!((fixture.drain(&mut client), client.has_ended), (vec![2], true));
+        assert_eq!(part(fixture, 1), None);
+    }
+}

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ostler_config::ServerConfig;
-use ostler_engine::{ConnectionInfo, Recorder, WatchInfo};
+use ostler_engine::{ConnectionInfo, Recorder};
 use ostler_peers::Peers;
 use ostler_platform::clock;
 use ostler_runtime::client_io::worker::ConnectionDispatcher;
@@ -24,13 +24,13 @@ use ostler_wire::OpCode;
 
 use crate::four_letter::{
     ConnectionDeadline, ConnectionReport, DataSizes, DigestReport, DumpReport, LastOperation,
-    SessionDeadline, SessionReport, Sessions, Summary, WatchTotals,
+    SessionDeadline, SessionReport, Sessions, Summary,
 };
 use crate::metrics::Metrics;
 use crate::state_reader::StateReader;
 
 /// Timeout for a thread's reply to a query. After it the report omits that thread's data.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// ZooKeeper's initial trace mask.
 pub const TRACE_MASK: i64 = 306;
 
@@ -129,18 +129,6 @@ impl ServerHandle {
         self.query_workers(WorkerMessage::Connections).into_iter().flatten().collect()
     }
 
-    pub(crate) fn watches(&self) -> impl Iterator<Item = WatchInfo> {
-        self.query_workers(WorkerMessage::Watches).into_iter().flatten()
-    }
-
-    /// Returns the data watches, sorted. ZooKeeper's reports list no other kind.
-    pub(crate) fn data_watches(&self) -> Vec<(SessionId, String)> {
-        let data = self.watches().filter(|watch| watch.modes.is_data());
-        let mut watches: Vec<_> = data.map(|watch| (watch.session, watch.path)).collect();
-        watches.sort_unstable();
-        watches
-    }
-
     /// Returns the addresses of the clients that use TLS.
     pub(crate) fn encrypted_peers(&self) -> BTreeSet<SocketAddr> {
         self.query_workers(WorkerMessage::Encrypted).into_iter().flatten().collect()
@@ -149,17 +137,6 @@ impl ServerHandle {
     /// Returns the newest readable snapshot, if any.
     pub(crate) fn newest_snapshot(&self) -> Option<SnapshotInfo> {
         self.snapshots.list().ok()?.into_iter().flatten().next()
-    }
-
-    pub(crate) fn watch_totals(&self) -> WatchTotals {
-        let watches = self.data_watches();
-        let paths: BTreeSet<&str> = watches.iter().map(|(_, path)| &**path).collect();
-        let sessions: BTreeSet<SessionId> = watches.iter().map(|(session, _)| *session).collect();
-        WatchTotals {
-            connections: sessions.len() as u64,
-            paths: paths.len() as u64,
-            watches: watches.len() as u64,
-        }
     }
 
     pub(crate) fn connections(&self) -> Vec<ConnectionReport> {

@@ -10,4 +10,6 @@ mod quorum_contact;
 pub mod reports;
 pub mod state_reader;
 pub mod supervision;
+mod text_stream;
 mod unavailability;
+mod watch_scan;

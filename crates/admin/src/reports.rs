@@ -1,18 +1,20 @@
 //! Serves four-letter words: [`ServerHandle`] collects the data, and [`four_letter`] formats it.
 
-use std::collections::BTreeMap;
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, Sender};
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 use ostler_config::{Effect, LeaderWord, Word};
-use ostler_engine::{Modes, WatchInfo};
+use ostler_engine::Modes;
+use ostler_platform::side_task;
 use ostler_runtime::messages::{FourLetterRequest, WorkerMessage};
-use ostler_types::SessionId;
 
 use crate::four_letter::{self, Environment, Memory};
 use crate::handle::ServerHandle;
+use crate::text_stream::TextStream;
 use crate::unavailability::Unavailability;
+use crate::watch_scan::{self, Workers};
 
 #[derive(Clone)]
 pub struct Reporter {
@@ -20,16 +22,25 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// Answers requests until all workers have exited. `dump`, `rqld` and `ydld` may wait for seconds, which must not delay the
-    /// words that probes use, so they are passed on to [`run_dumps`](Self::run_dumps).
+    /// Answers requests until all workers have exited. `dump`, `wchs`, `rqld` and `ydld` may wait for seconds, which must not delay
+    /// the words that probes use, so they are passed on to [`run_dumps`](Self::run_dumps). Lists of watches also wait for their
+    /// client, and get a thread of their own.
     pub fn run(&self, questions: &Receiver<FourLetterRequest>, dumps: &Sender<FourLetterRequest>) {
+        let (reporter, (lists, list_requests)) = (self.clone(), channel());
+        let lister = side_task::spawn("watches", move || reporter.run_dumps(&list_requests));
+        let lists = if lister.is_ok() { lists } else { dumps.clone() };
         for question in questions {
-            if word_of(&question.bytes) == Some(Word::Dump) || self.leader_word(&question.bytes).is_some() {
-                // Sending fails only during shutdown.
-                let _ = dumps.send(question);
-            } else {
-                self.reply(&question);
+            // Sending fails only during shutdown.
+            match word_of(&question.bytes) {
+                Some(Word::Wcha | Word::Wchc | Word::Wchp) => _ = lists.send(question),
+                Some(Word::Dump | Word::Wchs) => _ = dumps.send(question),
+                _ if self.leader_word(&question.bytes).is_some() => _ = dumps.send(question),
+                _ => self.reply(&question),
             }
+        }
+        drop(lists);
+        if let Ok(lister) = lister {
+            lister.join();
         }
     }
 
@@ -40,7 +51,9 @@ impl Reporter {
 
     fn reply(&self, question: &FourLetterRequest) {
         let worker = &self.server.workers[question.frontend.0 as usize];
-        worker.send(WorkerMessage::Answer(question.connection, self.answer(&question.bytes)));
+        let mut stream = TextStream::new(worker, question.connection);
+        let end = self.answer(&question.bytes, &mut stream);
+        stream.finish(end);
     }
 
     /// Returns the word if it moves the leader and is enabled.
@@ -73,7 +86,8 @@ impl Reporter {
         }
     }
 
-    fn answer(&self, bytes: &[u8]) -> Vec<u8> {
+    /// Returns the response, or its end if the rest is written to `stream`.
+    fn answer(&self, bytes: &[u8], stream: &mut TextStream<'_>) -> Vec<u8> {
         if let Some(word) = bytes.get(..4).and_then(LeaderWord::from_bytes) {
             let refusal = || {
                 format!(
@@ -101,7 +115,7 @@ impl Reporter {
                 }
             }
         }
-        self.text(word).into_bytes()
+        self.text(word, stream).into_bytes()
     }
 
     /// Returns the reason for not serving, and the notes that `srvr` would lose.
@@ -115,7 +129,7 @@ impl Reporter {
             .fold(reason, |all, note| format!("{all}. Also, {note}"))
     }
 
-    fn text(&self, word: Word) -> String {
+    fn text(&self, word: Word, stream: &mut TextStream<'_>) -> String {
         let server = &*self.server;
         if word.needs_serving() && server.metrics.mode().is_none() {
             return match word {
@@ -143,31 +157,46 @@ impl Reporter {
             Word::Srvr => four_letter::srvr(&server.metrics.server()),
             Word::Stat => four_letter::stat(&server.metrics.server(), &server.connections()),
             Word::Wcha => {
-                let mut by_path: BTreeMap<String, BTreeMap<SessionId, Modes>> = BTreeMap::new();
-                for WatchInfo { path, session, modes } in server.watches() {
-                    by_path.entry(path).or_default().insert(session, modes);
-                }
-                four_letter::wcha(by_path)
+                let paths = watch_scan::by_path(Workers::of(server), Modes::ALL);
+                write_groups(stream, paths.map(|group| four_letter::wcha([group])))
             }
             Word::Wchc => {
-                let mut by_session: BTreeMap<SessionId, Vec<String>> = BTreeMap::new();
-                for (session, path) in server.data_watches() {
-                    by_session.entry(session).or_default().push(path);
-                }
-                four_letter::wchc(by_session)
+                let sessions = watch_scan::by_session(Workers::of(server));
+                write_groups(stream, sessions.map(|group| four_letter::wchc([group])))
             }
             Word::Wchp => {
-                let mut by_path: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
-                for (session, path) in server.data_watches() {
-                    by_path.entry(path).or_default().push(session);
-                }
-                four_letter::wchp(by_path)
+                let paths = watch_scan::sessions_by_path(Workers::of(server));
+                write_groups(stream, paths.map(|group| four_letter::wchp([group])))
             }
-            Word::Wchs => four_letter::wchs(server.watch_totals()),
+            Word::Wchs => four_letter::wchs(watch_scan::totals(&Workers::of(server))),
         }
     }
 }
 
+/// Joins `lists` of one group each. Returns the empty line that ends the list, or nothing if the list is incomplete.
+fn write_groups(stream: &mut impl Write, mut lists: impl Iterator<Item = String>) -> String {
+    let written: io::Result<()> =
+        lists.try_for_each(|list| stream.write_all(list.strip_suffix('\n').unwrap_or(&list).as_bytes()));
+    written.map_or(String::new(), |()| "\n".to_owned())
+}
+
 fn word_of(bytes: &[u8]) -> Option<Word> {
     Word::from_bytes(*bytes.first_chunk()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_types::SessionId;
+
+    use super::*;
+
+    #[test]
+    fn groups_are_joined_to_one_list_that_ends_only_if_it_is_complete() {
+        let groups = [("/a", [SessionId(1)]), ("/b", [SessionId(2)])];
+        let lists = || groups.into_iter().map(|group| four_letter::wchp([group]));
+        let mut text = Vec::new();
+        let end = write_groups(&mut text, lists());
+        assert_eq!(String::from_utf8(text).unwrap() + &end, four_letter::wchp(groups));
+        assert_eq!(write_groups(&mut &mut [0; 9][..], lists()), "");
+    }
 }

@@ -1,13 +1,16 @@
 //! Commands about clients: their connections, sessions and watches.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use ostler_types::SessionId;
 use serde::Serialize;
 
-use super::reply::Ordered;
+use super::reply::write_map;
+use super::streamed::Parts;
 use crate::four_letter::{ConnectionReport, LastOperation, SessionDeadline, Sessions, WatchTotals};
 use crate::handle::ServerHandle;
+use crate::watch_scan::{self, Workers};
 
 /// Summary of one connection.
 #[derive(Serialize)]
@@ -117,22 +120,17 @@ pub(super) fn dump(server: &ServerHandle) -> Dump {
     Dump { expiry_time_to_session_ids, session_id_to_ephemeral_paths: ephemerals.collect() }
 }
 
-/// Paths by session.
-pub(super) fn watches(server: &ServerHandle) -> Ordered<BTreeMap<i64, Vec<String>>> {
-    let mut all: BTreeMap<i64, Vec<String>> = BTreeMap::new();
-    for (SessionId(session), path) in server.data_watches() {
-        all.entry(session).or_default().push(path);
-    }
-    Ordered(vec![("session_id_to_watched_paths".to_owned(), all)])
+/// Writes the paths by session.
+pub(super) fn watches(server: &ServerHandle, name: &str, out: &mut Parts) -> io::Result<()> {
+    let sessions = watch_scan::by_session(Workers::of(server));
+    write_map(out, name, "session_id_to_watched_paths", sessions.map(|(session, paths)| (session.0, paths)))
 }
 
-/// Sessions by path.
-pub(super) fn watches_by_path(server: &ServerHandle) -> Ordered<BTreeMap<String, Vec<i64>>> {
-    let mut all: BTreeMap<String, Vec<i64>> = BTreeMap::new();
-    for (SessionId(session), path) in server.data_watches() {
-        all.entry(path).or_default().push(session);
-    }
-    Ordered(vec![("path_to_session_ids".to_owned(), all)])
+/// Writes the sessions by path.
+pub(super) fn watches_by_path(server: &ServerHandle, name: &str, out: &mut Parts) -> io::Result<()> {
+    let ids = |sessions: Vec<SessionId>| -> Vec<i64> { sessions.iter().map(|session| session.0).collect() };
+    let paths = watch_scan::sessions_by_path(Workers::of(server));
+    write_map(out, name, "path_to_session_ids", paths.map(|(path, sessions)| (path, ids(sessions))))
 }
 
 #[derive(Serialize)]
@@ -143,6 +141,6 @@ pub(super) struct WatchSummary {
 }
 
 pub(super) fn watch_summary(server: &ServerHandle) -> WatchSummary {
-    let WatchTotals { connections, paths, watches } = server.watch_totals();
+    let WatchTotals { connections, paths, watches } = watch_scan::totals(&Workers::of(server));
     WatchSummary { num_connections: connections, num_paths: paths, num_total_watches: watches }
 }

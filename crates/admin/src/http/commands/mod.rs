@@ -6,6 +6,7 @@ mod ensemble;
 mod reply;
 mod server;
 mod snapshot;
+mod streamed;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -41,6 +42,8 @@ struct Command {
 enum Work {
     /// Reports or resets statistics or settings.
     Report(Report),
+    /// Streams a list of any length.
+    List(List),
     /// Streams a snapshot.
     Snapshot,
     /// Always fails: a running server cannot restore a snapshot.
@@ -49,6 +52,13 @@ enum Work {
 
 /// A command handler. Its arguments include the command's name and the `traceMask` parameter.
 type Report = fn(&ServerHandle, &str, Option<&str>) -> Response;
+
+/// Writes the response to the command with this name.
+type List = fn(&ServerHandle, &str, &mut streamed::Parts) -> std::io::Result<()>;
+
+const fn listing(names: &'static [&'static str], need: Need, list: List) -> Command {
+    Command { names, need, is_always_available: false, work: Work::List(list) }
+}
 
 const fn report(names: &'static [&'static str], need: Need, report: Report) -> Command {
     Command { names, need, is_always_available: false, work: Work::Report(report) }
@@ -143,12 +153,8 @@ static COMMANDS: [Command; 28] = [
     report(&["watch_summary", "wchs"], Need::Nothing, |server, name, _| {
         answer(name, clients::watch_summary(server))
     }),
-    report(&["watches", "wchc"], Need::Restricted(Word::Wchc), |server, name, _| {
-        answer(name, clients::watches(server))
-    }),
-    report(&["watches_by_path", "wchp"], Need::Restricted(Word::Wchp), |server, name, _| {
-        answer(name, clients::watches_by_path(server))
-    }),
+    listing(&["watches", "wchc"], Need::Restricted(Word::Wchc), clients::watches),
+    listing(&["watches_by_path", "wchp"], Need::Restricted(Word::Wchp), clients::watches_by_path),
     always_available(&["zabstate"], Need::Nothing, |server, name, _| {
         answer(name, ensemble::zabstate(server))
     }),
@@ -203,7 +209,7 @@ impl Command {
     fn method(&self) -> Method {
         match self.work {
             Work::Restore => Method::POST,
-            Work::Report(_) | Work::Snapshot => Method::GET,
+            Work::Report(_) | Work::List(_) | Work::Snapshot => Method::GET,
         }
     }
 }
@@ -231,6 +237,13 @@ async fn run(
         Work::Report(report) => {
             let mask = request.parameter("traceMask");
             context.run_blocking(move |context| report(&context.server, primary, mask.as_deref())).await
+        }
+        Work::List(list) => {
+            let (parts, response) = streamed::channel();
+            tokio::spawn(
+                context.run_stream(move |context| parts.fill(|out| list(&context.server, primary, out))),
+            );
+            response.await
         }
         Work::Restore => refuse(StatusCode::SERVICE_UNAVAILABLE, primary, snapshot::NO_RESTORE),
         Work::Snapshot => {

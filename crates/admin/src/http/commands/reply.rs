@@ -1,6 +1,7 @@
 //! Command responses, formatted like the output of ZooKeeper's JSON library (Jackson), because tools match on
 //! `"command" : "ruok"`.
 
+use std::cell::RefCell;
 use std::io;
 
 use hyper::StatusCode;
@@ -40,11 +41,33 @@ pub(super) fn refuse(status: StatusCode, command: &str, error: &str) -> Response
     write(status, Reply { fields: NoFields {}, command, error: Some(error) })
 }
 
+/// Writes the body of an [`answer`] whose only field is a map, and takes the map's entries as they are written.
+pub(super) fn write_map<K: Serialize, V: Serialize>(
+    out: impl io::Write,
+    command: &str,
+    field: &str,
+    entries: impl Iterator<Item = (K, V)>,
+) -> io::Result<()> {
+    let fields = Ordered(vec![(field.to_owned(), Entries(RefCell::new(entries)))]);
+    Ok(serialize(out, Reply { fields, command, error: None })?)
+}
+
+struct Entries<I>(RefCell<I>);
+
+impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>> Serialize for Entries<I> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(&mut *self.0.borrow_mut())
+    }
+}
+
 fn write(status: StatusCode, reply_: impl Serialize) -> Response {
     let mut text = Vec::new();
-    let mut serializer = serde_json::Serializer::with_formatter(&mut text, Jackson::default());
-    reply_.serialize(&mut serializer).expect("a reply always serializes into memory");
+    serialize(&mut text, reply_).expect("a reply always serializes into memory");
     reply(status, "application/json", text)
+}
+
+fn serialize(out: impl io::Write, reply: impl Serialize) -> serde_json::Result<()> {
+    reply.serialize(&mut serde_json::Serializer::with_formatter(out, Jackson::default()))
 }
 
 /// Jackson's pretty printer: one field per line, spaces around colons, and arrays on one line.
@@ -104,6 +127,8 @@ impl Formatter for Jackson {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use http_body_util::BodyExt;
     use serde_json::json;
 
@@ -112,6 +137,16 @@ mod tests {
     async fn text(response: Response) -> String {
         let body = response.into_body().collect().await.unwrap().to_bytes();
         String::from_utf8(body.to_vec()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_map_that_is_written_entry_by_entry_looks_the_same() {
+        for map in [BTreeMap::new(), BTreeMap::from([(-1, vec!["/a", "/b"]), (2, vec!["/c"])])] {
+            let mut written = Vec::new();
+            write_map(&mut written, "c", "f", map.iter().filter(|_| true)).unwrap();
+            let whole = text(answer("c", Ordered(vec![("f".to_owned(), map)]))).await;
+            assert_eq!(String::from_utf8(written).unwrap(), whole);
+        }
     }
 
     #[tokio::test]

@@ -1,0 +1,123 @@
+//! A JSON response that a blocking thread writes while the client reads it.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use http_body_util::BodyExt;
+use hyper::StatusCode;
+use hyper::body::{Body, Bytes, Frame};
+use tokio::sync::mpsc;
+
+use crate::http::response::BodyError;
+use crate::http::{Response, reply};
+
+/// Size of a part. A response that fits into one has a `Content-Length`.
+const PART_BYTES: usize = 256 << 10;
+
+struct Part {
+    bytes: Bytes,
+    is_last: bool,
+}
+
+/// The writing side. It blocks while the client is behind, and fails once the connection has closed.
+pub(super) struct Parts {
+    sender: mpsc::Sender<Part>,
+    buffer: Vec<u8>,
+}
+
+/// Returns the writing side, and the response, which is ready with the first part.
+pub(super) fn channel() -> (Parts, impl Future<Output = Response>) {
+    let (sender, mut receiver) = mpsc::channel::<Part>(1);
+    let response = async move {
+        let mut response = reply(StatusCode::OK, "application/json", Bytes::new());
+        *response.body_mut() = match receiver.recv().await {
+            Some(Part { bytes, is_last: true }) => crate::http::response::whole(bytes),
+            first => PartsBody { first, receiver, has_ended: false }.boxed_unsync(),
+        };
+        response
+    };
+    (Parts { sender, buffer: Vec::new() }, response)
+}
+
+impl Parts {
+    /// Runs `write`, unless the client has left.
+    pub(super) fn fill(mut self, write: impl FnOnce(&mut Parts) -> io::Result<()>) {
+        if !self.sender.is_closed() && write(&mut self).is_ok() {
+            let _ = self.sender.blocking_send(Part { bytes: self.buffer.into(), is_last: true });
+        }
+    }
+}
+
+impl io::Write for Parts {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.buffer.len() >= PART_BYTES {
+            self.flush()?;
+        }
+        self.buffer.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let part = Part { bytes: std::mem::take(&mut self.buffer).into(), is_last: false };
+        self.sender.blocking_send(part).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+}
+
+struct PartsBody {
+    first: Option<Part>,
+    receiver: mpsc::Receiver<Part>,
+    has_ended: bool,
+}
+
+impl Body for PartsBody {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        if self.has_ended {
+            return Poll::Ready(None);
+        }
+        let part = match self.first.take() {
+            None => ready!(self.receiver.poll_recv(cx)),
+            first => first,
+        };
+        self.has_ended = part.as_ref().is_none_or(|part| part.is_last);
+        Poll::Ready(Some(part.map(|part| Frame::data(part.bytes)).ok_or("the response is incomplete".into())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    /// Writes `kib` KiB, and then ends with `outcome`.
+    async fn body(kib: usize, outcome: io::Result<()>) -> crate::http::response::Body {
+        let (parts, response) = channel();
+        let write = move |out: &mut Parts| (0..kib).try_for_each(|_| out.write_all(&[7; 1_024])).and(outcome);
+        std::thread::spawn(move || parts.fill(write));
+        response.await.into_body()
+    }
+
+    #[tokio::test]
+    async fn only_a_long_response_is_streamed_and_an_incomplete_one_fails() {
+        assert_eq!(body(2, Ok(())).await.size_hint().exact(), Some(2 << 10));
+        let long = body(1_000, Ok(())).await;
+        assert_eq!(long.size_hint().exact(), None);
+        assert_eq!(long.collect().await.unwrap().to_bytes().len(), 1_000 << 10);
+        assert!(body(1_000, Err(io::ErrorKind::Other.into())).await.collect().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn the_writer_stops_when_the_client_leaves() {
+        let (mut parts, response) = channel();
+        let writer = std::thread::spawn(move || (0..100).try_for_each(|_| parts.write_all(&[7; PART_BYTES])));
+        drop(response.await);
+        assert_eq!(writer.join().unwrap().unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+    }
+}

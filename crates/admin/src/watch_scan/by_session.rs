@@ -1,0 +1,57 @@
+//! The watched paths of each session.
+
+use ostler_engine::WatchCursor;
+use ostler_types::SessionId;
+
+use super::{DataWatcher, STEP_VISITS, Tables, data_watchers, next_batch};
+
+/// The sessions with data watches and their paths, both sorted. It holds the paths of one session, or of a few small ones.
+pub(crate) fn by_session(tables: impl Tables) -> impl Iterator<Item = (SessionId, Vec<String>)> {
+    let mut watchers = data_watchers(&tables);
+    watchers.sort_unstable();
+    // A session that moves may briefly have two connections.
+    let sessions: Vec<Vec<DataWatcher>> =
+        watchers.chunk_by(|one, other| one.session == other.session).map(<[_]>::to_vec).collect();
+    let mut sessions = sessions.into_iter();
+    let batches = std::iter::from_fn(move || {
+        let batch = next_batch(&mut sessions, |session| session.iter().map(|watcher| watcher.paths).sum());
+        (!batch.is_empty()).then(|| read(&tables, &batch))
+    });
+    batches.flatten().filter(|(_, paths)| !paths.is_empty())
+}
+
+fn read(tables: &impl Tables, sessions: &[Vec<DataWatcher>]) -> Vec<(SessionId, Vec<String>)> {
+    let mut groups: Vec<_> = sessions.iter().map(|watchers| (watchers[0].session, Vec::new())).collect();
+    for table in 0..tables.count() {
+        let all =
+            sessions.iter().enumerate().flat_map(|(at, watchers)| watchers.iter().map(move |it| (at, *it)));
+        let mut unread: Vec<_> = all
+            .filter(|(_, it)| it.table == table)
+            .map(|(at, it)| (at, it, WatchCursor::default()))
+            .collect();
+        while !unread.is_empty() {
+            let step = tables.step(table, move |watches, session_of| {
+                let (mut pages, mut visits) = (Vec::new(), STEP_VISITS);
+                while visits > 0
+                    && let Some((at, watcher, cursor)) = unread.pop()
+                {
+                    // Another session may have the connection's id by now.
+                    if session_of(watcher.connection) == Some(watcher.session) {
+                        let (page, next) = watches.scan_data_watches(watcher.connection, cursor, &mut visits);
+                        pages.push((at, page));
+                        unread.extend(next.map(|cursor| (at, watcher, cursor)));
+                    }
+                }
+                (pages, unread)
+            });
+            let (pages, rest) = step.unwrap_or_default();
+            pages.into_iter().for_each(|(at, page)| groups[at].1.extend(page));
+            unread = rest;
+        }
+    }
+    for (_, paths) in &mut groups {
+        paths.sort_unstable();
+        paths.dedup();
+    }
+    groups
+}

@@ -1,0 +1,134 @@
+//! Totals and sorted lists of the watches of all I/O threads, for `wchs`, `wchc`, `wchp` and `wcha`.
+//!
+//! A server may have 100 million watches. So a thread answers only short steps, and a list is read as it is consumed. It is
+//! therefore not of one instant, but has every watch that exists throughout.
+
+mod by_path;
+mod by_session;
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+
+use ostler_engine::{ConnId, Modes, WatchTable};
+use ostler_runtime::messages::WorkerHandle;
+use ostler_types::SessionId;
+
+use crate::four_letter::WatchTotals;
+use crate::handle::{QUERY_TIMEOUT, ServerHandle};
+
+pub(crate) use by_path::{by_path, sessions_by_path};
+pub(crate) use by_session::by_session;
+
+/// Number of paths and watchers that an I/O thread visits in one step, which takes about a millisecond.
+const STEP_VISITS: usize = if cfg!(test) { 16 } else { 5_000 };
+
+/// The session of each connection of a table.
+type SessionOf<'a> = &'a dyn Fn(ConnId) -> Option<SessionId>;
+
+/// The watch tables of a server.
+pub(crate) trait Tables {
+    fn count(&self) -> usize;
+
+    /// Runs a step on a table. Returns `None` if its thread does not answer.
+    fn step<T: Send + 'static>(
+        &self,
+        table: usize,
+        step: impl FnOnce(&WatchTable, SessionOf<'_>) -> T + Send + 'static,
+    ) -> Option<T>;
+}
+
+/// The I/O threads, each with whether it has failed to answer. Such a thread is omitted from the rest of a report.
+pub(crate) struct Workers<'a>(Vec<(&'a WorkerHandle, Cell<bool>)>);
+
+impl Workers<'_> {
+    pub(crate) fn of(server: &ServerHandle) -> Workers<'_> {
+        Workers(server.workers.iter().map(|worker| (worker, Cell::new(false))).collect())
+    }
+}
+
+impl Tables for Workers<'_> {
+    fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    fn step<T: Send + 'static>(
+        &self,
+        table: usize,
+        step: impl FnOnce(&WatchTable, SessionOf<'_>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (worker, has_failed) = &self.0[table];
+        if has_failed.get() {
+            return None;
+        }
+        let result = worker.run_step(|frontend| step(frontend.watch_table(), &|id| frontend.session_of(id)));
+        result.recv_timeout(QUERY_TIMEOUT).inspect_err(|_| has_failed.set(true)).ok()
+    }
+}
+
+/// Counts the data watches. ZooKeeper's reports have no other kind.
+pub(crate) fn totals(tables: &impl Tables) -> WatchTotals {
+    let watchers = data_watchers(tables);
+    let sessions: BTreeSet<SessionId> = watchers.iter().map(|watcher| watcher.session).collect();
+    // Several tables may have the same path. Hashes take a fraction of the memory of the paths.
+    let (hasher, mut hashes) = (RandomState::new(), Vec::new());
+    for table in 0..tables.count() {
+        hashes.extend(paths_in(tables, table, Modes::DATA_TABLE).map(|(path, _)| hasher.hash_one(path)));
+        hashes.sort_unstable();
+        hashes.dedup();
+    }
+    WatchTotals {
+        connections: sessions.len() as u64,
+        paths: hashes.len() as u64,
+        watches: watchers.iter().map(|watcher| watcher.paths as u64).sum(),
+    }
+}
+
+/// A connection with data watches.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct DataWatcher {
+    session: SessionId,
+    table: usize,
+    connection: ConnId,
+    paths: usize,
+}
+
+fn data_watchers(tables: &impl Tables) -> Vec<DataWatcher> {
+    let of_table = |table| {
+        tables.step(table, move |watches, session_of| {
+            let watcher = |(connection, paths)| {
+                Some(DataWatcher { session: session_of(connection)?, table, connection, paths })
+            };
+            watches.data_watchers().filter_map(watcher).collect::<Vec<_>>()
+        })
+    };
+    (0..tables.count()).filter_map(of_table).flatten().collect()
+}
+
+/// The paths of a table on which any of `modes` is held, each with an upper bound for its number of watchers.
+fn paths_in(tables: &impl Tables, table: usize, modes: Modes) -> impl Iterator<Item = (String, usize)> {
+    let mut cursor = Some(0);
+    let pages = std::iter::from_fn(move || {
+        let from = cursor?;
+        let (page, next) =
+            tables.step(table, move |watches, _| watches.scan_paths(modes, from, STEP_VISITS))?;
+        cursor = next;
+        Some(page)
+    });
+    pages.flatten()
+}
+
+/// Takes the next items whose weights add up to one step, and at least one if there is any.
+fn next_batch<T>(items: &mut impl Iterator<Item = T>, weight: impl Fn(&T) -> usize) -> Vec<T> {
+    let (mut batch, mut total) = (Vec::new(), 0);
+    while total < STEP_VISITS
+        && let Some(item) = items.next()
+    {
+        total += weight(&item);
+        batch.push(item);
+    }
+    batch
+}
+
+#[cfg(test)]
+mod tests;

@@ -14,16 +14,16 @@ use ostler_storage::{
     SnapshotInfo, SnapshotReader, SnapshotStore, StoredBlock,
 };
 use ostler_tree::State;
-use ostler_tree::snapshot::{Executor, RestoreError, Restorer, Sequential};
+use ostler_tree::snapshot::{Executor, Job, RestoreError, Restorer, Sequential};
 use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use crate::snapshots;
 pub use loader::StateLoader;
 
 /// Bytes of a snapshot that are decompressed at a time, per thread.
-const BATCH_BYTES_PER_THREAD: u64 = 16 << 20;
+const BATCH_BYTES_PER_THREAD: u64 = 4 << 20;
 /// A batch is at most this fraction of the snapshot, or one block, so that it adds little to the state's memory.
-const MIN_BATCHES: u64 = 32;
+const MIN_BATCHES: u64 = 64;
 
 /// An error that prevents a server from starting with its data. The data is left unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -289,19 +289,28 @@ fn restore_from(
     let wrap = |source| DataError::Snapshot { file: info.path.clone(), source };
     let mut restorer = Restorer::new(hash_seed);
     let batch_bytes = (info.raw_bytes / MIN_BATCHES).min(BATCH_BYTES_PER_THREAD * executor.threads() as u64);
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let (mut batch, mut next, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut has_more = read_batch(reader, batch_bytes, executor, &mut batch);
     loop {
-        let has_more = read_batch(reader, batch_bytes, executor, &mut batch);
         if !batch.is_empty() {
             bytes += batch.len() as u64;
             on_progress(bytes);
-            restorer.feed_on(&batch, executor).map_err(wrap)?;
         }
+        // Both jobs have a sequential part, during which the other keeps the cores busy.
+        let (mut fed, mut read) = (Ok(()), Ok(false));
+        let mut jobs: Vec<Job<'_>> = vec![Box::new(|| fed = restorer.feed_on(&batch, executor))];
+        if matches!(has_more, Ok(true)) {
+            jobs.push(Box::new(|| read = read_batch(reader, batch_bytes, executor, &mut next)));
+        }
+        executor.run(jobs);
+        fed.map_err(wrap)?;
         if !has_more? {
             break;
         }
+        has_more = read;
+        std::mem::swap(&mut batch, &mut next);
     }
-    drop(batch);
+    drop((batch, next));
     let state = restorer.finish_on(executor).map_err(wrap)?;
     if state.applied_index().0 != info.meta.index {
         return Err(DataError::Inconsistent(format!(

@@ -3,8 +3,8 @@
 /// A part of the work.
 pub type Job<'a> = Box<dyn FnOnce() + Send + 'a>;
 
-/// Runs jobs in any order, or in parallel.
-pub trait Executor {
+/// Runs jobs in any order, or in parallel. A job may run further jobs.
+pub trait Executor: Sync {
     /// Returns the number of jobs that can run at the same time, at least 1.
     fn threads(&self) -> usize;
 

@@ -82,8 +82,11 @@ impl SnapshotReader {
         let meta = format::decode_header(&header).map_err(|b| bad(0, b))?;
         let footer_at = file_len.saturating_sub(FOOTER as u64).max(header_len as u64);
         let mut footer = [0; FOOTER];
-        read_full(&*file, &mut footer, footer_at).on("read", path)?;
+        let read = read_full(&*file, &mut footer, footer_at).on("read", path)?;
         let footer = Footer::decode(&footer).map_err(|b| bad(footer_at, b))?;
+        if read < FOOTER {
+            return Err(Damage::new(path, footer_at, "the file ends in the middle of its footer").into());
+        }
         let mut hash = Xxh3::new();
         hash.update(&header);
         Ok(SnapshotReader {
@@ -256,5 +259,38 @@ impl Read for SnapshotReader {
         out[..n].copy_from_slice(&self.block[self.consumed..self.consumed + n]);
         self.consumed += n;
         Ok(n)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{Identity, Origin, SimDisk, SnapshotStore};
+
+    #[test]
+    fn a_missing_last_byte_is_detected_also_if_it_was_zero() {
+        let disk = SimDisk::new(1);
+        disk.create_dir_all(Path::new("/d")).unwrap();
+        let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/d")).unwrap();
+        let (identity, origin) = (Identity { cluster_id: 1, node_id: 2 }, Origin::Local);
+        let meta = SnapshotMeta {
+            identity,
+            index: 1,
+            term: 1,
+            zxid: 0,
+            conf_state: Vec::new(),
+            created_ms: 0,
+            origin,
+        };
+        for digest in 0.. {
+            let (path, mut last) = (store.create(&meta).unwrap().finish(0, digest).unwrap().path, None);
+            disk.damage(&path, |bytes| last = bytes.pop());
+            assert!(SnapshotReader::open(&disk, &path).is_err());
+            if last == Some(0) {
+                break;
+            }
+        }
     }
 }

@@ -74,8 +74,8 @@ pub use peer::{
     PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk, oldest_version_for,
 };
 pub use placement::{Handicap, HandicapKind, Move, MoveRefusal, Obstacle, PlacementSettings, TransferReason};
-pub use replay::{DeleteRequest, Replayed, Replayer, delete_requests, replay, replay_until, time_of};
-pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};
+pub use replay::{DeleteRequest, Replayer, delete_requests, replay, replay_until, time_of};
+pub use replica::{FrontendRequests, Handshake, Replayed, Replica, ReplicaSettings, SessionEnd};
 pub use service::{
     Degradation, Echo, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport, ServiceTimes,
     ServiceView,

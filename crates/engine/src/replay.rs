@@ -3,29 +3,19 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ostler_recorder::Ended;
 use ostler_replication::{EntryKind, LogEntry, MembershipEntry};
 use ostler_tree::{Author, KeeperOperation, Operation, State};
-use ostler_types::SessionId;
 use ostler_types::time::MonoTime;
 
 use crate::SharedState;
 use crate::batch::{Batch, split_entry};
 use crate::command::{AuthCache, DecodedCommand, parse_membership_context};
 use crate::core::{CoreError, to_tree};
-use crate::replica::{ApplyBudget, LogAmount, Replica, ReplicaSettings};
+use crate::replica::{ApplyBudget, Replayed, Replica, ReplicaSettings};
 
 /// Applies entries one at a time.
 pub struct Replayer {
     replica: Replica,
-}
-
-/// What a server must know about entries that were applied before it started.
-#[derive(Debug, Default)]
-pub struct Replayed {
-    pub(crate) amount: LogAmount,
-    /// The newest ends of sessions, oldest first.
-    pub(crate) ended: Vec<(SessionId, Ended)>,
 }
 
 impl Replayer {

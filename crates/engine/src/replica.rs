@@ -35,7 +35,7 @@ use crate::pending::{Pending, Waiter};
 use crate::reply;
 use crate::silence::SilenceTracker;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};
-use crate::{Evidence, Finding, Replayed};
+use crate::{Evidence, Finding};
 use audited::Audited;
 pub(crate) use snapshot_interval::LogAmount;
 use snapshot_interval::SnapshotInterval;
@@ -214,6 +214,14 @@ struct Origin<'a> {
     waiter: Option<Waiter>,
     /// The leader's evidence, if the command is an expiry.
     evidence: Option<&'a Evidence>,
+}
+
+/// What a server must know about entries that were applied before it started.
+#[derive(Debug, Default)]
+pub struct Replayed {
+    pub(crate) amount: LogAmount,
+    /// The newest ends of sessions, oldest first.
+    pub(crate) ended: Vec<(SessionId, Ended)>,
 }
 
 /// What a [suspended](incremental_apply::apply_some) command needs in order to continue.

@@ -167,7 +167,8 @@ fn a_log_without_a_snapshot_shows_only_requests() {
         // Fills the first segment, without which the log cannot be replayed from its beginning.
         let client = fixture.client("bob:secret").await;
         for _ in 0..3 {
-            client.create("/large", &vec![0; 400_000], CreateMode::PersistentSequential).await.unwrap();
+            client.create("/large", &vec![0; 400_000], CreateMode::Persistent).await.unwrap();
+            client.delete("/large", -1).await.unwrap();
         }
     });
     fixture.delete_and_bury(500, 1);

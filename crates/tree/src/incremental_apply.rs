@@ -799,7 +799,7 @@ mod tests {
         let (reader, outcome) = compare(&names(), end);
         assert!(matches!(outcome, Outcome::SessionEnded(SessionEnded { ephemerals: 200, .. })));
         assert_eq!(reader.state.lookup("/e").unwrap().children().len(), 0);
-        assert_eq!(reader.pauses, 200 / STEP, "they are deleted in steps");
+        assert_eq!(reader.pauses, 1 + 200 / STEP, "they are sorted in two steps, and deleted in several");
     }
 
     #[test]

@@ -305,6 +305,7 @@ impl Tree {
         undo.0.len() > 0
     }
 
+    #[inline(always)]
     fn remember(&mut self, step: Undo) {
         if self.is_undoable() {
             self.undo.push(step);
@@ -314,6 +315,7 @@ impl Tree {
     }
 
     /// Drops an undo record, and releases the ACL that it would have restored.
+    #[inline(always)]
     fn forget(&mut self, step: Undo) {
         match step {
             Undo::Remove { znode, .. } => self.acls.release(znode.acl()),

@@ -48,6 +48,7 @@ impl<'s> View<'s> {
     }
 
     /// Whether the view is that of a pin.
+    #[inline]
     pub fn is_pinned(&self) -> bool {
         self.pin.is_some()
     }
@@ -84,14 +85,14 @@ impl<'s> View<'s> {
         self.family(znode).child_count
     }
 
-    /// The names of the children, in no particular order.
-    pub fn child_names(&self, znode: ZnodeKey) -> impl ExactSizeIterator<Item = &'s str> + use<'s> {
+    /// The bytes of the names of the children, in no particular order.
+    pub fn child_names(&self, znode: ZnodeKey) -> impl ExactSizeIterator<Item = &'s [u8]> + use<'s> {
         let (view, links) = (*self, self.family(znode));
         let mut next = links.first_child.map(ZnodeKey);
         (0..links.child_count).map(move |_| {
             let child = next.expect("the count is that of the linked children");
             next = view.next_sibling(child);
-            view.name(child)
+            view.name_bytes(child)
         })
     }
 
@@ -118,14 +119,21 @@ impl<'s> View<'s> {
     /// The data. Null is not the same as empty.
     #[inline]
     pub fn data(&self, znode: ZnodeKey) -> Option<&'s [u8]> {
+        if self.is_pinned() { self.pinned_data(znode) } else { self.tree.znodes.get(znode.0).data() }
+    }
+
+    #[inline(never)]
+    fn pinned_data(&self, znode: ZnodeKey) -> Option<&'s [u8]> {
         self.old(znode).and_then(OldZnode::data).unwrap_or_else(|| self.tree.znodes.get(znode.0).data())
     }
 
     #[inline]
     pub fn stat(&self, znode: ZnodeKey) -> Stat {
-        if self.pin.is_none() {
-            return self.tree.znodes.get(znode.0).stat();
-        }
+        if self.is_pinned() { self.pinned_stat(znode) } else { self.tree.znodes.get(znode.0).stat() }
+    }
+
+    #[inline(never)]
+    fn pinned_stat(&self, znode: ZnodeKey) -> Stat {
         self.meta(znode).stat(self.data(znode).map_or(0, <[u8]>::len), self.child_count(znode))
     }
 

@@ -13,7 +13,8 @@ pub(super) struct NameIndex {
     pub(super) seed: u64,
 }
 
-pub(super) const TABLES: usize = 1024;
+/// A multiple of 3, so that choosing a table needs no division.
+pub(super) const TABLES: usize = 1023;
 /// Tables up to this capacity are never shrunk.
 pub(super) const MIN_SHRINK_CAPACITY: usize = 64;
 /// Set in every tag. A table uses the seven bits above it, and is never large enough to use all below it.
@@ -31,9 +32,8 @@ impl Key {
     pub(super) fn new(seed: u64, parent: u32, name: &[u8]) -> Key {
         let hash = xxh3_64_with_seed(name, seed ^ u64::from(parent).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         // The last table gets twice the share of the first. With equal shares, all would double at the same size of the tree.
-        const ONE: u64 = 1 << 16;
         let fraction = hash >> 48;
-        let table = fraction * (4 * ONE - fraction) / (3 * ONE * ONE / TABLES as u64);
+        let table = (fraction * ((4 << 16) - fraction) * (TABLES as u64 / 3)) >> 32;
         Key { table: table as usize, tag: TAG_MARK | hash as u32 }
     }
 }

@@ -33,7 +33,7 @@ impl Owner {
     }
 
     /// The inverse of [`split`](Self::split).
-    #[inline]
+    #[inline(always)]
     pub(super) fn join(kind: OwnerKind, value: impl FnOnce() -> i64) -> Owner {
         match kind {
             0 => Owner::Persistent,

@@ -110,7 +110,7 @@ impl Packed {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn owner(&self) -> Owner {
         let header = self.header();
         let value = || i64::from_le_bytes(*self.field(data_at(header) - size_of::<i64>()));

@@ -177,7 +177,7 @@ impl Znode {
     #[inline]
     pub(crate) fn stat(&self) -> Stat {
         match &self.body {
-            Body::Packed(packed) => packed.meta().stat(self.data_len(), 0),
+            Body::Packed(packed) => packed.meta().stat(packed.data().map_or(0, <[u8]>::len), 0),
             Body::Unpacked(body) => body.meta.get().stat(self.data_len(), body.children.count),
         }
     }

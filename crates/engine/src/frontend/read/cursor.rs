@@ -264,7 +264,9 @@ impl ReadCursor {
         loop {
             match &mut self.step {
                 Step::Done => return Ok(true),
-                Step::Data { znode, written } => return Ok(finish_data(*znode, written, source, part)),
+                Step::Data { znode, written } => {
+                    return Ok(finish_data((*znode, view.data(*znode)), written, source, part));
+                }
                 Step::Names { top, .. } if part.is_only && view.child_count(*top) as usize > part.visits => {
                     return Ok(false);
                 }
@@ -352,9 +354,9 @@ fn start(read: &Read<'_>, source: &Source<'_, '_>, part: &mut Part<'_>) -> Resul
         }
         (Read::GetData { .. }, Target::Tree(znode)) => {
             part.writer.begin(read);
-            part.writer.length(view.data(znode).map(<[u8]>::len));
-            let mut written = 0;
-            (!finish_data(znode, &mut written, source, part)).then_some(Step::Data { znode, written })
+            let (data, mut written) = (view.data(znode), 0);
+            part.writer.length(data.map(<[u8]>::len));
+            (!finish_data((znode, data), &mut written, source, part)).then_some(Step::Data { znode, written })
         }
         (Read::List(list), Target::Tree(parent)) if !list.tells_of_children() => {
             part.writer.begin(read);
@@ -369,8 +371,13 @@ fn start(read: &Read<'_>, source: &Source<'_, '_>, part: &mut Part<'_>) -> Resul
 
 /// Continues the result of getData from `written` on. Returns whether it is complete.
 #[inline]
-fn finish_data(znode: ZnodeKey, written: &mut usize, source: &Source<'_, '_>, part: &mut Part<'_>) -> bool {
-    let is_complete = part.data(source.view.data(znode), written);
+fn finish_data(
+    (znode, data): (ZnodeKey, Option<&[u8]>),
+    written: &mut usize,
+    source: &Source<'_, '_>,
+    part: &mut Part<'_>,
+) -> bool {
+    let is_complete = part.data(data, written);
     if is_complete {
         part.writer.stat(&source.view.stat(znode));
     }
@@ -486,7 +493,7 @@ impl Walk {
 
     /// Writes the name of the znode that was visited last, or its path in a recursive list.
     fn write_name(&mut self, read: &Read<'_>, znode: ZnodeKey, source: &Source<'_, '_>, part: &mut Part<'_>) {
-        let name = source.view.name(znode);
+        let name = source.view.name_bytes(znode);
         let prefix = match read {
             Read::ListRecursive { .. } => {
                 self.parent_path.get_or_insert_with(|| source.view.path(self.parent) + "/")
@@ -495,6 +502,6 @@ impl Walk {
         };
         part.writer.length(Some(prefix.len() + name.len()));
         part.writer.bytes(prefix.as_bytes());
-        part.writer.bytes(name.as_bytes());
+        part.writer.bytes(name);
     }
 }

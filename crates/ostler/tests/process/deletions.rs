@@ -168,7 +168,7 @@ fn a_log_without_a_snapshot_shows_only_requests() {
         let client = fixture.client("bob:secret").await;
         for _ in 0..3 {
             client.create("/large", &vec![0; 400_000], CreateMode::Persistent).await.unwrap();
-            client.delete("/large", -1).await.unwrap();
+            client.delete("/large", ostler_client::Version::Any).await.unwrap();
         }
     });
     fixture.delete_and_bury(500, 1);

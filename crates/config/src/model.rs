@@ -199,7 +199,7 @@ pub struct DataConfig {
     pub segment_bytes: NonZeroU64,
     /// `snapCount`: a snapshot is taken after 50 to 100 % of this many transactions. At least 2.
     pub snapshot_after_transactions: NonZeroU32,
-    /// `snapSizeLimitInKb`, in bytes: a snapshot is taken after 50 to 100 % of this much log.
+    /// `snapSizeLimitInKb`, in bytes: a snapshot is taken after this much log.
     pub snapshot_after_log_bytes: Option<NonZeroU64>,
     /// `autopurge.snapRetainCount`: snapshots kept when purging. At least 3.
     pub purge_retain: NonZeroU32,

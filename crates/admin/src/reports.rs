@@ -157,16 +157,25 @@ impl Reporter {
             Word::Srvr => four_letter::srvr(&server.metrics.server()),
             Word::Stat => four_letter::stat(&server.metrics.server(), &server.connections()),
             Word::Wcha => {
-                let paths = watch_scan::by_path(Workers::of(server), Modes::ALL);
-                write_groups(stream, paths.map(|group| four_letter::wcha([group])))
+                let workers = Workers::of(server);
+                let paths = watch_scan::by_path(workers.clone(), Modes::ALL);
+                write_groups(stream, paths.map(|group| four_letter::wcha([group])), || {
+                    workers.check_complete()
+                })
             }
             Word::Wchc => {
-                let sessions = watch_scan::by_session(Workers::of(server));
-                write_groups(stream, sessions.map(|group| four_letter::wchc([group])))
+                let workers = Workers::of(server);
+                let sessions = watch_scan::by_session(workers.clone());
+                write_groups(stream, sessions.map(|group| four_letter::wchc([group])), || {
+                    workers.check_complete()
+                })
             }
             Word::Wchp => {
-                let paths = watch_scan::sessions_by_path(Workers::of(server));
-                write_groups(stream, paths.map(|group| four_letter::wchp([group])))
+                let workers = Workers::of(server);
+                let paths = watch_scan::sessions_by_path(workers.clone());
+                write_groups(stream, paths.map(|group| four_letter::wchp([group])), || {
+                    workers.check_complete()
+                })
             }
             Word::Wchs => four_letter::wchs(watch_scan::totals(&Workers::of(server))),
         }
@@ -174,10 +183,14 @@ impl Reporter {
 }
 
 /// Joins `lists` of one group each. Returns the empty line that ends the list, or nothing if the list is incomplete.
-fn write_groups(stream: &mut impl Write, mut lists: impl Iterator<Item = String>) -> String {
+fn write_groups(
+    stream: &mut impl Write,
+    mut lists: impl Iterator<Item = String>,
+    check_complete: impl FnOnce() -> io::Result<()>,
+) -> String {
     let written: io::Result<()> =
         lists.try_for_each(|list| stream.write_all(list.strip_suffix('\n').unwrap_or(&list).as_bytes()));
-    written.map_or(String::new(), |()| "\n".to_owned())
+    written.and_then(|()| check_complete()).map_or(String::new(), |()| "\n".to_owned())
 }
 
 fn word_of(bytes: &[u8]) -> Option<Word> {
@@ -195,8 +208,9 @@ mod tests {
         let groups = [("/a", [SessionId(1)]), ("/b", [SessionId(2)])];
         let lists = || groups.into_iter().map(|group| four_letter::wchp([group]));
         let mut text = Vec::new();
-        let end = write_groups(&mut text, lists());
+        let end = write_groups(&mut text, lists(), || Ok(()));
         assert_eq!(String::from_utf8(text).unwrap() + &end, four_letter::wchp(groups));
-        assert_eq!(write_groups(&mut &mut [0; 9][..], lists()), "");
+        assert_eq!(write_groups(&mut &mut [0; 9][..], lists(), || Ok(())), "");
+        assert_eq!(write_groups(&mut Vec::new(), lists(), || Err(io::ErrorKind::TimedOut.into())), "");
     }
 }

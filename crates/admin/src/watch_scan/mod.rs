@@ -9,6 +9,8 @@ mod by_session;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::rc::Rc;
 
 use ostler_engine::{ConnId, Modes, WatchTable};
 use ostler_runtime::messages::WorkerHandle;
@@ -39,11 +41,18 @@ pub(crate) trait Tables {
 }
 
 /// The I/O threads, each with whether it has failed to answer. Such a thread is omitted from the rest of a report.
-pub(crate) struct Workers<'a>(Vec<(&'a WorkerHandle, Cell<bool>)>);
+#[derive(Clone)]
+pub(crate) struct Workers<'a>(Rc<[(&'a WorkerHandle, Cell<bool>)]>);
 
 impl Workers<'_> {
     pub(crate) fn of(server: &ServerHandle) -> Workers<'_> {
         Workers(server.workers.iter().map(|worker| (worker, Cell::new(false))).collect())
+    }
+
+    /// Fails if a thread was omitted, by this value or by a clone.
+    pub(crate) fn check_complete(&self) -> io::Result<()> {
+        let has_failed = self.0.iter().any(|(_, has_failed)| has_failed.get());
+        if has_failed { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
 }
 

@@ -122,15 +122,19 @@ pub(super) fn dump(server: &ServerHandle) -> Dump {
 
 /// Writes the paths by session.
 pub(super) fn watches(server: &ServerHandle, name: &str, out: &mut Parts) -> io::Result<()> {
-    let sessions = watch_scan::by_session(Workers::of(server));
-    write_map(out, name, "session_id_to_watched_paths", sessions.map(|(session, paths)| (session.0, paths)))
+    let workers = Workers::of(server);
+    let sessions = watch_scan::by_session(workers.clone());
+    write_map(out, name, "session_id_to_watched_paths", sessions.map(|(session, paths)| (session.0, paths)))?;
+    workers.check_complete()
 }
 
 /// Writes the sessions by path.
 pub(super) fn watches_by_path(server: &ServerHandle, name: &str, out: &mut Parts) -> io::Result<()> {
     let ids = |sessions: Vec<SessionId>| -> Vec<i64> { sessions.iter().map(|session| session.0).collect() };
-    let paths = watch_scan::sessions_by_path(Workers::of(server));
-    write_map(out, name, "path_to_session_ids", paths.map(|(path, sessions)| (path, ids(sessions))))
+    let workers = Workers::of(server);
+    let paths = watch_scan::sessions_by_path(workers.clone());
+    write_map(out, name, "path_to_session_ids", paths.map(|(path, sessions)| (path, ids(sessions))))?;
+    workers.check_complete()
 }
 
 #[derive(Serialize)]

@@ -5,6 +5,7 @@
 //! exits when the pipe on its standard input closes, so none outlives the parent.
 
 mod args;
+mod ensemble;
 mod output;
 mod plan;
 mod ports;
@@ -17,6 +18,7 @@ use std::path::PathBuf;
 use std::process::{ExitCode, ExitStatus};
 
 pub use args::{DevArgs, Setting};
+pub use ensemble::{Ensemble, EnsembleError};
 
 use crate::access::AccessError;
 use crate::tls::CertificateError;

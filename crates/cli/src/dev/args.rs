@@ -10,7 +10,7 @@ use clap::Args;
 /// Each server is a separate process on 127.0.0.1, with its own configuration file and data directory. The connection
 /// string is printed once all servers are ready. A server that exits is restarted, so you can kill one to test
 /// failover. Ctrl-C or SIGTERM stops all servers; none outlives this command, even if it is killed.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub struct DevArgs {
     /// Number of voting servers [default: 3, or as in DIR]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
@@ -58,6 +58,13 @@ pub struct Setting {
     pub value: String,
 }
 
+impl Setting {
+    /// Whether this is the setting `key`, with or without the prefix `zookeeper.`.
+    pub fn is(&self, key: &str) -> bool {
+        bare(&self.key) == key
+    }
+}
+
 /// Settings that `ostler dev` manages. Entries ending in a dot are prefixes.
 const MANAGED_KEYS: [&str; 9] = [
     "dataDir",
@@ -86,14 +93,14 @@ impl FromStr for Setting {
         }
         let bare = bare(key);
         if MANAGED_KEYS.iter().any(|own| bare == *own || (own.ends_with('.') && bare.starts_with(own))) {
-            return Err(format!("{bare} is managed by `ostler dev` and cannot be set"));
+            return Err(format!("{bare} is managed by this command and cannot be set"));
         }
         Ok(Setting { key: key.into(), value: value.into() })
     }
 }
 
 /// Strips the optional `zookeeper.` prefix from a key.
-pub(super) fn bare(key: &str) -> &str {
+fn bare(key: &str) -> &str {
     key.strip_prefix("zookeeper.").unwrap_or(key)
 }
 

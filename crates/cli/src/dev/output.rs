@@ -130,8 +130,7 @@ pub(super) fn server_line(id: u8, line: &[u8]) {
 }
 
 fn describe(plan: &Plan, member: &Member, pid: u32) -> Value {
-    let Member { id, observer: _, client_port: _, quorum_port, election_port: _, tls: _, admin_port: _ } =
-        member;
+    let Member { id, quorum_port, .. } = member;
     json!({
         "id": id,
         "role": member.role().to_string(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ostler_types::member::Role;
 use serde::{Deserialize, Serialize};
 
-use super::args::{DevArgs, Setting, bare};
+use super::args::{DevArgs, Setting};
 use super::{DevError, Result, file, ports};
 use crate::access::Access;
 use crate::super_user::{self, SUPER_DIGEST};
@@ -44,6 +44,9 @@ pub(super) struct Member {
     /// admin server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) admin_port: Option<u16>,
+    /// Whether the client address is left out of the membership.
+    #[serde(skip)]
+    pub(super) is_unlisted: bool,
 }
 
 /// Development defaults for a loopback-only ensemble. `--set` overrides them.
@@ -81,6 +84,14 @@ impl Plan {
             }
             Err(source) => Err(file(&plan, source)),
         }
+    }
+
+    /// Creates an ensemble whose membership has no client addresses. It cannot be resumed.
+    pub(super) fn unlisted(dir: &Path, args: &DevArgs) -> Result<Plan> {
+        let members = new_members(args)?.into_iter().map(|member| Member { is_unlisted: true, ..member });
+        let plan = Plan { dir: dir.to_owned(), members: members.collect() };
+        plan.write_files(&args.settings)?;
+        Ok(plan)
     }
 
     /// Returns this plan if it matches the arguments.
@@ -148,7 +159,7 @@ impl Plan {
 
     fn write_files(&self, settings: &[Setting]) -> Result<()> {
         let mut settings = settings.to_vec();
-        if !settings.iter().any(|set| bare(&set.key) == SUPER_DIGEST) {
+        if !settings.iter().any(|set| set.is(SUPER_DIGEST)) {
             let path = self.super_file();
             fs::create_dir_all(&self.dir).map_err(|source| file(&self.dir, source))?;
             let value = super_user::make(&path).map_err(|source| file(&path, source))?;
@@ -210,7 +221,7 @@ impl Plan {
         let name = name.ok_or_else(|| DevError::Name { dir: self.dir.clone() })?;
         let mut text =
             format!("# Written by `ostler dev`. Edits are kept.\ndataDir={}\n", name.replace('\\', "\\\\"));
-        let is_set = |key: &str| settings.iter().any(|setting| bare(&setting.key) == key);
+        let is_set = |key: &str| settings.iter().any(|setting| setting.is(key));
         let tls = if member.tls { self.tls_settings(member) } else { Vec::new() };
         let tls = tls.iter().map(|(key, value)| (*key, value.as_str()));
         let ours = SETTINGS.into_iter().chain(tls).filter(|(key, _)| !is_set(key));
@@ -219,6 +230,9 @@ impl Plan {
         }
         if let Some(port) = member.admin_port {
             let _ = writeln!(text, "admin.serverAddress=127.0.0.1\nadmin.serverPort={port}");
+        }
+        if member.is_unlisted {
+            let _ = writeln!(text, "clientPortAddress=127.0.0.1\nclientPort={}", member.client_port);
         }
         for member in &self.members {
             let _ = writeln!(text, "{}", member.line());
@@ -249,7 +263,8 @@ impl Member {
     fn line(&self) -> String {
         let Member { id, quorum_port, election_port, .. } = self;
         // A `server.N` line can only carry a plaintext client port.
-        let client = if self.tls { String::new() } else { format!(";{}", self.client_address()) };
+        let client =
+            if self.tls || self.is_unlisted { String::new() } else { format!(";{}", self.client_address()) };
         format!("server.{id}=127.0.0.1:{quorum_port}:{election_port}:{}{client}", self.role())
     }
 }
@@ -261,7 +276,7 @@ fn new_members(args: &DevArgs) -> Result<Vec<Member>> {
         Some(base) => ports::from_base(base, 3 * count)?,
         None => ports::any(3 * count)?,
     };
-    let is_decided = |set: &Setting| ["admin.enableServer", "admin.serverPort"].contains(&bare(&set.key));
+    let is_decided = |set: &Setting| set.is("admin.enableServer") || set.is("admin.serverPort");
     let admin_ports = match args.settings.iter().any(is_decided) {
         true => Vec::new(),
         false => ports::others(count, &ports)?,
@@ -274,6 +289,7 @@ fn new_members(args: &DevArgs) -> Result<Vec<Member>> {
         election_port: ports[2 * count + index],
         tls: args.tls,
         admin_port: admin_ports.get(index).copied(),
+        is_unlisted: false,
     };
     Ok((0..count).map(member).collect())
 }
@@ -282,27 +298,11 @@ fn new_members(args: &DevArgs) -> Result<Vec<Member>> {
 mod tests {
     use super::*;
 
-    fn args() -> DevArgs {
-        DevArgs {
-            proxy: None,
-            servers: None,
-            observers: None,
-            dir: None,
-            keep: false,
-            base_port: None,
-            tls: false,
-            settings: Vec::new(),
-            no_restart: false,
-            json: false,
-            logs: false,
-        }
-    }
-
     #[test]
     fn servers_share_settings_and_have_separate_directories() {
         let dir = tempfile::tempdir().unwrap();
         let settings = ["tickTime=500", "zookeeper.snapCount=9"].map(|text| text.parse().unwrap());
-        let args = DevArgs { observers: Some(1), settings: settings.into(), ..args() };
+        let args = DevArgs { observers: Some(1), settings: settings.into(), ..DevArgs::default() };
         let plan = Plan::make(dir.path(), &args).unwrap();
         let lines: String = plan.members.iter().map(|member| member.line() + "\n").collect();
         let admin_ports: std::collections::BTreeSet<u16> =
@@ -340,7 +340,7 @@ mod tests {
     #[test]
     fn tls_disables_the_plain_port_and_issues_all_certificates() {
         let dir = tempfile::tempdir().unwrap();
-        let args = DevArgs { servers: Some(1), tls: true, ..args() };
+        let args = DevArgs { servers: Some(1), tls: true, ..DevArgs::default() };
         let plan = Plan::make(dir.path(), &args).unwrap();
         let member = &plan.members[0];
         let config = fs::read_to_string(plan.config_file(member)).unwrap();
@@ -357,23 +357,32 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         // Leftover of an interrupted attempt.
         fs::write(dir.path().join("ensemble.json.tmp"), "[{").unwrap();
-        let first = Plan::make(dir.path(), &DevArgs { servers: Some(1), ..args() }).unwrap();
+        let first = Plan::make(dir.path(), &DevArgs { servers: Some(1), ..DevArgs::default() }).unwrap();
         assert!(!dir.path().join("ensemble.json.tmp").exists());
         let changed = first.config_file(&first.members[0]);
         fs::write(&changed, "changed").unwrap();
-        assert_eq!(Plan::make(dir.path(), &args()).unwrap(), first);
+        assert_eq!(Plan::make(dir.path(), &DevArgs::default()).unwrap(), first);
         assert_eq!(fs::read_to_string(&changed).unwrap(), "changed");
         for (args, expected) in [
-            (DevArgs { servers: Some(3), ..args() }, "contains an ensemble of 1 servers and 0 observers"),
-            (DevArgs { observers: Some(1), ..args() }, "contains an ensemble of 1 servers and 0 observers"),
-            (DevArgs { base_port: Some(2181), ..args() }, "its own ports and settings"),
-            (DevArgs { tls: true, ..args() }, "its own ports and settings"),
-            (DevArgs { settings: vec!["a=b".parse().unwrap()], ..args() }, "its own ports and settings"),
+            (
+                DevArgs { servers: Some(3), ..DevArgs::default() },
+                "contains an ensemble of 1 servers and 0 observers",
+            ),
+            (
+                DevArgs { observers: Some(1), ..DevArgs::default() },
+                "contains an ensemble of 1 servers and 0 observers",
+            ),
+            (DevArgs { base_port: Some(2181), ..DevArgs::default() }, "its own ports and settings"),
+            (DevArgs { tls: true, ..DevArgs::default() }, "its own ports and settings"),
+            (
+                DevArgs { settings: vec!["a=b".parse().unwrap()], ..DevArgs::default() },
+                "its own ports and settings",
+            ),
         ] {
             let error = Plan::make(dir.path(), &args).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
         fs::write(dir.path().join("ensemble.json"), "[{}]").unwrap();
-        assert!(matches!(Plan::make(dir.path(), &args()), Err(DevError::Plan { .. })));
+        assert!(matches!(Plan::make(dir.path(), &DevArgs::default()), Err(DevError::Plan { .. })));
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
@@ -17,8 +17,9 @@ use super::{DevError, Result, file};
 use crate::access::Access;
 use crate::four_letter;
 
-/// Interval between readiness probes.
-const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+/// Limits of the interval between readiness probes. It grows with the time waited, so that a quick start is noticed at once.
+const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(2);
+const MAX_PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for one readiness probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -141,8 +142,10 @@ fn copy_lines(id: u8, stderr: ChildStderr, mut log: File) {
 
 /// Polls until the server is ready. Returns `false` if `stopped` is closed first.
 fn wait_until(serves: impl Fn() -> bool, stopped: &Receiver<()>) -> bool {
+    let started = Instant::now();
     while !serves() {
-        if stopped.recv_timeout(PROBE_INTERVAL) == Err(RecvTimeoutError::Disconnected) {
+        let interval = (started.elapsed() / 20).clamp(MIN_PROBE_INTERVAL, MAX_PROBE_INTERVAL);
+        if stopped.recv_timeout(interval) == Err(RecvTimeoutError::Disconnected) {
             return false;
         }
     }

@@ -99,21 +99,25 @@ impl Supervisor {
 
     /// Runs until a signal or a failure. All servers are stopped on return.
     pub(super) fn run(mut self) -> Result<()> {
-        for index in 0..self.slots.len() {
-            self.start(index)?;
-        }
-        if self.wait_until_all_serve()? {
-            let pids: Vec<_> =
-                self.slots.iter().filter_map(|slot| Some(slot.server.as_ref()?.pid())).collect();
+        if self.start_all()? {
             let proxy = self
                 .proxy_port
                 .map(|port| ProxyProcess::start(&self.program, &self.plan, port))
                 .transpose()?;
-            self.output.serving(&self.plan, (&pids, proxy.as_ref()), self.removed);
+            self.output.serving(&self.plan, (&self.pids(), proxy.as_ref()), self.removed);
             self.supervise()?;
         }
         self.stop();
         Ok(())
+    }
+
+    /// The process ids of the running servers, in the order of the members.
+    pub(super) fn pids(&self) -> Vec<u32> {
+        self.slots.iter().filter_map(|slot| Some(slot.server.as_ref()?.pid())).collect()
+    }
+
+    pub(super) fn kill_all(&mut self) {
+        self.slots.iter_mut().for_each(|slot| slot.server = None);
     }
 
     fn start(&mut self, index: usize) -> Result<u32> {
@@ -135,8 +139,12 @@ impl Supervisor {
         Ok(pid)
     }
 
-    /// Waits until all servers are ready. Returns `false` if a signal arrives first, and an error if a server exits.
-    fn wait_until_all_serve(&mut self) -> Result<bool> {
+    /// Starts all servers and waits until they are ready. Returns `false` if a signal arrives first, and an error if a
+    /// server exits.
+    pub(super) fn start_all(&mut self) -> Result<bool> {
+        for index in 0..self.slots.len() {
+            self.start(index)?;
+        }
         let mut deadline = Some(Instant::now() + START_WARNING_DELAY);
         while !self.slots.iter().all(|slot| slot.serves) {
             match self.next(deadline) {
@@ -235,7 +243,7 @@ impl Supervisor {
                     for (member, _) in late {
                         eprintln!("server {} did not stop; killing it", member.id);
                     }
-                    self.slots.iter_mut().for_each(|slot| slot.server = None);
+                    self.kill_all();
                 }
             }
         }

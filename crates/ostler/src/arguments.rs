@@ -18,6 +18,7 @@ Examples:
   ostler serve /etc/zookeeper/zoo.cfg  serve with a ZooKeeper configuration
   ostler serve zoo.cfg --print-config  print the effective settings and exit
   ostler dev --servers 3               run a local three-server ensemble
+  ostler drill -- python3 app.py       test an application's session handling
   ostler proxy zk1,zk2,zk3             keep local clients connected when their
                                        server fails
   ostler check /var/lib/zookeeper      verify the data of a stopped server
@@ -89,6 +90,7 @@ pub(crate) enum Command {
     /// Benchmark any ZooKeeper-compatible server.
     Bench(Box<ostler_bench::BenchArgs>),
     Dev(ostler_cli::dev::DevArgs),
+    Drill(Box<ostler_drill::DrillArgs>),
     Proxy(Box<crate::proxy::ProxyArgs>),
     /// Start a new cluster from one server's data after most disks are lost.
     ///

@@ -45,6 +45,7 @@ pub(crate) fn run(arguments: Arguments) -> ExitCode {
         Some(Command::Snapshot(command)) => snapshots::run(command),
         Some(Command::Bench(bench)) => ostler_bench::run(&bench),
         Some(Command::Dev(dev)) => ostler_cli::dev::run(&dev),
+        Some(Command::Drill(drill)) => ostler_drill::run(&drill),
         Some(Command::Proxy(proxy)) => crate::proxy::run(&proxy).into(),
         Some(Command::Config(config)) => ostler_cli::membership::config(&config),
         Some(Command::Reconfig(reconfig)) => ostler_cli::membership::reconfig(&reconfig),

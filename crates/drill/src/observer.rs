@@ -1,0 +1,118 @@
+//! Follows what the application does. Time is passed in as an argument.
+
+mod duplicates;
+mod ledger;
+mod recovery;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ostler_types::SessionId;
+
+pub(crate) use duplicates::Duplicate;
+pub(crate) use ledger::{Counts, Ledger};
+pub(crate) use recovery::Deficits;
+
+use crate::effect::Effect;
+use crate::names::is_within;
+use crate::trap::{Trap, Write, WriteKind};
+use duplicates::LostCreates;
+use recovery::Baseline;
+
+/// Number of kinds of writes that are remembered.
+const MAX_WRITE_KINDS: usize = 1_000;
+
+/// Whether the client has received the frame that reported an effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Delivery {
+    Delivered,
+    Lost,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Observer {
+    pub(crate) ledger: Ledger,
+    /// Selects the next write that loses its reply.
+    pub(crate) trap: Option<Trap>,
+    /// The writes that a trap has caught.
+    pub(crate) caught: Vec<Write>,
+    /// Number of answered requests, without heartbeats and the requests of a reconnect.
+    pub(crate) requests: u64,
+    /// Roots of the subtrees that are not checked.
+    ignored: Vec<String>,
+    last_writes: BTreeMap<WriteKind, Instant>,
+    lost_creates: LostCreates,
+    baseline: Baseline,
+}
+
+impl Observer {
+    pub(crate) fn new(ignored: Vec<String>) -> Observer {
+        Observer { ignored, ..Observer::default() }
+    }
+
+    /// Records the effects of one frame. Returns [`Delivery::Lost`] also if the trap has caught it.
+    pub(crate) fn record(
+        &mut self,
+        session: SessionId,
+        mut effects: Vec<Effect>,
+        mut delivery: Delivery,
+        now: Instant,
+    ) -> Delivery {
+        effects.retain(|effect| {
+            !effect.path().is_some_and(|path| self.ignored.iter().any(|root| is_within(path, root)))
+        });
+        for write in effects.iter().filter_map(Write::of) {
+            if self.last_writes.len() >= MAX_WRITE_KINDS {
+                self.last_writes.clear();
+            }
+            self.last_writes.insert(write.kind(), now);
+            if delivery == Delivery::Delivered && self.trap.take_if(|trap| trap.catches(&write)).is_some() {
+                self.caught.push(write);
+                delivery = Delivery::Lost;
+            }
+        }
+        for effect in effects {
+            match effect {
+                Effect::WatchSet(_) | Effect::WatchEnded(_) | Effect::Listed(_)
+                    if delivery == Delivery::Lost => {}
+                Effect::SessionClosed => self.end_session(session),
+                effect => {
+                    self.baseline.record(&effect);
+                    self.lost_creates.record(session, &effect, delivery);
+                    self.ledger.record(session, effect, now);
+                }
+            }
+        }
+        delivery
+    }
+
+    pub(crate) fn end_session(&mut self, session: SessionId) {
+        for path in self.ledger.end(session) {
+            self.baseline.note_absent(&path);
+        }
+    }
+
+    /// Records that the drill has deleted an empty container.
+    pub(crate) fn remove_container(&mut self, path: &str) {
+        self.ledger.remove_container(path);
+        self.baseline.note_absent(path);
+    }
+
+    /// The kinds of writes that were applied after `time`.
+    pub(crate) fn writes_after(&self, time: Instant) -> impl Iterator<Item = &WriteKind> {
+        self.last_writes.iter().filter(move |(_, last)| **last > time).map(|(kind, _)| kind)
+    }
+
+    /// From now on, expects the application to hold what it has held for at least `min_age`.
+    pub(crate) fn take_baseline(&mut self, min_age: Duration, now: Instant) {
+        self.baseline = Baseline::of(&self.ledger, min_age, now);
+        self.lost_creates.restart();
+    }
+
+    /// Compares the application with the baseline.
+    pub(crate) fn deficits(&self, now: Instant) -> Deficits {
+        self.baseline.deficits(&self.ledger, &self.lost_creates, now)
+    }
+}

@@ -1,0 +1,251 @@
+use ostler_connection::Session;
+use ostler_types::CreateMode;
+
+use super::*;
+use crate::effect::{Creation, Watch, WatchKind};
+
+const SETTLE: Duration = Duration::from_secs(3);
+
+/// An application with one session at a time.
+struct Scene {
+    observer: Observer,
+    session: SessionId,
+    now: Instant,
+    sequence: u32,
+}
+
+impl Scene {
+    fn new() -> Scene {
+        let observer = Observer::new(vec!["/ignored".to_owned()]);
+        let mut scene = Scene { observer, session: SessionId(0), now: Instant::now(), sequence: 0 };
+        scene.open_session();
+        scene
+    }
+
+    fn open_session(&mut self) {
+        self.session.0 += 1;
+        self.reconnect();
+    }
+
+    fn reconnect(&mut self) {
+        let session =
+            Session { id: self.session, password: Vec::new(), timeout: 2 * SETTLE, read_only: None };
+        self.observer.ledger.attach(session, 0, self.now);
+    }
+
+    fn expire(&mut self) {
+        self.observer.end_session(self.session);
+        self.open_session();
+    }
+
+    fn record(&mut self, effect: Effect) -> Delivery {
+        self.observer.record(self.session, vec![effect], Delivery::Delivered, self.now)
+    }
+
+    fn create(&mut self, requested: &str, mode: CreateMode, data_hash: u64) -> String {
+        self.sequence += 1;
+        let path = if mode.is_sequential() {
+            format!("{requested}{:010}", self.sequence)
+        } else {
+            requested.to_owned()
+        };
+        self.record(Effect::Created(Creation {
+            requested: requested.to_owned(),
+            path: path.clone(),
+            mode,
+            data_hash,
+        }));
+        path
+    }
+
+    fn create_without_reply(&mut self, requested: &str, mode: CreateMode, data_hash: u64) -> String {
+        self.observer.trap = Some(Trap::Within("/".to_owned()));
+        let path = self.create(requested, mode, data_hash);
+        assert!(self.observer.trap.is_none());
+        self.reconnect();
+        path
+    }
+
+    fn settle(&mut self) {
+        self.now += SETTLE;
+        self.observer.take_baseline(SETTLE, self.now);
+    }
+
+    fn deficits(&mut self) -> Deficits {
+        self.now += SETTLE;
+        self.observer.deficits(self.now)
+    }
+}
+
+fn watch(path: &str, kind: WatchKind) -> Watch {
+    Watch { path: path.to_owned(), kind }
+}
+
+#[test]
+fn only_lasting_ephemerals_are_expected_back_and_they_may_have_new_names() {
+    let mut scene = Scene::new();
+    scene.create("/members/a", CreateMode::Ephemeral, 0);
+    scene.create("/latch/n-", CreateMode::EphemeralSequential, 0);
+    scene.create("/ignored/a", CreateMode::Ephemeral, 0);
+    scene.now += SETTLE;
+    scene.create("/lock/n-", CreateMode::EphemeralSequential, 0);
+    scene.observer.take_baseline(SETTLE, scene.now);
+    scene.expire();
+    scene.create("/latch/n-", CreateMode::EphemeralSequential, 0);
+    assert_eq!(scene.deficits().ephemerals, ["/members/a"]);
+}
+
+#[test]
+fn a_short_lived_znode_replaces_no_lasting_one() {
+    let mut scene = Scene::new();
+    scene.create("/w/1", CreateMode::Ephemeral, 0);
+    scene.settle();
+    scene.expire();
+    scene.create("/w/2", CreateMode::Ephemeral, 0);
+    assert_eq!(scene.observer.deficits(scene.now).ephemerals, ["/w/1"]);
+}
+
+#[test]
+fn releasing_a_lost_lock_is_no_deficit() {
+    let mut scene = Scene::new();
+    let path = scene.create("/lock/n-", CreateMode::EphemeralSequential, 0);
+    scene.settle();
+    scene.expire();
+    scene.record(Effect::AlreadyDeleted(path.clone()));
+    let deficits = scene.deficits();
+    assert_eq!((deficits.ephemerals, deficits.released), (Vec::new(), vec![path]));
+}
+
+#[test]
+fn the_znode_of_an_abandoned_session_does_not_count() {
+    let mut scene = Scene::new();
+    scene.create("/me", CreateMode::Ephemeral, 0);
+    scene.settle();
+    scene.observer.ledger.detach(scene.session, 0, scene.now);
+    scene.open_session();
+    let deficits = scene.deficits();
+    assert_eq!((deficits.undecided_sessions, deficits.extra_sessions), (1, 0));
+    assert_eq!(deficits.ephemerals, ["/me"]);
+    assert_eq!(scene.observer.ledger.abandoned(scene.now).count(), 0);
+    assert_eq!(scene.observer.ledger.abandoned(scene.now + 2 * SETTLE).count(), 1);
+}
+
+#[test]
+fn a_watch_is_expected_back_unless_it_has_fired_or_its_znode_is_gone() {
+    let mut scene = Scene::new();
+    let predecessor = scene.create("/lock/n-", CreateMode::EphemeralSequential, 0);
+    scene.create("/me", CreateMode::Ephemeral, 0);
+    for path in ["/config", "/fired", "/renewed", "/me", &predecessor] {
+        scene.record(Effect::WatchSet(watch(path, WatchKind::Data)));
+    }
+    scene.record(Effect::WatchSet(watch("/config", WatchKind::Children)));
+    scene.settle();
+    scene.record(Effect::WatchEnded(watch("/fired", WatchKind::Data)));
+    scene.record(Effect::WatchEnded(watch("/renewed", WatchKind::Data)));
+    scene.record(Effect::WatchSet(watch("/renewed", WatchKind::Data)));
+    scene.expire();
+    scene.create("/me", CreateMode::Ephemeral, 0);
+    scene.record(Effect::WatchSet(watch("/config", WatchKind::Children)));
+    assert_eq!(
+        scene.deficits().watches,
+        ["/config", "/me", "/renewed"].map(|path| watch(path, WatchKind::Data))
+    );
+}
+
+#[test]
+fn a_watch_that_fires_all_the_time_is_lasting_and_ends_with_its_connection() {
+    let mut scene = Scene::new();
+    let busy = watch("/busy", WatchKind::Children);
+    for _ in 0..40 {
+        scene.now += SETTLE / 30;
+        scene.record(Effect::WatchEnded(busy.clone()));
+        scene.record(Effect::WatchSet(busy.clone()));
+    }
+    scene.observer.take_baseline(SETTLE, scene.now);
+    scene.reconnect();
+    assert_eq!(scene.deficits().watches, [busy]);
+}
+
+#[test]
+fn a_lock_znode_that_is_left_behind_is_a_duplicate() {
+    let mut scene = Scene::new();
+    scene.settle();
+    let original = scene.create_without_reply("/lock/1f-", CreateMode::EphemeralSequential, 0);
+    assert_eq!(scene.deficits().duplicates, []);
+    let copy = scene.create("/lock/2e-", CreateMode::EphemeralSequential, 0);
+    scene.record(Effect::Deleted(copy.clone()));
+    assert_eq!(
+        scene.deficits().duplicates,
+        [Duplicate { original: original.clone(), copy, is_ephemeral: true }]
+    );
+    scene.record(Effect::Deleted(original));
+    assert_eq!(scene.deficits().duplicates, []);
+}
+
+#[test]
+fn two_contenders_are_not_duplicates_but_a_third_znode_is() {
+    let mut scene = Scene::new();
+    for _ in 0..2 {
+        scene.create("/latch/n-", CreateMode::EphemeralSequential, 0);
+    }
+    scene.settle();
+    scene.expire();
+    scene.create_without_reply("/latch/n-", CreateMode::EphemeralSequential, 0);
+    scene.create("/latch/n-", CreateMode::EphemeralSequential, 0);
+    assert_eq!(scene.deficits().duplicates, []);
+    scene.create("/latch/n-", CreateMode::EphemeralSequential, 0);
+    assert_eq!(scene.deficits().duplicates.len(), 1);
+}
+
+#[test]
+fn a_repeated_queue_item_is_a_duplicate_unless_it_is_cleaned_up_or_was_looked_for() {
+    for (has_listed, deleted, expected) in
+        [(false, 0, 1), (true, 0, 1), (false, 1, 0), (false, 2, 1), (true, 2, 0)]
+    {
+        let mut scene = Scene::new();
+        scene.settle();
+        let original = scene.create_without_reply("/q/n-", CreateMode::PersistentSequential, 1);
+        if has_listed {
+            scene.record(Effect::Listed("/q".to_owned()));
+        }
+        scene.create("/q/n-", CreateMode::PersistentSequential, 2);
+        let copy = scene.create("/q/n-", CreateMode::PersistentSequential, 1);
+        for path in [original, copy].into_iter().take(deleted) {
+            scene.record(Effect::Deleted(path));
+        }
+        assert_eq!(scene.deficits().duplicates.len(), expected, "{has_listed} {deleted}");
+    }
+}
+
+#[test]
+fn queue_items_that_are_all_alike_cannot_be_judged() {
+    let mut scene = Scene::new();
+    scene.create("/q/n-", CreateMode::PersistentSequential, 1);
+    scene.settle();
+    scene.create_without_reply("/q/n-", CreateMode::PersistentSequential, 1);
+    scene.create("/q/n-", CreateMode::PersistentSequential, 1);
+    let deficits = scene.deficits();
+    assert_eq!((deficits.duplicates, deficits.ambiguous_create), (Vec::new(), Some("/q/n-".to_owned())));
+}
+
+#[test]
+fn a_trap_catches_one_write_of_its_kind() {
+    let mut scene = Scene::new();
+    scene.observer.trap = Some(Trap::Within("/a".to_owned()));
+    assert_eq!(scene.record(Effect::Updated("/ab".to_owned())), Delivery::Delivered);
+    assert_eq!(scene.record(Effect::Listed("/a".to_owned())), Delivery::Delivered);
+    assert_eq!(scene.record(Effect::Updated("/a/b".to_owned())), Delivery::Lost);
+    assert_eq!(scene.record(Effect::Updated("/a/b".to_owned())), Delivery::Delivered);
+}
+
+#[test]
+fn nested_containers_are_listed_from_the_inside() {
+    let mut scene = Scene::new();
+    scene.create("/app", CreateMode::Persistent, 0);
+    for path in ["/app/a", "/app/a/b", "/app/other"] {
+        scene.create(path, CreateMode::Container, 0);
+    }
+    scene.create("/app/a/b/me", CreateMode::Ephemeral, 0);
+    let sessions: Vec<Session> = scene.observer.ledger.sessions().cloned().collect();
+    assert_eq!(scene.observer.ledger.containers_above(&sessions), ["/app/a/b", "/app/a"]);
+}

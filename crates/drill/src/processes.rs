@@ -1,0 +1,34 @@
+//! Finds and signals the processes of a drill.
+
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+
+/// The variable with the drill's directory in the environment of the application. Its descendants inherit it, also those that
+/// leave its process group.
+pub(crate) const MARKER: &str = "OSTLER_DRILL";
+
+/// Returns the processes that carry the marker of the drill in `dir`. Only Linux can tell.
+pub(crate) fn marked(dir: &Path) -> Vec<Pid> {
+    let marker = [MARKER.as_bytes(), b"=", dir.as_os_str().as_bytes()].concat();
+    let if_marked = |entry: std::fs::DirEntry| {
+        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+        let environment = std::fs::read(entry.path().join("environ")).ok()?;
+        environment.split(|&byte| byte == 0).any(|variable| variable == marker).then_some(pid)
+    };
+    std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(if_marked).collect()
+}
+
+/// Sends `signal` once to each process that is in one of `groups` or carries the marker of `dir`.
+pub(crate) fn signal(groups: &[Pid], dir: &Path, signal: Signal) {
+    let is_outside =
+        |pid: &Pid| rustix::process::getpgid(Some(*pid)).is_ok_and(|group| !groups.contains(&group));
+    // An error means that the process has exited.
+    for group in groups {
+        let _ = kill_process_group(*group, signal);
+    }
+    for pid in marked(dir).into_iter().filter(is_outside) {
+        let _ = kill_process(pid, signal);
+    }
+}

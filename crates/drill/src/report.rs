@@ -1,0 +1,82 @@
+//! The result of a drill, as text and as JSON.
+
+use std::fmt;
+
+use ostler_diagnosis::counted;
+use serde::Serialize;
+
+use crate::args::Failure;
+use crate::finding::Finding;
+use crate::observer::Counts;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Verdict {
+    Passed,
+    Failed,
+    Skipped,
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Verdict::Passed => "passed",
+            Verdict::Failed => "FAILED",
+            Verdict::Skipped => "skipped",
+        })
+    }
+}
+
+/// The outcome of one failure.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Step {
+    pub(crate) failure: Failure,
+    pub(crate) result: Verdict,
+    /// Observations that are not mistakes, or the reason for skipping.
+    pub(crate) notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Report {
+    pub(crate) seed: u64,
+    /// The holdings of the application before the first failure.
+    pub(crate) application: Counts,
+    pub(crate) steps: Vec<Step>,
+    pub(crate) findings: Vec<Finding>,
+}
+
+impl Report {
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a report is plain data") + "\n"
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let width = self.steps.iter().map(|step| step.failure.to_string().len()).max().unwrap_or(0);
+        writeln!(f, "The application held {}.\n", self.application)?;
+        for Step { failure, result, notes } in &self.steps {
+            writeln!(f, "{}", format!("{failure:width$}  {result:7}  {}", notes.join("; ")).trim_end())?;
+        }
+        for (number, Finding { failure, text, remedy, output, .. }) in (1..).zip(&self.findings) {
+            let occasion = failure.map_or("without a failure".to_owned(), |failure| failure.to_string());
+            writeln!(f, "\nFinding {number} ({occasion}): {text}\nRemedy: {remedy}")?;
+            if !output.is_empty() {
+                writeln!(f, "The end of its output:")?;
+                output.iter().try_for_each(|line| writeln!(f, "  | {line}"))?;
+            }
+        }
+        let tested = self.steps.iter().filter(|step| step.result != Verdict::Skipped).count();
+        let findings = if self.findings.is_empty() {
+            "No findings".to_owned()
+        } else {
+            counted(self.findings.len(), "finding")
+        };
+        writeln!(
+            f,
+            "\n{findings}; {tested} of {} tested (--seed {}).",
+            counted(self.steps.len(), "failure"),
+            self.seed
+        )
+    }
+}

@@ -1,0 +1,195 @@
+//! The servers and the relay in front of them, with the failures that involve both.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use ostler_cli::dev::{Ensemble, Setting};
+use ostler_connection::{Client, ConnectError, ConnectOptions, Session};
+use ostler_types::SessionId;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use tokio::runtime::Runtime;
+
+use crate::args::DrillArgs;
+use crate::error::{DrillError, Result};
+use crate::guard::Guard;
+use crate::observer::Observer;
+use crate::relay::Relay;
+use crate::trap::Trap;
+
+/// Limits of the attempts to end a session, which fail during an election.
+const END_TIMEOUT: Duration = Duration::from_secs(20);
+const END_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Number of sessions that are ended at the same time.
+const END_BATCH: usize = 100;
+
+/// The fields are dropped in this order: the directory is removed after the servers have been killed.
+pub(crate) struct Testbed {
+    pub(crate) relay: Relay,
+    runtime: Runtime,
+    ensemble: Ensemble,
+    pub(crate) guard: Guard,
+    application_group: Option<u32>,
+    is_down: bool,
+    /// The number of the signal that has arrived, or 0.
+    signal: Arc<AtomicUsize>,
+}
+
+impl Testbed {
+    /// Starts the servers. The user's settings take precedence over `defaults`.
+    pub(crate) fn start(args: &DrillArgs, defaults: &[(&str, String)]) -> Result<Testbed> {
+        let signal = Arc::new(AtomicUsize::new(0));
+        for number in [SIGINT, SIGTERM, SIGHUP] {
+            signal_hook::flag::register_usize(number, signal.clone(), number as usize)
+                .map_err(DrillError::System)?;
+        }
+        let guard = Guard::start(args.keep)?;
+        let mut settings = args.settings.clone();
+        for (key, value) in defaults.iter().chain(&[("admin.enableServer", "false".to_owned())]) {
+            if !args.settings.iter().any(|setting| setting.is(key)) {
+                settings.push(Setting { key: (*key).to_owned(), value: value.clone() });
+            }
+        }
+        let ensemble = Ensemble::create(&guard.dir, args.servers, settings)?;
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = runtime.map_err(DrillError::System)?;
+        let relay =
+            Relay::start(&runtime, ensemble.addresses(), args.port, Observer::new(args.ignore.clone()))?;
+        let mut testbed =
+            Testbed { relay, runtime, ensemble, guard, application_group: None, is_down: true, signal };
+        testbed.end_outage()?;
+        Ok(testbed)
+    }
+
+    /// Fails if a signal has arrived since the last call.
+    pub(crate) fn check_signals(&self) -> Result<()> {
+        match self.signal.swap(0, Ordering::Relaxed) {
+            0 => Ok(()),
+            number => Err(DrillError::Interrupted(number as u8)),
+        }
+    }
+
+    /// Names the process group of the application, which the guard kills if the drill dies.
+    pub(crate) fn set_application_group(&mut self, group: Option<u32>) {
+        self.application_group = group;
+        self.update_guard();
+    }
+
+    pub(crate) fn is_down(&self) -> bool {
+        self.is_down
+    }
+
+    pub(crate) fn can_move(&self) -> bool {
+        self.ensemble.addresses().len() > 1
+    }
+
+    /// Kills all servers.
+    pub(crate) fn begin_outage(&mut self) {
+        self.relay.state().is_refusing = true;
+        self.relay.disconnect(None);
+        self.ensemble.kill();
+        self.is_down = true;
+        self.update_guard();
+    }
+
+    /// Starts all servers, and admits clients once they serve.
+    pub(crate) fn end_outage(&mut self) -> Result<()> {
+        if !self.ensemble.start()? {
+            return self.check_signals().and(Err(DrillError::Interrupted(SIGINT as u8)));
+        }
+        self.is_down = false;
+        self.update_guard();
+        let mut state = self.relay.state();
+        state.observer.ledger.restart_timeouts(Instant::now());
+        state.is_refusing = false;
+        Ok(())
+    }
+
+    /// Expires one session or all, and returns their number.
+    ///
+    /// The result is that of a long network partition, without the wait: the clients are cut off, their sessions end, and the
+    /// containers that this leaves empty are deleted. `trap` is set before the clients can return.
+    pub(crate) fn expire(&self, only: Option<SessionId>, trap: Option<Trap>) -> Result<usize> {
+        self.relay.state().is_refusing = true;
+        self.relay.disconnect(only);
+        let (sessions, containers) = {
+            let ledger = &self.relay.state().observer.ledger;
+            let selected = ledger.sessions().filter(|session| only.is_none_or(|only| only == session.id));
+            let sessions: Vec<Session> = selected.cloned().collect();
+            let containers = ledger.containers_above(&sessions);
+            (sessions, containers)
+        };
+        let ended = self.end_sessions(&sessions);
+        if !containers.is_empty() {
+            self.runtime.block_on(self.delete_if_empty(&containers));
+        }
+        let mut state = self.relay.state();
+        state.observer.trap = trap.or(state.observer.trap.take());
+        state.is_refusing = false;
+        ended
+    }
+
+    /// Ends the sessions whose timeout has passed. The servers would do so at about the same time, but unobserved.
+    pub(crate) fn end_abandoned_sessions(&self) -> Result<()> {
+        if self.is_down {
+            return Ok(());
+        }
+        let sessions: Vec<Session> =
+            self.relay.state().observer.ledger.abandoned(Instant::now()).cloned().collect();
+        self.end_sessions(&sessions).map(drop)
+    }
+
+    /// Returns the number of sessions that had not ended yet.
+    fn end_sessions(&self, sessions: &[Session]) -> Result<usize> {
+        let mut count = 0;
+        for batch in sessions.chunks(END_BATCH) {
+            let start = |session: &Session| {
+                self.runtime.spawn(close(self.ensemble.addresses()[0].clone(), session.clone()))
+            };
+            for (session, task) in batch.iter().zip(batch.iter().map(start).collect::<Vec<_>>()) {
+                count += usize::from(self.runtime.block_on(task).expect("a panic aborts the process")?);
+                self.relay.state().observer.end_session(session.id);
+            }
+        }
+        Ok(count)
+    }
+
+    /// A container that cannot be deleted is left to the servers, which check once a minute.
+    async fn delete_if_empty(&self, containers: &[String]) -> Option<()> {
+        let (client, _) =
+            Client::connect(&self.ensemble.addresses()[0], &ConnectOptions::default()).await.ok()?;
+        if let Some(identity) = self.ensemble.super_user() {
+            client.add_auth("digest", identity.as_bytes()).await.ok()?;
+        }
+        for path in containers {
+            if client.delete(path, -1).await.is_ok() {
+                self.relay.state().observer.remove_container(path);
+            }
+        }
+        client.close().await.ok()
+    }
+
+    fn update_guard(&self) {
+        self.guard.set_groups(self.ensemble.pids().into_iter().chain(self.application_group));
+    }
+}
+
+/// Takes over a session and closes it. Its own client is told that it has expired. Returns whether it was still live.
+async fn close(server: String, session: Session) -> Result<bool> {
+    let (id, deadline) = (session.id, Instant::now() + END_TIMEOUT);
+    let options = ConnectOptions { resume: Some(session), ..ConnectOptions::default() };
+    loop {
+        let reason = match Client::connect(&server, &options).await {
+            Ok((client, _)) => match client.close().await {
+                Ok(()) => return Ok(true),
+                Err(error) => error.to_string(),
+            },
+            Err(ConnectError::SessionExpired) => return Ok(false),
+            Err(error) => error.to_string(),
+        };
+        if Instant::now() >= deadline {
+            return Err(DrillError::EndSession { session: id, reason });
+        }
+        tokio::time::sleep(END_RETRY_INTERVAL).await;
+    }
+}

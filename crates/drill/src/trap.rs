@@ -1,0 +1,81 @@
+//! Selects the write whose reply is lost.
+
+use std::fmt;
+
+use crate::effect::Effect;
+use crate::names::{is_within, parent, pattern};
+
+/// Sequential creates come first, because they are the hardest to retry correctly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Operation {
+    SequentialCreate,
+    Create,
+    Delete,
+    Update,
+}
+
+/// Writes that the same code of an application is likely to have sent.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WriteKind {
+    pub(crate) operation: Operation,
+    parent_pattern: String,
+}
+
+/// An applied write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Write {
+    operation: Operation,
+    path: String,
+    is_ephemeral: bool,
+}
+
+impl Write {
+    pub(crate) fn of(effect: &Effect) -> Option<Write> {
+        let (operation, is_ephemeral) = match effect {
+            Effect::Created(creation) if creation.mode.is_sequential() => {
+                (Operation::SequentialCreate, creation.mode.is_ephemeral())
+            }
+            Effect::Created(creation) => (Operation::Create, creation.mode.is_ephemeral()),
+            Effect::Deleted(_) => (Operation::Delete, false),
+            Effect::Updated(_) => (Operation::Update, false),
+            _ => return None,
+        };
+        Some(Write { operation, path: effect.path()?.to_owned(), is_ephemeral })
+    }
+
+    pub(crate) fn kind(&self) -> WriteKind {
+        WriteKind { operation: self.operation, parent_pattern: pattern(parent(&self.path)) }
+    }
+}
+
+impl fmt::Display for Write {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = match self.operation {
+            Operation::SequentialCreate | Operation::Create => "create",
+            Operation::Delete => "delete",
+            Operation::Update => "update",
+        };
+        write!(f, "{name} {}", self.path)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Trap {
+    /// Any write at or below this path.
+    Within(String),
+    Kind(WriteKind),
+    /// The creation of an ephemeral znode whose parent has this pattern.
+    EphemeralBelow(String),
+}
+
+impl Trap {
+    pub(crate) fn catches(&self, write: &Write) -> bool {
+        match self {
+            Trap::Within(root) => is_within(&write.path, root),
+            Trap::Kind(kind) => write.kind() == *kind,
+            Trap::EphemeralBelow(parent_pattern) => {
+                write.is_ephemeral && write.kind().parent_pattern == *parent_pattern
+            }
+        }
+    }
+}

@@ -514,13 +514,13 @@ class Names(unittest.TestCase):
 
 class Documentation(unittest.TestCase):
     def test_the_page_has_the_table(self):
-        page = REPOSITORY / "docs" / "manual" / "container.md"
+        page = REPOSITORY / "docs" / "reference" / "container.md"
         text = page.read_text()
         expected = table.replaced_in(text)
         if text != expected and os.environ.get("UPDATE_DOCS"):
             page.write_text(expected)
         elif text != expected:
-            self.fail("docs/manual/container.md is behind the table of variables: UPDATE_DOCS=1 packaging/image/self_test.py")
+            self.fail("docs/reference/container.md is behind the table of variables: UPDATE_DOCS=1 packaging/image/self_test.py")
 
     def test_the_configuration_is_that_of_the_dockerfile(self):
         settings = configuration.of_dockerfile((REPOSITORY / "packaging" / "Dockerfile").read_text())

@@ -303,12 +303,12 @@ fn mntr_metrics_are_exported() {
     }
     assert!(exposition.value("open_file_descriptor_count") > 0.0);
 
-    let document = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manual/monitoring.md");
+    let document = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
     let document = std::fs::read_to_string(document).unwrap();
     for name in exposition.types.keys().filter(|name| name.starts_with("ostler_")) {
         assert!(
             document.contains(&format!("`{name}")),
-            "docs/manual/monitoring.md, \"Metrics\", does not list {name}"
+            "docs/reference/metrics.md, \"Metrics\", does not list {name}"
         );
     }
     server.stop();

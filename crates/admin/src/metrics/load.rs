@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn every_metric_is_documented() {
-        let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manual/monitoring.md");
+        let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
         let manual = std::fs::read_to_string(manual).unwrap();
         for Metric { name, .. } in idle_metrics().load_table() {
             assert!(manual.contains(&format!("`{name}`")), "{name}");

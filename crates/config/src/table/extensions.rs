@@ -30,7 +30,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "false",
         "true/false",
         "Gives sessions the predictable passwords that ZooKeeper uses, so that they survive a rollback to \
-         ZooKeeper. Use the same value on every server. See [the trial](../manual/migration.md#the-trial).",
+         ZooKeeper. Use the same value on every server. See [the trial](migration.md#the-trial).",
     ),
     honoured(
         "ostler.move.portOffset",
@@ -88,7 +88,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "(the container's, or the machine's)",
         "bytes",
         "Sets the maximum memory of this server. Accepts a unit (`512M`, `2G`). Near this limit or the \
-         container's, [writes that grow the tree are refused](../manual/operations.md#memory). 0 disables both \
+         container's, [writes that grow the tree are refused](server.md#memory). 0 disables both \
          checks.",
     )
     .alias(&["memoryLimit"]),
@@ -103,7 +103,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.changeHistorySize",
         "(1/64 of the memory limit, from 256K to 16M)",
         "bytes",
-        "Sets the memory for the [change history](../manual/operations.md#change-history), up to `1G`. Accepts a \
+        "Sets the memory for the [change history](history.md#change-history), up to `1G`. Accepts a \
          unit. 0 disables the history.",
     ),
     honoured(
@@ -125,7 +125,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "path",
         "Specifies a file with the shared secret that authenticates servers to each other. The secret \
          must have at least 32 characters and be the same on every server. If unset, the servers agree on \
-         a secret automatically. See [between servers](../manual/security.md#between-servers).",
+         a secret automatically. See [between servers](security.md#between-servers).",
     ),
     honoured(
         "ostler.sessionExpiriesPerSecond",
@@ -162,7 +162,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.http.anonymousZnodes",
         "(false; true in ensembles created before 0.3.0)",
         "true/false",
-        "Allows remote clients to access znodes [over HTTP](../manual/security.md#the-http-port) without a verified \
+        "Allows remote clients to access znodes [over HTTP](security.md#the-http-port) without a verified \
          identity, provided that the plaintext client port would accept them.",
     ),
     honoured(
@@ -198,7 +198,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.slowRequestTime",
         "200",
         "ms",
-        "Sets the duration from which requests and log writes count as [slow](../manual/monitoring.md#health). Raise it \
+        "Sets the duration from which requests and log writes count as [slow](health.md#health). Raise it \
          if the servers are far apart.",
     ),
     honoured(
@@ -230,7 +230,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.backup.to",
         "(none)",
         "path or s3://bucket/prefix",
-        "Specifies the destination of [backups](../manual/operations.md#backups). Use the same value on every \
+        "Specifies the destination of [backups](../manual/backup.md#backups). Use the same value on every \
          server; one of them writes the backups. S3 credentials are read from the environment.",
     ),
     honoured(

@@ -185,7 +185,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "true/false",
         "Authenticates servers to each other with a user name and password from `ostler.jaasFile`. Takes \
          effect only if the next two settings are also true. See [between \
-         servers](../manual/security.md#between-servers).",
+         servers](security.md#between-servers).",
     ),
     honoured(
         "quorum.auth.learnerRequireSasl",
@@ -378,7 +378,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "audit.enable",
         "false",
         "true/false",
-        "Enables the [audit log](../manual/security.md#the-audit-log), which records changes with their authors, \
+        "Enables the [audit log](security.md#the-audit-log), which records changes with their authors, \
          and failed logins.",
     ),
     no_effect(

@@ -1,4 +1,4 @@
-"""The table of variables in docs/manual/container.md, from the one that the entrypoint reads."""
+"""The table of variables in docs/reference/container.md, from the one that the entrypoint reads."""
 
 from __future__ import annotations
 

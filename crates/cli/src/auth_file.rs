@@ -62,7 +62,7 @@ impl fmt::Display for SuperUserDenial {
         f.write_str(
             "A loopback-only server started without a configuration file stores the credentials in super.txt in \
              its data directory; other servers define the super user with DigestAuthenticationProvider.superDigest \
-             (docs/manual/operations.md)",
+             (docs/manual/security.md)",
         )
     }
 }

@@ -1,4 +1,4 @@
-//! The files of a migration on one host (`docs/manual/live-migration.md`, "Files").
+//! The files of a migration on one host (`docs/reference/live-migration.md`, "Files").
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Write as _};

@@ -16,7 +16,7 @@ use crate::arguments::{
 };
 use crate::{manual, snapshots};
 
-/// Exit status. The values are documented in `--help` and `docs/manual/operations.md`.
+/// Exit status. The values are documented in `--help` and `docs/reference/server.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Success = 0,

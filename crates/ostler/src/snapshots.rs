@@ -25,7 +25,7 @@ pub(crate) enum SnapshotCommand {
     /// Accepts a file from `ostler snapshot save`, a server's .snap file, or a backup store. With a store, --at selects
     /// any point in time. Later writes are lost although clients may have seen them, so the zxid is advanced past any
     /// value they can have seen and all sessions expire, which makes clients reload their state.
-    /// docs/manual/operations.md describes the steps for an ensemble.
+    /// docs/manual/backup.md describes the steps for an ensemble.
     ///
     /// Exit status 0: success; 3: the backup or the new directory is unusable, and nothing was written.
     Restore(Restore),

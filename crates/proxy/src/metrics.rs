@@ -1,4 +1,4 @@
-//! The proxy's metrics (`docs/manual/proxy.md`).
+//! The proxy's metrics (`docs/reference/proxy.md`).
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 

@@ -1,4 +1,4 @@
-//! The authors of changes as clients see them (docs/manual/operations.md, "Change history").
+//! The authors of changes as clients see them (docs/reference/history.md, "Change history").
 //!
 //! `addauth digest` accepts any name with any password, and any client can put the result into the ACL of a new znode. Only the
 //! configuration can therefore vouch for a name. Other names get a fingerprint, which tells their passwords apart.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The entrypoint of the image: makes zoo.cfg of the container's variables (docs/manual/container.md), then runs its arguments.
+# The entrypoint of the image: makes zoo.cfg of the container's variables (docs/reference/container.md), then runs its arguments.
 set -eu
 . zkEnv.sh
 

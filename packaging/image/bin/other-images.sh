@@ -47,7 +47,7 @@ check_other_images() {
         if is_met "${short#ZK_}" "$(value_of "$name")"; then
             :
         elif is_made; then
-            refuse_variable "$name" 'Use the ZOO_ variables of docs/manual/container.md'
+            refuse_variable "$name" 'Use the ZOO_ variables of docs/reference/container.md'
         else
             say "$name has no effect: $config decides"
         fi

@@ -1,4 +1,4 @@
-# Sourced by zoo-cfg.sh: what the variables of a container mean. docs/manual/container.md shows this table.
+# Sourced by zoo-cfg.sh: what the variables of a container mean. docs/reference/container.md shows this table.
 #
 #   VARIABLE KIND SETTING SWITCH [TEXT]
 #

@@ -146,17 +146,17 @@ promises! {
     /// Only a server without a quorum has read-only sessions.
     ReadOnly = "read-only", "docs/reference/semantics.md, read-only sessions";
     /// The Rust client's state transitions are as documented.
-    ClientStates = "client-states", "docs/manual/client.md, sessions and their states";
+    ClientStates = "client-states", "docs/reference/client.md, sessions and their states";
     /// Every request through the Rust client completes once, in order, and with its true outcome.
-    ClientAnswers = "client-answers", "docs/manual/client.md, when the connection ends";
+    ClientAnswers = "client-answers", "docs/reference/client.md, when the connection ends";
     /// The Rust client sends no write twice.
-    SentOnce = "sent-once", "docs/manual/client.md, when the connection ends";
+    SentOnce = "sent-once", "docs/reference/client.md, when the connection ends";
     /// The Rust client's watches report each event once, or report that events may be missing.
-    ClientWatches = "client-watches", "docs/manual/client.md, watches";
+    ClientWatches = "client-watches", "docs/reference/client.md, watches";
     /// The Rust client reports the end of its session correctly, and before others can observe it.
-    ClientExpiry = "client-expiry", "docs/manual/client.md, expiry by the client's own clock";
+    ClientExpiry = "client-expiry", "docs/reference/client.md, expiry by the client's own clock";
     /// A successor session has the watches and ephemerals that it reports.
-    Continuity = "continuity", "docs/manual/client.md, a session's successor";
+    Continuity = "continuity", "docs/reference/client.md, a session's successor";
     /// A former holder of a lock writes nothing after the next holder.
     Fencing = "fencing", "docs/manual/recipes.md, fencing";
     /// A proxy moves sessions, and closes a connection only if the faults require it.
@@ -164,11 +164,11 @@ promises! {
     /// A proxy keeps neither a frozen client's session alive, nor a cut-off client's trust in its session.
     ProxySilence = "proxy-silence", "decision 19, P3";
     /// During a flood every client progresses and keeps its connection, and quiet ones wait for little.
-    Fairness = "fairness", "docs/manual/fairness.md, decision 20";
+    Fairness = "fairness", "docs/reference/fairness.md, decision 20";
     /// Idle servers hold only their state and the resources of their clients' sessions.
     AtRest = "at-rest", "docs/reference/semantics.md, limits and back-pressure";
     /// After a server fails, the ensemble soon accepts writes again.
-    Available = "available", "docs/manual/operations.md, stops and failures";
+    Available = "available", "docs/reference/ensemble.md, stops and failures";
     /// A minority of slow disks delays no client, narrow links cause no election, and neither ends a connection.
     Unnoticed = "unnoticed", "decision 22";
     /// After the last fault, all clients are soon served again.

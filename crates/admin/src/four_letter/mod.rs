@@ -2,7 +2,7 @@
 //!
 //! The functions here only format responses. The caller collects the data, and performs the resets of `crst` and
 //! `srst`. Formats and key names were recorded from Apache ZooKeeper 3.9.5, except for [`path`](fn@path) and [`wcha`],
-//! which are Ostler extensions. `docs/manual/monitoring.md` lists the differences, all deliberate.
+//! which are Ostler extensions. `docs/reference/admin-commands.md` lists the differences, all deliberate.
 //!
 //! A word is handled in this order:
 //!

@@ -1,4 +1,4 @@
-//! The Unix socket in the data directory (docs/manual/security.md, "The local socket"). It admits root, the server's
+//! The Unix socket in the data directory (docs/reference/security.md, "The local socket"). It admits root, the server's
 //! user and the directory's owner as the super user, because they control the data anyway.
 //!
 //! The first byte of a connection selects the protocol: HTTP for `/api/v1`, which needs no quorum, or the client

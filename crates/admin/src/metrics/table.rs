@@ -191,7 +191,7 @@ impl Metrics {
         process::rows(self.started_unix_ms)
     }
 
-    /// Returns all metrics. Add new metrics here; `docs/manual/monitoring.md` lists those specific to Ostler.
+    /// Returns all metrics. Add new metrics here; `docs/reference/metrics.md` lists those specific to Ostler.
     ///
     /// collectd reads only the first 4 KiB of `mntr` and expects the metrics of ZooKeeper 3.4 there. Keys that contain
     /// a znode name come last, because some agents cannot parse them.

@@ -1,5 +1,5 @@
 //! Finds and uses the Unix socket of a server on this machine, which admits root and the owner of the data directory as
-//! the super user (docs/manual/security.md, "The local socket").
+//! the super user (docs/reference/security.md, "The local socket").
 //!
 //! A socket stands for an address only if its server listens there: the server must report that address, and the kernel
 //! must report the same user for both sockets. Any user can create a socket or a symbolic link with a fitting name.

@@ -1,4 +1,4 @@
-//! The format of `export` and `import`, version 1: lines of JSON (`docs/manual/shell.md`, "Export format").
+//! The format of `export` and `import`, version 1: lines of JSON (`docs/reference/commands.md`, "Export format").
 
 use std::cell::Cell;
 use std::io::{self, BufReader, Read, Write};

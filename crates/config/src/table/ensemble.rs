@@ -29,7 +29,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "host:quorumPort:electionPort[:role][;[clientHost:]clientPort]",
         "Defines a member of the ensemble. Add one line per server, including this one. The file `myid` \
          in `dataDir`, or `--id`, identifies this server. See [run an \
-         ensemble](ensemble.md#run-an-ensemble).",
+         ensemble](ensemble.md#server-lines).",
     ),
     refused("group.*", "(none)", "ids", "Defines a group of a hierarchical quorum.", &[], GROUPS),
     refused("weight.*", "1", "votes", "Sets the weight of a server's vote.", &["1"], GROUPS),

@@ -198,7 +198,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.slowRequestTime",
         "200",
         "ms",
-        "Sets the duration from which requests and log writes count as [slow](health.md#health). Raise it \
+        "Sets the duration from which requests and log writes count as [slow](health.md#slow-requests). Raise it \
          if the servers are far apart.",
     ),
     honoured(
@@ -230,7 +230,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.backup.to",
         "(none)",
         "path or s3://bucket/prefix",
-        "Specifies the destination of [backups](../manual/backup.md#backups). Use the same value on every \
+        "Specifies the destination of [backups](../manual/backup.md). Use the same value on every \
          server; one of them writes the backups. S3 credentials are read from the environment.",
     ),
     honoured(

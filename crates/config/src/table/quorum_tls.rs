@@ -17,7 +17,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "true/false",
         "Uses TLS for connections to other servers, and refuses plaintext from them unless \
          `portUnification=true`. To enable it in a running ensemble, see [between \
-         servers](security.md#between-servers).",
+         servers](../manual/security.md#tls-for-a-running-ensemble).",
     ),
     honoured(
         "portUnification",

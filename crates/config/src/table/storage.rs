@@ -67,7 +67,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "100000",
         "transactions",
         "Triggers a snapshot after 50 to 100 % of this many transactions, provided that the log since \
-         the last one is [in proportion to the tree](../manual/sizing.md#disk). Values below 2 are treated as 2.",
+         the last one is [in proportion to the tree](server.md#snapshots). Values below 2 are treated as 2.",
     ),
     honoured(
         "snapSizeLimitInKb",

@@ -1,4 +1,4 @@
-//! Replaces the program of a running proxy, which keeps its process id, sockets and state (`docs/manual/proxy.md`, "Reload").
+//! Replaces the program of a running proxy, which keeps its process id, sockets and state (`docs/reference/proxy.md`, "Reload").
 //!
 //! 1. The [`launcher`] thread starts the new program as a child, the [`trial`], which checks its settings.
 //! 2. The event loop pauses. The trial restores a copy of the state without reading or writing a socket, confirms, and is killed.

@@ -1,5 +1,5 @@
 //! After each kind of failure the ensemble accepts writes again within the documented time
-//! (`docs/manual/operations.md`, "Stops and failures, as clients see them").
+//! (`docs/reference/ensemble.md`, "Stops and failures, as clients see them").
 
 use super::{CheckResult, violation};
 use crate::Micros;

@@ -1,5 +1,5 @@
 //! Every request through the Rust client completes once, in order, and with its true outcome: a write reported as
-//! applied is applied, and a write reported as not applied never is (`docs/manual/client.md`, "When the connection
+//! applied is applied, and a write reported as not applied never is (`docs/reference/client.md`, "When the connection
 //! ends", "Errors").
 
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! The Rust client reports its session as expired when a server has reported that, or when no server is reachable and
 //! the session timeout has passed. Unless the client is stalled, it does so before any other client can observe the
-//! expiry (`docs/manual/client.md`, "Expiry by the client's own clock").
+//! expiry (`docs/reference/client.md`, "Expiry by the client's own clock").
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
 //! A request of the Rust client fails without a server's response only if its connection or session was just lost, or
-//! its program has closed the session (`docs/manual/client.md`, "When the connection ends", "Exactly once").
+//! its program has closed the session (`docs/reference/client.md`, "When the connection ends", "Exactly once").
 
 use std::collections::BTreeMap;
 

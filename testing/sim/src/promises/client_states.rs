@@ -1,5 +1,5 @@
 //! The transitions between the Rust client's states, and between its sessions, are as documented
-//! (`docs/manual/client.md`, "Sessions and their states").
+//! (`docs/reference/client.md`, "Sessions and their states").
 
 use std::collections::BTreeMap;
 

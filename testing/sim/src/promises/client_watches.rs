@@ -1,6 +1,6 @@
 //! A one-shot watch of the Rust client fires for the first change after the state that its user has seen, across losses
 //! of connections and sessions, and before a later state is visible. A resumable watch reports every change once and
-//! in order. It reports that events may be missing only if a server could not replay them (`docs/manual/client.md`, "Watches").
+//! in order. It reports that events may be missing only if a server could not replay them (`docs/reference/client.md`, "Watches").
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

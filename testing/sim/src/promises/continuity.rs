@@ -1,5 +1,5 @@
 //! A successor session owns everything that it reports as taken over: registered ephemerals exist as long as their
-//! program has a session (`docs/manual/client.md`, "A session's successor").
+//! program has a session (`docs/reference/client.md`, "A session's successor").
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! During a flood on a healthy ensemble no client starves or loses its connection (`docs/manual/fairness.md`).
+//! During a flood on a healthy ensemble no client starves or loses its connection (`docs/reference/fairness.md`).
 //!
 //! Applying a command takes no virtual time, so a server without any scheduling would answer quickly here. The checker therefore also
 //! counts the *work* that enters the history while a client waits.

@@ -1,5 +1,5 @@
 //! When the lock of `ostler-recipes` passes to the next holder, the former holder writes nothing after the new one, and
-//! no longer considers itself the holder (`docs/manual/recipes.md`, "Guarantees", "Fencing").
+//! no longer considers itself the holder (`docs/reference/recipes.md`, "Guarantees").
 
 use std::collections::BTreeMap;
 

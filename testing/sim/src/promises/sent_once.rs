@@ -1,5 +1,5 @@
 //! The Rust client sends no write twice, unless the servers have reported that it was not applied
-//! (`docs/manual/client.md`, "When the connection ends", "Exactly once").
+//! (`docs/reference/client.md`, "When the connection ends", "Exactly once").
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Access control for the HTTP port: a peer gets nothing over HTTP that the client ports would refuse it (docs/manual/security.md,
+//! Access control for the HTTP port: a peer gets nothing over HTTP that the client ports would refuse it (docs/reference/security.md,
 //! "The HTTP port").
 //!
 //! Each route declares a [`Need`], and [`Routes`](crate::http::Routes) calls [`admit`] before the route's handler. Handlers check

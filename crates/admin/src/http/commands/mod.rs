@@ -1,4 +1,4 @@
-//! `/commands/NAME`: the commands of ZooKeeper's AdminServer, with its names, fields and statuses. `docs/manual/monitoring.md` lists
+//! `/commands/NAME`: the commands of ZooKeeper's AdminServer, with its names, fields and statuses. `docs/reference/admin-commands.md` lists
 //! the differences.
 
 mod clients;

@@ -1,5 +1,5 @@
 //! Tenants: the super user adds, changes and removes them, other clients try to, and all run into their limits
-//! (`docs/manual/tenants.md`).
+//! (`docs/reference/fairness.md`).
 
 use ostler_types::ErrorCode;
 use ostler_wire::multi::WriteOp;

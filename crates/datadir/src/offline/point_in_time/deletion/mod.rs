@@ -1,4 +1,4 @@
-//! Finds the last deletion of a znode, and the state before it (docs/manual/operations.md, "Who deleted a znode").
+//! Finds the last deletion of a znode, and the state before it (docs/reference/history.md, "Who deleted a znode").
 //!
 //! The log has requests, but neither their outcomes nor their zxids. The search therefore replays it on a second tree, one snapshot
 //! after the other, newest first, and reads that tree's change history. Where this is impossible, for lack of a snapshot or of memory,

@@ -11,6 +11,7 @@ mod deletions;
 mod descriptors;
 mod dev;
 mod disk_full;
+mod drill;
 mod edited_lines;
 mod ensemble;
 mod ensemble_clients;

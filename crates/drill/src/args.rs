@@ -19,9 +19,10 @@ Examples:
   ostler drill --restart --failures expiry,outage --json -- ./app
 
 Exit status:
-  0  no findings
-  1  findings
-  2  the drill could not be carried out
+  0      no findings
+  1      findings
+  2      the drill could not be carried out, or no failure could be injected
+  128+N  stopped by signal N
 
 Manual: docs/manual/drill.md";
 
@@ -74,7 +75,7 @@ pub struct DrillArgs {
     /// Pass the application's output to standard error, instead of writing it to a file
     #[arg(long)]
     pub(crate) logs: bool,
-    /// Keep the temporary directory, with the logs of the application and the servers
+    /// Keep the temporary directory, with the logs of the servers and, without --logs, of the application
     #[arg(long)]
     pub(crate) keep: bool,
     /// Longest session timeout that the servers grant. An outage lasts half as long again

@@ -37,6 +37,8 @@ pub(crate) enum Effect {
     Created(Creation),
     Deleted(String),
     Updated(String),
+    /// The create of an ephemeral znode with this requested path has failed.
+    EphemeralRefused(String),
     /// The client tried to delete a znode that no longer exists.
     AlreadyDeleted(String),
     /// A read that cannot set a watch on a missing znode did not find it.
@@ -55,6 +57,7 @@ impl Effect {
             Effect::Created(Creation { path, .. })
             | Effect::Deleted(path)
             | Effect::Updated(path)
+            | Effect::EphemeralRefused(path)
             | Effect::AlreadyDeleted(path)
             | Effect::NotFound(path)
             | Effect::Listed(path)
@@ -103,6 +106,11 @@ pub(crate) fn of_reply(op: OpCode, request: &[u8], error: i32, reply: &[u8]) -> 
     let is_missing = error == ErrorCode::NoNode.code();
     match request {
         Request::Exists { path, watch: true } if is_missing => vec![watch_set(&path, WatchKind::Data)],
+        Request::Create(Create { path, flags, .. })
+            if CreateMode::from_flags(flags).is_some_and(CreateMode::is_ephemeral) =>
+        {
+            vec![Effect::EphemeralRefused(path.into())]
+        }
         Request::Delete { path, .. } if is_missing => vec![Effect::AlreadyDeleted(path.into())],
         Request::GetData { path, .. }
         | Request::GetChildren { path, .. }

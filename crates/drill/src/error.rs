@@ -38,11 +38,15 @@ pub(crate) enum DrillError {
         "cannot listen on 127.0.0.1:{port}: {source}. Stop the program that uses the port, or choose another --port"
     )]
     Listen { port: u16, source: io::Error },
+    #[error("no failure could be injected; the report gives the reason for each")]
+    NothingTested,
+    #[error("use --session-timeout instead of --set maxSessionTimeout")]
+    TimeoutSetting,
     #[error("a move needs two or more servers")]
     SingleServer,
     #[error("cannot end session {session}: {reason}")]
     EndSession { session: SessionId, reason: String },
-    #[error(transparent)]
+    #[error("{0} (--keep keeps the files)")]
     Ensemble(#[from] EnsembleError),
     #[error("cannot use {}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },

@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::args::Failure;
 use crate::effect::{Watch, WatchKind};
 use crate::observer::Duplicate;
+use crate::trap::Write;
 
 /// Number of paths that a text names.
 const NAMED_PATHS: usize = 5;
@@ -23,6 +24,7 @@ pub(crate) enum FindingKind {
     LeakedSessions,
     NoBackoff,
     NoReconnect,
+    WritesStopped,
     Exited,
 }
 
@@ -40,13 +42,19 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    fn new(kind: FindingKind, text: String, remedy: &'static str, paths: Vec<String>) -> Finding {
-        Finding { kind, failure: None, text, remedy, paths, output: Vec::new() }
+    fn new(
+        kind: FindingKind,
+        failure: Option<Failure>,
+        text: String,
+        remedy: &'static str,
+        paths: Vec<String>,
+    ) -> Finding {
+        Finding { kind, failure, text, remedy, paths, output: Vec::new() }
     }
 
     pub(crate) fn lost_ephemerals(failure: Failure, paths: Vec<String>, waited: Duration) -> Finding {
         let subject = counted(paths.len(), "ephemeral znode");
-        let text = format!("{subject} did not come back within {}: {}.", seconds(waited), named(&paths));
+        let text = format!("{subject} did not come back within {}: {}.", limit(waited), named(&paths));
         let remedy = match failure {
             Failure::Outage => {
                 "After an outage, the old session and its ephemeral znodes can outlive the start of a new session. If a create \
@@ -62,7 +70,7 @@ impl Finding {
                  deleted too."
             }
         };
-        Finding::new(FindingKind::LostEphemerals, text, remedy, paths)
+        Finding::new(FindingKind::LostEphemerals, Some(failure), text, remedy, paths)
     }
 
     pub(crate) fn lost_watches(failure: Failure, watches: Vec<Watch>, waited: Duration) -> Finding {
@@ -78,7 +86,7 @@ impl Finding {
         let subject =
             if watches.len() == 1 { "1 watch".to_owned() } else { format!("{} watches", watches.len()) };
         let described: Vec<String> = watches.iter().map(describe).collect();
-        let text = format!("{subject} did not come back within {}: {}.", seconds(waited), named(&described));
+        let text = format!("{subject} did not come back within {}: {}.", limit(waited), named(&described));
         let remedy = match failure {
             Failure::Expiry | Failure::Outage => {
                 "Watches end with their session. For every new session, read the znodes again and set the watches."
@@ -90,13 +98,17 @@ impl Finding {
         };
         Finding::new(
             FindingKind::LostWatches,
+            Some(failure),
             text,
             remedy,
             watches.into_iter().map(|watch| watch.path).collect(),
         )
     }
 
-    pub(crate) fn duplicate(Duplicate { original, copy, is_ephemeral }: Duplicate) -> Finding {
+    pub(crate) fn duplicate(
+        failure: Failure,
+        Duplicate { original, copy, is_ephemeral }: Duplicate,
+    ) -> Finding {
         let consequence = match is_ephemeral {
             true => " The first one stays until the session ends, and blocks a lock or an election.",
             false => "",
@@ -107,62 +119,94 @@ impl Finding {
         );
         let remedy = "A create may have succeeded despite a connection loss. Put a unique id into the name, and look for it among \
                       the children before retrying. Curator does this with withProtection().";
-        Finding::new(FindingKind::DuplicateZnode, text, remedy, vec![original, copy])
+        Finding::new(FindingKind::DuplicateZnode, Some(failure), text, remedy, vec![original, copy])
     }
 
     /// `counts` are the numbers of sessions at the start and after each of two failures.
-    pub(crate) fn leak_on_failure([first, second, third]: [usize; 3]) -> Finding {
+    pub(crate) fn leak_on_failure(failure: Failure, [first, second, third]: [usize; 3]) -> Finding {
         let text = format!(
             "Sessions leak: the application had {first}, then {second} after this failure, and {third} after it was repeated."
         );
         let remedy = "A client reconnects by itself. Replace it only after its session has expired, and close it first.";
-        Finding::new(FindingKind::LeakedSessions, text, remedy, Vec::new())
+        Finding::new(FindingKind::LeakedSessions, Some(failure), text, remedy, Vec::new())
     }
 
-    pub(crate) fn steady_leak(sessions: usize, waited: Duration) -> Finding {
-        let text = format!(
-            "Sessions leak: after {}, the application has {sessions} and keeps opening more.",
-            seconds(waited)
-        );
-        let remedy = "Share one client, or close each client after use. If the application was still starting, raise \
-                      --start-timeout.";
-        Finding::new(FindingKind::LeakedSessions, text, remedy, Vec::new())
+    pub(crate) fn steady_leak(sessions: usize) -> Finding {
+        let text = format!("Sessions leak: the application has {sessions}, and keeps opening more.");
+        let remedy = "Share one client, or close each client after use. If the application was still starting, raise --settle \
+                      and --start-timeout.";
+        Finding::new(FindingKind::LeakedSessions, None, text, remedy, Vec::new())
     }
 
-    pub(crate) fn no_backoff(rate: f64, limit: f64) -> Finding {
+    pub(crate) fn no_backoff(rate: f64, max_rate: f64) -> Finding {
         let text = format!(
             "Reconnects without back-off: during the outage, each session tried the same server {rate:.0} times a second. The \
-             limit is {limit:.0}."
+             limit is {max_rate:.0}."
         );
         let remedy = "Wait between attempts, for a growing and partly random time, so that the clients do not overload servers \
                       that are starting.";
-        Finding::new(FindingKind::NoBackoff, text, remedy, Vec::new())
+        Finding::new(FindingKind::NoBackoff, Some(Failure::Outage), text, remedy, Vec::new())
     }
 
-    pub(crate) fn no_reconnect(waited: Duration) -> Finding {
+    pub(crate) fn no_reconnect(failure: Failure, waited: Duration) -> Finding {
         let text =
-            format!("The application keeps running, but did not connect again within {}.", seconds(waited));
-        let remedy = "In most libraries, a client is unusable once its session has expired. Create a new client, or exit.";
-        Finding::new(FindingKind::NoReconnect, text, remedy, Vec::new())
+            format!("The application keeps running, but did not connect again within {}.", limit(waited));
+        let remedy = match failure.may_end_sessions() {
+            true => {
+                "In most libraries, a client is unusable once its session has expired. Create a new client, or exit."
+            }
+            false => {
+                "The session is still alive after a connection loss. Let the client reconnect, to any of the servers."
+            }
+        };
+        Finding::new(FindingKind::NoReconnect, Some(failure), text, remedy, Vec::new())
+    }
+
+    pub(crate) fn writes_stopped(write: &Write, waited: Duration) -> Finding {
+        let text = format!(
+            "The application's regular writes stopped: after the reply to {write} was lost, no such write followed within {}.",
+            limit(waited)
+        );
+        let remedy = "An uncaught connection loss may have ended a thread or a scheduled task. Catch it, and continue after the \
+                      reconnect.";
+        Finding::new(
+            FindingKind::WritesStopped,
+            Some(Failure::LostReply),
+            text,
+            remedy,
+            vec![write.path.clone()],
+        )
     }
 
     pub(crate) fn exited(failure: Failure, status: ExitStatus, output: Vec<String>) -> Finding {
-        let (text, remedy) = match failure.may_end_sessions() {
-            true => (
-                format!(
-                    "The application exited ({status}) after the {}.",
-                    if failure == Failure::Outage { "start of the outage" } else { "expiry" }
-                ),
-                "That is correct if a supervisor restarts it. In that case, run the drill with --restart.",
+        const SUPERVISED: &str =
+            "That is correct if a supervisor restarts it. In that case, run the drill with --restart.";
+        let (occasion, remedy) = match failure {
+            Failure::Expiry => (" after its session expired", SUPERVISED),
+            Failure::Outage => (" during or after the outage", SUPERVISED),
+            Failure::ExpiryLostReply => (
+                " after an expiry that was followed by a lost reply",
+                "Retry the registration after a connection loss, and expect that the first create has succeeded. If the \
+                 application exits on every expiry by design, run the drill with --restart.",
             ),
-            false => (
-                format!("The application exited ({status}), although its session was still alive."),
-                "A connection loss is routine: wait for the client to reconnect, and retry the request. If the application \
-                 simply came to its end, keep it running for the drill.",
+            Failure::Disconnect | Failure::LostReply | Failure::Move => (
+                ", although its session was still alive",
+                "A connection loss is routine: wait for the client to reconnect, and retry the request.",
             ),
         };
-        Finding { output, ..Finding::new(FindingKind::Exited, text, remedy, Vec::new()) }
+        let doubt = if status.success() {
+            " If it simply came to its end, keep it running for the drill."
+        } else {
+            ""
+        };
+        let text = format!("The application exited ({status}){occasion}.{doubt}");
+        Finding { output, ..Finding::new(FindingKind::Exited, Some(failure), text, remedy, Vec::new()) }
     }
+}
+
+/// Formats the time that the application had, with the option that sets it.
+fn limit(waited: Duration) -> String {
+    format!("{} (--recovery-timeout)", seconds(waited))
 }
 
 pub(crate) fn seconds(duration: Duration) -> String {

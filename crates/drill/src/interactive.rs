@@ -113,13 +113,9 @@ fn execute(command: Command, testbed: &mut Testbed) -> Result<String> {
     let relay = &testbed.relay;
     Ok(match command {
         Command::Help => COMMANDS.to_owned(),
-        Command::Sessions => relay
-            .state()
-            .observer
-            .ledger
-            .connected_sessions()
-            .map(|(session, _)| format!("{session} "))
-            .collect(),
+        Command::Sessions => {
+            relay.state().observer.ledger.connected_sessions().map(|session| format!("{session} ")).collect()
+        }
         Command::Disconnect(only) => relay.disconnect(only).to_string(),
         Command::Move(only) => relay.move_sessions(only).to_string(),
         Command::Expire(only) => testbed.expire(only, None)?.to_string(),

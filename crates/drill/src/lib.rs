@@ -46,7 +46,11 @@ pub fn run(args: &DrillArgs) -> ExitCode {
         None => runner::run(args).and_then(|report| {
             let text = if args.json { report.to_json() } else { report.to_string() };
             ostler_cli::terminal::print_prose(&text).map_err(DrillError::Output)?;
-            Ok(ExitCode::from(u8::from(!report.findings.is_empty())))
+            match (report.findings.is_empty(), report.tested()) {
+                (false, _) => Ok(ExitCode::FAILURE),
+                (true, 0) => Err(DrillError::NothingTested),
+                (true, _) => Ok(ExitCode::SUCCESS),
+            }
         }),
     };
     outcome.unwrap_or_else(|error| {

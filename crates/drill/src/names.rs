@@ -12,7 +12,7 @@ pub(crate) fn parent(path: &str) -> &str {
     &path[..path.rfind('/').unwrap_or(0).max(usize::from(path.starts_with('/')))]
 }
 
-/// Returns `path` with a `*` for each run of words that contain a digit or are four or more hexadecimal digits.
+/// Returns `path` with a `*` for each word that contains a digit or consists of four or more hexadecimal digits.
 pub(crate) fn pattern(path: &str) -> String {
     let mut pattern = String::with_capacity(path.len());
     for part in path.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {

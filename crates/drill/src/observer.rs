@@ -5,8 +5,8 @@ mod ledger;
 mod recovery;
 #[cfg(test)]
 mod tests;
+mod writes;
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ostler_types::SessionId;
@@ -20,9 +20,10 @@ use crate::names::is_within;
 use crate::trap::{Trap, Write, WriteKind};
 use duplicates::LostCreates;
 use recovery::Baseline;
+use writes::Writes;
 
-/// Number of kinds of writes that are remembered.
-const MAX_WRITE_KINDS: usize = 1_000;
+/// A write is regular if it has recurred within this many times the minimum age of the baseline.
+const REGULAR_WITHIN: u32 = 3;
 
 /// Whether the client has received the frame that reported an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +43,7 @@ pub(crate) struct Observer {
     pub(crate) requests: u64,
     /// Roots of the subtrees that are not checked.
     ignored: Vec<String>,
-    last_writes: BTreeMap<WriteKind, Instant>,
+    writes: Writes,
     lost_creates: LostCreates,
     baseline: Baseline,
 }
@@ -64,14 +65,19 @@ impl Observer {
             !effect.path().is_some_and(|path| self.ignored.iter().any(|root| is_within(path, root)))
         });
         for write in effects.iter().filter_map(Write::of) {
-            if self.last_writes.len() >= MAX_WRITE_KINDS {
-                self.last_writes.clear();
+            if delivery == Delivery::Lost {
+                break;
             }
-            self.last_writes.insert(write.kind(), now);
-            if delivery == Delivery::Delivered && self.trap.take_if(|trap| trap.catches(&write)).is_some() {
-                self.caught.push(write);
-                delivery = Delivery::Lost;
+            let Some(trap) = self.trap.take_if(|trap| trap.catches(&write)) else {
+                self.writes.record_acknowledged(&write, now);
+                continue;
+            };
+            // A registration is only repeated for another session.
+            if !matches!(trap, Trap::EphemeralBelow(_)) {
+                self.writes.record_interrupted(&write, REGULAR_WITHIN * self.baseline.min_age, now);
             }
+            self.caught.push(write);
+            delivery = Delivery::Lost;
         }
         for effect in effects {
             match effect {
@@ -80,7 +86,7 @@ impl Observer {
                 Effect::SessionClosed => self.end_session(session),
                 effect => {
                     self.baseline.record(&effect);
-                    self.lost_creates.record(session, &effect, delivery);
+                    self.lost_creates.record(session, &effect, delivery, now);
                     self.ledger.record(session, effect, now);
                 }
             }
@@ -100,19 +106,21 @@ impl Observer {
         self.baseline.note_absent(path);
     }
 
-    /// The kinds of writes that were applied after `time`.
-    pub(crate) fn writes_after(&self, time: Instant) -> impl Iterator<Item = &WriteKind> {
-        self.last_writes.iter().filter(move |(_, last)| **last > time).map(|(kind, _)| kind)
+    /// The kinds of writes that were acknowledged after `time`.
+    pub(crate) fn writes_after(&self, time: Instant) -> Vec<WriteKind> {
+        self.writes.kinds_after(time).cloned().collect()
     }
 
     /// From now on, expects the application to hold what it has held for at least `min_age`.
     pub(crate) fn take_baseline(&mut self, min_age: Duration, now: Instant) {
         self.baseline = Baseline::of(&self.ledger, min_age, now);
         self.lost_creates.restart();
+        self.writes.interrupted = None;
     }
 
     /// Compares the application with the baseline.
     pub(crate) fn deficits(&self, now: Instant) -> Deficits {
-        self.baseline.deficits(&self.ledger, &self.lost_creates, now)
+        let stopped_write = self.writes.interrupted.clone();
+        Deficits { stopped_write, ..self.baseline.deficits(&self.ledger, &self.lost_creates, now) }
     }
 }

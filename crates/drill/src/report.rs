@@ -36,16 +36,21 @@ pub(crate) struct Step {
     pub(crate) notes: Vec<String>,
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Report {
     pub(crate) seed: u64,
-    /// The holdings of the application before the first failure.
+    /// What the application held before the first failure.
     pub(crate) application: Counts,
     pub(crate) steps: Vec<Step>,
     pub(crate) findings: Vec<Finding>,
 }
 
 impl Report {
+    /// Number of the failures that could be injected.
+    pub(crate) fn tested(&self) -> usize {
+        self.steps.iter().filter(|step| step.result != Verdict::Skipped).count()
+    }
+
     pub(crate) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("a report is plain data") + "\n"
     }
@@ -66,7 +71,7 @@ impl fmt::Display for Report {
                 output.iter().try_for_each(|line| writeln!(f, "  | {line}"))?;
             }
         }
-        let tested = self.steps.iter().filter(|step| step.result != Verdict::Skipped).count();
+        let tested = self.tested();
         let findings = if self.findings.is_empty() {
             "No findings".to_owned()
         } else {

@@ -25,7 +25,7 @@ pub(crate) struct WriteKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Write {
     operation: Operation,
-    path: String,
+    pub(crate) path: String,
     is_ephemeral: bool,
 }
 

@@ -1,7 +1,8 @@
 //! Recognises a sequential create that was sent again after its reply was lost.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Instant;
 
 use ostler_types::SessionId;
 
@@ -11,8 +12,10 @@ use crate::names::{parent, pattern};
 
 /// Number of lost creates that are followed during one failure.
 const MAX_FOLLOWED: usize = 100;
-/// Number of earlier creates that are remembered.
+/// Number of different earlier creates that are remembered.
 const MAX_REMEMBERED: usize = 1 << 16;
+/// Two intervals count as equal if the shorter has this share of the longer.
+const EQUAL_INTERVALS: f64 = 0.75;
 
 /// Two znodes that the application meant to be one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,32 +30,37 @@ pub(crate) struct Duplicate {
 struct LostCreate {
     session: SessionId,
     creation: Creation,
-    /// The application had sent the same request before, so a retry looks like its next znode.
-    is_ambiguous: bool,
-    /// The first later znode that looks like a retry.
+    /// Set if the application had sent the same request before. Its next znode then looks like a retry, and only one that
+    /// comes before this time is too early for that.
+    retry_deadline: Option<Instant>,
+    /// The first later znode that is taken for a retry.
     copy: Option<String>,
-    /// Whether the session listed the parent before it created the copy.
+    /// Whether the session has listed the parent.
     has_listed: bool,
-    /// How many of the two znodes have been deleted.
-    deleted: u8,
+    /// The sessions that have deleted the original and the copy.
+    deleted_by: [Option<SessionId>; 2],
 }
 
 impl LostCreate {
-    fn is_repeated_by(&self, session: SessionId, later: &Creation) -> bool {
+    fn is_repeated_by(&self, session: SessionId, later: &Creation, now: Instant) -> bool {
         let first = &self.creation;
-        let is_alike = || match first.mode.is_ephemeral() {
-            true => session == self.session && pattern(&later.requested) == pattern(&first.requested),
-            false => later.requested == first.requested,
-        };
-        later.mode == first.mode && later.data_hash == first.data_hash && is_alike()
+        if first.mode.is_ephemeral() {
+            return later.mode == first.mode
+                && session == self.session
+                && pattern(&later.requested) == pattern(&first.requested);
+        }
+        // An application that has looked for a znode that was already consumed could not know better.
+        let was_not_found = self.has_listed && self.deleted_by[0].is_some();
+        (later.mode, &later.requested, later.data_hash) == (first.mode, &first.requested, first.data_hash)
+            && self.retry_deadline.is_none_or(|deadline| now < deadline)
+            && !was_not_found
     }
 
     fn duplicate(&self) -> Option<Duplicate> {
         let is_ephemeral = self.creation.mode.is_ephemeral();
-        // One deletion is a clean-up. After a retry without a check, two deletions mean that a consumer has taken both.
-        let is_duplicate = is_ephemeral
-            || !self.is_ambiguous && (self.deleted == 0 || self.deleted == 2 && !self.has_listed);
-        let copy = self.copy.clone().filter(|_| is_duplicate)?;
+        let is_cleaned_up =
+            matches!(self.deleted_by, [Some(by), None] | [None, Some(by)] if by == self.session);
+        let copy = self.copy.clone().filter(|_| is_ephemeral || !is_cleaned_up)?;
         Some(Duplicate { original: self.creation.path.clone(), copy, is_ephemeral })
     }
 }
@@ -60,8 +68,8 @@ impl LostCreate {
 #[derive(Debug, Default)]
 pub(super) struct LostCreates {
     followed: Vec<LostCreate>,
-    /// Hashes of the requests for persistent sequential znodes.
-    earlier: BTreeSet<u64>,
+    /// The last two times of each request for a persistent sequential znode, by its hash.
+    earlier: BTreeMap<u64, (Option<Instant>, Instant)>,
 }
 
 impl LostCreates {
@@ -70,50 +78,54 @@ impl LostCreates {
         self.followed.clear();
     }
 
-    pub(super) fn record(&mut self, session: SessionId, effect: &Effect, delivery: Delivery) {
-        match effect {
-            Effect::Created(creation) if creation.mode.is_sequential() => {
-                self.record_create(session, creation, delivery)
-            }
-            Effect::Deleted(path) => {
-                let is_either =
-                    |lost: &&mut LostCreate| lost.creation.path == *path || lost.copy.as_ref() == Some(path);
-                self.followed.iter_mut().filter(is_either).for_each(|lost| lost.deleted += 1);
-            }
-            Effect::Listed(path) => {
-                for lost in
-                    self.followed.iter_mut().filter(|lost| lost.session == session && lost.copy.is_none())
-                {
-                    lost.has_listed |= parent(&lost.creation.path) == path;
+    pub(super) fn record(&mut self, session: SessionId, effect: &Effect, delivery: Delivery, now: Instant) {
+        for lost in &mut self.followed {
+            match effect {
+                Effect::Created(later) if lost.copy.is_none() && lost.is_repeated_by(session, later, now) => {
+                    lost.copy = Some(later.path.clone());
                 }
+                Effect::Deleted(path) if *path == lost.creation.path => lost.deleted_by[0] = Some(session),
+                Effect::Deleted(path) if Some(path) == lost.copy.as_ref() => {
+                    lost.deleted_by[1] = Some(session)
+                }
+                Effect::Listed(path) if session == lost.session && path == parent(&lost.creation.path) => {
+                    lost.has_listed = true
+                }
+                _ => {}
             }
-            _ => {}
+        }
+        if let Effect::Created(creation) = effect
+            && creation.mode.is_sequential()
+        {
+            let retry_deadline =
+                if creation.mode.is_ephemeral() { None } else { self.remember(creation, now) };
+            if delivery == Delivery::Lost && self.followed.len() < MAX_FOLLOWED {
+                let creation = creation.clone();
+                self.followed.push(LostCreate {
+                    session,
+                    creation,
+                    retry_deadline,
+                    copy: None,
+                    has_listed: false,
+                    deleted_by: [None; 2],
+                });
+            }
         }
     }
 
-    fn record_create(&mut self, session: SessionId, creation: &Creation, delivery: Delivery) {
-        for lost in self.followed.iter_mut().filter(|lost| lost.copy.is_none()) {
-            if lost.is_repeated_by(session, creation) {
-                lost.copy = Some(creation.path.clone());
-            }
-        }
+    /// Returns the request's [`LostCreate::retry_deadline`], which is `now` unless it is sent at equal intervals.
+    fn remember(&mut self, creation: &Creation, now: Instant) -> Option<Instant> {
         if self.earlier.len() == MAX_REMEMBERED {
             self.earlier.clear();
         }
         let mut hasher = DefaultHasher::new();
         (&creation.requested, creation.data_hash).hash(&mut hasher);
-        let is_ambiguous = !creation.mode.is_ephemeral() && !self.earlier.insert(hasher.finish());
-        if delivery == Delivery::Lost && self.followed.len() < MAX_FOLLOWED {
-            let creation = creation.clone();
-            self.followed.push(LostCreate {
-                session,
-                creation,
-                is_ambiguous,
-                copy: None,
-                has_listed: false,
-                deleted: 0,
-            });
-        }
+        let previous = self.earlier.get(&hasher.finish()).copied();
+        self.earlier.insert(hasher.finish(), (previous.map(|(_, last)| last), now));
+        let (Some(before_last), last) = previous? else { return Some(now) };
+        let (first, second) = (last - before_last, now - last);
+        let is_regular = first.min(second) >= first.max(second).mul_f64(EQUAL_INTERVALS);
+        Some(if is_regular { now + first.min(second).mul_f64(EQUAL_INTERVALS) } else { now })
     }
 
     /// An ephemeral znode among these is a duplicate only if the application keeps it, which the caller must check.
@@ -121,8 +133,9 @@ impl LostCreates {
         self.followed.iter().filter_map(LostCreate::duplicate)
     }
 
-    /// The requested path of a lost create whose retry cannot be recognised.
+    /// The requested path of a lost create whose retry may have gone unnoticed.
     pub(super) fn ambiguous(&self) -> Option<&str> {
-        self.followed.iter().find(|lost| lost.is_ambiguous).map(|lost| lost.creation.requested.as_str())
+        let lost = self.followed.iter().find(|lost| lost.retry_deadline.is_some() && lost.copy.is_none())?;
+        Some(&lost.creation.requested)
     }
 }

@@ -18,7 +18,7 @@ const RENEWAL_TIME: Duration = Duration::from_secs(1);
 /// Number of a session's latest events for which that is noticed.
 const MAX_RENEWALS: usize = 64;
 
-/// The holdings of the connected sessions.
+/// The numbers of connected sessions, and of their ephemeral znodes and watches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Counts {
     pub(crate) sessions: usize,
@@ -171,9 +171,13 @@ impl Ledger {
         self.accounts.get(&session).is_some_and(|account| account.connection.is_none())
     }
 
-    /// The connected sessions, with the times at which they were opened.
-    pub(crate) fn connected_sessions(&self) -> impl Iterator<Item = (SessionId, Instant)> {
-        self.connected().map(|account| (account.credentials.id, account.opened))
+    pub(crate) fn connected_sessions(&self) -> impl Iterator<Item = SessionId> {
+        self.connected().map(|account| account.credentials.id)
+    }
+
+    /// Number of the connected sessions that are at least `min_age` old.
+    pub(crate) fn lasting_sessions(&self, min_age: Duration, now: Instant) -> usize {
+        self.connected().filter(|account| now - account.opened >= min_age).count()
     }
 
     /// The ephemeral znodes of the connected sessions, with the times of their creation.

@@ -10,12 +10,13 @@ use ostler_types::SessionId;
 use super::duplicates::{Duplicate, LostCreates};
 use super::ledger::Ledger;
 use crate::effect::{Effect, Watch, WatchKind};
-use crate::names::{pattern, unreplaced};
+use crate::names::{parent, pattern, unreplaced};
+use crate::trap::Write;
 
 /// The differences from the baseline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Deficits {
-    /// Sessions of the baseline that have neither been resumed nor ended. Their ephemeral znodes may still be in the way.
+    /// Sessions of the baseline that have neither been resumed nor ended. Their ephemeral znodes may still exist.
     pub(crate) undecided_sessions: usize,
     /// Sessions of the baseline that have ended.
     pub(crate) ended_sessions: usize,
@@ -26,105 +27,114 @@ pub(crate) struct Deficits {
     pub(crate) released: Vec<String>,
     pub(crate) watches: Vec<Watch>,
     pub(crate) duplicates: Vec<Duplicate>,
-    /// The requested path of a lost create whose retry cannot be recognised.
+    /// The requested path of a lost create whose retry may have gone unnoticed.
     pub(crate) ambiguous_create: Option<String>,
+    /// A regular write that has lost its reply, if no write of its kind has followed.
+    pub(crate) stopped_write: Option<Write>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Baseline {
-    min_age: Duration,
+    pub(super) min_age: Duration,
     sessions: Vec<SessionId>,
-    /// The value is whether the application has released the znode.
-    ephemerals: BTreeMap<String, bool>,
-    /// The value is whether the watch has ended in the regular way, and has not been set since.
-    watches: BTreeMap<Watch, bool>,
-    /// The watched paths. The value is whether the znode has disappeared, which leaves nothing to watch.
-    watched: BTreeMap<String, bool>,
+    ephemerals: BTreeSet<String>,
+    watches: BTreeSet<Watch>,
+    watched_paths: BTreeSet<String>,
+    /// The ephemeral znodes that the application has deleted, or tried to.
+    released: BTreeSet<String>,
+    /// The parents below which the last create of an ephemeral znode has failed. A deletion there only prepared that create.
+    failed_parents: BTreeSet<String>,
+    /// The watches that have fired or were removed, and have not been set since.
+    ended_watches: BTreeSet<Watch>,
+    /// The watched znodes that have disappeared.
+    absent: BTreeSet<String>,
 }
 
 impl Baseline {
     pub(super) fn of(ledger: &Ledger, min_age: Duration, now: Instant) -> Baseline {
         let ephemerals = ledger.ephemerals().filter(|(_, since)| now - *since >= min_age);
         let watches = ledger.watches().filter(|(_, since)| now - *since >= min_age);
-        let watches: BTreeMap<Watch, bool> = watches.map(|(watch, _)| (watch.clone(), false)).collect();
+        let watches: BTreeSet<Watch> = watches.map(|(watch, _)| watch.clone()).collect();
         Baseline {
             min_age,
-            sessions: ledger.connected_sessions().map(|(session, _)| session).collect(),
-            ephemerals: ephemerals.map(|(path, _)| (path.to_owned(), false)).collect(),
-            watched: watches.keys().map(|watch| (watch.path.clone(), false)).collect(),
+            sessions: ledger.connected_sessions().collect(),
+            ephemerals: ephemerals.map(|(path, _)| path.to_owned()).collect(),
+            watched_paths: watches.iter().map(|watch| watch.path.clone()).collect(),
             watches,
+            ..Baseline::default()
         }
     }
 
     pub(super) fn record(&mut self, effect: &Effect) {
         match effect {
             Effect::Created(creation) => {
-                update(self.ephemerals.get_mut(&creation.path), false);
-                update(self.watched.get_mut(&creation.path), false);
+                self.released.remove(&creation.path);
+                self.absent.remove(&creation.path);
+                if creation.mode.is_ephemeral() {
+                    self.failed_parents.remove(parent(&creation.path));
+                }
+            }
+            Effect::EphemeralRefused(path) if !self.released.is_empty() => {
+                self.failed_parents.insert(parent(path).to_owned());
             }
             Effect::Deleted(path) | Effect::AlreadyDeleted(path) => {
-                update(self.ephemerals.get_mut(path), true);
+                self.released.extend(self.ephemerals.get(path).cloned());
                 self.note_absent(path);
             }
             Effect::NotFound(path) => self.note_absent(path),
-            Effect::WatchSet(watch) => update(self.watches.get_mut(watch), false),
-            Effect::WatchEnded(watch) => update(self.watches.get_mut(watch), true),
-            Effect::Updated(_) | Effect::Listed(_) | Effect::SessionClosed => {}
+            Effect::WatchSet(watch) => drop(self.ended_watches.take(watch)),
+            Effect::WatchEnded(watch) => self.ended_watches.extend(self.watches.get(watch).cloned()),
+            Effect::EphemeralRefused(_) | Effect::Updated(_) | Effect::Listed(_) | Effect::SessionClosed => {}
         }
     }
 
     pub(super) fn note_absent(&mut self, path: &str) {
-        update(self.watched.get_mut(path), true);
+        self.absent.extend(self.watched_paths.get(path).cloned());
     }
 
     pub(super) fn deficits(&self, ledger: &Ledger, lost_creates: &LostCreates, now: Instant) -> Deficits {
         let is_lasting = |since: Instant| now - since >= self.min_age;
-        let ephemerals: BTreeMap<&str, bool> =
-            ledger.ephemerals().map(|(path, since)| (path, is_lasting(since))).collect();
-        let (released, missing) =
-            self.missing_ephemerals(&ephemerals).into_iter().partition(|path| self.ephemerals[path]);
-        let lasting_sessions = ledger.connected_sessions().filter(|(_, opened)| is_lasting(*opened)).count();
-        let is_kept = |duplicate: &Duplicate| {
-            !duplicate.is_ephemeral || self.is_surplus(&duplicate.original, &ephemerals)
+        let held: BTreeMap<&str, Instant> = ledger.ephemerals().collect();
+        let lasting: Vec<&str> =
+            held.iter().filter(|(_, since)| is_lasting(**since)).map(|(path, _)| *path).collect();
+        let is_released =
+            |path: &str| self.released.contains(path) && !self.failed_parents.contains(parent(path));
+        let mut lost: Vec<&str> =
+            self.ephemerals.iter().map(String::as_str).filter(|path| !held.contains_key(path)).collect();
+        lost.sort_by_key(|path| is_released(path));
+        // Only a lasting znode can replace one of another name.
+        let new = lasting.iter().copied().filter(|path| !self.ephemerals.contains(*path)).collect();
+        let (released, ephemerals) =
+            unreplaced(lost, new).into_iter().map(str::to_owned).partition(|path| is_released(path));
+        let is_kept = |Duplicate { original, is_ephemeral, .. }: &Duplicate| {
+            !is_ephemeral || held.contains_key(original.as_str()) && self.is_surplus(original, &lasting)
         };
+        let sessions = || self.sessions.iter().copied();
         Deficits {
-            undecided_sessions: self.sessions.iter().filter(|session| ledger.is_detached(**session)).count(),
-            ended_sessions: self
-                .sessions
-                .iter()
-                .filter(|session| ledger.credentials(**session).is_none())
-                .count(),
-            extra_sessions: lasting_sessions.saturating_sub(self.sessions.len()),
-            ephemerals: missing,
+            undecided_sessions: sessions().filter(|id| ledger.is_detached(*id)).count(),
+            ended_sessions: sessions().filter(|id| ledger.credentials(*id).is_none()).count(),
+            extra_sessions: ledger.lasting_sessions(self.min_age, now).saturating_sub(self.sessions.len()),
+            ephemerals,
             released,
             watches: self.missing_watches(ledger, is_lasting),
             duplicates: lost_creates.candidates().filter(is_kept).collect(),
             ambiguous_create: lost_creates.ambiguous().map(str::to_owned),
+            stopped_write: None,
         }
-    }
-
-    /// `held` tells for each ephemeral znode whether it is lasting. Only such a znode can replace one of another name.
-    fn missing_ephemerals(&self, held: &BTreeMap<&str, bool>) -> Vec<String> {
-        let mut lost: Vec<&str> =
-            self.ephemerals.keys().map(String::as_str).filter(|path| !held.contains_key(path)).collect();
-        lost.sort_by_key(|path| self.ephemerals[*path]);
-        let new =
-            held.iter().filter(|(path, is_lasting)| **is_lasting && !self.ephemerals.contains_key(**path));
-        unreplaced(lost, new.map(|(path, _)| *path).collect()).into_iter().map(str::to_owned).collect()
     }
 
     fn missing_watches(&self, ledger: &Ledger, is_lasting: impl Fn(Instant) -> bool) -> Vec<Watch> {
         let held: BTreeSet<&Watch> = ledger.watches().map(|(watch, _)| watch).collect();
         let mut by_kind: BTreeMap<WatchKind, (Vec<&str>, BTreeSet<&str>)> = BTreeMap::new();
-        for (watch, has_ended) in &self.watches {
+        for watch in self.watches.difference(&self.ended_watches).filter(|watch| !held.contains(watch)) {
             // A persistent watch outlives its znode.
-            let is_one_shot = matches!(watch.kind, WatchKind::Data | WatchKind::Children);
-            if !(*has_ended || is_one_shot && self.watched[&watch.path] || held.contains(watch)) {
+            let is_persistent = matches!(watch.kind, WatchKind::Persistent | WatchKind::Recursive);
+            if is_persistent || !self.absent.contains(&watch.path) {
                 by_kind.entry(watch.kind).or_default().0.push(&watch.path);
             }
         }
         for (watch, _) in
-            ledger.watches().filter(|(watch, since)| is_lasting(*since) && !self.watches.contains_key(watch))
+            ledger.watches().filter(|(watch, since)| is_lasting(*since) && !self.watches.contains(watch))
         {
             by_kind.entry(watch.kind).or_default().1.insert(&watch.path);
         }
@@ -135,19 +145,10 @@ impl Baseline {
         by_kind.into_iter().flat_map(of_kind).collect()
     }
 
-    /// Whether the ephemeral znode `path` exists, and is one of more of its pattern than the baseline had.
-    fn is_surplus(&self, path: &str, held: &BTreeMap<&str, bool>) -> bool {
+    /// Whether the `lasting` ephemeral znodes include as many of the pattern of `path` as the baseline, without `path` itself.
+    fn is_surplus(&self, path: &str, lasting: &[&str]) -> bool {
         let wanted = pattern(path);
-        let others = held
-            .iter()
-            .filter(|(other, is_lasting)| **is_lasting && **other != path && pattern(other) == wanted);
-        held.contains_key(path)
-            && others.count() >= self.ephemerals.keys().filter(|old| pattern(old) == wanted).count()
-    }
-}
-
-fn update(flag: Option<&mut bool>, value: bool) {
-    if let Some(flag) = flag {
-        *flag = value;
+        let others = lasting.iter().filter(|other| **other != path && pattern(other) == wanted).count();
+        others >= self.ephemerals.iter().filter(|old| pattern(old) == wanted).count()
     }
 }

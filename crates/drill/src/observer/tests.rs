@@ -198,34 +198,84 @@ fn two_contenders_are_not_duplicates_but_a_third_znode_is() {
 }
 
 #[test]
-fn a_repeated_queue_item_is_a_duplicate_unless_it_is_cleaned_up_or_was_looked_for() {
-    for (has_listed, deleted, expected) in
-        [(false, 0, 1), (true, 0, 1), (false, 1, 0), (false, 2, 1), (true, 2, 0)]
-    {
+fn a_repeated_queue_item_is_a_duplicate_unless_its_creator_cleans_up() {
+    let (creator, consumer) = (SessionId(1), SessionId(2));
+    for (deleters, expected) in [(&[][..], 1), (&[creator], 0), (&[consumer], 1), (&[creator, creator], 1)] {
         let mut scene = Scene::new();
         scene.settle();
         let original = scene.create_without_reply("/q/n-", CreateMode::PersistentSequential, 1);
-        if has_listed {
-            scene.record(Effect::Listed("/q".to_owned()));
-        }
         scene.create("/q/n-", CreateMode::PersistentSequential, 2);
         let copy = scene.create("/q/n-", CreateMode::PersistentSequential, 1);
-        for path in [original, copy].into_iter().take(deleted) {
+        for (path, deleter) in [original, copy].into_iter().zip(deleters) {
+            scene.session = *deleter;
             scene.record(Effect::Deleted(path));
         }
-        assert_eq!(scene.deficits().duplicates.len(), expected, "{has_listed} {deleted}");
+        assert_eq!(scene.deficits().duplicates.len(), expected, "{deleters:?}");
     }
 }
 
 #[test]
-fn queue_items_that_are_all_alike_cannot_be_judged() {
+fn a_consumed_queue_item_may_be_repeated_after_a_search() {
+    for (has_listed, expected) in [(false, 1), (true, 0)] {
+        let mut scene = Scene::new();
+        scene.settle();
+        let original = scene.create_without_reply("/q/n-", CreateMode::PersistentSequential, 1);
+        scene.observer.record(SessionId(2), vec![Effect::Deleted(original)], Delivery::Delivered, scene.now);
+        if has_listed {
+            scene.record(Effect::Listed("/q".to_owned()));
+        }
+        scene.create("/q/n-", CreateMode::PersistentSequential, 1);
+        assert_eq!(scene.deficits().duplicates.len(), expected);
+    }
+}
+
+#[test]
+fn among_equal_queue_items_only_an_early_one_in_a_regular_series_is_a_retry() {
+    for (intervals_ms, is_duplicate) in
+        [([1_000, 1_000, 100], true), ([1_000, 1_000, 1_000], false), ([300, 1_000, 100], false)]
+    {
+        let mut scene = Scene::new();
+        scene.settle();
+        scene.create("/q/n-", CreateMode::PersistentSequential, 1);
+        for (index, interval_ms) in intervals_ms.into_iter().enumerate() {
+            scene.now += Duration::from_millis(interval_ms);
+            let create = if index == 1 { Scene::create_without_reply } else { Scene::create };
+            create(&mut scene, "/q/n-", CreateMode::PersistentSequential, 1);
+        }
+        let deficits = scene.deficits();
+        assert_eq!(
+            (deficits.duplicates.len(), deficits.ambiguous_create.is_some()),
+            (is_duplicate.into(), !is_duplicate)
+        );
+    }
+}
+
+#[test]
+fn a_regular_write_is_expected_again_after_its_reply_was_lost() {
+    for (earlier_writes, is_expected) in [(2, false), (3, true)] {
+        let mut scene = Scene::new();
+        scene.settle();
+        for _ in 0..earlier_writes {
+            scene.record(Effect::Updated("/status".to_owned()));
+            scene.now += SETTLE / 3;
+        }
+        scene.observer.trap = Some(Trap::Within("/".to_owned()));
+        scene.record(Effect::Updated("/status".to_owned()));
+        assert_eq!(scene.deficits().stopped_write.is_some(), is_expected);
+        scene.record(Effect::Updated("/status".to_owned()));
+        assert_eq!(scene.deficits().stopped_write, None);
+    }
+}
+
+#[test]
+fn a_deletion_before_a_failed_create_releases_nothing() {
     let mut scene = Scene::new();
-    scene.create("/q/n-", CreateMode::PersistentSequential, 1);
+    scene.create("/members/me", CreateMode::Ephemeral, 0);
     scene.settle();
-    scene.create_without_reply("/q/n-", CreateMode::PersistentSequential, 1);
-    scene.create("/q/n-", CreateMode::PersistentSequential, 1);
-    let deficits = scene.deficits();
-    assert_eq!((deficits.duplicates, deficits.ambiguous_create), (Vec::new(), Some("/q/n-".to_owned())));
+    scene.expire();
+    scene.record(Effect::AlreadyDeleted("/members/me".to_owned()));
+    scene.record(Effect::EphemeralRefused("/members/me".to_owned()));
+    assert_eq!(scene.deficits().ephemerals, ["/members/me"]);
 }
 
 #[test]

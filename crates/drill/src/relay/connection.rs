@@ -297,7 +297,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Records all complete frames. Returns the number of bytes to deliver, and the fate of the frames after them.
+    /// Records all complete frames. Returns the number of bytes to deliver, and whether the frames after them are lost.
     fn record_replies(
         &self,
         session: SessionId,

@@ -1,5 +1,6 @@
 //! The application on its testbed: supervises it, and waits for it to settle or recover.
 
+use std::io::{self, IsTerminal};
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use crate::application::{self, Application};
 use crate::args::DrillArgs;
 use crate::error::{DrillError, Result};
 use crate::finding::seconds;
-use crate::observer::Deficits;
+use crate::observer::{Counts, Deficits};
 use crate::settling::{Change, Settling};
 use crate::testbed::Testbed;
 
@@ -71,17 +72,25 @@ impl<'a> Subject<'a> {
     }
 
     pub(super) fn begin_progress(&mut self, label: String) {
+        // A log shows progress only now and then.
+        if !io::stderr().is_terminal() {
+            eprintln!("{label}");
+        }
         self.progress = Some((Progress::new(), label));
     }
 
-    pub(super) fn end_progress(&mut self, result: &str) {
-        if let Some((progress, label)) = self.progress.take() {
+    pub(super) fn end_progress(&mut self, result: Option<&str>) {
+        if let Some(((progress, label), result)) = self.progress.take().zip(result) {
             progress.done(&format!("{label}: {result}"));
         }
     }
 
     pub(super) fn output_tail(&self) -> Vec<String> {
         application::output_tail(&self.testbed.guard.dir)
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        self.testbed.relay.state().observer.ledger.counts()
     }
 
     /// Number of sessions that were opened or resumed so far.
@@ -127,7 +136,7 @@ impl<'a> Subject<'a> {
         if self.wait_until(timeout, "waiting for the application to settle", is_settled)? {
             return Ok(());
         }
-        let counts = self.testbed.relay.state().observer.ledger.counts();
+        let counts = self.counts();
         if self.settling.sessions_grew.elapsed() < settle && counts.sessions >= MIN_LEAKED_SESSIONS {
             return Err(DrillError::SessionsLeak(counts.sessions));
         }
@@ -146,21 +155,21 @@ impl<'a> Subject<'a> {
         let started = Instant::now();
         self.settling = Settling::new(&self.testbed.relay.state().observer.ledger, started);
         let longest_timeout = self.session_timeouts().max().unwrap_or_default();
-        // The application's time starts when it has reconnected, and no old session is in its way any more.
-        let (mut unhindered, mut reconnected) = (started, None);
+        // The application's time starts when it has reconnected, and all old sessions have been resumed or have ended.
+        let (mut decided, mut reconnected) = (started, None);
         loop {
             let now = Instant::now();
             let deficits = self.testbed.relay.state().observer.deficits(now);
             // The comparison blocks the relay, and takes a while for many watches.
             let pause = POLL_INTERVAL.max(5 * now.elapsed());
             if deficits.undecided_sessions > 0 {
-                unhindered = now.min(started + 2 * longest_timeout);
+                decided = now.min(started + 2 * longest_timeout);
             }
             if expectation.handshakes.is_none_or(|before| self.handshakes() > before) {
                 reconnected.get_or_insert(now);
             }
             let deadline =
-                unhindered.max(reconnected.unwrap_or(started + expectation.backoff)) + recovery_timeout;
+                decided.max(reconnected.unwrap_or(started + expectation.backoff)) + recovery_timeout;
             let awaited = awaited(&deficits, reconnected.is_none(), expectation.no_extra_sessions);
             let is_settled = self.settling.is_settled(settle, now) && self.application.is_some();
             if is_settled && (awaited.is_none() || now >= deadline) || now >= deadline + 2 * settle {
@@ -184,13 +193,10 @@ impl<'a> Subject<'a> {
         let now = Instant::now();
         self.supervise(now)?;
         self.settling.sample(&self.testbed.relay.state().observer.ledger, Instant::now());
+        let counts = self.counts();
         if let Some((progress, label)) = &mut self.progress {
-            progress.at(|| {
-                format!(
-                    "{label}: {activity}, at most {} s",
-                    deadline.saturating_duration_since(now).as_secs() + 1
-                )
-            });
+            let left = deadline.saturating_duration_since(now).as_secs() + 1;
+            progress.at(|| format!("{label}: {activity}, {left} s left; it has {counts}"));
         }
         Ok(())
     }
@@ -229,7 +235,7 @@ impl Drop for Subject<'_> {
 }
 
 /// Describes the first thing that is still missing.
-fn awaited(deficits: &Deficits, lacks_connection: bool, counts_sessions: bool) -> Option<String> {
+fn awaited(deficits: &Deficits, lacks_connection: bool, no_extra_sessions: bool) -> Option<String> {
     Some(match deficits {
         _ if lacks_connection => "a connection".to_owned(),
         Deficits { undecided_sessions: count @ 1.., .. } => {
@@ -240,7 +246,8 @@ fn awaited(deficits: &Deficits, lacks_connection: bool, counts_sessions: bool) -
         Deficits { duplicates, .. } if !duplicates.is_empty() => {
             "the deletion of a duplicate znode".to_owned()
         }
-        Deficits { extra_sessions: count @ 1.., .. } if counts_sessions => {
+        Deficits { stopped_write: Some(_), .. } => "the next write".to_owned(),
+        Deficits { extra_sessions: count @ 1.., .. } if no_extra_sessions => {
             format!("{} to be closed", counted(*count, "extra session"))
         }
         _ => return None,

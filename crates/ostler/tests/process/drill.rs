@@ -1,0 +1,174 @@
+//! `ostler drill`: injects failures, refuses bad input, and leaves nothing behind. Real applications are in `compat/drill`.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Output, Stdio};
+
+use ostler_client::connection::{Client, ConnectError, ConnectOptions, Error, Session};
+use ostler_types::{CreateMode, open_acl};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use crate::server::{WAIT_TIMEOUT, block_on, command, text, wait_for};
+
+/// An application that runs the shell commands in `$1`, and then keeps its session.
+const SHELL: &str = r#"(echo "$1"; sleep 600) | "$0" shell "$OSTLER_SERVERS""#;
+
+/// `ostler drill` with its temporary files in `dir`.
+fn drill(dir: &Path, arguments: &[&str]) -> Command {
+    let mut command = command();
+    command.env("TMPDIR", dir).arg("drill").args(arguments);
+    command
+}
+
+/// Whether a file is in `dir`, or a process has inherited it as TMPDIR.
+fn has_leftovers(dir: &Path) -> bool {
+    let variable = format!("TMPDIR={}\0", dir.display());
+    let has_variable = |process: std::fs::DirEntry| {
+        std::fs::read(process.path().join("environ"))
+            .is_ok_and(|environment| text(&environment).contains(&variable))
+    };
+    std::fs::read_dir("/proc").unwrap().flatten().any(has_variable)
+        || std::fs::read_dir(dir).unwrap().next().is_some()
+}
+
+fn run_to_end(arguments: &[&str]) -> Output {
+    let dir = tempfile::tempdir().unwrap();
+    let output = drill(dir.path(), arguments).output().unwrap();
+    assert!(!has_leftovers(dir.path()), "{output:?}");
+    output
+}
+
+struct Interactive {
+    child: Child,
+    answers: BufReader<ChildStdout>,
+    addresses: Vec<String>,
+}
+
+impl Interactive {
+    fn start(dir: &Path, servers: &str) -> Interactive {
+        let mut command = drill(dir, &["--interactive", "--servers", servers]);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let answers = BufReader::new(child.stdout.take().unwrap());
+        let mut drill = Interactive { child, answers, addresses: Vec::new() };
+        drill.addresses =
+            drill.answer().strip_prefix("ready ").unwrap().split(',').map(str::to_owned).collect();
+        drill
+    }
+
+    fn answer(&mut self) -> String {
+        (&mut self.answers).lines().next().unwrap().unwrap()
+    }
+
+    fn ask(&mut self, line: &str) -> String {
+        writeln!(self.child.stdin.as_ref().unwrap(), "{line}").unwrap();
+        self.answer()
+    }
+
+    async fn connect(&self, port: usize, resume: Option<&Session>) -> Result<Client, ConnectError> {
+        let options = ConnectOptions {
+            connect_timeout: WAIT_TIMEOUT,
+            session_timeout: WAIT_TIMEOUT,
+            resume: resume.cloned(),
+            ..ConnectOptions::default()
+        };
+        Ok(Client::connect(&self.addresses[port], &options).await?.0)
+    }
+}
+
+#[test]
+fn each_failure_has_its_effect_on_a_session() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut drill = Interactive::start(dir.path(), "3");
+    block_on(async {
+        let client = drill.connect(0, None).await.unwrap();
+        let session = client.session().clone();
+        let config = client.get_data("/zookeeper/config", false).await.unwrap().0.unwrap();
+        assert!(!text(&config).contains(';'), "a client could bypass the relay: {}", text(&config));
+        client.create_container("/app", b"", &open_acl()).await.unwrap();
+        assert_eq!(drill.ask("sessions"), format!("ok {}", session.id));
+
+        assert_eq!(drill.ask("lose-reply /app"), "ok");
+        client.create("/other", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
+        let lost = client.create("/app/me", b"", &open_acl(), CreateMode::Ephemeral).await;
+        assert!(matches!(lost, Err(Error::ConnectionLoss { .. })), "{lost:?}");
+        assert_eq!(drill.ask("lost-replies"), "ok 1");
+        let client = drill.connect(0, Some(&session)).await.unwrap();
+        assert!(client.exists("/app/me", false).await.unwrap().is_some());
+
+        assert_eq!(drill.ask("move"), "ok 1");
+        client.ended().await;
+        assert!(drill.connect(0, Some(&session)).await.is_err());
+        let client = drill.connect(1, Some(&session)).await.unwrap();
+
+        assert_eq!(drill.ask("begin-outage"), "ok");
+        client.ended().await;
+        assert!(drill.connect(1, Some(&session)).await.is_err());
+        assert!(drill.ask("expire").starts_with("error the servers are down"));
+        assert_eq!(drill.ask("end-outage"), "ok");
+        let client = drill.connect(1, Some(&session)).await.unwrap();
+
+        let bystander = drill.connect(0, None).await.unwrap();
+        assert_eq!(drill.ask(&format!("expire {}", session.id.0)), "ok 1");
+        client.ended().await;
+        assert!(matches!(drill.connect(0, Some(&session)).await, Err(ConnectError::SessionExpired)));
+        assert_eq!(bystander.exists("/app", false).await.unwrap(), None);
+        assert!(drill.ask(&format!("disconnect {}", session.id)).starts_with("error session"));
+        assert_eq!(drill.ask("disconnect"), "ok 1");
+        bystander.ended().await;
+    });
+    assert_eq!(drill.child.wait().unwrap().code(), Some(0));
+    assert!(!has_leftovers(dir.path()));
+}
+
+#[test]
+fn an_ephemeral_znode_that_is_not_created_again_is_a_finding() {
+    let options =
+        ["--json", "--servers", "1", "--failures", "expiry", "--settle", "2", "--recovery-timeout", "0.1"];
+    let application = ["--", "sh", "-c", SHELL, env!("CARGO_BIN_EXE_ostler"), "create -e /me"];
+    let output = run_to_end(&[&options[..], &application].concat());
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let findings = report["findings"].as_array().unwrap();
+    let lost = findings.iter().find(|finding| finding["kind"] == "lost_ephemerals").expect("a finding");
+    assert_eq!((&lost["failure"], &lost["paths"]), (&json!("expiry"), &json!(["/me"])));
+}
+
+#[test]
+fn a_drill_that_cannot_be_carried_out_says_why() {
+    let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let port = taken.local_addr().unwrap().port().to_string();
+    for (arguments, message) in [
+        (&["--", "no-such-program"][..], "cannot run no-such-program"),
+        (
+            &["--", "sh", "-c", "echo last words; setsid sleep 600 & exit 3"],
+            "| last words\nerror: the application exited",
+        ),
+        (&["--start-timeout", "0.2", "--", "sleep", "600"], "opened no session"),
+        (&["--port", &port, "--", "sleep", "600"], "cannot listen on"),
+        (&["--failures", "move", "--", "sleep", "600"], "a move needs two or more servers"),
+        (&["--set", "tickTime=never", "--", "sleep", "600"], "tickTime"),
+        (&["--interactive", "--restart"], "cannot be used with"),
+    ] {
+        let output = run_to_end(&[&["--servers", "1"], arguments].concat());
+        assert_eq!(output.status.code(), Some(2), "{output:?}");
+        assert!(text(&output.stderr).contains(message), "{output:?}");
+    }
+}
+
+#[test]
+fn nothing_outlives_a_drill_that_is_interrupted_or_killed() {
+    for (signal, status) in [(Signal::INT, Some(130)), (Signal::KILL, None)] {
+        let dir = tempfile::tempdir().unwrap();
+        let stubborn = "trap '' TERM; setsid sleep 600 & echo started; sleep 600";
+        let mut command = drill(dir.path(), &["--servers", "1", "--logs", "--", "sh", "-c", stubborn]);
+        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap() == "started"));
+        assert!(has_leftovers(dir.path()));
+        kill_process(Pid::from_child(&child), signal).unwrap();
+        assert_eq!(child.wait().unwrap().code(), status);
+        wait_for("the end of all processes", || !has_leftovers(dir.path()));
+    }
+}

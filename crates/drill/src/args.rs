@@ -78,7 +78,7 @@ pub struct DrillArgs {
     /// Keep the temporary directory, with the logs of the servers and, without --logs, of the application
     #[arg(long)]
     pub(crate) keep: bool,
-    /// Longest session timeout that the servers grant. An outage lasts half as long again
+    /// Longest session timeout that the servers grant. It also determines the length of the outage
     #[arg(long, value_name = "SECONDS", default_value = "6s", value_parser = duration::seconds(Duration::from_secs(1)))]
     pub(crate) session_timeout: Duration,
     /// The application has settled when its sessions, ephemeral znodes and watches have not increased for this long

@@ -1,6 +1,7 @@
 //! The reasons why a drill ends early.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 
@@ -35,9 +36,9 @@ pub(crate) enum DrillError {
     #[error("the application uses {0}, which the drill cannot decode. Turn it off for the drill")]
     Unsupported(&'static str),
     #[error(
-        "cannot listen on 127.0.0.1:{port}: {source}. Stop the program that uses the port, or choose another --port"
+        "cannot listen on {address}: {source}. Stop the program that uses the port, or choose another --port"
     )]
-    Listen { port: u16, source: io::Error },
+    Listen { address: SocketAddr, source: io::Error },
     #[error("no failure could be injected; the report gives the reason for each")]
     NothingTested,
     #[error("use --session-timeout instead of --set maxSessionTimeout")]

@@ -168,7 +168,7 @@ impl Finding {
             limit(waited)
         );
         let remedy = "An uncaught connection loss may have ended a thread or a scheduled task. Catch it, and continue after the \
-                      reconnect.";
+                      reconnect. If the write is a create, it may now fail with NODEEXISTS because of the application's own znode.";
         Finding::new(
             FindingKind::WritesStopped,
             Some(Failure::LostReply),

@@ -124,10 +124,7 @@ fn execute(command: Command, testbed: &mut Testbed) -> Result<String> {
             String::new()
         }
         Command::LostReplies => relay.state().observer.caught.len().to_string(),
-        Command::BeginOutage => {
-            testbed.begin_outage();
-            String::new()
-        }
+        Command::BeginOutage => testbed.begin_outage().map(|()| String::new())?,
         Command::EndOutage => testbed.end_outage().map(|()| String::new())?,
     })
 }

@@ -3,14 +3,16 @@
 mod connection;
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ostler_types::SessionId;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
+use tokio::task::JoinHandle;
 
 use crate::error::{DrillError, Result};
 use crate::observer::Observer;
@@ -19,6 +21,8 @@ use crate::observer::Observer;
 const DRAIN_POLL: Duration = Duration::from_millis(1);
 /// Pause after a failed accept, as when the file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+const BACKLOG: u32 = 4_096;
 
 /// The indexes of a connection's port and server.
 #[derive(Clone, Copy, Debug)]
@@ -71,41 +75,68 @@ impl Shared {
     }
 }
 
+/// A socket that is bound but not listening keeps its port, and refuses connections.
+#[derive(Debug)]
+enum Socket {
+    Bound(TcpSocket),
+    Listening(SocketAddr, JoinHandle<()>),
+}
+
 #[derive(Debug)]
 pub(crate) struct Relay {
     pub(crate) connection_string: String,
+    /// With the indexes of their ports.
+    sockets: Vec<(usize, Socket)>,
     shared: Arc<Shared>,
 }
 
 impl Relay {
-    /// Listens on `port`, or on a free port for each server.
-    pub(crate) fn start(
-        runtime: &Runtime,
-        servers: &[String],
-        port: Option<u16>,
-        observer: Observer,
-    ) -> Result<Relay> {
+    /// Reserves `port`, or a free port for each server. The ports are closed at first.
+    pub(crate) fn new(servers: &[String], port: Option<u16>, observer: Observer) -> Result<Relay> {
         let ports = port.map_or(vec![0; servers.len()], |port| vec![port]);
         let state = Mutex::new(State { observer, refused: vec![0; ports.len()], ..State::default() });
-        let shared = Arc::new(Shared { servers: servers.to_vec(), state });
-        let mut addresses = Vec::new();
+        let (mut addresses, mut sockets) = (Vec::new(), Vec::new());
         for (index, port) in ports.into_iter().enumerate() {
-            let error = |source| DrillError::Listen { port, source };
-            let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port))).map_err(error)?;
-            addresses.push(listener.local_addr().map_err(error)?.to_string());
-            runtime.spawn(accept(listener, index, shared.clone()));
+            let socket = bind((Ipv4Addr::LOCALHOST, port).into())?;
+            addresses.push(socket.local_addr().map_err(DrillError::System)?.to_string());
+            sockets.push((index, Socket::Bound(socket)));
         }
         // An application with a fixed port often names `localhost`, which may resolve to ::1 first. Not every host has IPv6.
-        if let Some(port) = port {
-            match runtime.block_on(TcpListener::bind((Ipv6Addr::LOCALHOST, port))) {
-                Ok(listener) => drop(runtime.spawn(accept(listener, 0, shared.clone()))),
-                Err(source) if source.kind() == std::io::ErrorKind::AddrInUse => {
-                    return Err(DrillError::Listen { port, source });
-                }
-                Err(_) => {}
+        match port.map(|port| bind((Ipv6Addr::LOCALHOST, port).into())) {
+            Some(Err(DrillError::Listen { source, .. })) if source.kind() != io::ErrorKind::AddrInUse => {}
+            socket => sockets.extend(socket.transpose()?.map(|socket| (0, Socket::Bound(socket)))),
+        }
+        let shared = Arc::new(Shared { servers: servers.to_vec(), state });
+        Ok(Relay { connection_string: addresses.join(","), sockets, shared })
+    }
+
+    pub(crate) fn open_ports(&mut self, runtime: &Runtime) -> Result<()> {
+        let _context = runtime.enter();
+        for (index, mut socket) in std::mem::take(&mut self.sockets) {
+            if let Socket::Bound(bound) = socket {
+                let address = bound.local_addr().map_err(DrillError::System)?;
+                let listener =
+                    bound.listen(BACKLOG).map_err(|source| DrillError::Listen { address, source })?;
+                socket =
+                    Socket::Listening(address, runtime.spawn(accept(listener, index, self.shared.clone())));
+            }
+            self.sockets.push((index, socket));
+        }
+        Ok(())
+    }
+
+    /// Makes the operating system refuse new connections. The Java client restarts its own session timeout whenever one is
+    /// accepted.
+    pub(crate) fn close_ports(&mut self, runtime: &Runtime) -> Result<()> {
+        for (_, socket) in &mut self.sockets {
+            if let Socket::Listening(address, task) = socket {
+                task.abort();
+                // The result only confirms the cancellation.
+                let _ = runtime.block_on(task);
+                *socket = Socket::Bound(bind(*address)?);
             }
         }
-        Ok(Relay { connection_string: addresses.join(","), shared })
+        Ok(())
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -150,6 +181,13 @@ impl Relay {
         }
         sessions
     }
+}
+
+fn bind(address: SocketAddr) -> Result<TcpSocket> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let bound = socket
+        .and_then(|socket| socket.set_reuseaddr(true).and_then(|()| socket.bind(address)).map(|()| socket));
+    bound.map_err(|source| DrillError::Listen { address, source })
 }
 
 async fn accept(listener: TcpListener, port: usize, shared: Arc<Shared>) {

@@ -53,8 +53,7 @@ impl Testbed {
         let ensemble = Ensemble::create(&guard.dir, args.servers, settings)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(DrillError::System)?;
-        let relay =
-            Relay::start(&runtime, ensemble.addresses(), args.port, Observer::new(args.ignore.clone()))?;
+        let relay = Relay::new(ensemble.addresses(), args.port, Observer::new(args.ignore.clone()))?;
         let mut testbed =
             Testbed { relay, runtime, ensemble, guard, application_group: None, is_down: true, signal };
         testbed.end_outage()?;
@@ -83,13 +82,20 @@ impl Testbed {
         self.ensemble.addresses().len() > 1
     }
 
-    /// Kills all servers.
-    pub(crate) fn begin_outage(&mut self) {
+    /// Kills all servers, and closes the ports.
+    pub(crate) fn begin_outage(&mut self) -> Result<()> {
+        self.relay.close_ports(&self.runtime)?;
         self.relay.state().is_refusing = true;
         self.relay.disconnect(None);
         self.ensemble.kill();
         self.is_down = true;
         self.update_guard();
+        Ok(())
+    }
+
+    /// During an outage, accepts connections and closes them at once, as servers do until they have a quorum.
+    pub(crate) fn open_ports(&mut self) -> Result<()> {
+        self.relay.open_ports(&self.runtime)
     }
 
     /// Starts all servers, and admits clients once they serve.
@@ -99,10 +105,9 @@ impl Testbed {
         }
         self.is_down = false;
         self.update_guard();
-        let mut state = self.relay.state();
-        state.observer.ledger.restart_timeouts(Instant::now());
-        state.is_refusing = false;
-        Ok(())
+        self.relay.state().observer.ledger.restart_timeouts(Instant::now());
+        self.relay.state().is_refusing = false;
+        self.open_ports()
     }
 
     /// Expires one session or all, and returns their number.

@@ -21,6 +21,11 @@ const MIN_RATE_LIMIT: f64 = 20.0;
 /// The C client tries each server 60 times per session timeout. With a short timeout, the limit is twice that.
 const ATTEMPTS_PER_TIMEOUT: f64 = 120.0;
 
+/// The Java client gives up its session after 4/3 of the timeout, and sleeps for up to two seconds between attempts.
+const OUTAGE_MARGIN: Duration = Duration::from_millis(2_500);
+/// Time at the end of an outage in which connection attempts are counted. By then, a back-off has grown.
+const RATE_PERIOD: Duration = Duration::from_secs(2);
+
 /// The result of one injection.
 struct Outcome {
     sessions_before: usize,
@@ -127,7 +132,11 @@ impl Runner<'_> {
     ) -> Result<Option<Outcome>> {
         self.subject.settle()?;
         // The moment of the failure varies within the application's own cycle.
-        self.subject.wait_until(self.args.settle.mul_f64(self.random.f64() / 6.0), "starting", |_| false)?;
+        self.subject.wait_until(
+            self.args.settle.mul_f64(self.random.f64() / 6.0),
+            "about to begin",
+            |_| false,
+        )?;
         let (handshakes, counts) = (self.subject.handshakes(), self.subject.counts());
         let testbed = &self.subject.testbed;
         testbed.relay.state().observer.take_baseline(self.args.settle, Instant::now());
@@ -175,14 +184,16 @@ impl Runner<'_> {
 
     /// Takes the servers down, checks the rate of reconnects meanwhile, and returns the length of the outage.
     fn outage(&mut self, sessions: usize) -> Result<Duration> {
-        let length = self.subject.session_timeouts().max().unwrap_or(self.args.session_timeout) * 3 / 2;
+        let closed = self.subject.session_timeouts().max().unwrap_or(self.args.session_timeout) * 4 / 3
+            + OUTAGE_MARGIN;
+        let length = closed + RATE_PERIOD;
         let shortest_timeout = self.subject.session_timeouts().min().unwrap_or(self.args.session_timeout);
-        self.subject.testbed.begin_outage();
-        // An exponential back-off starts with short delays.
-        self.subject.wait_until(length / 3, "the servers are down", |_| false)?;
+        self.subject.testbed.begin_outage()?;
+        self.subject.wait_until(closed, "the servers are down", |_| false)?;
         self.subject.testbed.relay.state().refused.fill(0);
         let counted_from = Instant::now();
-        self.subject.wait_until(length - length / 3, "the servers are down", |_| false)?;
+        self.subject.testbed.open_ports()?;
+        self.subject.wait_until(RATE_PERIOD, "counting reconnects", |_| false)?;
         let attempts = self.subject.testbed.relay.state().refused.iter().copied().max().unwrap_or(0);
         let rate = attempts as f64 / counted_from.elapsed().as_secs_f64() / sessions.max(1) as f64;
         let limit = MIN_RATE_LIMIT.max(ATTEMPTS_PER_TIMEOUT / shortest_timeout.as_secs_f64());

@@ -151,7 +151,7 @@ impl<'a> Subject<'a> {
 
     /// Waits until the application has restored the baseline and settled, or its time is up.
     pub(super) fn await_recovery(&mut self, expectation: Expectation) -> Result<Recovery> {
-        let DrillArgs { recovery_timeout, settle, .. } = *self.args;
+        let DrillArgs { recovery_timeout, start_timeout, settle, .. } = *self.args;
         let started = Instant::now();
         self.settling = Settling::new(&self.testbed.relay.state().observer.ledger, started);
         let longest_timeout = self.session_timeouts().max().unwrap_or_default();
@@ -168,11 +168,12 @@ impl<'a> Subject<'a> {
             if expectation.handshakes.is_none_or(|before| self.handshakes() > before) {
                 reconnected.get_or_insert(now);
             }
-            let deadline =
-                decided.max(reconnected.unwrap_or(started + expectation.backoff)) + recovery_timeout;
+            let time_to_connect = if self.exit.is_some() { start_timeout } else { expectation.backoff };
+            let deadline = decided.max(reconnected.unwrap_or(started + time_to_connect)) + recovery_timeout;
             let awaited = awaited(&deficits, reconnected.is_none(), expectation.no_extra_sessions);
             let is_settled = self.settling.is_settled(settle, now) && self.application.is_some();
-            if is_settled && (awaited.is_none() || now >= deadline) || now >= deadline + 2 * settle {
+            // An application that is still adding things gets as long as for its start.
+            if is_settled && (awaited.is_none() || now >= deadline) || now >= deadline + start_timeout {
                 let duration = self.settling.last_change.map(|_| self.settling.changed - started);
                 return Ok(Recovery { deficits, lacks_connection: reconnected.is_none(), duration });
             }
@@ -196,7 +197,10 @@ impl<'a> Subject<'a> {
         let counts = self.counts();
         if let Some((progress, label)) = &mut self.progress {
             let left = deadline.saturating_duration_since(now).as_secs() + 1;
-            progress.at(|| format!("{label}: {activity}, {left} s left; it has {counts}"));
+            // A terminal's line has no room for the counts.
+            let details =
+                || if io::stderr().is_terminal() { String::new() } else { format!("; it has {counts}") };
+            progress.at(|| format!("{label}: {activity}, {left} s left{}", details()));
         }
         Ok(())
     }

@@ -11,10 +11,10 @@ HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), *(str(HERE.parent.parent / "compat" / name) for name in ("lib", "golden"))]
 
 import client_workloads  # noqa: E402
+import disk_tables  # noqa: E402
 import jute  # noqa: E402
 import recording  # noqa: E402
 import tables  # noqa: E402
-import targets  # noqa: E402
 import workloads  # noqa: E402
 import write_alone  # noqa: E402
 
@@ -98,29 +98,22 @@ class Tables(unittest.TestCase):
                 tables.write({"y": "4"}, (first, last))
 
 
-class Targets(unittest.TestCase):
+class DiskTables(unittest.TestCase):
     @staticmethod
-    def last_row(workload, *measured, more=()):
-        rows = [row(kind, {"operations_per_second": rate, "latency_us": {"p99": p99}}, workload) for kind, rate, p99 in measured]
-        made = tables.tables(results(*more, *rows), workloads.all_workloads(True, 1), targets.lines)
-        return made[workload.split("/")[1]].splitlines()[2]
+    def first_row(*measured, **more):
+        rows = [row(kind, {"operations_per_second": rate, "latency_us": {"p99": p99}, **more}, "disk/large/1MB/0ms")
+                for kind, rate, p99 in measured]
+        return tables.tables(results(*rows), workloads.all_workloads(True, 1), disk_tables.lines)["large"].splitlines()[2]
 
-    def test_each_missed_condition_is_named(self):
-        alone = [row("ostler", {"operations_per_second": 1000, "latency_us": {"p99": 1}}, "disk/shared-session/set/2ms")]
-        for ours, expected in (((800, 1000), "| 8.00 | 80% | 4 x: met |"),
-                               ((800, 2000), "| 8.00 | 80% | 4 x: **missed** (p99) |"),
-                               ((600, 1000), "| 6.00 | 60% | 4 x: **missed** (share) |"),
-                               ((300, 1000), "| 3.00 | 30% | 4 x: **missed** (rate, share) |")):
-            line = self.last_row("disk/shared-session/90-10/2ms", ("ostler", *ours), ("zookeeper", 100, 2000), more=alone)
-            self.assertTrue(line.endswith(expected), line)
+    def test_a_row_ends_with_the_ratio(self):
+        self.assertEqual(self.first_row(("ostler", 100, 1000), ("zookeeper", 50, 2000)),
+                         "| set of 1 MB | 1 | +0 ms | 100 | 1.0 | 50 | 2.0 | 2.00 |")
 
-    def test_the_bandwidth_of_the_disk_is_an_alternative_target(self):
-        for disk, expected in ((110, "| 110 | 91% | 2 x or 80% of disk: met |"), (200, "| 50% | 2 x or 80% of disk: **missed** (rate) |")):
-            line = self.last_row("disk/large/1MB/0ms", ("ostler", 100, 1), ("zookeeper", 90, 2), (workloads.DISK, disk, 0))
-            self.assertTrue(line.endswith(expected), line)
+    def test_no_ratio_without_both_servers(self):
+        self.assertEqual(self.first_row(("ostler", 100, 1000)), "| set of 1 MB | 1 | +0 ms | 100 | 1.0 | – | – |  |")
 
-    def test_no_verdict_without_both_servers(self):
-        self.assertEqual(self.last_row("disk/large/1MB/0ms", ("ostler", 100, 1000)), "| set of 1 MB | 1 | +0 ms | 100 | 1.0 | – | – |  |")
+    def test_failed_requests_are_marked(self):
+        self.assertIn("| 100 ¶ | 1.0 |", self.first_row(("ostler", 100, 1000), failed=1))
 
 
 class Recording(unittest.TestCase):
@@ -163,7 +156,7 @@ class Recording(unittest.TestCase):
 
 
 class WriteAlone(unittest.TestCase):
-    def test_goals_are_judged_by_the_ratio_of_the_same_round(self):
+    def test_ratios_are_those_of_the_same_round(self):
         def report(rate, p50, cpu):
             return {"operations_per_second": rate, "latency_us": {"p50": p50}, "server_process": {"cpu_us_per_operation": cpu}}
 
@@ -175,9 +168,9 @@ class WriteAlone(unittest.TestCase):
             # The second round was slow for everybody.
             (row, write_alone.OURS): [report(900, 120, 60), report(90, 1200, 60), report(900, 150, 60)]}
         rate, p50, cpu = measured.lines()[2:]
-        self.assertEqual(rate, "| one server, 1 x 1 | operations/s | 1,000 | - | 500 | 900 | 0.90 | 1.80 |  |")
-        self.assertEqual(p50, "|  | p50, µs | 100 | - | 200 | 150 | 1.20 | 0.75 | ≤ 1.3 x limit: met |")
-        self.assertTrue(cpu.endswith("| 6.00 | 0.67 | ≤ 0.33 x ZooKeeper 3.9.5: **missed** |"), cpu)
+        self.assertEqual(rate, "| one server, 1 x 1 | operations/s | 1,000 | - | 500 | 900 | 0.90 | 1.80 |")
+        self.assertEqual(p50, "|  | p50, µs | 100 | - | 200 | 150 | 1.20 | 0.75 |")
+        self.assertTrue(cpu.endswith("| 6.00 | 0.67 |"), cpu)
 
 
 class Workloads(unittest.TestCase):
@@ -189,7 +182,7 @@ class Workloads(unittest.TestCase):
             self.assertEqual(len(names), len(set(names)))
             for workload in every:
                 if workload.table:
-                    self.assertIn(f"<!-- compare:{workload.table} -->", document)
+                    self.assertEqual(f"<!-- compare:{workload.table} -->" in document, workload.table not in tables.PRINTED)
         for name in tables.PLOTS:
             self.assertIn(f"<!-- compare:plot-{name} -->", document)
 

@@ -1,13 +1,8 @@
-"""A disk with a slower fsync, for servers of any kind, and the bandwidth of that disk without a server."""
+"""A disk with a slower fsync, for servers of any kind."""
 
 from __future__ import annotations
 
-import contextlib
-import os
 import struct
-import tempfile
-import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import generator
@@ -16,8 +11,6 @@ import toolchain
 SOURCE = Path(__file__).with_suffix(".c")
 # A local SSD, and the usual range of network block storage.
 DELAYS_MS = (0, 2, 10)
-# The bandwidth is that of overwriting a file of this size, as a log with recycled segments does. Appending is slower.
-FILE_BYTES = 64 << 20
 
 
 def library() -> Path:
@@ -55,25 +48,3 @@ class SlowDisk:
         self.delay(0)
         if median_us < milliseconds * 1000:
             raise toolchain.SetupError(f"the slow disk has no effect: a write takes {median_us:.0f} µs with a delay of {milliseconds} ms")
-
-
-def syncs_per_second(directory: Path, writers: int, size: int, delay_ms: int, seconds: float) -> float:
-    """The mean rate of concurrent writers that each write `size` bytes to a file of their own and sync it."""
-    data, places = os.urandom(size), max(FILE_BYTES // size, 1)
-
-    def write(file: int) -> float:
-        begun, syncs = time.monotonic(), 0
-        while (elapsed := time.monotonic() - begun) < seconds:
-            os.pwrite(file, data, syncs % places * size)
-            if delay_ms:
-                time.sleep(delay_ms / 1000)
-            os.fdatasync(file)
-            syncs += 1
-        return syncs / elapsed
-
-    with contextlib.ExitStack() as stack, ThreadPoolExecutor(writers) as pool:
-        files = [stack.enter_context(tempfile.TemporaryFile(dir=directory)).fileno() for _ in range(writers)]
-        for file in files:
-            os.pwrite(file, data * places, 0)
-            os.fsync(file)
-        return sum(pool.map(write, files)) / writers

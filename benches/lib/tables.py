@@ -9,9 +9,12 @@ import rigs
 _BENCHES = Path(__file__).resolve().parent.parent
 # Pages with generated tables. The last one also gets the tables that have no markers yet.
 PAGES = (_BENCHES.parent / "docs" / "manual" / "performance.md", _BENCHES / "results" / "README.md")
+# Tables that no page has: docs/manual/sizing.md gives these figures, from benches/large.
+PRINTED = {"memory", "restart"}
 NOTES = {
     "†": "the load generator was the bottleneck in at least one round: the server may be better than that.",
     "‡": "other processes used more than a tenth of the machine in at least one round.",
+    "¶": "requests failed in at least one round.",
 }
 SERVERS = {1: "one server", 3: "three servers"}
 # Share of the machine that may be used by neither server nor generator.
@@ -58,6 +61,8 @@ def cell(figure, reports):
         text += " †"
     if not all(map(is_quiet, reports)):
         text += " ‡"
+    if any(report.get("failed") for report in reports):
+        text += " ¶"
     return text
 
 
@@ -80,8 +85,8 @@ def measured(rounds):
     return f"Measured: {'; '.join(f'{servers} {text}' for servers, text in texts.items())}."
 
 
-def tables(results, all_workloads, with_targets=None):
-    """Markdown by the name of the table; only those for which there are results. `with_targets` is `targets.lines`."""
+def tables(results, all_workloads, by_load=None):
+    """Markdown by the name of the table; only those for which there are results. `by_load` is `disk_tables.lines`."""
     table_of = {workload.name: workload.table for workload in all_workloads}
     reports, rounds = {}, {}
     for row in results["rows"]:
@@ -93,7 +98,7 @@ def tables(results, all_workloads, with_targets=None):
     made = {}
     for table in rounds:
         members = [workload for workload in all_workloads if workload.table == table]
-        lines = by_figure(members, sorted(rounds[table]), reports) if members[0].figures else with_targets(members, reports)
+        lines = by_figure(members, sorted(rounds[table]), reports) if members[0].figures else by_load(members, reports)
         made[table] = f"{with_notes(lines)}\n\n{measured(rounds[table])}"
     made["machine"] = f"{computer(results['machine'])}. The processor and the day are below each table."
     return made

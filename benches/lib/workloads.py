@@ -6,8 +6,6 @@ from typing import Optional
 
 from slow_disk import DELAYS_MS
 
-# Measured like a kind of server: the disk alone writes and syncs the bytes of a workload.
-DISK = "disk"
 # Loads that benches/record has recorded.
 PROFILES = Path(__file__).resolve().parent.parent / "profiles"
 APPLICATIONS = {
@@ -29,17 +27,6 @@ class Figure:
     scale: float = 1.0
     # Whether it means less where the generator was the bottleneck. CPU time and counts are the server's in any case.
     judged: bool = True
-
-
-@dataclass(frozen=True)
-class Target:
-    """The result that Ostler must reach."""
-
-    # Multiple of ZooKeeper's rate, by the number of servers.
-    times: dict
-    lower_p99: bool = True
-    # The workload with the same depth and only writes.
-    writes_alone: str = ""
 
 
 @dataclass(frozen=True)
@@ -70,12 +57,8 @@ class Workload:
     x: float = 0
     # More arguments, by kind of server; {pids} stands for the processes.
     more: dict = field(default_factory=dict)
-    # Time added to every fsync. With a number, even 0, the first session is a follower's and targets.py makes the table.
+    # Time added to every fsync. With a number, even 0, the first session is a follower's and disk_tables.py makes the table.
     fsync_ms: Optional[int] = None
-    target: Optional[Target] = None
-    # For `DISK`: the size of one request, and the requests in flight, which can share an fsync.
-    logged_bytes: int = 0
-    in_flight: int = 0
 
 
 # Resident memory of a JVM is mostly garbage: this says how many bytes of its heap are alive.
@@ -234,33 +217,29 @@ def peers(quick, seconds):
 def on_slow_disks(seconds):
     """Loads that depend on the time of an fsync, each with every delay."""
 
-    def cells(name, table, label, *load, target=lambda _: None, **options):
+    def cells(name, table, label, *load):
         for delay in DELAYS_MS:
             # The znodes are kept for the next delay.
             arguments = ("throughput", *load, "--seconds", seconds, "--warmup", 1, "--keep", "--root", f"/bench-{name}")
             # ZooKeeper keeps its last 500 transactions on the heap, also those of 1 MB.
             yield Workload(f"disk/{table}/{name}/{delay}ms", arguments, (), table, label, rig="slow-disk", heap_mb=4000,
-                           fsync_ms=delay, target=target(delay), **options)
+                           fsync_ms=delay)
 
     deep = ("--sessions", 1, "--outstanding", 256)
     for get in (90, 50):
         yield from cells(f"{get}-{100 - get}", "shared-session", f"{get} % get, {100 - get} % set", "--mix", f"{get}/{100 - get}",
-                         *deep, target=lambda delay: Target({1: 4, 3: 4}, writes_alone=f"disk/shared-session/set/{delay}ms"))
+                         *deep)
     yield from cells("set", "shared-session", "set alone", "--mix", "set", *deep)
-    yield from cells("set-16x1", "one-request", "set, 16 x 1", "--mix", "set", "--sessions", 16, "--outstanding", 1,
-                     target=lambda _: Target({1: 2.5, 3: 3.5}, lower_p99=False))
+    yield from cells("set-16x1", "one-request", "set, 16 x 1", "--mix", "set", "--sessions", 16, "--outstanding", 1)
     for name, label in APPLICATIONS.items():
-        yield from cells(name, "applications", label, "--profile", PROFILES / f"{name}.json", target=lambda _: Target({1: 1, 3: 1}))
+        yield from cells(name, "applications", label, "--profile", PROFILES / f"{name}.json")
 
-    # A setData in a multi: header, path, value and version.
-    multi_bytes = 10_000 * (9 + 4 + len("/bench-multi/d0000000/n0000000") + 4 + 8 + 4)
-    for name, label, size, load in (
-        ("100kB", "set of 100 kB", 100_000, ("--mix", "set", "--value-bytes", 100_000, "--znodes", 16)),
-        ("1MB", "set of 1 MB", 1_000_000, ("--mix", "set", "--value-bytes", 1_000_000, "--znodes", 16)),
-        ("multi", "multi of 10,000 sets", multi_bytes, ("--mix", "multi", "--multi-ops", 10_000, "--value-bytes", 8, "--znodes", 20_000)),
+    for name, label, load in (
+        ("100kB", "set of 100 kB", ("--mix", "set", "--value-bytes", 100_000, "--znodes", 16)),
+        ("1MB", "set of 1 MB", ("--mix", "set", "--value-bytes", 1_000_000, "--znodes", 16)),
+        ("multi", "multi of 10,000 sets", ("--mix", "multi", "--multi-ops", 10_000, "--value-bytes", 8, "--znodes", 20_000)),
     ):
-        yield from cells(name, "large", label, *load, "--sessions", 4, "--outstanding", 1, target=lambda _: Target({1: 2, 3: 2}),
-                         kinds=("ostler", "zookeeper", DISK), logged_bytes=size, in_flight=4)
+        yield from cells(name, "large", label, *load, "--sessions", 4, "--outstanding", 1)
 
 
 def storms(quick):

@@ -32,21 +32,6 @@ WARM_UP = ("throughput", "--mix", "set", "--sessions", 16, "--outstanding", 1, "
 
 
 @dataclass(frozen=True)
-class Goal:
-    """What Ostler's figure must be, as a multiple of another's."""
-
-    figure: workloads.Figure
-    beside: str
-    times: float
-
-    def text(self, ratio: float) -> str:
-        """The goal, and whether it is met."""
-        is_rate = self.figure is RATE
-        is_met = ratio >= self.times if is_rate else ratio <= self.times
-        return f"{'≥' if is_rate else '≤'} {self.times:g} x {self.beside}: {'met' if is_met else '**missed**'}"
-
-
-@dataclass(frozen=True)
 class Row:
     """Sessions with one write under way each. A single one is connected to the leader or to a follower."""
 
@@ -54,7 +39,6 @@ class Row:
     servers: int
     sessions: int
     leads: bool | None = None
-    goals: tuple[Goal, ...] = ()
 
     @property
     def label(self) -> str:
@@ -63,13 +47,12 @@ class Row:
         return f"{tables.SERVERS[self.servers]}, {self.sessions} x 1{where}"
 
 
-OF_THREE = (Goal(RATE, ZOOKEEPER, 2.5), Goal(CPU, ZOOKEEPER, 0.25))
 ROWS = (
-    Row("1-1x1", 1, 1, goals=(Goal(P50, LIMIT, 1.3), Goal(CPU, ZOOKEEPER, 0.33))),
+    Row("1-1x1", 1, 1),
     Row("1-16x1", 1, 16),
-    Row("3-1x1-leader", 3, 1, leads=True, goals=(Goal(P50, LIMIT, 2), *OF_THREE)),
-    Row("3-1x1-follower", 3, 1, leads=False, goals=(Goal(P50, LIMIT, 2), *OF_THREE)),
-    Row("3-16x1", 3, 16, goals=OF_THREE),
+    Row("3-1x1-leader", 3, 1, leads=True),
+    Row("3-1x1-follower", 3, 1, leads=False),
+    Row("3-16x1", 3, 16),
 )
 
 
@@ -194,15 +177,13 @@ class Measured:
         """The table."""
         names = (LIMIT, THREE_FILES, *self.others[1:], OURS)
         heads = [*names, *(f"{OURS} / {other}" for other in self.others)]
-        lines = [f"| | | {' | '.join(heads)} | goal |", f"|---|---|{'---:|' * len(heads)}---|"]
+        lines = [f"| | | {' | '.join(heads)} |", f"|---|---|{'---:|' * len(heads)}"]
         for row in dict.fromkeys(row for row, _ in self.reports):
             for figure in (RATE, P50, CPU):
                 cells = [row.label if figure is RATE else "", figure.name]
                 cells += [tables.cell(figure, self.reports[row, name]) if (row, name) in self.reports else "-" for name in names]
                 ratios = {other: self.ratios(row, figure, other) for other in self.others}
                 cells += [text(found, with_range=other == BEFORE) for other, found in ratios.items()]
-                goals = [goal for goal in row.goals if goal.figure is figure and goal.beside in ratios]
-                cells.append("; ".join(goal.text(statistics.median(ratios[goal.beside])) for goal in goals))
                 lines.append(f"| {' | '.join(cells)} |")
         return str(tables.with_notes(lines)).splitlines()
 

@@ -91,16 +91,16 @@ def servers(count):
 
 def outstanding(results, directory):
     """Rate and latency by how many requests are under way."""
-    figure, axes = plt.subplots(2, 4, figsize=(13, 6))
-    drawn = False
-    for column, (count, mix) in enumerate((count, mix) for count in COUNTS for mix in ("get", "set")):
+    figure, axes = plt.subplots(2, 2, figsize=(9, 5))
+    drawn, count = False, 3
+    for column, (mix, title) in enumerate((("get", "reads"), ("set", "writes"))):
         for row, (pick, label) in enumerate(((rate, "operations/s"), (p99, "p99, ms"))):
             at = axes[row][column]
             if draw(at, results, f"outstanding-{mix}", count, pick):
-                at.set(xscale="log", yscale="log", xlabel="requests under way", ylabel=label)
+                at.set(xscale="log", yscale="log", xlabel="requests in flight", ylabel=label)
                 at.legend()
                 drawn = True
-            at.set_title(f"{mix}, {servers(count)}")
+            at.set_title(f"{title}, {servers(count)}")
     save(figure, directory / "outstanding.svg", drawn)
 
 

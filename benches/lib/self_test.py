@@ -1,6 +1,7 @@
 """Tests of what needs no server: `python3 benches/lib/self_test.py`."""
 
 import json
+import re
 import sys
 import tempfile
 import unittest
@@ -13,6 +14,7 @@ sys.path[:0] = [str(HERE), *(str(HERE.parent.parent / "compat" / name) for name 
 import client_workloads  # noqa: E402
 import disk_tables  # noqa: E402
 import jute  # noqa: E402
+import manual  # noqa: E402
 import recording  # noqa: E402
 import tables  # noqa: E402
 import workloads  # noqa: E402
@@ -114,6 +116,60 @@ class DiskTables(unittest.TestCase):
 
     def test_failed_requests_are_marked(self):
         self.assertIn("| 100 ¶ | 1.0 |", self.first_row(("ostler", 100, 1000), failed=1))
+
+
+class Manual(unittest.TestCase):
+    EVERY = manual.all_workloads(1)
+
+    def made(self, changed=None):
+        """Ostler is better everywhere, except in the reports that are changed. None removes one."""
+        rows = []
+        for workload in self.EVERY:
+            for count in workload.servers:
+                for kind, (rate, p99) in zip(workload.kinds, ((2000, 1000), (1000, 2000))):
+                    change = (changed or {}).get((workload.name, count, kind), {})
+                    if change is not None:
+                        rows.append(row(kind, {"operations_per_second": rate, "latency_us": {"p99": p99}, **change}, workload.name, count))
+        return manual.made_tables(results(*rows))
+
+    def test_the_page_has_the_markers_of_exactly_these_tables(self):
+        self.assertEqual(re.findall(r"<!-- compare:(\S+) -->", tables.PAGES[0].read_text()), list(self.made()))
+
+    def test_zookeeper_is_warmed_up_for_every_load(self):
+        self.assertEqual(len({workload.name for workload in self.EVERY}), len(self.EVERY))
+        for workload in self.EVERY:
+            self.assertEqual("zookeeper" in workload.kinds, workload.fsync_ms is not None, workload.name)
+
+    def test_each_point_of_the_plot_is_measured_once(self):
+        for curve in ("outstanding-get", "outstanding-set"):
+            self.assertEqual([workload.x for workload in self.EVERY if workload.curve == curve], [16, 64, 256, 1024, 4096])
+
+    def test_a_row_has_each_system_and_delay(self):
+        made = self.made({("disk/large/1MB/2ms", 3, "zookeeper"): {"operations_per_second": 7, "compiler_cores": 0.5}})
+        self.assertIn("| Ostler | ZooKeeper | Ostler, +2 ms | ZooKeeper, +2 ms |", made[manual.THREE])
+        self.assertIn("1 MB, four sessions | 2,000 (1.0) | 1,000 (2.0) | 2,000 (1.0) | 7 (2.0) § |\n\n§ a JVM", made[manual.THREE])
+        self.assertTrue(made[manual.ONE].endswith("1 MB, four sessions | 2,000 (1.0) | 1,000 (2.0) |"))
+
+    def test_a_tie_is_no_lead(self):
+        made = self.made({("peers/set-1x1", 3, "etcd"): {"operations_per_second": 2000, "latency_us": {"p99": 1000}}})
+        self.assertTrue(made["manual-ahead"].endswith("better in none."))
+
+    def test_every_lead_of_a_peer_is_listed(self):
+        made = self.made({("disk/large/1MB/0ms", 1, "zookeeper"): {"operations_per_second": 2001, "latency_us": {"p99": 990}},
+                          ("disk/large/1MB/2ms", 3, "ostler"): {"latency_us": {"p99": 3000}},
+                          ("curve/get-16x4", 3, "ostler"): {"operations_per_second": 5},
+                          ("peers/set-1x1", 3, "etcd"): {"latency_us": {"p99": 500}}})
+        self.assertEqual(made["manual-ahead"].splitlines()[4:], [
+            "| one server: writes of 1 MB, four sessions | operations/s | ZooKeeper | 2,000 | 2,001 |",
+            "| one server: writes of 1 MB, four sessions | p99, ms | ZooKeeper | 1.00 | 0.99 |",
+            "| three servers: reads, 16 sessions with 4 in flight each | operations/s | ZooKeeper | 5 | 1,000 |",
+            "| three servers, +2 ms: writes of 1 MB, four sessions | p99, ms | ZooKeeper | 3.00 | 2.00 |",
+            "| three servers: write, 1 in flight | p99, ms | etcd | 1.00 | 0.50 |"])
+
+    def test_a_missing_result_is_reported(self):
+        made = self.made({("peers/set-1x1", 3, "etcd"): None})
+        self.assertIn("| write, 1 in flight | 2,000 (1.0) | – |", made[manual.ETCD])
+        self.assertIn("Another 2 could not be measured.", made["manual-ahead"])
 
 
 class Recording(unittest.TestCase):

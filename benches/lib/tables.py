@@ -14,11 +14,14 @@ PRINTED = {"memory", "restart"}
 NOTES = {
     "†": "the load generator was the bottleneck in at least one round: the server may be better than that.",
     "‡": "other processes used more than a tenth of the machine in at least one round.",
+    "§": "a JVM was still compiling in at least one round: ZooKeeper may be better than that.",
     "¶": "requests failed in at least one round.",
 }
 SERVERS = {1: "one server", 3: "three servers"}
 # Share of the machine that may be used by neither server nor generator.
 QUIET = 0.1
+# A JVM is warm once its compilers use at most so many cores.
+COMPILER_CORES = 0.15
 
 
 def value(report, path):
@@ -61,6 +64,8 @@ def cell(figure, reports):
         text += " †"
     if not all(map(is_quiet, reports)):
         text += " ‡"
+    if any(report.get("compiler_cores", 0) > COMPILER_CORES for report in reports):
+        text += " §"
     if any(report.get("failed") for report in reports):
         text += " ¶"
     return text
@@ -139,7 +144,6 @@ def machine(results):
 
 
 PLOTS = {
-    "outstanding": "Rate and latency by requests in flight",
     "latency": "Latency at a fixed rate",
     "storm-1": "Storms, one server",
     "storm-3": "Storms, three servers",

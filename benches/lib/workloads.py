@@ -133,7 +133,7 @@ def all_workloads(quick, seconds):
     """Everything, in the order in which it is measured. `quick` is the same with less of each."""
     made = []
 
-    # Closed loops: the cells of the comparison, and what many requests in flight do to the rate.
+    # Closed loops: the cells of the comparison.
     for mix, label, cells in (
         ("set", "set", ((1, 1), (16, 16), (128, 64))),
         ("get", "get", ((1, 1), (16, 1), (16, 16), (128, 16), (128, 64))),
@@ -147,11 +147,6 @@ def all_workloads(quick, seconds):
             made.append(throughput(
                 f"throughput/{name}-{sessions}x{outstanding}", "throughput", f"{label}, {sessions} x {outstanding}",
                 mix, sessions, outstanding, seconds))
-    for mix in ("get", "set"):
-        for outstanding in (1, 16, 256) if quick else (1, 4, 16, 64, 256):
-            made.append(throughput(
-                f"curve/{mix}-16x{outstanding}", "", f"{mix}, 16 x {outstanding}", mix, 16, outstanding, seconds,
-                curve=f"outstanding-{mix}", x=16 * outstanding))
 
     made.extend(peers(quick, seconds))
     made.extend(on_slow_disks(seconds))
@@ -235,6 +230,8 @@ def on_slow_disks(seconds):
         yield from cells(name, "applications", label, "--profile", PROFILES / f"{name}.json")
 
     for name, label, load in (
+        ("100B", "set of 100 bytes", ("--mix", "set", "--value-bytes", 100, "--znodes", 16)),
+        ("10kB", "set of 10 kB", ("--mix", "set", "--value-bytes", 10_000, "--znodes", 16)),
         ("100kB", "set of 100 kB", ("--mix", "set", "--value-bytes", 100_000, "--znodes", 16)),
         ("1MB", "set of 1 MB", ("--mix", "set", "--value-bytes", 1_000_000, "--znodes", 16)),
         ("multi", "multi of 10,000 sets", ("--mix", "multi", "--multi-ops", 10_000, "--value-bytes", 8, "--znodes", 20_000)),

@@ -1,0 +1,128 @@
+"""The loads of docs/manual/performance.md, and everything between its markers: `benches/compare --manual`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import rigs
+import tables
+import workloads
+from disk_tables import P99, Reports, markdown, median, unmarked
+from workloads import RATE, Workload
+
+THREE, ONE, ETCD = "manual-three", "manual-one", "manual-etcd"
+DELAYS_MS = (0, 2)
+SECONDS = 3
+# The time for all repetitions that warm the JVMs up. It keeps a run within twelve minutes.
+WARM_UP_S = 300
+
+# Workloads of `workloads.on_slow_disks`, and their labels. Large values come last, because they leave the servers with work to do.
+LOADS = {
+    "shared-session/90-10": "90 % reads, one session with 256 in flight",
+    "shared-session/set": "writes, one session with 256 in flight",
+    "one-request/set-16x1": "writes, 16 sessions with one request each",
+    "applications/clickhouse": "replay of ClickHouse's inserts",
+    "applications/kafka": "replay of Kafka's controller failover",
+    "applications/curator-cache": "replay of Curator loading a cache",
+    "applications/curator-locks": "replay of Curator's locks",
+    "large/100B": "writes of 100 bytes, four sessions",
+    "large/10kB": "writes of 10 kB, four sessions",
+    "large/1MB": "writes of 1 MB, four sessions",
+}
+# The loads in which ZooKeeper comes closest. They also run on one server.
+CLOSE = ("one-request/set-16x1", "applications/curator-locks", "large/100B", "large/10kB", "large/1MB")
+# This load is also a point of the plot.
+ON_CURVE = "disk/one-request/set-16x1/0ms"
+PEERS = ("peers/set-1x1", "peers/set-16x16", "peers/get-1x1", "peers/get-16x16")
+
+
+def all_workloads(seconds: float) -> list[Workload]:
+    """In the order of measurement. ZooKeeper runs only on the rig of the slow disk, where a load is repeated until the JVMs are warm."""
+    known = {workload.name: workload for workload in workloads.all_workloads(False, seconds)}
+    made = []
+    for name, label in LOADS.items():
+        for delay in DELAYS_MS:
+            counts = (1, 3) if name in CLOSE and delay == 0 else (3,)
+            made.append(replace(known[f"disk/{name}/{delay}ms"], label=label, table=THREE, servers=counts))
+            if made[-1].name == ON_CURVE:
+                made[-1] = replace(made[-1], curve="outstanding-set", x=16)
+                made += curve(made[-1], seconds)
+    return made + [replace(known[name], table=ETCD, servers=(3,), kinds=("ostler", "etcd")) for name in PEERS]
+
+
+def curve(point: Workload, seconds: float) -> list[Workload]:
+    """The other points of the plot, on the same servers as this one."""
+    same = {"servers": (3,), "rig": point.rig, "heap_mb": point.heap_mb, "fsync_ms": point.fsync_ms}
+    made = []
+    for mix, word in (("set", "writes"), ("get", "reads")):
+        for each in (1, 4, 16, 64, 256):
+            label = f"{word}, 16 sessions with {each} in flight each"
+            load = workloads.throughput(f"curve/{mix}-16x{each}", "", label, mix, 16, each, seconds, **same)
+            made.append(replace(load, curve=f"outstanding-{mix}", x=16 * each))
+    return [load for load in made if (load.curve, load.x) != (point.curve, point.x)]
+
+
+def side_by_side(members: list[Workload], count: int, reports: Reports) -> str:
+    """One row for each load, and one column for each system and delay."""
+    rows: dict[str, dict[str, str]] = {}
+    for workload in members:
+        for kind in workload.kinds:
+            found = reports.get((workload.name, count, kind), [])
+            rate, *marks = tables.cell(RATE, found).split()
+            head = rigs.NAMES[kind].split()[0] + (f", +{workload.fsync_ms} ms" if workload.fsync_ms else "")
+            rows.setdefault(workload.label, {})[head] = " ".join([rate, f"({unmarked(P99, found)})", *marks]) if found else rate
+    heads = list(next(iter(rows.values())))
+    body = [[label, *(cells[head] for head in heads)] for label, cells in rows.items()]
+    return str(tables.with_notes(markdown([f"{tables.SERVERS[count]}: operations/s (p99 in ms)", *heads], body)))
+
+
+def ahead(every: list[Workload], reports: Reports) -> str:
+    """Every rate and p99 in which a peer is better than Ostler, by however little."""
+    rows, compared, total = [], 0, 0
+    for count in tables.SERVERS:
+        for workload in (workload for workload in every if count in workload.servers):
+            load = f"{tables.SERVERS[count]}{f', +{workload.fsync_ms} ms' if workload.fsync_ms else ''}: {workload.label}"
+            _, peer = workload.kinds
+            both = [reports.get((workload.name, count, kind), []) for kind in workload.kinds]
+            # In ms, the p99 of small requests needs two digits to show a difference.
+            for figure, sign in ((RATE, 1), (replace(P99, digits=2), -1)):
+                ours, theirs = (median(figure, found) for found in both)
+                total += 1
+                if ours is not None and theirs is not None:
+                    compared += 1
+                    if sign * theirs > sign * ours:
+                        rows.append([load, figure.name, rigs.NAMES[peer].split()[0], *(tables.cell(figure, found) for found in both)])
+    text = f"The run compared {compared} rates and p99 latencies, including those in the plot. A peer was better in {len(rows) or 'none'}."
+    if compared < total:
+        text += f" Another {total - compared} could not be measured."
+    if rows:
+        text += "\n\n" + tables.with_notes(markdown(["load", "figure", "peer", "Ostler's value", "peer's value"], rows, text_columns=3))
+    return text
+
+
+def run(results: dict[str, Any]) -> str:
+    """When and where everything was measured."""
+    of, options = results["machine"], results["options"]
+    rounds = f", and each figure is the median of {options['rounds']} rounds" if options["rounds"] > 1 else ""
+    return (
+        f"All figures are from one run of `benches/compare --manual` on {of['date']}, at revision `{of['revision']}`.\n"
+        f"The machine had {of['cores']} cores ({of['cpu']}), {of['memory_gib']} GiB of memory, Linux {of['kernel']} and {of['java']}.\n"
+        f"Each load was measured for {options['seconds']:g} s{rounds}."
+    )
+
+
+def made_tables(results: dict[str, Any]) -> dict[str, str]:
+    """Markdown by the name of its markers. A load without results has dashes."""
+    every = all_workloads(results["options"]["seconds"])
+    reports: Reports = {}
+    for row in results["rows"]:
+        reports.setdefault((row["workload"], row["servers"], row["kind"]), []).append(row["report"])
+    return {
+        "manual-run": run(results),
+        THREE: side_by_side([workload for workload in every if workload.table == THREE], 3, reports),
+        ONE: side_by_side([workload for workload in every if 1 in workload.servers], 1, reports),
+        "manual-plot": "![Rate and p99 latency of Ostler and ZooKeeper by requests in flight](../../benches/results/outstanding.svg)",
+        ETCD: side_by_side([workload for workload in every if workload.table == ETCD], 3, reports),
+        "manual-ahead": ahead(every, reports),
+    }

@@ -78,7 +78,7 @@ def side_by_side(members: list[Workload], count: int, reports: Reports) -> str:
 
 
 def ahead(every: list[Workload], reports: Reports) -> str:
-    """Every rate and p99 in which a peer is better than Ostler, by however little."""
+    """Every rate and p99 in which a peer is better than Ostler. Values that are printed alike are a tie."""
     rows, compared, total = [], 0, 0
     for count in tables.SERVERS:
         for workload in (workload for workload in every if count in workload.servers):
@@ -91,7 +91,7 @@ def ahead(every: list[Workload], reports: Reports) -> str:
                 total += 1
                 if ours is not None and theirs is not None:
                     compared += 1
-                    if sign * theirs > sign * ours:
+                    if sign * theirs > sign * ours and tables.number(figure, theirs) != tables.number(figure, ours):
                         rows.append([load, figure.name, rigs.NAMES[peer].split()[0], *(tables.cell(figure, found) for found in both)])
     text = f"The run compared {compared} rates and p99 latencies, including those in the plot. A peer was better in {len(rows) or 'none'}."
     if compared < total:

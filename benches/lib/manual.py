@@ -77,6 +77,14 @@ def side_by_side(members: list[Workload], count: int, reports: Reports) -> str:
     return str(tables.with_notes(markdown([f"{tables.SERVERS[count]}: operations/s (p99 in ms)", *heads], body)))
 
 
+def plot(points: list[Workload], reports: Reports) -> str:
+    """The link to the plot, and the notes that its points would have in a table."""
+    cells = [tables.cell(RATE, reports.get((workload.name, 3, kind), [])) for workload in points for kind in workload.kinds]
+    notes = [f"At some points, {note}" for mark, note in tables.NOTES.items() if any(mark in cell for cell in cells)]
+    link = "![Rate and p99 latency of Ostler and ZooKeeper by requests in flight](../../benches/results/outstanding.svg)"
+    return "\n\n".join([link, *notes])
+
+
 def ahead(every: list[Workload], reports: Reports) -> str:
     """Every rate and p99 in which a peer is better than Ostler. Values that are printed alike are a tie."""
     rows, compared, total = [], 0, 0
@@ -122,7 +130,7 @@ def made_tables(results: dict[str, Any]) -> dict[str, str]:
         "manual-run": run(results),
         THREE: side_by_side([workload for workload in every if workload.table == THREE], 3, reports),
         ONE: side_by_side([workload for workload in every if 1 in workload.servers], 1, reports),
-        "manual-plot": "![Rate and p99 latency of Ostler and ZooKeeper by requests in flight](../../benches/results/outstanding.svg)",
+        "manual-plot": plot([workload for workload in every if workload.curve], reports),
         ETCD: side_by_side([workload for workload in every if workload.table == ETCD], 3, reports),
         "manual-ahead": ahead(every, reports),
     }

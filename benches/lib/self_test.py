@@ -150,6 +150,11 @@ class Manual(unittest.TestCase):
         self.assertIn("1 MB, four sessions | 2,000 (1.0) | 1,000 (2.0) | 2,000 (1.0) | 7 (2.0) § |\n\n§ a JVM", made[manual.THREE])
         self.assertTrue(made[manual.ONE].endswith("1 MB, four sessions | 2,000 (1.0) | 1,000 (2.0) |"))
 
+    def test_the_plot_says_if_a_jvm_was_not_warm(self):
+        self.assertTrue(self.made()["manual-plot"].endswith(".svg)"))
+        made = self.made({("curve/get-16x4", 3, "zookeeper"): {"compiler_cores": 0.5}})
+        self.assertIn("At some points, a JVM was still compiling", made["manual-plot"])
+
     def test_a_tie_is_no_lead(self):
         made = self.made({("peers/set-1x1", 3, "etcd"): {"operations_per_second": 2000.1, "latency_us": {"p99": 1000}}})
         self.assertTrue(made["manual-ahead"].endswith("better in none."))

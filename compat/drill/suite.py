@@ -1,0 +1,187 @@
+"""`ostler drill` reports the bugs of incorrect applications and libraries, and nothing for correct ones.
+
+COMPAT_CASES selects cases by patterns, such as `kazoo-* c`. The drills' progress and reports are in `.work/logs/drill.ostler.CASE.log`.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from fnmatch import fnmatchcase
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+sys.path.insert(0, str(Path(__file__).resolve().parent))
+
+import applications
+import groups
+import outcomes
+import servers
+import toolchain
+from suites import Kit
+
+SUMMARY = "`ostler drill` on correct and incorrect applications, Kafka, and Curator before and after the fix of a session bug"
+NEEDS_SERVER = False
+# A drill mostly waits.
+CONCURRENT_DRILLS = 5
+LIMIT_S = 600
+
+
+class Case(NamedTuple):
+    build: Callable[[], list[str]]
+    # The exact kinds of findings, separated by blanks.
+    findings: str = ""
+    # The value of --failures, none of which may be skipped. Empty means all failures, of which the lost replies may be skipped.
+    failures: str = ""
+    options: str = ""
+
+
+def latch(version: str) -> Callable[[], list[str]]:
+    return partial(applications.latch, version)
+
+
+def curator(recipes: str) -> Callable[[], list[str]]:
+    return partial(applications.java, "CuratorApp", *recipes.split())
+
+
+def java(mode: str) -> Callable[[], list[str]]:
+    return partial(applications.java, "PlainApp", mode)
+
+
+def kazoo(recipes: str) -> Callable[[], list[str]]:
+    return partial(applications.python, "kazoo_recipes.py", *recipes.split())
+
+
+def python(mode: str) -> Callable[[], list[str]]:
+    return partial(applications.python, "kazoo_bugs.py", mode)
+
+
+def go(mode: str) -> Callable[[], list[str]]:
+    return partial(applications.go, mode)
+
+
+def node(mode: str) -> Callable[[], list[str]]:
+    return partial(applications.node, mode)
+
+
+[KAFKA_PORT] = servers.free_ports()
+
+PUBLISHED_BUGS = {
+    # CURATOR-724: after an expiry, LeaderLatch gives up if its parent, a container, has been deleted.
+    "curator-724-old": Case(latch("5.7.1"), "lost_ephemerals", "expiry"),
+    "curator-724-fixed": Case(latch("5.8.0"), "", "expiry"),
+    # CURATOR-696: after an outage, LeaderLatch leads with the znode of its previous session, and misses its deletion.
+    "curator-696-old": Case(latch("5.6.0"), "lost_ephemerals", "outage"),
+    "curator-696-fixed": Case(latch("5.8.0"), "", "outage"),
+}
+CORRECT = {
+    "kafka": Case(partial(applications.kafka, KAFKA_PORT), options=f"--port {KAFKA_PORT} --settle 10 --start-timeout 180"),
+    "curator-leaders": Case(curator("latch selector")),
+    "curator-mutex": Case(curator("mutex")),
+    "curator-semaphore": Case(curator("semaphore")),
+    "curator-members": Case(curator("node discovery")),
+    "curator-caches": Case(curator("cache children count")),
+    "kazoo-lock": Case(kazoo("lock")),
+    "kazoo-semaphore": Case(kazoo("semaphore")),
+    "kazoo-members": Case(kazoo("election party")),
+    "kazoo-caches": Case(kazoo("watches tree counter")),
+    "kazoo-queue": Case(kazoo("queue")),
+    "kazoo-locking-queue": Case(kazoo("locking_queue")),
+    "rust-recipes": Case(applications.rust),
+    "java-correct": Case(java("correct")),
+    "go-correct": Case(go("correct")),
+    "node-correct": Case(node("correct")),
+    "c-correct": Case(applications.c),
+}
+INCORRECT = {
+    "python-registers-once": Case(python("registers-once"), "lost_ephemerals", "expiry"),
+    "python-watches-once": Case(python("watches-once"), "lost_watches", "disconnect"),
+    "python-retries-sequential": Case(python("retries-sequential"), "duplicate_znode", "lost-reply"),
+    "python-client-per-error": Case(python("client-per-error"), "leaked_sessions"),
+    "python-client-per-check": Case(python("client-per-check"), "leaked_sessions"),
+    "python-no-delay": Case(python("no-delay"), "no_backoff", "outage"),
+    "python-gives-up": Case(python("gives-up"), "no_reconnect", "outage"),
+    "python-exits-on-disconnect": Case(python("exits-on-disconnect"), "exited", "disconnect"),
+    "python-exits-on-disconnect-restarted": Case(python("exits-on-disconnect"), "exited", "disconnect", "--restart"),
+    "python-unhandled-error": Case(python("unhandled-error"), "exited", "lost-reply"),
+    "java-trusts-node-exists": Case(java("trusts-node-exists"), "lost_ephemerals"),
+    "java-retries-sequential": Case(java("retries-sequential"), "duplicate_znode", "expiry-lost-reply"),
+    "java-new-handle-on-disconnect": Case(java("new-handle-on-disconnect"), "leaked_sessions", "disconnect"),
+    "java-ignores-expiry": Case(java("ignores-expiry"), "no_reconnect", "expiry"),
+    "java-exits-on-expiry": Case(java("exits-on-expiry"), "exited", "expiry"),
+    "java-exits-on-expiry-restarted": Case(java("exits-on-expiry"), options="--restart"),
+    "go-registers-once": Case(go("registers-once"), "lost_ephemerals", "expiry"),
+    "go-watch-ends-on-error": Case(go("watch-ends-on-error"), "lost_watches", "expiry"),
+    "go-retries-sequential": Case(go("retries-sequential"), "duplicate_znode", "lost-reply"),
+    "go-exits-on-expiry": Case(go("exits-on-expiry"), "exited", "expiry"),
+    "go-exits-on-expiry-restarted": Case(go("exits-on-expiry"), "", "expiry", "--restart"),
+    "node-watches-once": Case(node("watches-once"), "lost_watches", "expiry"),
+    "node-ignores-expiry": Case(node("ignores-expiry"), "exited", "expiry"),
+}
+CASES = {**PUBLISHED_BUGS, **CORRECT, **INCORRECT}
+QUICK_CASES = "curator-724-* python-watches-once python-retries-sequential python-exits-on-disconnect"
+
+commands: dict[str, list[str]] = {}
+
+
+def selected(kit: Kit) -> list[str]:
+    patterns = os.environ.get("COMPAT_CASES", QUICK_CASES if kit.quick else "*").split()
+    for pattern in patterns:
+        if not any(fnmatchcase(name, pattern) for name in CASES):
+            raise toolchain.SetupError(f"COMPAT_CASES: nothing matches {pattern}; there are: {' '.join(CASES)}")
+    return [name for name in CASES if any(fnmatchcase(name, pattern) for pattern in patterns)]
+
+
+def prepare(kit: Kit) -> None:
+    if kit.mode != "ostler":
+        raise toolchain.Unavailable("a drill starts its own servers; omit --server and --servers")
+    applications.WORK.mkdir(parents=True, exist_ok=True)
+    commands.update({name: CASES[name].build() for name in selected(kit)})
+
+
+def run(kit: Kit) -> list[outcomes.Case]:
+    with ThreadPoolExecutor(CONCURRENT_DRILLS) as pool:
+        return list(pool.map(partial(run_case, kit), commands))
+
+
+def run_case(kit: Kit, name: str) -> outcomes.Case:
+    case, started = CASES[name], time.monotonic()
+    failures = ["--failures", case.failures] if case.failures else []
+    command = [toolchain.ostler_binary(), "drill", "--json", "--logs", *failures, *case.options.split(), "--", *commands[name]]
+    log_file = kit.log_file(f"{name}.log")
+    with log_file.open("w") as log:
+        print(shlex.join(command), file=log, flush=True)
+        with groups.started(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True) as drill:
+            try:
+                output, _ = drill.communicate(timeout=LIMIT_S)
+                log.write(output)
+                problem = check(case, drill.returncode, output)
+            except subprocess.TimeoutExpired:
+                problem = f"no report within {LIMIT_S} s"
+    toolchain.note(f"{name}: {problem or 'as expected'} ({time.monotonic() - started:.0f} s)")
+    return outcomes.Case(name, outcomes.FAILED, f"{problem}; see {log_file}") if problem else outcomes.Case(name, outcomes.PASSED)
+
+
+def check(case: Case, status: int, output: str) -> str:
+    """What is wrong with the result of a drill; empty if nothing is."""
+    if status not in (0, 1):
+        return f"exit status {status}"
+    report = json.loads(output)
+    expected = set(case.findings.split())
+    if {finding["kind"] for finding in report["findings"]} != expected:
+        found = "; ".join(f"{each['kind']} ({each['failure']}): {each['text']}" for each in report["findings"])
+        return f"expected {case.findings or 'no finding'}, but with --seed {report['seed']} found {found or 'none'}"
+    if status != (1 if expected else 0):
+        return f"exit status {status} with {len(report['findings'])} findings"
+    if not expected:
+        passed = {step["failure"] for step in report["steps"] if step["result"] == "passed"}
+        if untested := set((case.failures or "disconnect,move,expiry,outage").split(",")) - passed:
+            return f"not tested: {', '.join(sorted(untested))}"
+    return ""

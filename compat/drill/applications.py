@@ -69,8 +69,8 @@ def c() -> list[str]:
 
 
 def rust() -> list[str]:
-    toolchain.build_example("compat-drill")
-    return [str(toolchain.example("compat-drill"))]
+    toolchain.build_example("compat-party")
+    return [str(toolchain.example("compat-party")), "drill"]
 
 
 def kafka(port: int) -> list[str]:

@@ -1,5 +1,7 @@
 //! The part of `ostler-recipes` in a case: `compat-party HOST:PORT CASE PATH ROUNDS PARTIES`.
 
+mod drill;
+
 use std::fmt::Debug;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -168,6 +170,9 @@ impl Case {
 
 async fn run() -> Outcome {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments == ["drill"] {
+        return drill::run().await;
+    }
     let [connect, name, path, rounds, parties] = &arguments[..] else {
         return Err("usage: compat-party HOST:PORT CASE PATH ROUNDS PARTIES".into());
     };

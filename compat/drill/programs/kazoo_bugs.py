@@ -62,7 +62,7 @@ def no_delay() -> None:
 
 
 def gives_up() -> None:
-    connect(connection_retry={"max_tries": 2})
+    connect(connection_retry={"max_tries": 2}).DataWatch("/config", print)
 
 
 def exits_on_disconnect() -> None:

@@ -1,8 +1,8 @@
-//! The recipes of `ostler-recipes` under `ostler drill`. Two clients run all of them.
+//! `compat-party drill`, the application of the suite `drill`: two clients run the recipes until they are stopped.
 
 use std::time::Duration;
 
-use ostler_client::{Client, Options};
+use ostler_client::Options;
 use ostler_recipes::{Cache, Counter, Election, Error, Group, Instance, Lock, Queue, Semaphore, Services};
 use tokio::time::sleep;
 
@@ -21,11 +21,12 @@ async fn follow(mut cache: Cache) {
     while cache.next().await.is_ok() {}
 }
 
-async fn member(servers: &str, name: &str) -> Result<(), Error> {
-    let client: Client = Options::new().successor(true).connect(servers).await?;
+async fn member(servers: &str, name: &str) -> crate::Outcome {
+    let client = Options::new().successor(true).connect(servers).await?;
     let group = Group::new(&client, "/group");
     let _member = group.join(name, name);
-    let _instance = Services::new(&client, "/services").register(&Instance::new("web", name, "127.0.0.1", 80));
+    let _instance =
+        Services::new(&client, "/services").register(&Instance::new("web", name, "127.0.0.1", 80));
     let _candidate = Election::new(&client, "/election").id(name).join();
     let lock = Lock::new(&client, "/lock");
     let semaphore = Semaphore::new(&client, "/semaphore", 1);
@@ -56,8 +57,7 @@ async fn member(servers: &str, name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) async fn run() -> crate::Outcome {
     let servers = std::env::var("OSTLER_SERVERS")?;
     tokio::try_join!(member(&servers, "a"), member(&servers, "b"))?;
     Ok(())

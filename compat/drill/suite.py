@@ -93,7 +93,8 @@ CORRECT = {
     "kazoo-members": Case(kazoo("election party")),
     "kazoo-caches": Case(kazoo("watches tree counter")),
     "kazoo-queue": Case(kazoo("queue")),
-    "kazoo-locking-queue": Case(kazoo("locking_queue")),
+    # LockingQueue is not correct under the other failures: if the reply to the create of a job's lock is lost, it never removes the lock.
+    "kazoo-locking-queue": Case(kazoo("locking_queue"), "", "expiry,outage"),
     "rust-recipes": Case(applications.rust),
     "java-correct": Case(java("correct")),
     "go-correct": Case(go("correct")),

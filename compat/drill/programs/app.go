@@ -40,13 +40,14 @@ func watch(conn *zk.Conn, stopOnError bool) {
 	}
 }
 
-// submit repeats each create until it succeeds. All jobs have the same data.
+// submit repeats each create until it succeeds.
 func submit(conn *zk.Conn) {
-	for ; ; time.Sleep(500 * time.Millisecond) {
+	for now := range time.Tick(500 * time.Millisecond) {
 		for {
-			if _, err := conn.Create("/job-", []byte("refresh"), zk.FlagSequence, anyone); err == nil {
+			if _, err := conn.Create("/job-", []byte(now.String()), zk.FlagSequence, anyone); err == nil {
 				break
 			}
+			time.Sleep(pause)
 		}
 	}
 }

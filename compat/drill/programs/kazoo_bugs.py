@@ -2,6 +2,7 @@
 
 import os
 import sys
+import threading
 import time
 from typing import Any
 
@@ -75,6 +76,11 @@ def unhandled_error() -> None:
     while True:
         client.set("/status", str(time.time()).encode())
         time.sleep(0.5)
+
+
+def thread_dies() -> None:
+    """Only the thread that writes ends with the error; the process keeps running."""
+    threading.Thread(target=unhandled_error).start()
 
 
 if __name__ == "__main__":

@@ -12,8 +12,6 @@ from java_application import JavaApplication
 HERE = Path(__file__).resolve().parent
 PROGRAMS = HERE / "programs"
 WORK = toolchain.WORK / "drill"
-# The oldest version of Curator that is tested. `Latch` is compiled against it, and runs unchanged on the others.
-OLDEST_CURATOR = "5.6.0"
 
 
 def current_jars() -> str:
@@ -39,7 +37,8 @@ def java(main: str, *arguments: str) -> list[str]:
 
 
 def latch(version: str) -> list[str]:
-    classes = compiled("Latch", curator_jars(OLDEST_CURATOR))
+    """The same class file on any version of Curator."""
+    classes = compiled("Latch", curator_jars("5.7.1"))
     return [toolchain.tool("java"), *toolchain.SMALL_JVM, "-cp", f"{classes}:{curator_jars(version)}", "Latch"]
 
 

@@ -38,9 +38,11 @@ class Case(NamedTuple):
     build: Callable[[], list[str]]
     # The exact kinds of findings, separated by blanks.
     findings: str = ""
-    # The value of --failures, none of which may be skipped. Empty means all failures, of which the lost replies may be skipped.
+    # The value of --failures; empty for all. Without findings each must have passed, but the default may skip the lost replies.
     failures: str = ""
     options: str = ""
+    # Whether the application always holds an ephemeral znode and a watch. Then a drill that saw none has not tested it.
+    holds: bool = False
 
 
 def latch(version: str) -> Callable[[], list[str]]:
@@ -76,30 +78,30 @@ def node(mode: str) -> Callable[[], list[str]]:
 PUBLISHED_BUGS = {
     # CURATOR-724: after an expiry, LeaderLatch gives up if its parent, a container, has been deleted.
     "curator-724-old": Case(latch("5.7.1"), "lost_ephemerals", "expiry"),
-    "curator-724-fixed": Case(latch("5.8.0"), "", "expiry"),
+    "curator-724-fixed": Case(latch("5.8.0"), "", "expiry", holds=True),
     # CURATOR-696: after an outage, LeaderLatch leads with the znode of its previous session, and misses its deletion.
     "curator-696-old": Case(latch("5.6.0"), "lost_ephemerals", "outage"),
-    "curator-696-fixed": Case(latch("5.8.0"), "", "outage"),
+    "curator-696-fixed": Case(latch("5.8.0"), "", "outage", holds=True),
 }
 CORRECT = {
-    "kafka": Case(partial(applications.kafka, KAFKA_PORT), options=f"--port {KAFKA_PORT} --settle 10 --start-timeout 180"),
-    "curator-leaders": Case(curator("latch selector")),
+    "kafka": Case(partial(applications.kafka, KAFKA_PORT), options=f"--port {KAFKA_PORT} --settle 10 --start-timeout 180", holds=True),
+    "curator-leaders": Case(curator("latch selector"), holds=True),
     "curator-mutex": Case(curator("mutex")),
     "curator-semaphore": Case(curator("semaphore")),
-    "curator-members": Case(curator("node discovery")),
+    "curator-members": Case(curator("node discovery"), holds=True),
     "curator-caches": Case(curator("cache children count")),
     "kazoo-lock": Case(kazoo("lock")),
     "kazoo-semaphore": Case(kazoo("semaphore")),
-    "kazoo-members": Case(kazoo("election party")),
+    "kazoo-members": Case(kazoo("election party"), holds=True),
     "kazoo-caches": Case(kazoo("watches tree counter")),
     "kazoo-queue": Case(kazoo("queue")),
     # LockingQueue is not correct under the other failures: if the reply to the create of a job's lock is lost, it never removes the lock.
     "kazoo-locking-queue": Case(kazoo("locking_queue"), "", "expiry,outage"),
-    "rust-recipes": Case(applications.rust),
-    "java-correct": Case(java("correct")),
-    "go-correct": Case(go("correct")),
-    "node-correct": Case(node("correct")),
-    "c-correct": Case(applications.c),
+    "rust-recipes": Case(applications.rust, holds=True),
+    "java-correct": Case(java("correct"), holds=True),
+    "go-correct": Case(go("correct"), holds=True),
+    "node-correct": Case(node("correct"), holds=True),
+    "c-correct": Case(applications.c, holds=True),
 }
 INCORRECT = {
     "python-registers-once": Case(python("registers-once"), "lost_ephemerals", "expiry"),
@@ -108,7 +110,7 @@ INCORRECT = {
     "python-client-per-error": Case(python("client-per-error"), "leaked_sessions", "lost-reply"),
     "python-client-per-check": Case(python("client-per-check"), "leaked_sessions", options="--start-timeout 30"),
     "python-no-delay": Case(python("no-delay"), "no_backoff", "outage"),
-    "python-gives-up": Case(python("gives-up"), "no_reconnect", "outage"),
+    "python-gives-up": Case(python("gives-up"), "no_reconnect lost_watches", "outage"),
     "python-exits-on-disconnect": Case(python("exits-on-disconnect"), "exited", "disconnect"),
     "python-exits-on-disconnect-restarted": Case(python("exits-on-disconnect"), "exited", "disconnect", "--restart"),
     "python-unhandled-error": Case(python("unhandled-error"), "exited", "lost-reply"),
@@ -118,12 +120,12 @@ INCORRECT = {
     "java-new-handle-on-disconnect": Case(java("new-handle-on-disconnect"), "leaked_sessions", "disconnect"),
     "java-ignores-expiry": Case(java("ignores-expiry"), "no_reconnect lost_ephemerals lost_watches", "expiry"),
     "java-exits-on-expiry": Case(java("exits-on-expiry"), "exited", "expiry"),
-    "java-exits-on-expiry-restarted": Case(java("exits-on-expiry"), options="--restart"),
+    "java-exits-on-expiry-restarted": Case(java("exits-on-expiry"), options="--restart", holds=True),
     "go-registers-once": Case(go("registers-once"), "lost_ephemerals", "expiry"),
     "go-watch-ends-on-error": Case(go("watch-ends-on-error"), "lost_watches", "expiry"),
     "go-retries-sequential": Case(go("retries-sequential"), "duplicate_znode", "lost-reply"),
     "go-exits-on-expiry": Case(go("exits-on-expiry"), "exited", "expiry"),
-    "go-exits-on-expiry-restarted": Case(go("exits-on-expiry"), "", "expiry", "--restart"),
+    "go-exits-on-expiry-restarted": Case(go("exits-on-expiry"), "", "expiry", "--restart", holds=True),
     "node-watches-once": Case(node("watches-once"), "lost_watches", "expiry"),
     "node-ignores-expiry": Case(node("ignores-expiry"), "exited", "expiry"),
 }
@@ -156,7 +158,9 @@ def run(kit: Kit) -> list[outcomes.Case]:
 def run_case(kit: Kit, name: str) -> outcomes.Case:
     case, started = CASES[name], time.monotonic()
     failures = ["--failures", case.failures] if case.failures else []
-    command = [toolchain.ostler_binary(), "drill", "--json", "--logs", *failures, *case.options.split(), "--", *commands[name]]
+    # On a busy machine, a new JVM can need several seconds between its first connection and its first request.
+    settle = ["--settle", "5"] if Path(commands[name][0]).name == "java" and "--settle" not in case.options else []
+    command = [toolchain.ostler_binary(), "drill", "--json", "--logs", *failures, *settle, *case.options.split(), "--", *commands[name]]
     log_file = kit.log_file(f"{name}.log")
     with log_file.open("w") as log:
         print(shlex.join(command), file=log, flush=True)
@@ -186,4 +190,6 @@ def check(case: Case, status: int, output: str) -> str:
         passed = {step["failure"] for step in report["steps"] if step["result"] == "passed"}
         if untested := set((case.failures or "disconnect,move,expiry,outage").split(",")) - passed:
             return f"not tested: {', '.join(sorted(untested))}"
+        if case.holds and not (report["application"]["ephemerals"] and report["application"]["watches"]):
+            return f"the drill began too early, when the application held only {report['application']}"
     return ""

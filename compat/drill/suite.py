@@ -95,7 +95,6 @@ CORRECT = {
     "kazoo-members": Case(kazoo("election party"), holds=True),
     "kazoo-caches": Case(kazoo("watches tree counter")),
     "kazoo-queue": Case(kazoo("queue")),
-    # LockingQueue is not correct under the other failures: if the reply to the create of a job's lock is lost, it never removes the lock.
     "kazoo-locking-queue": Case(kazoo("locking_queue"), "", "expiry,outage"),
     "rust-recipes": Case(applications.rust, holds=True),
     "java-correct": Case(java("correct"), holds=True),
@@ -104,6 +103,8 @@ CORRECT = {
     "c-correct": Case(applications.c, holds=True),
 }
 INCORRECT = {
+    # kazoo's LockingQueue never removes a lock whose reply was lost, and is stuck on a job for which consume() lost its reply.
+    "kazoo-locking-queue-lost-reply": Case(kazoo("locking_queue"), "orphaned_znode writes_stopped", "lost-reply"),
     "python-registers-once": Case(python("registers-once"), "lost_ephemerals", "expiry"),
     "python-watches-once": Case(python("watches-once"), "lost_watches", "disconnect"),
     "python-retries-sequential": Case(python("retries-sequential"), "duplicate_znode", "lost-reply"),

@@ -21,6 +21,7 @@ pub(crate) enum FindingKind {
     LostEphemerals,
     LostWatches,
     DuplicateZnode,
+    OrphanedZnode,
     LeakedSessions,
     NoBackoff,
     NoReconnect,
@@ -105,11 +106,17 @@ impl Finding {
         )
     }
 
-    pub(crate) fn duplicate(
-        failure: Failure,
-        Duplicate { original, copy, is_ephemeral }: Duplicate,
-    ) -> Finding {
-        let consequence = match is_ephemeral {
+    pub(crate) fn duplicate(failure: Failure, Duplicate { original, copy, mode }: Duplicate) -> Finding {
+        if !mode.is_sequential() {
+            let text = format!(
+                "An orphaned ephemeral znode: the reply to the create of {original} was lost, and it was never deleted, unlike \
+                 the later {copy}. It stays until the session ends."
+            );
+            let remedy = "A create may have succeeded despite a connection loss. Check whether the znode exists and belongs to the \
+                          current session, and then use or delete it.";
+            return Finding::new(FindingKind::OrphanedZnode, Some(failure), text, remedy, vec![original]);
+        }
+        let consequence = match mode.is_ephemeral() {
             true => " The first one stays until the session ends, and blocks a lock or an election.",
             false => "",
         };
@@ -206,7 +213,7 @@ impl Finding {
 
 /// Formats the time that the application had, with the option that sets it.
 fn limit(waited: Duration) -> String {
-    format!("{} (--recovery-timeout)", seconds(waited))
+    format!("{} s (see --recovery-timeout)", waited.as_secs())
 }
 
 pub(crate) fn seconds(duration: Duration) -> String {

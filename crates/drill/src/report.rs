@@ -61,7 +61,14 @@ impl fmt::Display for Report {
         let width = self.steps.iter().map(|step| step.failure.to_string().len()).max().unwrap_or(0);
         writeln!(f, "The application held {}.\n", self.application)?;
         for Step { failure, result, notes } in &self.steps {
-            writeln!(f, "{}", format!("{failure:width$}  {result:7}  {}", notes.join("; ")).trim_end())?;
+            let label = format!("{failure:width$}  {result:7}");
+            let numbers = (1..)
+                .zip(&self.findings)
+                .filter(|(_, finding)| *result == Verdict::Failed && finding.failure == Some(*failure));
+            let references: Vec<String> = numbers.map(|(number, _)| format!("finding {number}")).collect();
+            let reference = (!references.is_empty()).then(|| format!("see {}", references.join(", ")));
+            let lines: Vec<&str> = reference.iter().chain(notes).map(String::as_str).collect();
+            writeln!(f, "{label}  {}", lines.join(&format!("\n{}  ", " ".repeat(label.len()))))?;
         }
         for (number, Finding { failure, text, remedy, output, .. }) in (1..).zip(&self.findings) {
             let occasion = failure.map_or("without a failure".to_owned(), |failure| failure.to_string());

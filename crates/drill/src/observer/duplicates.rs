@@ -1,10 +1,10 @@
-//! Recognises a sequential create that was sent again after its reply was lost.
+//! Recognises the znode that a create leaves behind when its reply is lost and the application carries on with another one.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Instant;
 
-use ostler_types::SessionId;
+use ostler_types::{CreateMode, SessionId};
 
 use super::Delivery;
 use crate::effect::{Creation, Effect};
@@ -17,13 +17,12 @@ const MAX_REMEMBERED: usize = 1 << 16;
 /// Two intervals count as equal if the shorter has this share of the longer.
 const EQUAL_INTERVALS: f64 = 0.75;
 
-/// Two znodes that the application meant to be one.
+/// A znode whose reply was lost, and the one that the application created in its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Duplicate {
-    /// The znode whose reply was lost.
     pub(crate) original: String,
     pub(crate) copy: String,
-    pub(crate) is_ephemeral: bool,
+    pub(crate) mode: CreateMode,
 }
 
 #[derive(Debug)]
@@ -33,7 +32,7 @@ struct LostCreate {
     /// Set if the application had sent the same request before. Its next znode then looks like a retry, and only one that
     /// comes before this time is too early for that.
     retry_deadline: Option<Instant>,
-    /// The first later znode that is taken for a retry.
+    /// The later znode that is taken for a retry.
     copy: Option<String>,
     /// Whether the session has listed the parent.
     has_listed: bool,
@@ -42,6 +41,11 @@ struct LostCreate {
 }
 
 impl LostCreate {
+    /// Without sequence numbers, the evidence is a later znode that was deleted, which need not be the first.
+    fn needs_copy(&self) -> bool {
+        self.copy.is_none() || self.creation.mode == CreateMode::Ephemeral && self.deleted_by[1].is_none()
+    }
+
     fn is_repeated_by(&self, session: SessionId, later: &Creation, now: Instant) -> bool {
         let first = &self.creation;
         if first.mode.is_ephemeral() {
@@ -57,11 +61,17 @@ impl LostCreate {
     }
 
     fn duplicate(&self) -> Option<Duplicate> {
-        let is_ephemeral = self.creation.mode.is_ephemeral();
-        let is_cleaned_up =
-            matches!(self.deleted_by, [Some(by), None] | [None, Some(by)] if by == self.session);
-        let copy = self.copy.clone().filter(|_| is_ephemeral || !is_cleaned_up)?;
-        Some(Duplicate { original: self.creation.path.clone(), copy, is_ephemeral })
+        let mode = self.creation.mode;
+        let is_duplicate = match (mode, self.deleted_by) {
+            // The names differ on purpose. Only the deletion of the second znode shows that the first is overdue.
+            (CreateMode::Ephemeral, [original, copy]) => original.is_none() && copy.is_some(),
+            (CreateMode::EphemeralSequential, _) => true,
+            // The creator has cleaned up, unless a consumer takes the other znode too.
+            (_, [Some(by), None] | [None, Some(by)]) => by != self.session,
+            _ => true,
+        };
+        let copy = self.copy.clone().filter(|_| is_duplicate)?;
+        Some(Duplicate { original: self.creation.path.clone(), copy, mode })
     }
 }
 
@@ -81,7 +91,7 @@ impl LostCreates {
     pub(super) fn record(&mut self, session: SessionId, effect: &Effect, delivery: Delivery, now: Instant) {
         for lost in &mut self.followed {
             match effect {
-                Effect::Created(later) if lost.copy.is_none() && lost.is_repeated_by(session, later, now) => {
+                Effect::Created(later) if lost.needs_copy() && lost.is_repeated_by(session, later, now) => {
                     lost.copy = Some(later.path.clone());
                 }
                 Effect::Deleted(path) if *path == lost.creation.path => lost.deleted_by[0] = Some(session),
@@ -95,7 +105,7 @@ impl LostCreates {
             }
         }
         if let Effect::Created(creation) = effect
-            && creation.mode.is_sequential()
+            && (creation.mode.is_sequential() || creation.mode.is_ephemeral())
         {
             let retry_deadline =
                 if creation.mode.is_ephemeral() { None } else { self.remember(creation, now) };

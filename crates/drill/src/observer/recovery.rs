@@ -106,8 +106,9 @@ impl Baseline {
         let new = lasting.iter().copied().filter(|path| !self.ephemerals.contains(*path)).collect();
         let (released, ephemerals) =
             unreplaced(lost, new).into_iter().map(str::to_owned).partition(|path| is_released(path));
-        let is_kept = |Duplicate { original, is_ephemeral, .. }: &Duplicate| {
-            !is_ephemeral || held.contains_key(original.as_str()) && self.is_surplus(original, &lasting)
+        let is_kept = |Duplicate { original, mode, .. }: &Duplicate| {
+            !mode.is_ephemeral()
+                || held.contains_key(original.as_str()) && self.is_surplus(original, &lasting)
         };
         let sessions = || self.sessions.iter().copied();
         Deficits {

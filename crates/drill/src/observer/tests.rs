@@ -176,7 +176,24 @@ fn a_lock_znode_that_is_left_behind_is_a_duplicate() {
     scene.record(Effect::Deleted(copy.clone()));
     assert_eq!(
         scene.deficits().duplicates,
-        [Duplicate { original: original.clone(), copy, is_ephemeral: true }]
+        [Duplicate { original: original.clone(), copy, mode: CreateMode::EphemeralSequential }]
+    );
+    scene.record(Effect::Deleted(original));
+    assert_eq!(scene.deficits().duplicates, []);
+}
+
+#[test]
+fn a_claim_is_orphaned_once_a_later_one_has_been_released() {
+    let mut scene = Scene::new();
+    scene.settle();
+    let original = scene.create_without_reply("/taken/job-1", CreateMode::Ephemeral, 0);
+    scene.create("/taken/job-2", CreateMode::Ephemeral, 0);
+    let copy = scene.create("/taken/job-3", CreateMode::Ephemeral, 0);
+    assert_eq!(scene.deficits().duplicates, []);
+    scene.record(Effect::Deleted(copy.clone()));
+    assert_eq!(
+        scene.deficits().duplicates,
+        [Duplicate { original: original.clone(), copy, mode: CreateMode::Ephemeral }]
     );
     scene.record(Effect::Deleted(original));
     assert_eq!(scene.deficits().duplicates, []);

@@ -216,7 +216,7 @@ impl Runner<'_> {
             stopped_write,
             ..
         } = recovery.deficits;
-        let waited = self.args.recovery_timeout;
+        let waited = recovery.waited;
         let mut findings = Vec::new();
         if recovery.lacks_connection {
             findings.push(Finding::no_reconnect(failure, waited));

@@ -37,6 +37,7 @@ pub(super) struct Recovery {
     pub(super) lacks_connection: bool,
     /// The time until the application last reconnected or added something, if it has.
     pub(super) duration: Option<Duration>,
+    pub(super) waited: Duration,
 }
 
 pub(super) struct Subject<'a> {
@@ -168,14 +169,20 @@ impl<'a> Subject<'a> {
             if expectation.handshakes.is_none_or(|before| self.handshakes() > before) {
                 reconnected.get_or_insert(now);
             }
-            let time_to_connect = if self.exit.is_some() { start_timeout } else { expectation.backoff };
-            let deadline = decided.max(reconnected.unwrap_or(started + time_to_connect)) + recovery_timeout;
+            let time_to_start = if self.exit.is_some() { start_timeout } else { Duration::ZERO };
+            let connected = reconnected.unwrap_or(started + time_to_start).max(started + expectation.backoff);
+            let deadline = decided.max(connected) + recovery_timeout;
             let awaited = awaited(&deficits, reconnected.is_none(), expectation.no_extra_sessions);
             let is_settled = self.settling.is_settled(settle, now) && self.application.is_some();
             // An application that is still adding things gets as long as for its start.
             if is_settled && (awaited.is_none() || now >= deadline) || now >= deadline + start_timeout {
                 let duration = self.settling.last_change.map(|_| self.settling.changed - started);
-                return Ok(Recovery { deficits, lacks_connection: reconnected.is_none(), duration });
+                return Ok(Recovery {
+                    deficits,
+                    lacks_connection: reconnected.is_none(),
+                    duration,
+                    waited: now - started,
+                });
             }
             let awaited = awaited.unwrap_or_else(|| "the application to settle".to_owned());
             self.poll(pause, &format!("waiting for {awaited}"), deadline)?;

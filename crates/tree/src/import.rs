@@ -337,6 +337,7 @@ impl Importer {
         let owners = tree.ephemeral_owners().filter(|&owner| self.state.sessions.get(owner).is_some());
         match owners
             .flat_map(|owner| tree.ephemerals(owner))
+            .copied()
             .find(|&id| tree.znodes.get(id).child_count() > 0)
         {
             Some(id) => Err(ImportError::EphemeralParent(tree.znodes.path(id))),
@@ -406,7 +407,7 @@ impl Importer {
     }
 
     fn delete_owned(&mut self, owner: SessionId, zxid: Zxid) {
-        let owned: Vec<ZnodeId> = self.state.tree.ephemerals(owner).collect();
+        let owned: Vec<ZnodeId> = self.state.tree.ephemerals(owner).iter().copied().collect();
         for id in owned {
             // In a fuzzy snapshot, an ephemeral may already have been deleted along with an ancestor.
             if self.state.tree.znodes.slot(id).is_some() {

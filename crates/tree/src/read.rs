@@ -245,7 +245,8 @@ impl State {
                 .filter(|path| path.starts_with(prefix.as_bytes()))
                 .map(|path| utf8(path).to_owned())
         };
-        let mut paths: Vec<String> = self.tree.ephemerals(session).filter_map(matching).collect();
+        let mut paths: Vec<String> =
+            self.tree.ephemerals(session).iter().copied().filter_map(matching).collect();
         paths.sort_unstable();
         paths
     }

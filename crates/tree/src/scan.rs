@@ -53,7 +53,7 @@ impl State {
         most: usize,
         paths: &mut Vec<String>,
     ) -> Option<ScanCursor> {
-        let mut ids = self.tree.ephemerals_from(session, ZnodeId(cursor.0));
+        let mut ids = self.tree.ephemerals(session).range(ZnodeId(cursor.0)..).copied();
         paths.extend(ids.by_ref().take(most).map(|id| self.tree.znodes.path(id)));
         ids.next().map(|id| ScanCursor(id.0))
     }

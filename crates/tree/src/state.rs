@@ -351,7 +351,7 @@ impl State {
             return Outcome::EndVoid { session, reason };
         }
         let mut owned: Vec<(String, ZnodeId)> =
-            self.tree.ephemerals(session).map(|id| (self.tree.znodes.path(id), id)).collect();
+            self.tree.ephemerals(session).iter().map(|&id| (self.tree.znodes.path(id), id)).collect();
         owned.sort_unstable();
         let mut deleted = DeletedEphemerals::default();
         let mut transaction = self.transaction(changes);

@@ -124,18 +124,10 @@ impl Tree {
         self.ephemeral_count
     }
 
-    /// The ephemerals of a session, unordered.
-    pub(crate) fn ephemerals(&self, session: SessionId) -> impl ExactSizeIterator<Item = ZnodeId> {
-        self.ephemerals.get(&session).map(BTreeSet::iter).unwrap_or_default().copied()
-    }
-
-    /// The ephemerals of a session from the slot `first` on, in the order of their slots.
-    pub(crate) fn ephemerals_from(
-        &self,
-        session: SessionId,
-        first: ZnodeId,
-    ) -> impl Iterator<Item = ZnodeId> {
-        self.ephemerals.get(&session).into_iter().flat_map(move |owned| owned.range(first..)).copied()
+    /// The ephemerals of a session.
+    pub(crate) fn ephemerals(&self, session: SessionId) -> &BTreeSet<ZnodeId> {
+        static NONE: BTreeSet<ZnodeId> = BTreeSet::new();
+        self.ephemerals.get(&session).unwrap_or(&NONE)
     }
 
     /// Sessions that own ephemerals, in the order of their ids.

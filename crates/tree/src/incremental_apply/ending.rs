@@ -27,7 +27,7 @@ pub(super) struct Ending {
 
 impl Ending {
     pub(super) fn new(state: &State, session: SessionId) -> Ending {
-        let ids = state.tree.ephemerals(session).collect();
+        let ids = state.tree.ephemerals(session).iter().copied().collect();
         Ending {
             ids,
             width: 1,

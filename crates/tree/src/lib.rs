@@ -52,6 +52,7 @@ mod in_doubt;
 pub mod incremental_apply;
 mod keeper;
 mod membership;
+mod merge_sort;
 mod outcome;
 mod overflow_replies;
 mod packed_changes;
@@ -90,6 +91,7 @@ pub use membership::{
     LinesDifference, Member, Membership, MembershipChange, PendingChange, PendingReconfig, ReconfigRequest,
     ServerLines, Slots, Step,
 };
+pub use merge_sort::MergeSort;
 pub use outcome::{
     Change, Ignored, MultiResult, OpResult, Outcome, QuotaExceeded, QuotaResource, SessionEnded, Verdict,
     Void,

@@ -262,21 +262,7 @@ impl ZnodeStore {
 
     /// Compares two znodes as their paths compare, without building the paths.
     pub(crate) fn compare_paths(&self, a: ZnodeId, b: ZnodeId) -> Ordering {
-        let (first, second) = (self.get(a), self.get(b));
-        if first.parent() == second.parent() {
-            return first.name_bytes().cmp(second.name_bytes());
-        }
-        let upwards = |id| std::iter::successors(Some(id), |&id| self.get(id).parent());
-        let (depth_a, depth_b) = (upwards(a).count(), upwards(b).count());
-        let depth = depth_a.min(depth_b);
-        let (fork_a, fork_b) = upwards(a)
-            .skip(depth_a - depth)
-            .zip(upwards(b).skip(depth_b - depth))
-            .find(|&(a, b)| self.get(a).parent() == self.get(b).parent())
-            .expect("both are below the root");
-        // The slash takes part in the order: "/a-b" comes before "/a/b".
-        let component = |fork, end| self.get(fork).name_bytes().iter().chain((fork != end).then_some(&b'/'));
-        component(fork_a, a).cmp(component(fork_b, b))
+        compare_paths(a, b, |id| self.get(id))
     }
 
     /// Adds a znode as the last child of `parent`, which has none of that name.
@@ -445,6 +431,25 @@ impl ZnodeStore {
         self.pins.save_family(id, znode);
         znode
     }
+}
+
+/// Compares two znodes as their paths compare. `get` provides their names and ancestors.
+pub(crate) fn compare_paths<'z>(a: ZnodeId, b: ZnodeId, get: impl Fn(ZnodeId) -> &'z Znode) -> Ordering {
+    let (first, second) = (get(a), get(b));
+    if first.parent() == second.parent() {
+        return first.name_bytes().cmp(second.name_bytes());
+    }
+    let upwards = |id| std::iter::successors(Some(id), |&id| get(id).parent());
+    let (depth_a, depth_b) = (upwards(a).count(), upwards(b).count());
+    let depth = depth_a.min(depth_b);
+    let (fork_a, fork_b) = upwards(a)
+        .skip(depth_a - depth)
+        .zip(upwards(b).skip(depth_b - depth))
+        .find(|&(a, b)| get(a).parent() == get(b).parent())
+        .expect("both are below the root");
+    // The slash takes part in the order: "/a-b" comes before "/a/b".
+    let component = |fork, end| get(fork).name_bytes().iter().chain((fork != end).then_some(&b'/'));
+    component(fork_a, a).cmp(component(fork_b, b))
 }
 
 #[inline]

@@ -175,6 +175,20 @@ impl History {
         (*other_parent == parent && other_name == name && filled < pin).then_some(id)
     }
 
+    /// The first slot from `first` on that has lost a znode.
+    pub(crate) fn next_removed(&self, first: ZnodeId) -> Option<ZnodeId> {
+        self.removed.0.range((first, 0)..).next().map(|(&(id, _), _)| id)
+    }
+
+    /// Whether a pin contains a znode in this slot. `is_filled` tells whether the slot has one now.
+    pub(crate) fn contains(&self, id: ZnodeId, is_filled: bool, pin: PinNumber) -> bool {
+        let Some(removed) = self.znode(id, pin).removed() else {
+            return is_filled && self.filled_at(id) < pin;
+        };
+        // It may have been created after this pin, and saved for a later one.
+        removed.parent().is_some_and(|parent| self.child(parent, removed.name(), None, pin) == Some(id))
+    }
+
     /// Number of versions.
     pub(crate) fn len(&self) -> usize {
         self.filled.len() + self.links.0.len() + self.metas.0.len() + self.data.0.len() + self.removed.0.len()

@@ -23,6 +23,11 @@ impl<T: Copy> MergeSort<T> {
         &self.items
     }
 
+    /// Ends the sort and returns the [items](Self::items).
+    pub fn take_items(&mut self) -> Vec<T> {
+        std::mem::take(&mut self.items)
+    }
+
     /// Makes up to `most` comparisons, and returns whether it must be called again.
     pub fn sort_some(&mut self, most: usize, compare: impl Fn(T, T) -> Ordering) -> bool {
         let MergeSort { items, width, merged, from_left } = self;

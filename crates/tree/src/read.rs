@@ -6,8 +6,8 @@ use crate::acl::AclList;
 use crate::session::Session;
 use crate::settings::Settings;
 use crate::state::{State, TreeDigest};
-use crate::tree::{Paths, Tree};
-use crate::znodes::{Owner, ZnodeId, utf8};
+use crate::tree::Tree;
+use crate::znodes::{Owner, ZnodeId};
 
 /// A znode of a [`State`].
 #[derive(Clone, Copy)]
@@ -233,20 +233,8 @@ impl State {
 
     /// Paths of a session's ephemerals, sorted.
     pub fn ephemerals_of(&self, session: SessionId) -> Vec<String> {
-        self.ephemerals_with_prefix(session, "")
-    }
-
-    /// Paths of those ephemerals of a session that begin with `prefix`, sorted.
-    pub fn ephemerals_with_prefix(&self, session: SessionId, prefix: &str) -> Vec<String> {
-        let mut builder = Paths::new(&self.tree.znodes);
-        let matching = |id| {
-            builder
-                .of(id)
-                .filter(|path| path.starts_with(prefix.as_bytes()))
-                .map(|path| utf8(path).to_owned())
-        };
-        let mut paths: Vec<String> =
-            self.tree.ephemerals(session).iter().copied().filter_map(matching).collect();
+        let ids = self.tree.ephemerals(session).iter();
+        let mut paths: Vec<String> = ids.map(|&id| self.tree.znodes.path(id)).collect();
         paths.sort_unstable();
         paths
     }

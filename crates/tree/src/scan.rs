@@ -168,7 +168,6 @@ mod tests {
         assert_eq!(paths.len(), 2);
         assert_eq!(state.scan_ephemerals(session, next, 1, &mut paths), None);
         assert_eq!(paths, ["/c", "/p/a", "/b"]);
-        assert_eq!(state.ephemerals_with_prefix(session, "/p"), ["/p/a"]);
         assert_eq!(state.ephemerals_of(session), ["/b", "/c", "/p/a"]);
     }
 

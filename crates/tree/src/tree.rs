@@ -15,8 +15,6 @@ use crate::tenants::{Tenant, Tenants};
 use crate::transaction::CONFIG_PATH;
 use crate::znodes::{Meta, OldData, Owner, Znode, ZnodeId, ZnodeStore};
 
-pub(crate) use bulk::Paths;
-
 pub(crate) struct Tree {
     pub(crate) znodes: ZnodeStore,
     pub(crate) acls: AclCache,

@@ -1,13 +1,16 @@
 //! Reads the znodes of the current state, or of a [pinned](crate::Pin) one.
 
-use ostler_types::{Acl, AuthId, Perms, Stat, Zxid};
+use std::cmp::Ordering;
+
+use ostler_types::{Acl, AuthId, Perms, SessionId, Stat, Zxid};
 
 use crate::acl::AclList;
 use crate::history::{ChildLinks, History, OldZnode, PinNumber};
 use crate::pin::Pin;
+use crate::scan::ScanCursor;
 use crate::state::State;
 use crate::tree::Tree;
-use crate::znodes::{Meta, Owner, Znode, ZnodeId};
+use crate::znodes::{Meta, Owner, Znode, ZnodeId, compare_paths};
 
 /// A znode of a [`View`]. It is valid in that view, and in all views of the same pin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,6 +119,25 @@ impl<'s> View<'s> {
         names.join("/")
     }
 
+    /// Compares two znodes as their paths compare, without building the paths.
+    pub fn compare_paths(&self, a: ZnodeKey, b: ZnodeKey) -> Ordering {
+        compare_paths(a.0, b.0, |id| self.identity(ZnodeKey(id)))
+    }
+
+    /// Examines the next slot that may have an ephemeral of `session`, and advances `cursor`. Yields that ephemeral, if the slot has
+    /// one. Returns `None` at the end.
+    ///
+    /// The index of ephemerals has no old versions. A pin also examines the removed znodes, and so finds those that have left it.
+    pub fn scan_ephemerals(&self, session: SessionId, cursor: &mut ScanCursor) -> Option<Option<ZnodeKey>> {
+        let (first, history) = (ZnodeId(cursor.place()), self.history());
+        let current = self.tree.ephemerals(session).range(first..).next().copied();
+        let id = current.into_iter().chain(self.pin.and_then(|_| history.next_removed(first))).min()?;
+        *cursor = ScanCursor::at(id.0 + 1);
+        let exists =
+            self.pin.is_none_or(|pin| history.contains(id, self.tree.znodes.slot(id).is_some(), pin));
+        Some(Some(ZnodeKey(id)).filter(|&znode| exists && self.owner(znode) == Owner::Ephemeral(session)))
+    }
+
     /// The data. Null is not the same as empty.
     #[inline]
     pub fn data(&self, znode: ZnodeKey) -> Option<&'s [u8]> {
@@ -206,11 +228,19 @@ mod tests {
             stack.extend(std::iter::successors(view.first_child(znode), |&child| view.next_sibling(child)));
         }
         lines.extend(PATHS.map(|path| view.lookup(path).map(describe).unwrap_or_default()));
+        let (session, mut cursor) = (crate::session_id(ostler_types::Slot(1), 1, 1), ScanCursor::default());
+        let mut ephemerals: Vec<_> =
+            std::iter::from_fn(|| view.scan_ephemerals(session, &mut cursor)).flatten().collect();
+        ephemerals.sort_by(|&a, &b| view.compare_paths(a, b));
+        let mut existing: Vec<_> = PATHS.iter().filter_map(|path| view.lookup(path)).collect();
+        existing.retain(|&znode| view.owner(znode) != Owner::Persistent);
+        existing.sort_by_key(|&znode| view.path(znode));
+        assert_eq!(ephemerals, existing);
         lines
     }
 
     fn operation() -> impl Strategy<Value = Operation<'static>> + Clone {
-        (0..9, proptest::sample::select(&PATHS[..])).prop_map(|(kind, path)| {
+        (0..11, proptest::sample::select(&PATHS[..])).prop_map(|(kind, path)| {
             let (data, version) = (Some(path.as_bytes()), -1);
             let all_but_read = Perms::CREATE | Perms::DELETE | Perms::WRITE | Perms::ADMIN;
             match kind {
@@ -222,8 +252,9 @@ mod tests {
                 }
                 4 => Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit: 9 }),
                 _ => {
+                    let flags = i32::from(kind >= 9);
                     let (acl, kind) = (Some(AclEntry::open()), NodeKind::Plain);
-                    Operation::Create { path, data, acl, flags: 0, kind, want_stat: false }
+                    Operation::Create { path, data, acl, flags, kind, want_stat: false }
                 }
             }
         })

@@ -1,4 +1,4 @@
-//! Reads that do not finish in their first step: multiReads, lists and counts of many znodes.
+//! Reads that do not finish in their first step: multiReads, lists and counts of many znodes, and getEphemerals.
 //!
 //! For such a *long reply* the state is [pinned](ostler_tree::Pin), the watches are set, and
 //! the reply reserves its position in the connection's output: later events and pings are held back behind it. The
@@ -253,7 +253,8 @@ impl Frontend {
         pin.set_limit(self.pinned_limit());
         self.connections[id].output.hold_back();
         let auth = self.connections[id].auth.clone();
-        ActiveReply { request, pin, auth, cursor: ReadCursor::default(), stage, following: VecDeque::new() }
+        let cursor = ReadCursor::new(&request.request, self.connections[id].session, self.settings.limits);
+        ActiveReply { request, pin, auth, cursor, stage, following: VecDeque::new() }
     }
 
     /// Builds one part of a reply. If that completes it, returns the next reply of the connection.

@@ -6,10 +6,10 @@
 //! it affects wait for its end.
 
 mod cursor;
+mod ephemerals;
 mod outline;
 mod source;
 
-use ostler_fairness::cost;
 use ostler_recorder::display_name;
 use ostler_tree::Pin;
 use ostler_types::ErrorCode;
@@ -92,7 +92,9 @@ impl Frontend {
         if let Some(read) = watching {
             self.check_watch(cx, read.path())?;
         }
-        let Some(result) = self.reply_at_once(cx, request, ReplyForm::Single, Some(&query)) else {
+        let Some(result) =
+            self.reply_at_once(cx, request, ReplyForm::Single, Some(&query), ReadCursor::default())
+        else {
             let outline = Outline::of_query(request.operation, &query, &self.settings);
             return Err(Stop::LongReply(Box::new(outline)));
         };
@@ -125,7 +127,7 @@ impl Frontend {
             return Err(Stop::Refuse(LIMIT_REACHED));
         }
         self.require_settled(cx, || is_settled(request, self.settings.limits, cx.state))?;
-        let Some(result) = self.reply_at_once(cx, request, outline.form, None) else {
+        let Some(result) = self.reply_at_once(cx, request, outline.form, None, ReadCursor::default()) else {
             return Err(Stop::LongReply(Box::new(outline)));
         };
         self.set_read_watches(cx, request, &outline);
@@ -145,14 +147,11 @@ impl Frontend {
         })?;
         let mut result = Ok(());
         match &decoded {
-            Request::GetEphemerals { prefix } => {
-                let prefix = prefix.as_deref().unwrap_or_default();
-                // Java's `trim`: control characters too, but none beyond ASCII.
-                let all = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
-                let session = self.connections[id].session;
-                let paths = cx.state.ephemerals_with_prefix(session, if all { "" } else { prefix });
-                self.charge_read(id, cost::of_visits(cx.state.ephemeral_count_of(session)), cx.now);
-                self.begin_reply(cx).strings(paths.iter());
+            Request::GetEphemerals { .. } => {
+                let cursor = ReadCursor::new(request, self.connections[id].session, self.settings.limits);
+                if self.reply_at_once(cx, request, ReplyForm::Single, None, cursor).is_none() {
+                    return Err(Stop::LongReply(Box::new(Outline::new(request.operation, &self.settings))));
+                }
             }
             Request::WhoAmI => {
                 let auth = self.connections[id].auth.clone();
@@ -196,6 +195,7 @@ impl Frontend {
         request: &ClientRequest<'_>,
         form: ReplyForm,
         query: Option<&Query<'_>>,
+        mut cursor: ReadCursor,
     ) -> Option<Result<(), ErrorCode>> {
         let is_short = || matches!(query, Some(Query::Read(Read::Exists { .. }) | Query::Descendants(_)));
         // A read from a pin finds the output full only if the estimates were wrong, or if other connections have filled it since.
@@ -204,7 +204,6 @@ impl Frontend {
         }
         let (bytes, connection) = (self.part_bytes(), &mut self.connections[cx.id]);
         let source = Source::new(cx, &self.settings, &connection.auth, request, form);
-        let mut cursor = ReadCursor::default();
         let result = cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), bytes);
         self.charge_visits(cx.id, cursor.counted(), cx.now);
         if result == Ok(false) { None } else { Some(result.map(drop)) }

@@ -108,3 +108,36 @@ fn a_list_outlives_its_znode_and_ends_with_its_connection() {
     world.settle();
     assert_eq!(names(&world.must(other.peer, &list(false))).len(), CHILDREN);
 }
+
+#[test]
+fn many_ephemerals_are_listed_in_steps_in_order_and_of_one_moment() {
+    let options = Options { outstanding_limit: 1 << 20, ..Options::default() };
+    let mut world = World::with(&options);
+    let (lister, other) = (world.connect(0, 40_000), world.connect(0, 40_000));
+    world.must(other.peer, &create("/p", 0));
+    world.must(other.peer, &create("/p/of-another", EPHEMERAL));
+    // "/p-1" sorts before "/p/0".
+    let path = |number: usize| format!("/p{}{}", ["/", "-"][number % 2], number * 7_919 % CHILDREN);
+    let mut paths: Vec<String> = (0..CHILDREN).map(path).collect();
+    paths.iter().for_each(|path| world.ask(lister.peer, 1, &create(path, EPHEMERAL)));
+    world.settle();
+    world.frames(lister.peer);
+
+    for prefix in ["/p/", "/"] {
+        let mut expected: Vec<String> =
+            paths.iter().filter(|path| path.starts_with(prefix)).cloned().collect();
+        expected.sort_unstable();
+        world.ask(lister.peer, 5, &Request::GetEphemerals { prefix: Some(prefix.into()) });
+        world.turn_after(Millis::ZERO);
+        assert_eq!(world.frames(lister.peer), []);
+        // The search has passed the first, and has not reached the last. Their slots are reused.
+        for deleted in [paths.remove(0), paths.remove(paths.len() - 2)] {
+            world.ask(other.peer, 1, &delete(&deleted));
+            world.ask(other.peer, 1, &create(&format!("{deleted}-new"), EPHEMERAL));
+        }
+        world.settle();
+        assert_eq!(world.frames(other.peer).iter().map(|frame| frame.err).collect::<Vec<_>>(), [0; 4]);
+        let response = world.frames(lister.peer)[0].response(OpCode::GetEphemerals);
+        assert!(matches!(response, Response::Strings { strings } if strings == expected), "{prefix}");
+    }
+}

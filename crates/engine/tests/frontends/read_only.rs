@@ -228,6 +228,8 @@ fn ostlers_client_with_a_session_is_served_under_its_id() {
     let mut bytes = Vec::new();
     ephemerals.encode(Xid(5), &mut bytes);
     frontend.receive(id, &bytes, now);
+    // This frontend visits one znode in a step, so the reply is a long one.
+    (0..10).for_each(|_| frontend.tick(now));
     assert!(answer(&mut frontend, id).ends_with(b"\0\0\0\x01\0\0\0\x05/mine"));
     // Closing the session would be a write too.
     let delete = Request::Delete { path: "/mine".into(), version: -1 };

@@ -72,7 +72,7 @@ impl Tree {
 }
 
 /// Builds paths. That is fastest for a sibling or a child of the previous znode.
-pub(crate) struct Paths<'z> {
+struct Paths<'z> {
     znodes: &'z ZnodeStore,
     /// The previous znode and its path. The root's is "".
     id: ZnodeId,
@@ -81,12 +81,12 @@ pub(crate) struct Paths<'z> {
 }
 
 impl<'z> Paths<'z> {
-    pub(crate) fn new(znodes: &'z ZnodeStore) -> Paths<'z> {
+    fn new(znodes: &'z ZnodeStore) -> Paths<'z> {
         Paths { znodes, id: ZnodeId::ROOT, path: Vec::new(), names: Vec::new() }
     }
 
     /// Returns `None` if the znode's ancestors form a cycle.
-    pub(crate) fn of(&mut self, id: ZnodeId) -> Option<&[u8]> {
+    fn of(&mut self, id: ZnodeId) -> Option<&[u8]> {
         let previous = self.znodes.get(self.id);
         let mut at = id;
         let common = loop {

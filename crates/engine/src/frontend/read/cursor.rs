@@ -4,21 +4,24 @@
 use std::collections::VecDeque;
 
 use ostler_tree::{Owner, ZnodeKey};
-use ostler_types::{Acl, ErrorCode, Perms, Xid};
+use ostler_types::{Acl, ErrorCode, Perms, SessionId, Xid};
 use ostler_wire::keeper::{
     Kinds, List, ListForm, REPLY_HEAD_BYTES, Read, ReadsWriter, ReplyForm, reply_head,
 };
+use ostler_wire::{Limits, OpCode, Request};
 
+use super::ephemerals::EphemeralList;
 use super::outline::Query;
 use super::source::{Source, Target};
 use crate::frontend::keeper::znodes;
+use crate::frontend::request::ClientRequest;
 
 /// Bytes of a path whose lookup takes about as long as the visit of a znode.
-const PATH_BYTES_PER_VISIT: usize = 128;
+pub(super) const PATH_BYTES_PER_VISIT: usize = 128;
 
 /// The output of one step, with its remaining budget of bytes and znode visits.
 pub(in crate::frontend) struct Part<'o> {
-    writer: ReadsWriter<'o>,
+    pub(super) writer: ReadsWriter<'o>,
     start: usize,
     /// Writer position at which the part is full. A name or a Stat may extend beyond it.
     end: usize,
@@ -65,7 +68,7 @@ impl<'o> Part<'o> {
 
     /// Charges `visits` to the budget. Returns `false` if the part was already full.
     #[inline]
-    fn spend(&mut self, visits: usize) -> bool {
+    pub(super) fn spend(&mut self, visits: usize) -> bool {
         let has_capacity = self.visits > 0 && self.remaining() > 0;
         self.visits = self.visits.saturating_sub(visits);
         has_capacity
@@ -92,7 +95,7 @@ pub(in crate::frontend) struct ReadCursor {
     /// Offset of the current read in the request.
     offset: usize,
     step: Step,
-    /// Number of descendants that getAllChildrenNumber has found.
+    /// Number of descendants that getAllChildrenNumber has found, or of ephemerals that getEphemerals has examined.
     counted: usize,
 }
 
@@ -120,6 +123,8 @@ enum Step {
         walk: Walk,
         partial: Option<(ZnodeKey, usize)>,
     },
+    /// In the reply to getEphemerals.
+    Ephemerals(Box<EphemeralList>),
     Done,
 }
 
@@ -132,12 +137,24 @@ enum Vector {
 }
 
 impl ReadCursor {
+    /// The start of the reply to a validated request of `session`. Only getEphemerals needs more than the default.
+    pub(in crate::frontend) fn new(request: &ClientRequest<'_>, session: SessionId, limits: Limits) -> Self {
+        let op = OpCode::GetEphemerals;
+        let step = match request.operation.is(op).then(|| Request::decode(op, &request.body, limits)) {
+            Some(Ok(Request::GetEphemerals { prefix })) => {
+                Step::Ephemerals(Box::new(EphemeralList::new(session, &prefix.unwrap_or_default())))
+            }
+            _ => Step::Start,
+        };
+        ReadCursor { step, ..ReadCursor::default() }
+    }
+
     pub(in crate::frontend) fn counted(&self) -> usize {
         self.counted
     }
 
     /// Appends the whole reply to `out` if it fits in one part of `bytes`, and otherwise nothing. Returns whether it fit. `query` is
-    /// the decoded request, unless that is a multiRead.
+    /// the decoded request, unless that is a multiRead or getEphemerals.
     ///
     /// # Errors
     /// Returns the error of a single read.
@@ -179,6 +196,9 @@ impl ReadCursor {
         part: &mut Part<'_>,
     ) -> Result<bool, ErrorCode> {
         if source.form == ReplyForm::Single {
+            if let Step::Ephemerals(list) = &mut self.step {
+                return Ok(list.advance(&source.view, part, &mut self.counted));
+            }
             return self.answer(&Query::decode(source.reads).expect("the request was checked"), source, part);
         }
         while let Some((read, next)) = source.reads.at(self.offset).expect("the request was checked") {
@@ -309,7 +329,7 @@ impl ReadCursor {
                         }
                     }
                 }
-                Step::Start | Step::Count(_) | Step::Vector { .. } => return Ok(false),
+                Step::Start | Step::Count(_) | Step::Vector { .. } | Step::Ephemerals(_) => return Ok(false),
             }
         }
     }

@@ -131,6 +131,7 @@ pub(in crate::frontend) fn is_settled(request: &ClientRequest<'_>, limits: Limit
         _ if state.is_settled() => true,
         // Looking up all its paths in one step would take too long.
         Body::Long(_) => false,
+        _ if request.operation.is(OpCode::GetEphemerals) => false,
         _ if request.operation.is_multi_read() => reads.iter().flatten().map(Query::Read).all(is_settled),
         _ => Query::decode(reads).is_ok_and(is_settled),
     }

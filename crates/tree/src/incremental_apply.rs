@@ -57,7 +57,7 @@ pub struct Suspension(Option<Box<Suspended>>);
 
 enum Suspended {
     Multi(Multi),
-    Removal(Removal),
+    Removal(Option<Removal>),
     Ending(Ending),
 }
 
@@ -255,13 +255,13 @@ fn apply_in_steps(
             complete(hold.state(), id, Ok(OpResult::Multi(results)), over_quota)
         }
         Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit }) => {
-            let mut removal =
-                if let Some(Suspended::Removal(removal)) = resumed { Some(removal) } else { None };
-            let mut removable = removal_limit(&[], &hold.state().settings);
-            let result =
-                remove_subtree(hold, requester, (path, *limit), (&mut removable, &mut removal), changes);
-            suspension.0 = removal.map(|removal| Box::new(Suspended::Removal(removal)));
-            complete(hold.state(), id, result?, Vec::new())
+            let removal = if let Some(Suspended::Removal(removal)) = resumed { removal } else { None };
+            let removable = &mut removal_limit(&[], &hold.state().settings);
+            let run = |removal: &mut _| {
+                remove_subtree(hold, requester, (path, *limit), (removable, removal), changes)
+            };
+            let result = suspension.run((removal, Suspended::Removal), run)?;
+            complete(hold.state(), id, result, Vec::new())
         }
         _ => return Some(apply_at_once(hold, command, changes)),
     };

@@ -615,17 +615,19 @@ impl Replica {
                 }
             }
             let mut left = scaled(SLICE);
-            // A long command starts a new slice, so that all earlier results are published before it yields to readers.
-            while let Some(command) =
-                next.as_ref().filter(|command| left == scaled(SLICE) || guard.work_of(command) <= left)
-            {
+            while let Some(command) = &next {
                 let work = guard.work_of(command);
+                // A long command starts a new slice, so that all earlier results are published before it yields to readers.
+                if left < scaled(SLICE) && work > left {
+                    break;
+                }
+                let is_long = work > scaled(SLICE);
                 left = left.saturating_sub(work);
                 // While its pin is unpublished, a long command would have to save every znode that it changes.
-                if self.pin_for_earlier_reads(command, &guard.state) && work > scaled(SLICE) {
+                if self.pin_for_earlier_reads(command, &guard.state) && is_long {
                     self.publish(&guard.state, woken);
                 }
-                if !self.apply_one(&mut guard, command, leader.as_deref_mut(), now)? {
+                if !self.apply_one(&mut guard, (command, is_long), leader.as_deref_mut(), now)? {
                     self.publish(&guard.state, woken);
                     budget.slices = 0;
                     return Ok(false);
@@ -734,7 +736,7 @@ impl Replica {
     fn apply_one(
         &mut self,
         guard: &mut ApplyGuard<'_>,
-        command: &DecodedCommand<'_>,
+        (command, is_long): (&DecodedCommand<'_>, bool),
         leader: Option<&mut Leader>,
         now: MonoTime,
     ) -> Result<bool, CommandError> {
@@ -747,7 +749,7 @@ impl Replica {
                 (suspended.audited, suspended.suspension)
             }
         };
-        let Some(outcome) = self.change_state(guard, command, &mut suspension)? else {
+        let Some(outcome) = self.change_state(guard, (command, is_long), &mut suspension)? else {
             let (changes, packed) = (std::mem::take(&mut self.changes), std::mem::take(&mut guard.packed));
             let is_audited = guard.is_audited;
             self.suspended =
@@ -791,7 +793,7 @@ impl Replica {
     fn change_state(
         &mut self,
         guard: &mut ApplyGuard<'_>,
-        command: &DecodedCommand<'_>,
+        (command, is_long): (&DecodedCommand<'_>, bool),
         suspension: &mut Suspension,
     ) -> Result<Option<Outcome>, CommandError> {
         let (id, auth, xid, any_id, introduction, request) = match command {
@@ -813,7 +815,6 @@ impl Replica {
         if xid.is_some_and(ostler_wire::proxy::is_after_read) && !suspension.is_suspended() {
             guard.state.pin_before_write(id.session);
         }
-        let is_long = guard.work_of(command) > scaled(SLICE);
         let to_operation = || request.to_operation(any_id);
         let operation = if is_long { guard.released(to_operation) } else { to_operation() };
         let operation = operation.ok_or(CommandError::Malformed("operation kind"))?;

@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, MutexGuard};
 
-use ostler_tree::incremental_apply::{STEP, StateLock};
+use ostler_tree::incremental_apply::{STEP, StateLock, work_of_storing};
 use ostler_tree::{Change, PackedChanges, State};
 use ostler_types::threshold::scaled;
-use ostler_wire::Request;
+use ostler_wire::multi::WriteOp;
+use ostler_wire::{Create, Request};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use smallvec::SmallVec;
 
@@ -73,7 +74,18 @@ impl<'l> ApplyGuard<'l> {
                 self.state.work_of(command)
             }
             DecodedCommand::Write { request, .. } => match request {
-                LoggedRequest::ZooKeeper(Request::Multi(operations)) => operations.len().max(1),
+                LoggedRequest::ZooKeeper(Request::Multi(operations)) => {
+                    let work = |operation: &WriteOp<'_>| match operation {
+                        WriteOp::Create(Create { path, .. }) | WriteOp::SetData { path, .. } => {
+                            work_of_storing(path)
+                        }
+                        WriteOp::Delete { .. } | WriteOp::Check { .. } => 1,
+                    };
+                    operations.iter().map(work).sum::<usize>().max(1)
+                }
+                LoggedRequest::ZooKeeper(
+                    Request::Create(Create { path, .. }) | Request::SetData { path, .. },
+                ) => work_of_storing(path),
                 LoggedRequest::ZooKeeper(_) => 1,
                 // Always a long command, because the number of steps is not known yet.
                 LoggedRequest::RestoreSubtree(_) => STEP + 1,
@@ -84,8 +96,8 @@ impl<'l> ApplyGuard<'l> {
         }
     }
 
-    /// Whether a command of this [cost](Self::work_of) may take a millisecond or more. The cost of a recursive delete or a subtree
-    /// restore is only a lower bound.
+    /// Whether a command of this [cost](Self::work_of) may take a millisecond or more. The cost of a recursive delete, a subtree
+    /// restore or the count for a quota is only a lower bound.
     pub(crate) fn is_slow(command: &DecodedCommand<'_>, work: usize) -> bool {
         match command {
             DecodedCommand::Write { request: LoggedRequest::RestoreSubtree(_), .. } => true,
@@ -93,6 +105,9 @@ impl<'l> ApplyGuard<'l> {
             DecodedCommand::Write { request: LoggedRequest::Keeper(writes), .. }
                 if work > writes.paths().count() =>
             {
+                true
+            }
+            DecodedCommand::Write { request: LoggedRequest::ZooKeeper(request), .. } if !matches!(request, Request::Multi(operations) if operations.len() == work) => {
                 true
             }
             _ => work > scaled(SLOW_WORK),

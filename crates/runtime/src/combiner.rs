@@ -183,6 +183,14 @@ pub(crate) mod tests {
             Sleeper::at(&self.shared.thread)
         }
 
+        /// Runs one iteration in place of the core thread.
+        pub(crate) fn run_as_core_thread(&self) {
+            self.shared.run_inline(|core| {
+                core.iterate(RunBy::OwnThread);
+                deadline_us(&**core)
+            });
+        }
+
         /// Installs a core without starting the core thread.
         pub(crate) fn install_core(&self, core: impl CoreTask) {
             *self.shared.task.lock() = Some(Box::new(core));

@@ -318,7 +318,7 @@ impl Importer {
         let paths: Vec<String> =
             self.subtree(self.find(QUOTA_ROOT)).map(|id| self.state.tree.znodes.path(id)).collect();
         for subtree in paths.iter().filter_map(|path| counted_subtree(path)) {
-            self.state.transaction(None).recount(subtree);
+            self.state.tree.recount(subtree);
         }
     }
 
@@ -372,7 +372,7 @@ impl Importer {
         let mut state = self.state;
         state.tree.add_missing_built_in();
         for subtree in state.tree.quotas.after("").map(str::to_owned).collect::<Vec<_>>() {
-            state.transaction(None).recount(&subtree);
+            state.tree.recount(&subtree);
         }
         for (server, boot) in free_boots(state.sessions.iter().map(|(id, _)| id)) {
             state.lanes.put(server, Lane { boot, last: 0 });

@@ -4,8 +4,8 @@
 //! see its changes; they check [`State::is_settled_at`]. A changed znode has the command's zxid, which is newer than
 //! the state's; after a delete, the parent has it. The few changes that leave no zxid are tracked separately.
 //!
-//! The size of a request bounds most commands. Only the tree bounds a recursive delete and the end of a session, so these can also be
-//! [suspended](apply_some) while their thread does other work.
+//! The size of a request bounds most commands. Only the tree bounds a recursive delete, the end of a session and the count for a new
+//! quota, so these can also be [suspended](apply_some) while their thread does other work.
 
 mod ending;
 
@@ -17,6 +17,7 @@ use crate::command::{Command, Operation};
 use crate::keeper::{KeeperOperation, KeeperResult, Removal, is_removal, removal_limit};
 use crate::outcome::{Change, MultiResult, OpResult, Outcome, QuotaExceeded, Verdict};
 use crate::quota::QUOTA_ROOT;
+use crate::recount::{Recount, Recounting, may_recount};
 use crate::state::{EndDetails, State};
 use crate::transaction::{Requester, failed_multi};
 use crate::tree::UndoSteps;
@@ -27,6 +28,8 @@ use ending::Ending;
 pub const STEP: usize = 64;
 /// Undo records that are dropped in one step. This only frees memory.
 const UNDO_DROP_STEP: usize = 16 * STEP;
+/// Znodes that are counted for a quota in one step. This only reads them.
+const COUNT_STEP: usize = 16 * STEP;
 
 /// The write lock of the state, held by the thread that applies commands.
 pub trait StateLock {
@@ -59,6 +62,7 @@ enum Suspended {
     Multi(Multi),
     Removal(Option<Removal>),
     Ending(Ending),
+    Counting(Counting),
 }
 
 impl Suspension {
@@ -90,6 +94,15 @@ struct Multi {
     undo: Option<UndoSteps>,
     /// The recursive delete in progress.
     removal: Option<Removal>,
+    /// The count that the last operation has left.
+    recount: Option<Recount>,
+}
+
+/// A single operation that has run, apart from its count of a subtree.
+struct Counting {
+    result: Result<OpResult, ErrorCode>,
+    over_quota: Vec<QuotaExceeded>,
+    recount: Option<Recount>,
 }
 
 /// Progress of a command that is applied in steps.
@@ -175,10 +188,31 @@ impl State {
                 return operations.iter().map(|operation| self.work_of_operation(operation)).sum();
             }
             Operation::Keeper(KeeperOperation::RemoveRecursive { path, .. }) => path,
-            _ => return 1,
+            _ => return stored_path(operation).map_or(1, work_of_storing),
         };
         self.subtree_size(path, scaled(STEP) + 1).max(1)
     }
+}
+
+/// The work of a create or setData of `path`. One that may count a subtree is always applied in steps.
+#[inline]
+pub fn work_of_storing(path: &str) -> usize {
+    if may_recount(path) { scaled(STEP) + 1 } else { 1 }
+}
+
+/// The path of a create or setData.
+#[inline]
+fn stored_path<'o>(operation: &Operation<'o>) -> Option<&'o str> {
+    match operation {
+        Operation::Create { path, .. }
+        | Operation::SetData { path, .. }
+        | Operation::Keeper(KeeperOperation::CreateIfNotExists { path, .. }) => Some(path),
+        _ => None,
+    }
+}
+
+fn may_count(operation: &Operation<'_>) -> bool {
+    stored_path(operation).is_some_and(may_recount)
 }
 
 /// Applies a command as [`State::apply`] does. A large command is applied in steps, and nothing else may be applied
@@ -263,6 +297,18 @@ fn apply_in_steps(
             let result = suspension.run((removal, Suspended::Removal), run)?;
             complete(hold.state(), id, result, Vec::new())
         }
+        _ if may_count(operation) => {
+            let counting = match resumed {
+                Some(Suspended::Counting(counting)) => counting,
+                _ => Counting::begin(hold, requester, operation, changes),
+            };
+            let run = |counting: &mut Counting| {
+                count_subtree(hold, &mut counting.recount)?;
+                Some((counting.result.clone(), std::mem::take(&mut counting.over_quota)))
+            };
+            let (result, over_quota) = suspension.run((counting, Suspended::Counting), run)?;
+            complete(hold.state(), id, result, over_quota)
+        }
         _ => return Some(apply_at_once(hold, command, changes)),
     };
     Some(Outcome::Write(verdict))
@@ -283,13 +329,41 @@ fn complete(
     Verdict::Applied { zxid, result, over_quota }
 }
 
+impl Counting {
+    fn begin(
+        hold: &mut impl StateLock,
+        requester: Requester<'_>,
+        operation: &Operation<'_>,
+        changes: &mut Vec<Change>,
+    ) -> Counting {
+        let (is_watched, state) = (hold.is_watched(), hold.state());
+        state.begin_changing();
+        state.tree.recounting = Recounting::Deferred(None);
+        let mut transaction = state.transaction(is_watched.then_some(changes));
+        let result = transaction.run(requester, operation);
+        Counting { result, over_quota: transaction.over_quota, recount: transaction.tree.take_recount() }
+    }
+}
+
+/// Completes a deferred count, if there is one. Returns `None` if it is suspended.
+fn count_subtree(hold: &mut impl StateLock, deferred: &mut Option<Recount>) -> Option<()> {
+    if let Some(recount) = deferred {
+        while recount.count_some(&hold.state().tree.znodes, scaled(COUNT_STEP)) {
+            pause_or_suspend(hold)?;
+        }
+        recount.store(&mut hold.state().tree);
+        *deferred = None;
+    }
+    Some(())
+}
+
 impl Multi {
     fn begin(state: &mut State, operations: &[Operation<'_>], noted: usize) -> Multi {
         state.tree.begin_undoable();
         state.begin_changing();
         let (results, removable) =
             (Vec::with_capacity(operations.len()), removal_limit(operations, &state.settings));
-        Multi { noted, results, over_quota: Vec::new(), removable, undo: None, removal: None }
+        Multi { noted, results, over_quota: Vec::new(), removable, undo: None, removal: None, recount: None }
     }
 
     /// Runs the operations that have no result yet, and undoes all if one fails. Returns `None` if it is suspended.
@@ -300,10 +374,12 @@ impl Multi {
         operations: &[Operation<'_>],
         changes: &mut Vec<Change>,
     ) -> Option<(Vec<MultiResult>, Vec<QuotaExceeded>)> {
-        let Multi { noted, results, over_quota, removable, undo, removal } = self;
+        let Multi { noted, results, over_quota, removable, undo, removal, recount } = self;
+        count_subtree(hold, recount)?;
         let mut failed = None;
-        // A recursive delete makes steps of its own.
-        let parts = operations[results.len()..].chunk_by(|a, b| !is_removal(a) && !is_removal(b));
+        // A recursive delete makes steps of its own. A count ends its part, because later operations may read or change its subtree.
+        let parts =
+            operations[results.len()..].chunk_by(|a, b| !is_removal(a) && !is_removal(b) && !may_count(a));
         for part in parts.flat_map(|part| part.chunks(scaled(STEP))) {
             let done = if let [Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit })] = part {
                 // It fails before its first change or not at all, so as the last operation it needs no undo records.
@@ -319,8 +395,10 @@ impl Multi {
                     Operation::RestoreStep(step) => tree.znodes.lookup(step.unmarked()?),
                     _ => None,
                 }));
+                tree.recounting = Recounting::Deferred(None);
                 let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
                 let done = transaction.run_all(requester, part, results);
+                *recount = transaction.tree.take_recount();
                 over_quota.append(&mut transaction.over_quota);
                 done
             };
@@ -328,6 +406,7 @@ impl Multi {
                 failed = Some(error);
                 break;
             }
+            count_subtree(hold, recount)?;
             hold.pause();
         }
         if let Some(error) = failed {
@@ -618,6 +697,75 @@ mod tests {
         let mut next = Reader::new(reader.state, &["/quiet"]);
         apply(&mut next, &end(session), &mut Vec::new());
         assert_eq!(next.put_off, 0, "the next command does not touch it");
+    }
+
+    const STATS: &str = "/zookeeper/quota/quiet/zookeeper_stats";
+
+    /// Applies `operation` at once and in steps, after `before` and with five steps of znodes in `/quiet`. Returns the text of
+    /// [`STATS`], and whether the operation was suspended.
+    fn count(before: Vec<Operation<'_>>, operation: Operation<'_>) -> (Option<String>, bool) {
+        let names: Vec<String> = (2..5 * COUNT_STEP).map(|number| format!("/quiet/{number}")).collect();
+        let [(mut at_once, session), (in_steps, _)] = [(); 2].map(|()| {
+            let (mut state, session) = state(&names);
+            state.apply(
+                &Command::Configure(Settings { feature_level: Settings::TENANTS, ..Settings::default() }),
+                None,
+            );
+            let directories = [create("/zookeeper/quota/quiet", 0), create(crate::TENANTS_ROOT, 0)];
+            state.apply(&of_super_user(session, 2, Operation::Multi(directories.into())), None);
+            state.apply(&write(session, 3, Operation::Multi(before.clone())), None);
+            (state, session)
+        });
+        let command = of_super_user(session, 4, operation);
+        let (mut expected, mut changes) = (Vec::new(), Vec::new());
+        let expected_outcome = at_once.apply(&command, Some(&mut expected));
+        let paths = ["/quiet", "/quiet/new", STATS, "/zookeeper/tenants/t"];
+        let (mut reader, mut suspension) = (Reader::new(in_steps, &paths), Suspension::default());
+        let mut outcome = apply_some(&mut reader, &command, &mut changes, &mut suspension);
+        let was_suspended = outcome.is_none();
+        while outcome.is_none() {
+            outcome = apply_some(&mut reader, &command, &mut changes, &mut suspension);
+        }
+        assert_eq!((outcome, changes), (Some(expected_outcome), expected));
+        assert!(reader.state.is_settled());
+        assert_eq!(reader.state.agreement_digest(), at_once.agreement_digest());
+        let text = look(&reader.state, STATS).map(|(data, ..)| String::from_utf8(data.unwrap()).unwrap());
+        (text, was_suspended)
+    }
+
+    fn of_super_user(session: SessionId, sequence: u64, operation: Operation<'_>) -> Command<'_> {
+        let Command::Write { id, operation, .. } = write(session, sequence, operation) else { panic!() };
+        Command::Write { id, auth: vec![ostler_types::AuthId::new("super", "")].leak(), operation }
+    }
+
+    #[test]
+    fn the_subtree_of_a_new_quota_or_tenant_is_counted_in_steps() {
+        let counted = |znodes: usize| Some(format!("count={znodes},bytes={}", 3 * znodes));
+        let (all, stats) = (5 * COUNT_STEP, || create(STATS, 0));
+        let limits = || create("/zookeeper/quota/quiet/zookeeper_limits", 0);
+        assert_eq!(count(vec![], stats()), (counted(all), true));
+        assert_eq!(
+            count(vec![stats()], stats()),
+            (counted(all), false),
+            "a create that fails counts nothing"
+        );
+
+        let around = vec![create("/quiet/early", 0), limits(), stats(), create("/quiet/new", 0)];
+        assert_eq!(count(vec![], Operation::Multi(around)), (counted(all + 2), true));
+        let failing = vec![stats(), Operation::Check { path: "/missing", version: -1 }];
+        assert_eq!(count(vec![], Operation::Multi(failing)), (None, true));
+
+        let forged = Operation::SetData { path: STATS, data: Some(b"count=1"), version: -1 };
+        let text = crate::Tenant::new("t", "/quiet").text();
+        let tenant = crate::test_writer::create("/zookeeper/tenants/t", Some(text.as_bytes()));
+        assert_eq!(count(vec![limits(), stats(), forged], tenant), (counted(all), true));
+    }
+
+    #[test]
+    fn statistics_that_count_themselves_are_the_same_in_steps() {
+        let paths = ["", "/zookeeper_limits"].map(|name| format!("/zookeeper/quota/zookeeper{name}"));
+        let before = paths.iter().map(|path| create(path, 0)).collect();
+        assert!(!count(before, create("/zookeeper/quota/zookeeper/zookeeper_stats", 0)).1);
     }
 
     fn remove(path: &'static str, limit: u32) -> Operation<'static> {

@@ -59,6 +59,7 @@ mod packed_changes;
 mod pin;
 mod quota;
 mod read;
+mod recount;
 mod restore_subtree;
 mod scan;
 mod session;

@@ -198,7 +198,7 @@ impl Transaction<'_, '_> {
         });
         match QuotaNode::at(path) {
             Some(QuotaNode::Limits(subtree)) => self.tree.add_quota(subtree),
-            Some(QuotaNode::Stats(subtree)) => self.recount(subtree),
+            Some(QuotaNode::Stats(subtree)) => self.tree.recount(subtree),
             None => {}
         }
         self.charge(path, 1, data.map_or(0, <[u8]>::len) as i64);
@@ -390,22 +390,6 @@ impl Transaction<'_, '_> {
         let mut used = QuotaText::parse(self.tree.znodes.get(id).data());
         used.count = used.count.saturating_add(count);
         used.bytes = used.bytes.saturating_add(bytes);
-        self.tree.set_data(&stats_path, id, Some(used.format().as_bytes()), |_| {});
-    }
-
-    /// Fills new statistics: counts the subtree, its top included.
-    pub(crate) fn recount(&mut self, subtree: &str) {
-        let stats_path = stats_path(subtree);
-        let Some(id) = self.tree.znodes.lookup(&stats_path) else { return };
-        let (mut count, mut bytes) = (0, 0);
-        let top = self.tree.znodes.lookup(subtree);
-        let mut at = top;
-        while let (Some(top), Some(znode)) = (top, at) {
-            count += 1;
-            bytes += self.tree.znodes.get(znode).data_len() as i64;
-            at = self.tree.znodes.next_below(top, znode);
-        }
-        let used = QuotaText::new(count, bytes);
         self.tree.set_data(&stats_path, id, Some(used.format().as_bytes()), |_| {});
     }
 

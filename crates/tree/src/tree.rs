@@ -11,6 +11,7 @@ use ostler_types::{Acl, Perms, SessionId, Zxid};
 use crate::acl::{AclCache, AclId, AclList};
 use crate::digest::{self, ContentHash, Sums};
 use crate::quota::QuotaPaths;
+use crate::recount::Recounting;
 use crate::tenants::{Tenant, Tenants};
 use crate::transaction::CONFIG_PATH;
 use crate::znodes::{Meta, OldData, Owner, Znode, ZnodeId, ZnodeStore};
@@ -27,6 +28,7 @@ pub(crate) struct Tree {
     /// Containers and TTL znodes.
     cleanable: BTreeSet<ZnodeId>,
     pub(crate) quotas: QuotaPaths,
+    pub(crate) recounting: Recounting,
     pub(crate) tenants: Arc<Tenants>,
     /// Undo records since [`Tree::begin_undoable`], newest last.
     undo: Vec<Undo>,
@@ -70,6 +72,7 @@ impl Tree {
             ephemeral_count: 0,
             cleanable: BTreeSet::new(),
             quotas: QuotaPaths::default(),
+            recounting: Recounting::default(),
             tenants: Arc::default(),
             undo: Vec::new(),
             undoable: None,

@@ -65,7 +65,7 @@ impl Transaction<'_, '_> {
             // Any client could edit the statistics of an adopted quota. New ones have just been counted.
             let [_, stats] = self.tree.quota_znodes(subtree);
             if stats.is_some_and(|id| self.tree.znodes.get(id).meta().czxid != self.zxid) {
-                self.recount(subtree);
+                self.tree.recount(subtree);
             }
         }
         if self.tree.tenants.is_partial {

@@ -128,6 +128,10 @@ fn an_exceeded_quota_is_reported_once_by_the_clients_server() {
         write(&mut world, 2, sequence, &Request::Create(create));
     }
     world.settle();
+    // The count for the quota is a slow command, which only the core's own thread applies.
+    let now = world.now;
+    world.cores.iter_mut().for_each(|core| core.advance(now, now.get() as i64).unwrap());
+    assert!(!world.cores.iter().any(Core::has_backlog));
     let [quota] = &world.core(2).take_over_quota()[..] else { panic!("one quota") };
     assert_eq!((&*quota.path, quota.limit, quota.value), ("/a", 1, 2));
     assert!(world.cores.iter_mut().all(|core| core.take_over_quota().is_empty()));

@@ -114,6 +114,17 @@ fn the_end_of_a_session_with_many_ephemerals_spans_several_calls_and_loses_no_ev
 }
 
 #[test]
+fn the_count_for_a_new_quota_is_a_slow_command() {
+    let (mut world, mut client) = World::with_client();
+    let paths = ["/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_stats"];
+    let entry = world.entry(&paths.map(|path| client.create(path, b"", 0)));
+    let at = (Term(1), LogIndex(world.index + 1));
+    let budget = &mut ApplyBudget { slow: SlowCommands::None, ..ApplyBudget::unlimited() };
+    assert!(!world.replica.apply(at, &entry, (budget, None), None, NOW, &mut Vec::new()).unwrap());
+    assert_eq!(budget.done, 1);
+}
+
+#[test]
 fn a_snapshot_replaces_a_suspended_command() {
     let (mut world, entry) = with_many_ephemerals();
     let (at, budget) = ((Term(1), LogIndex(world.index + 1)), &mut ApplyBudget::unlimited());

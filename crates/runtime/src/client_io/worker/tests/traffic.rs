@@ -197,6 +197,9 @@ fn a_write_that_a_quota_refuses_is_logged_and_counted_but_not_when_it_is_replaye
     ];
     client.ask(&znodes.map(create));
     fixture.commit();
+    // The count for the quota is a slow command, which is never applied inline.
+    fixture.worker.core.run_as_core_thread();
+    fixture.settle();
     assert_eq!(client.replies(), [0, 0, 0, 0, ErrorCode::QuotaExceeded as i32]);
     assert_eq!((log.count("a write exceeded a quota"), stats.counts().quota_errors["q"]), (1, 1));
     let again = Server::replaying(&disk);

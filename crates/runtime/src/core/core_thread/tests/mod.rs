@@ -122,6 +122,9 @@ impl Server {
     pub(crate) fn replaying(log_disk: &SimDisk) -> Server {
         let mut server = Server::on(log_disk.fork(), 1, State::new(), vec![node(1)], CoreSender::new(), None);
         server.settle();
+        while server.core.core.has_backlog() {
+            server.settle();
+        }
         assert!(server.status().serving);
         server
     }

@@ -27,7 +27,7 @@ use crate::four_letter::{
     SessionDeadline, SessionReport, Sessions, Summary,
 };
 use crate::metrics::Metrics;
-use crate::state_reader::StateReader;
+use crate::state_reader::{StateReader, Stopping};
 
 /// Timeout for a thread's reply to a query. After it the report omits that thread's data.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -148,12 +148,12 @@ impl ServerHandle {
         self.state.digests()
     }
 
-    pub(crate) fn dump(&self) -> DumpReport {
+    pub(crate) fn dump(&self) -> Result<DumpReport, Stopping> {
         let (now, wall_ms) = (clock::now(), clock::wall_ms() as u64);
         let sessions = match self.metrics.mode() {
             Some(Mode::Leader | Mode::Standalone) => Sessions::Deadlines(self.deadlines(wall_ms)),
             Some(Mode::Follower | Mode::Observer | Mode::ReadOnly) | None => {
-                let state = self.state.read();
+                let state = self.state.read()?;
                 Sessions::Timeouts(state.sessions().map(|(session, row)| (session, row.timeout_ms)).collect())
             }
         };
@@ -166,23 +166,28 @@ impl ServerHandle {
                 session: facts.session,
             })
             .collect();
-        let owners: Vec<SessionId> = self.state.read().ephemeral_owners().collect();
-        let of_owner = |session| (session, self.ephemerals_of(session));
-        let ephemerals = owners.into_iter().map(of_owner).filter(|(_, paths)| !paths.is_empty()).collect();
-        DumpReport { sessions, ephemerals, connections }
+        let owners: Vec<SessionId> = self.state.read()?.ephemeral_owners().collect();
+        let mut ephemerals = Vec::new();
+        for session in owners {
+            let paths = self.ephemerals_of(session)?;
+            if !paths.is_empty() {
+                ephemerals.push((session, paths));
+            }
+        }
+        Ok(DumpReport { sessions, ephemerals, connections })
     }
 
     /// Returns the sorted paths of a session's ephemerals. They are read in parts, so that millions of them do not block writers.
-    pub(crate) fn ephemerals_of(&self, session: SessionId) -> Vec<String> {
+    pub(crate) fn ephemerals_of(&self, session: SessionId) -> Result<Vec<String>, Stopping> {
         const PER_LOCK: usize = 2_048;
         let (mut paths, mut next) = (Vec::new(), Some(ostler_tree::ScanCursor::default()));
         while let Some(cursor) = next {
-            next = self.state.read().scan_ephemerals(session, cursor, PER_LOCK, &mut paths);
+            next = self.state.read()?.scan_ephemerals(session, cursor, PER_LOCK, &mut paths);
         }
         paths.sort_unstable();
         // An ephemeral may have been deleted and created again meanwhile.
         paths.dedup();
-        paths
+        Ok(paths)
     }
 
     /// Returns the expiry times of sessions. Only the leader tracks them.

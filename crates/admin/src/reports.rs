@@ -145,7 +145,9 @@ impl Reporter {
             Word::Cons => four_letter::cons(&server.connections()),
             Word::Crst => four_letter::CONNECTION_STATS_RESET.to_owned(),
             Word::Dirs => four_letter::dirs(&server.data_sizes()),
-            Word::Dump => four_letter::dump(server.dump()),
+            Word::Dump => {
+                server.dump().map_or_else(|_| four_letter::NOT_SERVING.to_owned(), four_letter::dump)
+            }
             Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
             Word::Gtmk | Word::Stmk => four_letter::trace_mask(server.trace_mask.load(Ordering::Relaxed)),
             Word::Hash => four_letter::hash(&server.digests()),

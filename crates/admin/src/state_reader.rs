@@ -3,6 +3,8 @@
 //! The core releases the lock between the steps of a [long command](ostler_tree::incremental_apply). A reader of znodes
 //! waits for the end of that command. Whatever probes need is available at once, as of the last complete command.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use ostler_diagnosis::FullRecord;
@@ -19,7 +21,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Reads the results of complete commands.
 #[derive(Clone)]
-pub struct StateReader(SharedState);
+pub struct StateReader {
+    state: SharedState,
+    is_stopping: Arc<AtomicBool>,
+}
 
 /// Reads for a report that takes the lock several times, and has one time limit for all its waits.
 pub(crate) struct TimedReader<'r> {
@@ -49,15 +54,25 @@ pub(crate) struct PinnedTree<'s> {
 #[derive(Debug)]
 pub(crate) struct Replaced;
 
+/// The server is stopping, and a long command is not complete.
+#[derive(Debug)]
+pub(crate) struct Stopping;
+
 impl StateReader {
     pub fn new(state: SharedState) -> StateReader {
-        StateReader(state)
+        StateReader { state, is_stopping: Arc::default() }
+    }
+
+    /// Ends all waits of this reader and its clones, now and later. A command that a snapshot installation has abandoned never
+    /// completes if the server stops before that installation does.
+    pub fn stop(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
     }
 
     /// Locks the state, after waiting for the end of a long command. That can take seconds, so asynchronous tasks must
     /// not call this.
-    pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.wait(State::is_settled, Duration::MAX).expect("there is no limit")
+    pub(crate) fn read(&self) -> Result<RwLockReadGuard<'_, State>, Stopping> {
+        self.wait(State::is_settled, Duration::MAX).ok_or(Stopping)
     }
 
     /// Returns a reader that waits for long commands only during the next `limit`.
@@ -68,12 +83,12 @@ impl StateReader {
     fn wait(&self, is_ready: impl Fn(&State) -> bool, limit: Duration) -> Option<RwLockReadGuard<'_, State>> {
         let began = Instant::now();
         loop {
-            let state = self.0.read();
+            let state = self.state.read();
             if is_ready(&state) {
                 return Some(state);
             }
             drop(state);
-            if began.elapsed() >= limit {
+            if began.elapsed() >= limit || self.is_stopping.load(Ordering::Relaxed) {
                 return None;
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -88,19 +103,19 @@ impl StateReader {
 
     /// Does not wait: a digest is recorded when its transaction completes.
     pub(crate) fn digests(&self) -> Vec<DigestReport> {
-        let state = self.0.read();
+        let state = self.state.read();
         let digests = state.tree_digest_history();
         digests.map(|entry| DigestReport { zxid: entry.zxid, digest: entry.digest as i64 }).collect()
     }
 
     /// Pins the current znodes. Waits as [`read`](Self::read) does.
-    pub(crate) fn pin(&self) -> PinnedTree<'_> {
-        PinnedTree { state: &self.0, pin: self.read().pin() }
+    pub(crate) fn pin(&self) -> Result<PinnedTree<'_>, Stopping> {
+        Ok(PinnedTree { state: &self.state, pin: self.read()?.pin() })
     }
 
     /// Does not wait.
     pub(crate) fn summary(&self) -> StateSummary {
-        let state = self.0.read();
+        let state = self.state.read();
         StateSummary {
             zxid: state.last_zxid(),
             applied: state.applied_index(),
@@ -113,7 +128,7 @@ impl StateReader {
 
     /// Does not wait: long commands do not change the membership.
     pub(crate) fn membership(&self) -> MappedRwLockReadGuard<'_, Membership> {
-        RwLockReadGuard::map(self.0.read(), State::membership)
+        RwLockReadGuard::map(self.state.read(), State::membership)
     }
 
     /// Returns the id of the member that runs as this Raft node.
@@ -124,7 +139,7 @@ impl StateReader {
 
     /// Returns the recorder's record of a session. Does not wait: a session ends in the last step of its command.
     pub(crate) fn session_record(&self, recorder: &Recorder, session: SessionId) -> Option<FullRecord> {
-        recorder.full_record(session, &self.0.read(), clock::now())
+        recorder.full_record(session, &self.state.read(), clock::now())
     }
 }
 
@@ -165,8 +180,9 @@ impl PinnedTree<'_> {
 
 #[cfg(test)]
 mod tests {
-    use ostler_tree::Operation;
+    use ostler_tree::incremental_apply::{StateLock, Suspension, apply_some};
     use ostler_tree::test_writer::{WritingSession, create};
+    use ostler_tree::{KeeperOperation, Operation};
     use ostler_types::Slot;
 
     use super::*;
@@ -180,7 +196,7 @@ mod tests {
         let paths: Vec<String> = (0..=2 * CHILDREN_AT_ONCE).map(|number| format!("/p/{number}")).collect();
         write(create("/p", None));
         paths.iter().for_each(|path| write(create(path, None)));
-        let tree = reader.pin();
+        let tree = reader.pin().unwrap();
         let parent = tree.read(|view| view.lookup("/p")).unwrap().unwrap();
         write(Operation::Delete { path: &paths[CHILDREN_AT_ONCE], version: -1 });
         write(create("/p/later", None));
@@ -191,5 +207,52 @@ mod tests {
 
         *state.write() = State::new();
         assert!(tree.for_each_child(parent, |_, _| ()).is_err());
+    }
+
+    /// Suspends a command at its first pause.
+    struct Suspending<'s>(&'s mut State);
+
+    impl StateLock for Suspending<'_> {
+        fn state(&mut self) -> &mut State {
+            self.0
+        }
+
+        fn pause(&mut self) {}
+
+        fn released<T>(&mut self, work: impl FnOnce() -> T) -> T {
+            work()
+        }
+
+        fn is_watched(&self) -> bool {
+            false
+        }
+
+        fn should_suspend(&self) -> bool {
+            !self.0.is_settled()
+        }
+    }
+
+    #[test]
+    fn a_stop_ends_the_wait_for_a_command_that_never_completes() {
+        let mut state = State::new();
+        let mut session = WritingSession::open(&mut state, Slot(1));
+        for path in ["/p".to_owned()].into_iter().chain((0..200).map(|number| format!("/p/{number}"))) {
+            state.apply(&session.command(create(&path, None)), None);
+        }
+        let delete =
+            session.command(Operation::Keeper(KeeperOperation::RemoveRecursive { path: "/p", limit: 999 }));
+        assert!(
+            apply_some(&mut Suspending(&mut state), &delete, &mut Vec::new(), &mut Suspension::default())
+                .is_none()
+        );
+        let reader = StateReader::new(Arc::new(state.into()));
+
+        let waiting = reader.clone();
+        let waiting = std::thread::spawn(move || waiting.read().is_err());
+        reader.stop();
+        assert!(waiting.join().unwrap());
+
+        *reader.state.write() = State::new();
+        assert!(reader.read().is_ok(), "a complete state is still read");
     }
 }

@@ -154,6 +154,8 @@ pub struct Server {
     memory_watch: Option<Sender<()>>,
     core: CoreSender,
     state: ostler_engine::SharedState,
+    /// The reader of all reports.
+    reader: ostler_admin::state_reader::StateReader,
     migration: Arc<ostler_engine::Migration>,
     /// Links to the other servers; `None` for a standalone server.
     peers: Option<Arc<Peers>>,
@@ -364,6 +366,7 @@ impl Server {
             memory_watch: None,
             core,
             state: shared.state.clone(),
+            reader: reporting.reporter.server.state.clone(),
             migration: shared.migration.clone(),
             peers: links,
             rest: Vec::new(),
@@ -611,6 +614,7 @@ impl Server {
             worker.send(WorkerMessage::Stop);
         }
         self.worker_threads.into_iter().for_each(join);
+        self.reader.stop();
         history.into_iter().for_each(api::StoppingHistory::join);
         // The core exits once the log is idle, and the threads that wait on it follow.
         let _ = self.core.send(CoreEvent::Stop);

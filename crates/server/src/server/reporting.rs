@@ -45,8 +45,9 @@ impl Reporting {
         (archive, snapshots): (Sender<DownloadEvent>, SnapshotStore),
         started: MonoTime,
     ) -> Reporting {
+        let reader = StateReader::new(shared.state.clone());
         let sources = Sources {
-            state: StateReader::new(shared.state.clone()),
+            state: reader.clone(),
             frontends: workers.stats.clone(),
             resources: shared.resources.clone(),
             tls,
@@ -81,7 +82,7 @@ impl Reporting {
         let server = Arc::new(ServerHandle {
             client_port: port(addresses.clients),
             secure_port: port(addresses.secure),
-            state: StateReader::new(shared.state.clone()),
+            state: reader.clone(),
             workers: workers.handles.clone(),
             core: shared.core.clone(),
             metrics: metrics.clone(),

@@ -1,5 +1,6 @@
 //! A time-limited cache for values that are expensive to compute and polled by many clients.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -35,17 +36,23 @@ impl<T> Cached<T> {
 
     /// Returns the cached value, recomputing it if it has expired. Concurrent callers wait for that computation.
     pub(super) fn get(&self, compute: impl FnOnce() -> T) -> Arc<T> {
+        let Ok(value) = self.try_get(|| Ok::<T, Infallible>(compute()));
+        value
+    }
+
+    /// Like [`get`](Self::get). An error is not cached.
+    pub(super) fn try_get<E>(&self, compute: impl FnOnce() -> Result<T, E>) -> Result<Arc<T>, E> {
         let mut entry = self.entry.lock();
         let began = Instant::now();
         if let Some(Entry { until, value }) = &*entry
             && began < *until
         {
-            return value.clone();
+            return Ok(value.clone());
         }
-        let value = Arc::new(compute());
+        let value = Arc::new(compute()?);
         let now = Instant::now();
         *entry = Some(Entry { until: now + self.lifetime(now - began), value: value.clone() });
-        value
+        Ok(value)
     }
 
     fn lifetime(&self, computation: Duration) -> Duration {

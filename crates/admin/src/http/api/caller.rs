@@ -135,7 +135,8 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
              ostler.jaasFile).";
         return Err(ApiError::not_allowed(message, "Use a certificate, or enable password logins."));
     }
-    match combine_results(sasl, digest.map(|ids| (digest_match(&ids, context), ids))) {
+    let digest = digest.map(|ids| digest_match(&ids, context).map(|found| (found, ids))).transpose()?;
+    match combine_results(sasl, digest) {
         Ok(login) => {
             // Only a known user resets the failure count: a login as a new user always succeeds.
             if login.is_known {
@@ -198,7 +199,7 @@ fn user_of(id: &str) -> &str {
     id.split(':').next().unwrap_or_default()
 }
 
-fn digest_match(identities: &[AuthId], context: &Context) -> DigestMatch {
+fn digest_match(identities: &[AuthId], context: &Context) -> Result<DigestMatch> {
     let settings = &context.authenticator.settings;
     let mine: Vec<&str> = identities.iter().filter(|id| id.scheme == "digest").map(|id| &*id.id).collect();
     let name = mine.first().map(|id| user_of(id)).unwrap_or_default();
@@ -221,10 +222,10 @@ fn digest_match(identities: &[AuthId], context: &Context) -> DigestMatch {
         cursor = context
             .server
             .state
-            .read()
+            .read()?
             .digest_users(from, ACLS_PER_LOCK, |id| digest_match = compare(digest_match, &id.id));
     }
-    digest_match
+    Ok(digest_match)
 }
 
 /// The cookie name includes the port, because browsers send a host's cookies to all of its ports.

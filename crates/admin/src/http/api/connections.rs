@@ -36,16 +36,16 @@ pub(super) enum Outcome {
     Failed(String),
 }
 
-pub(super) fn own(context: &Context) -> ConnectedClients {
+pub(super) fn own(context: &Context) -> Result<ConnectedClients> {
     let metrics = &context.server.metrics;
     let is_serving = metrics.mode().is_some_and(|mode| mode.to_string() != "read-only");
     let is_healthy = is_serving && metrics.trouble().is_none() && !metrics.is_drained();
-    context.server.recorder.connected_clients(&context.server.state.read(), is_healthy)
+    Ok(context.server.recorder.connected_clients(&*context.server.state.read()?, is_healthy))
 }
 
 pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
-    let Replies { answers, no_answer } = query_all(context, &PeerQuery::Connections, own(context));
+    let Replies { answers, no_answer } = query_all(context, &PeerQuery::Connections, own(context)?);
     ApiResponse::json(&json!({ "servers": answers, "no_answer": no_answer }))
 }
 
@@ -60,7 +60,7 @@ pub(super) fn close(call: &Call, caller: &Caller, context: &Context) -> Result<A
     let identities = caller.identities.iter().map(identity).collect();
     let disconnect = Disconnect { session: session.0, is_keeper, caller: caller.address().ip(), identities };
     let owner = {
-        let state = context.server.state.read();
+        let state = context.server.state.read()?;
         state.session(session).map(|row| state.membership().id_of(row.server))
     };
     let outcome = match owner {

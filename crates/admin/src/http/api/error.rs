@@ -8,7 +8,7 @@ use ostler_types::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::http::{Response, reply};
-use crate::state_reader::Replaced;
+use crate::state_reader::{Replaced, Stopping};
 
 pub(super) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
@@ -26,6 +26,12 @@ pub(crate) struct ApiError {
 impl From<Replaced> for ApiError {
     fn from(_: Replaced) -> ApiError {
         ApiError::not_serving("A snapshot from the leader replaced this server's data during the request.")
+    }
+}
+
+impl From<Stopping> for ApiError {
+    fn from(_: Stopping) -> ApiError {
+        ApiError::not_serving("This server is stopping.")
     }
 }
 

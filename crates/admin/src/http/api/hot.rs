@@ -196,7 +196,7 @@ pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
     let limit = query.limit()?;
     query.finish()?;
     let all = context.api.hot.get(|| EnsembleLoad::gather(context));
-    let sizes = context.api.sizes.get(|| Sizes::measure(&context.server));
+    let sizes = context.api.sizes.try_get(|| Sizes::measure(&context.server))?;
     ApiResponse::json(&Page {
         now_ms: all.now_ms,
         busiest_paths: all.top(limit, rate),

@@ -84,7 +84,7 @@ pub(super) fn why_not(caller: &Caller, context: &Context) -> Option<String> {
          reconfigEnabled=false.";
         return Some(text.to_owned());
     }
-    let state = context.server.state.read();
+    let Ok(state) = context.server.state.read() else { return Some("This server is stopping.".to_owned()) };
     if !state.settings().reconfig_enabled {
         return Some("Set reconfigEnabled=true in the configuration of every server.".to_owned());
     }

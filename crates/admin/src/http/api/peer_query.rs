@@ -103,7 +103,7 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
     let answer = match serde_json::from_slice(query) {
         Ok(PeerQuery::Account) => serde_json::to_vec(&MemberStatus::own(context)),
         Ok(PeerQuery::History) => serde_json::to_vec(&History::own(context)),
-        Ok(PeerQuery::Sessions) => serde_json::to_vec(&sessions::ServerSessions::gather(context)),
+        Ok(PeerQuery::Sessions) => serde_json::to_vec(&sessions::ServerSessions::gather(context).ok()),
         Ok(PeerQuery::Session(id)) => Ok(sessions::record_of(&id, context)),
         Ok(PeerQuery::Losses) => serde_json::to_vec(&losses::own(context)),
         Ok(PeerQuery::Hot) => serde_json::to_vec(&hot::ServerLoad::gather(context)),
@@ -118,7 +118,7 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
             serde_json::to_vec(&journal::opened_sessions(from_ms, until_ms, context))
         }
         Ok(PeerQuery::Details) => serde_json::to_vec(&Details::own(context)),
-        Ok(PeerQuery::Connections) => serde_json::to_vec(&connections::own(context)),
+        Ok(PeerQuery::Connections) => serde_json::to_vec(&connections::own(context).ok()),
         Ok(PeerQuery::Disconnect(disconnect)) => serde_json::to_vec(&disconnect.execute(context)),
         Ok(PeerQuery::Placement(request)) => serde_json::to_vec(&context.server.execute(request)),
         // A query from a newer release. The sender treats a reply that it cannot parse as "unsupported".

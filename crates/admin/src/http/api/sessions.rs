@@ -48,13 +48,13 @@ pub(super) struct EnsembleSessions {
 pub(super) struct ServerSessions(Vec<Listed>);
 
 impl ServerSessions {
-    pub(super) fn gather(context: &Context) -> ServerSessions {
+    pub(super) fn gather(context: &Context) -> Result<ServerSessions> {
         let mut sessions = Vec::new();
         let mut add = |listed| sessions.push(listed);
         let mut next = Some(SessionId(i64::MIN));
         while let Some(first) = next {
             next = context.server.recorder.live(
-                &context.server.state.read(),
+                &*context.server.state.read()?,
                 first,
                 SESSIONS_PER_LOCK,
                 &mut add,
@@ -62,17 +62,17 @@ impl ServerSessions {
         }
         for past in context.server.recorder.ended_ids() {
             for part in past.chunks(SESSIONS_PER_LOCK) {
-                context.server.recorder.ended_among(&context.server.state.read(), part, &mut add);
+                context.server.recorder.ended_among(&*context.server.state.read()?, part, &mut add);
             }
         }
-        ServerSessions(sessions)
+        Ok(ServerSessions(sessions))
     }
 }
 
 impl EnsembleSessions {
-    fn gather(context: &Context) -> EnsembleSessions {
+    fn gather(context: &Context) -> Result<EnsembleSessions> {
         let Replies { answers, no_answer } =
-            query_all(context, &PeerQuery::Sessions, ServerSessions::gather(context));
+            query_all(context, &PeerQuery::Sessions, ServerSessions::gather(context)?);
         let has_deleted = |listed: &&Listed| listed.state == State::Ended && listed.ephemerals > Some(0);
         let own: HashSet<String> =
             answers[0].0.iter().filter(has_deleted).map(|listed| listed.session.clone()).collect();
@@ -80,13 +80,13 @@ impl EnsembleSessions {
         let ended = sessions.iter().filter(has_deleted).map(|listed| &listed.session);
         let ended_elsewhere = ended.filter(|session| !own.contains(*session)).cloned().collect();
         let now_ms = clock::wall_ms();
-        EnsembleSessions {
+        Ok(EnsembleSessions {
             now_ms,
             findings: findings(&sessions, now_ms),
             sessions,
             ended_elsewhere,
             no_answer,
-        }
+        })
     }
 }
 
@@ -262,10 +262,13 @@ pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
     if is_whole {
         context.api.sessions.invalidate();
     }
-    let all = context.api.sessions.get(|| EnsembleSessions::gather(context));
+    let all = context.api.sessions.try_get(|| EnsembleSessions::gather(context))?;
     let mut no_answer = all.no_answer.clone();
-    let found =
-        filter.path.as_ref().map(|path| by_path::find(path, &all.ended_elsewhere, &mut no_answer, context));
+    let found = filter
+        .path
+        .as_ref()
+        .map(|path| by_path::find(path, &all.ended_elsewhere, &mut no_answer, context))
+        .transpose()?;
     let is_found = |listed: &&Listed| found.as_ref().is_none_or(|found| found.contains_key(&listed.session));
     let mut rows: Vec<&Listed> =
         all.sessions.iter().filter(is_found).filter(|listed| filter.matches(listed)).collect();
@@ -341,7 +344,7 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
         Life::with_circumstances(session.to_string(), records).ok_or_else(|| no_session(session))?;
     let (ephemerals, ephemeral_paths) = match life.state {
         State::Live => {
-            let mut paths = context.server.ephemerals_of(session);
+            let mut paths = context.server.ephemerals_of(session)?;
             let count = paths.len();
             paths.truncate(MAX_EPHEMERAL_PATHS);
             (Some(count), paths)
@@ -351,7 +354,7 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
     let diagnosis = diagnose_with(&life, &circumstances);
     let may_end = caller.is_super() && life.state == State::Live;
     let events = timeline(&life);
-    let all = context.api.sessions.get(|| EnsembleSessions::gather(context));
+    let all = context.api.sessions.try_get(|| EnsembleSessions::gather(context))?;
     let listed = all.sessions.iter().find(|listed| listed.session == life.session);
     let findings =
         all.findings.iter().filter(|finding| listed.is_some_and(|listed| finding.concerns(listed)));

@@ -7,6 +7,7 @@ use ostler_tree::ScanCursor;
 use serde::Serialize;
 
 use crate::handle::ServerHandle;
+use crate::state_reader::Stopping;
 
 /// Number of znode slots visited per acquisition of the state lock.
 const SLOTS_PER_LOCK: u32 = 4_096;
@@ -53,11 +54,11 @@ struct InnerZnode {
 }
 
 impl Sizes {
-    pub(super) fn measure(server: &ServerHandle) -> Sizes {
+    pub(super) fn measure(server: &ServerHandle) -> Result<Sizes, Stopping> {
         let mut inner: HashMap<u32, InnerZnode> = HashMap::new();
         let mut next = Some(ScanCursor::default());
         while let Some(cursor) = next {
-            next = server.state.read().scan(cursor, SLOTS_PER_LOCK, |znode| {
+            next = server.state.read()?.scan(cursor, SLOTS_PER_LOCK, |znode| {
                 let own = Totals { znodes: 1, bytes: znode.data().unwrap_or_default().len() as u64 };
                 let parent = znode.parent().map(|parent| parent.place());
                 // Leaves far outnumber inner znodes, so add them to their parent instead of storing them.
@@ -73,11 +74,11 @@ impl Sizes {
         }
         let mut largest = largest(&inner);
         largest.truncate(MAX_SUBTREES);
-        let state = server.state.read();
+        let state = server.state.read()?;
         // A znode may have been deleted since the scan.
         let path = |place: u32| state.znode_at(place).map(|znode| znode.path());
         let subtree = |(place, Totals { znodes, bytes })| Some(Subtree { path: path(place)?, znodes, bytes });
-        Sizes { at_ms: clock::wall_ms(), subtrees: largest.into_iter().filter_map(subtree).collect() }
+        Ok(Sizes { at_ms: clock::wall_ms(), subtrees: largest.into_iter().filter_map(subtree).collect() })
     }
 
     pub(super) fn first(&self, limit: usize) -> Sizes {

@@ -43,10 +43,11 @@ pub(super) fn list(call: &Call, caller: &Caller, context: &Context) -> Result<Ap
     let [text, after] = ["text", "after"].map(|name| query.text(name).unwrap_or_default());
     let limit = query.limit()?;
     query.finish()?;
-    let all = context.server.state.read().tenants().clone();
+    let all = context.server.state.read()?.tenants().clone();
     let later = all.iter().skip_while(|tenant| *tenant.name <= *after);
     let mut found = later.filter(|tenant| tenant.name.contains(&text) || tenant.subtree.contains(&text));
-    let page: Vec<_> = found.by_ref().take(limit).map(|tenant| describe(tenant, caller, context)).collect();
+    let page = found.by_ref().take(limit).map(|tenant| describe(tenant, caller, context));
+    let page = page.collect::<Result<Vec<_>>>()?;
     let mut list = json!({ "total": all.len(), "may_change": caller.is_super(), "tenants": page });
     if let Some(last) = found.next().and(page.last()) {
         list["next"] = last.name.into();
@@ -54,11 +55,11 @@ pub(super) fn list(call: &Call, caller: &Caller, context: &Context) -> Result<Ap
     ApiResponse::json(&list)
 }
 
-fn describe<'t>(tenant: &'t Tenant, caller: &Caller, context: &Context) -> TenantJson<'t> {
+fn describe<'t>(tenant: &'t Tenant, caller: &Caller, context: &Context) -> Result<TenantJson<'t>> {
     let Tenant { name, subtree, weight, .. } = tenant;
     let live = context.server.metrics.tenant_use(name);
     let ((znodes, bytes), size) = {
-        let state = context.server.state.read();
+        let state = context.server.state.read()?;
         (state.tenant_size(tenant), state.size_limits(subtree))
     };
     let resources = [
@@ -75,7 +76,7 @@ fn describe<'t>(tenant: &'t Tenant, caller: &Caller, context: &Context) -> Tenan
         Some((user, _)) if id.scheme == "digest" && !caller.is_super() => format!("digest:{user}:x"),
         _ => format!("{}:{}", id.scheme, id.id),
     };
-    TenantJson {
+    Ok(TenantJson {
         name,
         version: Tenant::VERSION,
         subtree,
@@ -85,7 +86,7 @@ fn describe<'t>(tenant: &'t Tenant, caller: &Caller, context: &Context) -> Tenan
         limits: resources.iter().filter_map(|&(resource, _, limit)| Some((resource, limit?))).collect(),
         used: resources.iter().map(|&(resource, used, _)| (resource, used)).collect(),
         warnings: missing.into_iter().chain(exceeded).collect(),
-    }
+    })
 }
 
 fn excess(resource: Resource, used: u64, limit: u64) -> Option<String> {

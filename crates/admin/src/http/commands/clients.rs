@@ -8,7 +8,9 @@ use serde::Serialize;
 
 use super::reply::write_map;
 use super::streamed::Parts;
-use crate::four_letter::{ConnectionReport, LastOperation, SessionDeadline, Sessions, WatchTotals};
+use crate::four_letter::{
+    ConnectionReport, DumpReport, LastOperation, SessionDeadline, Sessions, WatchTotals,
+};
 use crate::handle::ServerHandle;
 use crate::watch_scan::{self, Workers};
 
@@ -105,8 +107,7 @@ pub(super) struct Dump {
     session_id_to_ephemeral_paths: BTreeMap<i64, Vec<String>>,
 }
 
-pub(super) fn dump(server: &ServerHandle) -> Dump {
-    let report = server.dump();
+pub(super) fn dump(report: DumpReport) -> Dump {
     let mut expiry_time_to_session_ids: BTreeMap<u64, Vec<i64>> = BTreeMap::new();
     if let Sessions::Deadlines(sessions) = report.sessions {
         for SessionDeadline { expires_unix_ms, session } in sessions {

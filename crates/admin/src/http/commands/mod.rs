@@ -81,7 +81,9 @@ static COMMANDS: [Command; 28] = [
         answer(name, Connections::of(server, Detail::Full))
     }),
     report(&["dirs"], Need::Report(Some(Word::Dirs)), |server, name, _| answer(name, server::dirs(server))),
-    report(&["dump"], Need::Restricted(Word::Dump), |server, name, _| answer(name, clients::dump(server))),
+    report(&["dump"], Need::Restricted(Word::Dump), |server, name, _| {
+        server.dump().map_or_else(|_| not_serving(name), |report| answer(name, clients::dump(report)))
+    }),
     always_available(&["environment", "env", "envi"], Need::Report(Some(Word::Envi)), |_, name, _| {
         answer(name, server::environment())
     }),

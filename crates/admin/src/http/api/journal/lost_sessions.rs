@@ -127,7 +127,7 @@ impl RecoveryWatch {
         if from_ms >= until_ms {
             return;
         }
-        let mut opened = opened_sessions(from_ms, until_ms, context);
+        let Some(mut opened) = opened_sessions(from_ms, until_ms, context) else { return };
         let query = PeerQuery::Opened { from_ms, until_ms };
         for (_, reply) in query_each::<Vec<(i64, Client)>>(context, &others(context), &query) {
             match reply {
@@ -153,7 +153,7 @@ fn paced(next: Option<Instant>, work: impl FnOnce()) -> Option<Instant> {
 
 /// Lists the children of a znode, and returns its `pzxid` too. Returns `None` if that is still `known`.
 fn list(path: &str, known: Option<Zxid>, context: &Context) -> Option<(Zxid, Listing)> {
-    let tree = context.server.state.pin();
+    let tree = context.server.state.pin().ok()?;
     let (zxid, parent) =
         tree.read(|view| (view.zxid(), view.lookup(path).map(|parent| (parent, view.stat(parent))))).ok()?;
     let (pzxid, children) =
@@ -174,12 +174,13 @@ fn list(path: &str, known: Option<Zxid>, context: &Context) -> Option<(Zxid, Lis
     Some((pzxid, Listing { zxid: zxid.0, children, ephemerals }))
 }
 
-/// Returns the live sessions that this server opened after `from_ms` and until `until_ms`, with their times.
+/// Returns the live sessions that this server opened after `from_ms` and until `until_ms`, with their times. Returns
+/// `None` if the server is stopping.
 pub(in super::super) fn opened_sessions(
     from_ms: i64,
     until_ms: i64,
     context: &Context,
-) -> Vec<(i64, Client)> {
+) -> Option<Vec<(i64, Client)>> {
     let new = |listed: Listed| {
         let opened_ms = listed.opened_ms.filter(|&at_ms| from_ms < at_ms && at_ms <= until_ms)?;
         let address = listed.peer?.parse::<SocketAddr>().ok()?.ip().to_canonical();
@@ -190,11 +191,11 @@ pub(in super::super) fn opened_sessions(
     };
     let (mut opened, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));
     while let Some(first) = next.filter(|_| opened.len() < MAX_OPENED) {
-        let state = context.server.state.read();
+        let state = context.server.state.read().ok()?;
         next = context
             .server
             .recorder
             .live(&state, first, SESSIONS_PER_LOCK, |listed| opened.extend(new(listed)));
     }
-    opened
+    Some(opened)
 }

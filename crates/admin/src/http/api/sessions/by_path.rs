@@ -9,6 +9,7 @@ use ostler_types::SessionId;
 use super::record;
 use crate::http::Context;
 use crate::http::api::peer_query::{NoAnswer, PeerQuery, query_all};
+use crate::state_reader::Stopping;
 
 /// Time after which no further record is fetched from other servers.
 const PEER_SEARCH: Duration = Duration::from_secs(2);
@@ -20,11 +21,11 @@ pub(super) fn find(
     ended_elsewhere: &[String],
     no_answer: &mut Vec<NoAnswer>,
     context: &Context,
-) -> HashMap<String, PathMatch> {
+) -> Result<HashMap<String, PathMatch>, Stopping> {
     let deleted = |record: Record| PathMatch::deleted_by(&record.end?, path);
     let ended = context.server.recorder.ended_with_path(path).into_iter();
     let ended = ended.filter_map(|(session, _)| Some((session, deleted(record(session, context)?)?)));
-    let all = owners(path, context).into_iter().chain(ended);
+    let all = owners(path, context)?.into_iter().chain(ended);
     let mut found: HashMap<_, _> = all.map(|(session, found)| (session.to_string(), found)).collect();
     let began = Instant::now();
     for (searched, session) in ended_elsewhere.iter().enumerate() {
@@ -39,19 +40,20 @@ pub(super) fn find(
             query_all::<Option<Record>>(context, &PeerQuery::Session(session.clone()), None).answers;
         found.extend(records.into_iter().flatten().find_map(deleted).map(|it| (session.clone(), it)));
     }
-    found
+    Ok(found)
 }
 
 /// Returns the live sessions with an ephemeral at or below `path`.
-fn owners(path: &str, context: &Context) -> Vec<(SessionId, PathMatch)> {
+fn owners(path: &str, context: &Context) -> Result<Vec<(SessionId, PathMatch)>, Stopping> {
     let state = &context.server.state;
-    if state.read().lookup(path).is_none() {
-        return Vec::new();
+    if state.read()?.lookup(path).is_none() {
+        return Ok(Vec::new());
     }
-    let owners: Vec<SessionId> = state.read().ephemeral_owners().collect();
-    let matched = |session| {
-        let paths = context.server.ephemerals_of(session);
-        Some((session, PathMatch::among(&paths, path)?))
-    };
-    owners.into_iter().filter_map(matched).collect()
+    let owners: Vec<SessionId> = state.read()?.ephemeral_owners().collect();
+    let mut matched = Vec::new();
+    for session in owners {
+        let paths = context.server.ephemerals_of(session)?;
+        matched.extend(PathMatch::among(&paths, path).map(|found| (session, found)));
+    }
+    Ok(matched)
 }

@@ -56,7 +56,7 @@ pub(in super::super) fn add(call: &Call, caller: &Caller, context: &Context) -> 
         }
         Ok(body.plan(Tenant::new(&body.name, subtree), state)?)
     })?;
-    ApiResponse::with_status(StatusCode::CREATED, &describe(&tenant, caller, context))
+    ApiResponse::with_status(StatusCode::CREATED, &describe(&tenant, caller, context)?)
 }
 
 pub(in super::super) fn set(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
@@ -70,7 +70,7 @@ pub(in super::super) fn set(call: &Call, caller: &Caller, context: &Context) -> 
         }
         Ok(body.plan(tenant.clone(), state)?)
     })?;
-    ApiResponse::json(&describe(&tenant, caller, context))
+    ApiResponse::json(&describe(&tenant, caller, context)?)
 }
 
 pub(in super::super) fn remove(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
@@ -144,7 +144,7 @@ fn execute(caller: &Caller, context: &Context, plan: impl Fn(&State) -> Result<P
     let mut session = Session::open(caller, &context.server)?;
     let mut refusal: Option<(Vec<TenantWrite>, ErrorCode, String)> = None;
     for _ in 0..ATTEMPTS {
-        let (tenant, writes) = plan(&context.server.state.read())?;
+        let (tenant, writes) = plan(&*context.server.state.read()?)?;
         if refusal.as_ref().is_some_and(|(tried, ..)| *tried == writes) {
             break;
         }

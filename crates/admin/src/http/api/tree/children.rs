@@ -102,7 +102,7 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
     let [prefix, after] = ["prefix", "after"].map(|name| query.text(name).unwrap_or_default());
     query.finish()?;
     let selection = Selection { prefix: &prefix, after: &after, limit };
-    let tree = context.server.state.pin();
+    let tree = context.server.state.pin()?;
     let parent = tree.read(|view| readable(view, &path, caller))??;
     let Names { names, total, has_more } = names(&tree, parent, selection)?;
     let next = names.last().filter(|_| has_more).map(|(name, _)| name.clone());

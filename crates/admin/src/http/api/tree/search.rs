@@ -54,9 +54,9 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
     query.finish()?;
     let text = text
         .ok_or_else(|| ApiError::bad_request("the parameter text is missing: specify the search string"))?;
-    readable(&context.server.state.read().view(), &top, caller)?;
+    readable(&context.server.state.read()?.view(), &top, caller)?;
     let search = Search { top, text: text.into_bytes(), place, limit };
-    ApiResponse::json(&search.run(context, caller, ScanCursor::at(after)))
+    ApiResponse::json(&search.run(context, caller, ScanCursor::at(after))?)
 }
 
 struct Search {
@@ -67,7 +67,7 @@ struct Search {
 }
 
 impl Search {
-    fn run(&self, context: &Context, caller: &Caller, cursor: ScanCursor) -> Page {
+    fn run(&self, context: &Context, caller: &Caller, cursor: ScanCursor) -> Result<Page> {
         let began = Instant::now();
         let mut page = Page { found: Vec::new(), visited: 0, next: None };
         let mut next = Some(cursor);
@@ -75,9 +75,9 @@ impl Search {
             && page.found.len() < self.limit
             && began.elapsed() < TIME_BUDGET
         {
-            let state = context.server.state.read();
+            let state = context.server.state.read()?;
             // The root of the search may have been deleted since the last batch.
-            let Some(top) = state.lookup(&self.top) else { return page };
+            let Some(top) = state.lookup(&self.top) else { return Ok(page) };
             let mut bytes = 0;
             next = state.scan(cursor, SLOTS_PER_LOCK, |znode| {
                 page.visited += 1;
@@ -100,7 +100,7 @@ impl Search {
             });
         }
         page.next = next.map(|cursor| cursor.place().to_string());
-        page
+        Ok(page)
     }
 
     fn matches(&self, znode: &ZnodeRef<'_>) -> Option<&'static str> {

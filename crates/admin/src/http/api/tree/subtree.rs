@@ -34,7 +34,7 @@ impl Subtree {
     /// Visits at most `limit` znodes.
     pub(super) fn walk(context: &Context, caller: &Caller, top: &str, limit: usize) -> Result<Subtree> {
         let mut found = Subtree::default();
-        let tree = context.server.state.pin();
+        let tree = context.server.state.pin()?;
         let mut left = vec![(top.to_owned(), tree.read(|view| readable(view, top, caller))??)];
         while found.paths.len() < limit
             && let Some((path, znode)) = left.pop()

@@ -164,7 +164,7 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
     let mut query = call.query();
     let (path, limit) = (query.path(None)?, query.number("most_bytes")?.unwrap_or(DEFAULT_DATA_LIMIT));
     query.finish()?;
-    let state = context.server.state.read();
+    let state = context.server.state.read()?;
     let znode = state.lookup(&path).ok_or_else(|| ApiError::no_node(&path))?;
     let may = may(&state, &znode, caller);
     if !may.contains(&"read") && !may.contains(&"admin") {
@@ -190,7 +190,7 @@ pub(in super::super) fn download(call: &Call, caller: &Caller, context: &Context
     let mut query = call.query();
     let path = query.path(None)?;
     query.finish()?;
-    let state = context.server.state.read();
+    let state = context.server.state.read()?;
     let data = state.view().data(readable(&state.view(), &path, caller)?).unwrap_or_default().to_vec();
     drop(state);
     let mut response = reply(StatusCode::OK, "application/octet-stream", data);

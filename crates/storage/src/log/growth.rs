@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use super::{Entry, record};
+
 /// A running total of appended bytes, sampled once in each `step` bytes.
 pub(super) struct Growth {
     /// An entry's index, and the total up to and including that entry. Both ascend.
@@ -15,7 +17,11 @@ impl Growth {
         Growth { samples: VecDeque::new(), total: 0, step }
     }
 
-    pub(super) fn append(&mut self, index: u64, bytes: u64) {
+    pub(super) fn count(&mut self, entry: &Entry) {
+        self.append(entry.index, record::entry_size(entry.data.len()) as u64);
+    }
+
+    fn append(&mut self, index: u64, bytes: u64) {
         // The entry may replace the tail of the log.
         while self.samples.pop_back_if(|&mut (sampled, _)| sampled >= index).is_some() {}
         self.total += bytes;

@@ -124,7 +124,7 @@ impl Log {
         let needed = first_needed_index.max(1);
         let mut growth = Growth::new(options.segment_bytes / 16);
         let take = &mut |entry: Entry| {
-            growth.append(entry.index, record::entry_size(entry.data.len()) as u64);
+            growth.count(&entry);
             (sink.take)(entry);
         };
         let counting = EntrySink { retained_bytes: sink.retained_bytes, take };
@@ -144,9 +144,8 @@ impl Log {
             term_before: scan.term_before,
             cut: scan.cut.clone(),
         };
-        let mut log = Log::resume(disk, dir, options, scan, growth)?;
-        recovered.entries.iter().for_each(|entry| log.count(entry));
-        Ok((log, recovered))
+        recovered.entries.iter().for_each(|entry| growth.count(entry));
+        Ok((Log::resume(disk, dir, options, scan, growth)?, recovered))
     }
 
     /// Creates the first segment of a new log.
@@ -596,7 +595,7 @@ impl Log {
             }
             for entry in &batch.entries {
                 self.current.max_index = self.current.max_index.max(entry.index);
-                self.count(entry);
+                self.growth.count(entry);
             }
             if let Some(entry) = batch.entries.last() {
                 (self.last_index, self.last_term) = (entry.index, entry.term);
@@ -605,10 +604,6 @@ impl Log {
         }
         self.buffer.clear();
         self.buffer.shrink_to(KEEP_BUFFER);
-    }
-
-    fn count(&mut self, entry: &Entry) {
-        self.growth.append(entry.index, record::entry_size(entry.data.len()) as u64);
     }
 
     fn request_spare(&self) {

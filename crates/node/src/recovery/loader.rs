@@ -18,8 +18,8 @@ pub struct StateLoader<'a> {
     retained_bytes: usize,
     executor: &'a dyn Executor,
     on_restored: &'a mut dyn FnMut(),
-    /// An error is kept until the end, because any error in the files explains more.
-    state: Result<SharedState, DataError>,
+    /// An error is kept until the end, because any error in the files explains more. `None` stands for the empty state.
+    state: Result<Option<SharedState>, DataError>,
     history: HistoryLimits,
     /// Once an entry is applied: the nodes before the first, and the index and term of the last.
     replayer: Option<(Nodes, (u64, u64), Replayer)>,
@@ -34,14 +34,12 @@ impl<'a> StateLoader<'a> {
         executor: &'a dyn Executor,
         on_restored: &'a mut dyn FnMut(),
     ) -> StateLoader<'a> {
-        let (retained_bytes, state) =
-            ((log.segment_bytes / 2) as usize, Ok(shared(State::with_index_seed(hash_seed))));
         StateLoader {
             hash_seed,
-            retained_bytes,
+            retained_bytes: (log.segment_bytes / 2) as usize,
             executor,
             on_restored,
-            state,
+            state: Ok(None),
             history: HistoryLimits::default(),
             replayer: None,
         }
@@ -52,21 +50,25 @@ impl<'a> StateLoader<'a> {
         StateLoader { history, ..self }
     }
 
-    fn reset(&mut self) {
-        self.state = Ok(shared(State::with_index_seed(self.hash_seed)));
-    }
-
     /// # Errors
     /// Fails if the files are intact but cannot be decoded, or are inconsistent.
     pub fn finish(self, data_dir: DataDir, data: RecoveredData) -> Result<Recovered, DataError> {
+        let (state, replay) = self.into_parts()?;
+        Recovered::new(data_dir, data, state, replay)
+    }
+
+    fn into_parts(self) -> Result<(State, Option<Replay>), DataError> {
         let finish = |(nodes_at_snapshot, last, replayer): (_, _, Replayer)| Replay {
             nodes_at_snapshot,
             last,
             replayed: replayer.finish(),
         };
-        let replayed = self.replayer.map(finish);
-        let state = Arc::into_inner(self.state?).expect("the replayer has finished");
-        Recovered::new(data_dir, data, state.into_inner(), replayed)
+        let replay = self.replayer.map(finish);
+        let state = match self.state? {
+            Some(state) => Arc::into_inner(state).expect("the replayer has finished").into_inner(),
+            None => State::with_index_seed(self.hash_seed),
+        };
+        Ok((state, replay))
     }
 }
 
@@ -77,11 +79,11 @@ fn shared(state: State) -> SharedState {
 impl Loader for StateLoader<'_> {
     fn load_snapshot(&mut self, reader: &mut SnapshotReader) -> Result<(), SnapshotError> {
         // Two states may not fit into memory.
-        self.reset();
+        self.state = Ok(None);
         let info = reader.info();
         match restore_from(reader, &info, self.hash_seed, self.executor, &mut |_| {}) {
             Err(DataError::Read(error)) => return Err(error),
-            state => self.state = state.map(shared),
+            state => self.state = state.map(shared).map(Some),
         }
         Ok(())
     }
@@ -89,13 +91,14 @@ impl Loader for StateLoader<'_> {
     fn begin_log(&mut self, snapshot: Option<&SnapshotInfo>) -> usize {
         match snapshot {
             Some(_) => (self.on_restored)(),
-            None => self.reset(),
+            None => self.state = Ok(None),
         }
         self.retained_bytes
     }
 
     fn apply(&mut self, entry: Entry) {
-        let Ok(state) = &self.state else { return };
+        let Ok(state) = &mut self.state else { return };
+        let state = state.get_or_insert_with(|| shared(State::with_index_seed(self.hash_seed)));
         let (_, last, replayer) = self.replayer.get_or_insert_with(|| {
             state.write().set_history_limits(self.history);
             let nodes = nodes(&state.read());

@@ -442,6 +442,28 @@ mod tests {
     }
 
     #[test]
+    fn a_long_log_is_applied_while_it_is_salvaged() {
+        let disk = SimDisk::new(1);
+        append(&disk, 1, 1..=500, 500);
+        append(&disk, 1, 501..=600, 550);
+        let last = Entry { term: 1, index: 601, data: vec![0xab; 64].into(), ..Entry::default() };
+        start(&disk)
+            .log
+            .append(&[Batch { entries: vec![last], must_sync: true, ..Batch::default() }])
+            .unwrap();
+        append(&disk, 1, 602..=610, 610);
+        let (data_dir, on_restored) = (open(&disk), &mut || {});
+        disk.damage(&data_dir.log_dir().join("0000000000000001.wal"), |bytes| {
+            let at = bytes.windows(64).position(|data| data == [0xab; 64]).unwrap();
+            bytes[at] ^= 1;
+        });
+        let mut loader = StateLoader::new(7, options(), &Sequential, on_restored);
+        let salvaged = data_dir.salvage_into(&mut loader).unwrap().unwrap();
+        assert_eq!((loader.into_state().unwrap().applied_index().0, salvaged.commit), (472, 550));
+        assert!(salvaged.entries.iter().map(|entry| entry.index).eq(473..=600));
+    }
+
+    #[test]
     fn the_snapshot_is_offered_with_its_own_membership() {
         let disk = SimDisk::new(1);
         let mut data = bootstrapped(&disk, &[2]);

@@ -217,7 +217,7 @@ impl Report {
                 &self.log_dir,
                 expected,
                 needed,
-                Some(EntrySink { retained_bytes: 0, take: &mut drop }),
+                EntrySink { retained_bytes: 0, take: &mut drop },
             ) {
                 Ok(Some(scan)) => return Some(scan),
                 Ok(None) => format!("the log in {} is missing", self.log_dir.display()),

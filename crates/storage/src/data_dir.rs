@@ -159,7 +159,7 @@ pub struct SalvagedData {
     pub identity: Identity,
     /// The newest valid snapshot. If there is none, the entries begin at index 1.
     pub snapshot: Option<SnapshotInfo>,
-    /// The entries after the snapshot, up to the corruption.
+    /// The entries up to the corruption that follow the snapshot and those that a [`Loader`] has taken.
     pub entries: Vec<Entry>,
     /// The last commit index recorded before the corruption.
     pub commit: u64,
@@ -335,18 +335,33 @@ impl DataDir {
     /// # Errors
     /// Fails if the files are unreadable, belong to another server, or were written by a later release.
     pub fn salvage(&self) -> Result<Option<SalvagedData>, RecoverError> {
+        self.salvage_into(&mut VerifyOnly)
+    }
+
+    /// Like [`salvage`](Self::salvage), but passes the snapshot and the older entries after it to `loader`.
+    ///
+    /// # Errors
+    /// As [`salvage`](Self::salvage).
+    pub fn salvage_into(&self, loader: &mut dyn Loader) -> Result<Option<SalvagedData>, RecoverError> {
         let marker = match self.read_identity() {
             Err(RecoverError::IdentityFile { .. }) => None,
             marker => marker?,
         };
         let snapshots =
             SnapshotStore::open(Arc::clone(&self.disk), &self.snapshot_dir).map_err(OpenError::from)?;
-        let snapshot = snapshots.newest().map_err(OpenError::from)?.usable;
+        let newest = snapshots.load_newest(&mut |reader| loader.load_snapshot(reader));
+        let snapshot = newest.map_err(OpenError::from)?.usable;
         let expected = marker.or(snapshot.as_ref().map(|snapshot| snapshot.meta.identity));
         let covered = snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.index);
-        let log = scan_valid_prefix(&*self.disk, &self.log_dir, expected, covered + 1)?;
+        let (retained_bytes, mut has_streamed) = (loader.begin_log(snapshot.as_ref()), false);
+        let take = &mut |entry| {
+            has_streamed = true;
+            loader.apply(entry);
+        };
+        let sink = EntrySink { retained_bytes, take };
+        let log = scan_valid_prefix(&*self.disk, &self.log_dir, expected, covered + 1, sink)?;
         let identity = expected.or(log.identity);
-        let has_data = snapshot.is_some() || !log.entries.is_empty();
+        let has_data = snapshot.is_some() || has_streamed || !log.entries.is_empty();
         Ok(identity.filter(|_| has_data).map(|identity| SalvagedData {
             identity,
             snapshot,

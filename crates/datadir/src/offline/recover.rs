@@ -13,7 +13,8 @@ use std::{fmt, io};
 
 use ostler_config::{DataConfig, Overrides};
 use ostler_engine::SharedState;
-use ostler_node::{Recovered, SECRET_FILE};
+use ostler_node::{Recovered, SECRET_FILE, StateLoader};
+use ostler_platform::random::random_id;
 use ostler_replication::LogEntry;
 use ostler_storage::{DataDir, Identity, SUBDIRECTORY, SalvagedData};
 use ostler_tree::{Member, State};
@@ -25,6 +26,7 @@ use serde::Serialize;
 pub use crate::error::RecoverError;
 use crate::lost_data;
 use crate::recovery::{self, RecoveryError};
+use crate::threads::Threads;
 
 /// Work directory next to `ostler`. Exists until the old data has its final name.
 const WORK: &str = "ostler.recovering";
@@ -83,7 +85,7 @@ pub struct Survivor {
 struct DirContents {
     locked: DataDir,
     identity: Identity,
-    /// The state in the snapshot.
+    /// The state before `log`.
     state: State,
     log: Vec<LogEntry>,
     commit: u64,
@@ -156,13 +158,12 @@ fn read(config: &DataConfig) -> Result<DirContents, RecoverError> {
 /// Reads the data before the corruption, if there is any.
 fn read_salvaged(config: &DataConfig, damage: String) -> Result<Option<DirContents>, RecoveryError> {
     let locked = recovery::open_beside_zookeeper(config)?;
-    let Some(SalvagedData { identity, snapshot, entries, commit }) = locked.salvage()? else {
+    let (threads, on_restored) = (Threads::one_per_core(), &mut || {});
+    let mut loader = StateLoader::new(random_id(), recovery::data_paths(config).log, &threads, on_restored);
+    let Some(SalvagedData { identity, entries, commit, .. }) = locked.salvage_into(&mut loader)? else {
         return Ok(None);
     };
-    let state = match &snapshot {
-        Some(info) => recovery::read_snapshot(info)?,
-        None => State::with_index_seed(ostler_platform::random::random_id()),
-    };
+    let state = loader.into_state()?;
     let log = ostler_node::log_entries(entries)?;
     Ok(Some(DirContents { locked, identity, state, log, commit, damage: Some(damage) }))
 }

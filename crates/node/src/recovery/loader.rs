@@ -57,6 +57,14 @@ impl<'a> StateLoader<'a> {
         Recovered::new(data_dir, data, state, replay)
     }
 
+    /// Returns the state after [`DataDir::salvage_into`].
+    ///
+    /// # Errors
+    /// Fails if the snapshot or an entry is intact but cannot be decoded.
+    pub fn into_state(self) -> Result<State, DataError> {
+        Ok(self.into_parts()?.0)
+    }
+
     fn into_parts(self) -> Result<(State, Option<Replay>), DataError> {
         let finish = |(nodes_at_snapshot, last, replayer): (_, _, Replayer)| Replay {
             nodes_at_snapshot,

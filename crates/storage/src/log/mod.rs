@@ -128,7 +128,7 @@ impl Log {
             (sink.take)(entry);
         };
         let counting = EntrySink { retained_bytes: sink.retained_bytes, take };
-        let found = scan(&*disk, dir, identity.required(), needed, Some(counting))?;
+        let found = scan(&*disk, dir, identity.required(), needed, counting)?;
         let created = found.is_none();
         let mut scan = match found {
             Some(scan) => scan,
@@ -170,7 +170,8 @@ impl Log {
             segment_bytes: options.segment_bytes,
         };
         segment::make(disk, dir, 1, options.segment_bytes, None, Some(&header), &|| false)?;
-        scan(disk, dir, Some(identity), needed, None)?.ok_or_else(|| OpenError::NoLog { dir: dir.to_owned() })
+        let sink = EntrySink { retained_bytes: usize::MAX, take: &mut drop };
+        scan(disk, dir, Some(identity), needed, sink)?.ok_or_else(|| OpenError::NoLog { dir: dir.to_owned() })
     }
 
     /// Durably applies the repairs that [`scan`] found necessary, and opens the log for appending.

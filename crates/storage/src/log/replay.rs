@@ -80,7 +80,7 @@ pub(crate) struct Scan {
 pub(crate) struct ValidPrefix {
     pub(crate) identity: Option<Identity>,
     pub(crate) hard_state: Option<HardState>,
-    /// Contiguous entries from the first needed index up to the corruption.
+    /// Contiguous entries up to the corruption, from the first needed index or from the last that the sink has taken.
     pub(crate) entries: Vec<Entry>,
 }
 
@@ -91,9 +91,9 @@ pub(crate) fn scan(
     dir: &Path,
     expected: Option<Identity>,
     needed: u64,
-    sink: Option<EntrySink<'_>>,
+    sink: EntrySink<'_>,
 ) -> Result<Option<Scan>, OpenError> {
-    let mut scanner = Scanner { sink, ..Scanner::new(dir, expected, needed) };
+    let mut scanner = Scanner::new(dir, expected, needed, sink);
     match read_all(&mut scanner, disk)? {
         Some((spare, leftovers)) => scanner.finish(spare, leftovers).map(Some),
         None => Ok(None),
@@ -106,8 +106,9 @@ pub(crate) fn scan_valid_prefix(
     dir: &Path,
     expected: Option<Identity>,
     needed: u64,
+    sink: EntrySink<'_>,
 ) -> Result<ValidPrefix, OpenError> {
-    let mut scanner = Scanner::new(dir, expected, needed);
+    let mut scanner = Scanner::new(dir, expected, needed, sink);
     // For all other errors, keep the data read so far.
     if let Err(error @ (OpenError::Disk(_) | OpenError::WrongIdentity { .. } | OpenError::Newer { .. })) =
         read_all(&mut scanner, disk)
@@ -250,7 +251,7 @@ struct Scanner<'a, 's> {
     entries: VecDeque<Entry>,
     /// Memory of `entries`.
     bytes: usize,
-    sink: Option<EntrySink<'s>>,
+    sink: EntrySink<'s>,
     /// The last index that the sink has taken, or 0.
     taken: u64,
     base: u64,
@@ -262,7 +263,7 @@ struct Scanner<'a, 's> {
 }
 
 impl<'a, 's> Scanner<'a, 's> {
-    fn new(dir: &'a Path, expected: Option<Identity>, needed: u64) -> Scanner<'a, 's> {
+    fn new(dir: &'a Path, expected: Option<Identity>, needed: u64, sink: EntrySink<'s>) -> Scanner<'a, 's> {
         Scanner {
             dir,
             expected,
@@ -275,7 +276,7 @@ impl<'a, 's> Scanner<'a, 's> {
             hard_state: None,
             entries: VecDeque::new(),
             bytes: 0,
-            sink: None,
+            sink,
             taken: 0,
             base: 0,
             base_is_from_header: true,
@@ -476,13 +477,14 @@ impl<'a, 's> Scanner<'a, 's> {
     /// Passes the oldest entries up to `commit` to the sink. A commit index is written after the entries that it covers.
     fn stream(&mut self, commit: u64) {
         let next = self.needed.max(self.taken + 1);
-        let is_next = self.entries.front().is_some_and(|first| first.index == next);
-        let Some(sink) = self.sink.as_mut().filter(|_| is_next) else { return };
-        while self.bytes > sink.retained_bytes
+        if self.entries.front().is_none_or(|first| first.index != next) {
+            return;
+        }
+        while self.bytes > self.sink.retained_bytes
             && let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= commit)
         {
             (self.bytes, self.taken) = (self.bytes - memory_of(&entry), entry.index);
-            (sink.take)(entry);
+            (self.sink.take)(entry);
         }
     }
 

@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use ostler_config::DataConfig;
-use ostler_node::DataError;
+use ostler_node::{DataError, StateLoader};
 use ostler_platform::clock;
+use ostler_platform::random::random_id;
 use ostler_storage::{
-    Batch, ExpectIdentity, HardState, Identity, Log, LogOptions, LogStart, RealDisk, RecoverError,
-    RecoveredData, SnapshotStore,
+    Batch, ExpectIdentity, HardState, Identity, LogOptions, LogStart, RealDisk, RecoverError, SnapshotStore,
 };
 use ostler_tree::State;
+use ostler_tree::snapshot::Sequential;
 
 use crate::recovery::{self, Recovered, RecoveryError};
 
@@ -31,20 +32,9 @@ pub fn create(config: &DataConfig, identity: Identity) -> Result<(), RecoveryErr
 /// Opens the directories with `state` in place of a snapshot.
 pub fn open(config: &DataConfig, identity: Identity, state: State) -> Result<Recovered, RecoveryError> {
     let (data_dir, paths) = (recovery::open(config)?, recovery::data_paths(config));
-    let snapshots = SnapshotStore::open(paths.disk.clone(), data_dir.snapshot_dir())?;
-    let expected = ExpectIdentity::Exactly(identity);
-    let (log, recovered) = Log::open(paths.disk, data_dir.log_dir(), expected, paths.log, START.index + 1)
-        .map_err(RecoverError::from)?;
-    let data = RecoveredData {
-        log,
-        recovered,
-        snapshots,
-        snapshot: None,
-        unusable: Vec::new(),
-        completed_install: false,
-    };
-    let mut data = ostler_node::Recovered::read(data_dir, data, 0, &mut |_, _| {})?;
-    (data.state, data.log_tail.snapshot) = (state, (START.index, START.term));
+    let on_restored = &mut || {};
+    let loader = StateLoader::new(random_id(), paths.log, &Sequential, on_restored);
+    let data = loader.continue_from(state, (data_dir, &paths), identity)?;
     Ok(Recovered { data, snapshot_took: None })
 }
 

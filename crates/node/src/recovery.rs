@@ -125,7 +125,10 @@ impl Recovered {
         replay: Option<Replay>,
     ) -> Result<Recovered, DataError> {
         let RecoveredData { log, recovered, snapshots, snapshot, .. } = data;
-        let at_snapshot = snapshot.as_ref().map_or((0, 0), |info| (info.meta.index, info.meta.term));
+        let at_snapshot = match &snapshot {
+            Some(info) => (info.meta.index, info.meta.term),
+            None => (state.applied_index().0, state.applied_term().0),
+        };
         let Replay { mut nodes_at_snapshot, last, replayed } = replay.unwrap_or_else(|| Replay {
             nodes_at_snapshot: nodes(&state),
             last: at_snapshot,
@@ -461,6 +464,25 @@ mod tests {
         let salvaged = data_dir.salvage_into(&mut loader).unwrap().unwrap();
         assert_eq!((loader.into_state().unwrap().applied_index().0, salvaged.commit), (472, 550));
         assert!(salvaged.entries.iter().map(|entry| entry.index).eq(473..=600));
+    }
+
+    #[test]
+    fn a_long_log_without_a_snapshot_is_applied_to_the_given_state_while_it_is_read() {
+        for (last, applied) in [(1, 1), (500, 372)] {
+            let disk = SimDisk::new(1);
+            append(&disk, 1, 1..=last, last);
+            let paths = crate::DataPaths {
+                disk: Arc::new(disk.clone()),
+                data_dir: "/d".into(),
+                data_log_dir: "/d".into(),
+                log: options(),
+            };
+            let (state, on_restored) = (crate::initial_state(BTreeMap::new(), 7, 77), &mut || {});
+            let loader = StateLoader::new(7, options(), &Sequential, on_restored);
+            let data = loader.continue_from(state, (open(&disk), &paths), ME).unwrap();
+            assert_eq!((data.state.applied_index().0, data.state.time_ms()), (applied, 77));
+            assert_eq!((data.log_tail.snapshot, data.last()), ((applied, 1), (last, 1)));
+        }
     }
 
     #[test]

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use ostler_engine::{Replayer, SharedState};
 use ostler_replication::Nodes;
 use ostler_storage::{
-    DataDir, Entry, Loader, LogOptions, RecoveredData, SnapshotError, SnapshotInfo, SnapshotReader,
+    DataDir, Entry, EntrySink, ExpectIdentity, Identity, Loader, Log, LogOptions, RecoverError,
+    RecoveredData, SnapshotError, SnapshotInfo, SnapshotReader, SnapshotStore,
 };
 use ostler_tree::snapshot::Executor;
 use ostler_tree::{HistoryLimits, State};
 
 use super::{DataError, Recovered, Replay, log_entry, nodes, restore_from};
+use crate::DataPaths;
 
 /// Pass it to [`DataDir::recover_into`], and then call [`finish`](Self::finish).
 pub struct StateLoader<'a> {
@@ -55,6 +57,34 @@ impl<'a> StateLoader<'a> {
     pub fn finish(self, data_dir: DataDir, data: RecoveredData) -> Result<Recovered, DataError> {
         let (state, replay) = self.into_parts()?;
         Recovered::new(data_dir, data, state, replay)
+    }
+
+    /// Opens a log that continues `state`, for which there is no snapshot.
+    ///
+    /// # Errors
+    /// Fails if the log is unreadable, belongs to another server, or does not continue the state.
+    pub fn continue_from(
+        mut self,
+        state: State,
+        (data_dir, paths): (DataDir, &DataPaths),
+        identity: Identity,
+    ) -> Result<Recovered, DataError> {
+        let snapshots = SnapshotStore::open(paths.disk.clone(), data_dir.snapshot_dir())?;
+        let (expected, needed) = (ExpectIdentity::Exactly(identity), state.applied_index().0 + 1);
+        self.state = Ok(Some(shared(state)));
+        let sink = EntrySink { retained_bytes: self.retained_bytes, take: &mut |entry| self.apply(entry) };
+        let (log, recovered) =
+            Log::open_into(paths.disk.clone(), data_dir.log_dir(), expected, paths.log, needed, sink)
+                .map_err(RecoverError::from)?;
+        let data = RecoveredData {
+            log,
+            recovered,
+            snapshots,
+            snapshot: None,
+            unusable: Vec::new(),
+            completed_install: false,
+        };
+        self.finish(data_dir, data)
     }
 
     /// Returns the state after [`DataDir::salvage_into`].

@@ -80,15 +80,14 @@ mod tests {
     use ostler_types::Zxid;
 
     use super::*;
-    use crate::Recovered;
+    use crate::recovery::recover_unapplied;
 
     /// Writes the state and recovers it as at startup.
     fn through_disk(state: &mut State) -> State {
         let data_dir = DataDir::open(Arc::new(SimDisk::new(1)), Path::new("/d"), Path::new("/d")).unwrap();
         let options = LogOptions::with_segment_bytes(4096);
         write_initial_state(&data_dir, Identity { cluster_id: 9, node_id: 1 }, state, options, 1).unwrap();
-        let data = data_dir.recover(ExpectIdentity::Existing, options).unwrap();
-        Recovered::read(data_dir, data, 7, &mut |_, _| {}).unwrap().state
+        recover_unapplied(data_dir, ExpectIdentity::Existing, options).unwrap().state
     }
 
     #[test]

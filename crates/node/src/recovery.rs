@@ -84,40 +84,6 @@ struct Replay {
 }
 
 impl Recovered {
-    /// Loads the data that [`DataDir::recover`] has verified. `on_progress` receives the number of uncompressed snapshot bytes
-    /// read so far.
-    ///
-    /// # Errors
-    /// Fails if the files are unreadable or inconsistent.
-    pub fn read(
-        data_dir: DataDir,
-        data: RecoveredData,
-        hash_seed: u64,
-        on_progress: &mut dyn FnMut(&SnapshotInfo, u64),
-    ) -> Result<Recovered, DataError> {
-        Recovered::read_on(data_dir, data, hash_seed, &Sequential, on_progress)
-    }
-
-    /// Like [`read`](Self::read), with the threads of `executor`.
-    ///
-    /// # Errors
-    /// As [`read`](Self::read).
-    pub fn read_on(
-        data_dir: DataDir,
-        data: RecoveredData,
-        hash_seed: u64,
-        executor: &dyn Executor,
-        on_progress: &mut dyn FnMut(&SnapshotInfo, u64),
-    ) -> Result<Recovered, DataError> {
-        let state = match &data.snapshot {
-            Some(info) => restore_on(data.snapshots.read(info)?, info, hash_seed, executor, &mut |bytes| {
-                on_progress(info, bytes)
-            })?,
-            None => State::with_index_seed(hash_seed),
-        };
-        Recovered::new(data_dir, data, state, None)
-    }
-
     fn new(
         data_dir: DataDir,
         data: RecoveredData,
@@ -373,6 +339,20 @@ fn log_entry(entry: Entry) -> Result<LogEntry, DataError> {
     Ok(LogEntry { term: Term(entry.term), index: LogIndex(entry.index), kind, data: entry.data })
 }
 
+/// Recovers a data directory, and leaves all entries after the snapshot in the log's tail.
+#[cfg(test)]
+pub(crate) fn recover_unapplied(
+    data_dir: DataDir,
+    identity: ostler_storage::ExpectIdentity,
+    options: ostler_storage::LogOptions,
+) -> Result<Recovered, DataError> {
+    let (unlimited, on_restored) =
+        (ostler_storage::LogOptions { segment_bytes: u64::MAX, ..options }, &mut || {});
+    let mut loader = StateLoader::new(7, unlimited, &Sequential, on_restored);
+    let data = data_dir.recover_into(identity, options, &mut loader)?;
+    loader.finish(data_dir, data)
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -396,9 +376,7 @@ mod tests {
     }
 
     fn start(disk: &SimDisk) -> Recovered {
-        let data_dir = open(disk);
-        let data = data_dir.recover(ExpectIdentity::OrCreate(ME), options()).unwrap();
-        Recovered::read(data_dir, data, 7, &mut |_, _| {}).unwrap()
+        recover_unapplied(open(disk), ExpectIdentity::OrCreate(ME), options()).unwrap()
     }
 
     /// Like [`start`], but applies the older entries while they are read.

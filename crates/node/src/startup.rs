@@ -381,8 +381,7 @@ mod tests {
         }
 
         fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Recovered, DataError> {
-            let data = data_dir.recover(ExpectIdentity::OrCreate(fresh), self.paths.log)?;
-            Recovered::read(data_dir, data, 7, &mut |_, _| {})
+            crate::recovery::recover_unapplied(data_dir, ExpectIdentity::OrCreate(fresh), self.paths.log)
         }
 
         fn permanent_failure(&mut self, error: &DataError) -> Option<String> {

@@ -17,7 +17,7 @@ use ostler_engine::{
     ConnId, ConnToken, CoreSettings, FrontendId, FrontendRequests, Handshake, Inbox, Lease, PEER_VERSION,
     PeerFrame, RecorderSettings, Replica, ReplicaSettings,
 };
-use ostler_node::Recovered;
+use ostler_node::{Recovered, StateLoader};
 use ostler_peers::testing::hello;
 use ostler_peers::{Myself, PeerSettings};
 use ostler_platform::testing::{Log, TEST_TIMEOUT};
@@ -168,9 +168,10 @@ impl Server {
         if state.applied_index() > LogIndex(0) {
             ostler_node::write_initial_state(&dir, identity, &mut state, options, 1).unwrap();
         }
-        let data = dir.recover(ExpectIdentity::OrCreate(identity), options).unwrap();
-        let Recovered { log, log_tail, snapshots, .. } =
-            Recovered::read(dir, data, 7, &mut |_, _| ()).unwrap();
+        let on_restored = &mut || {};
+        let mut loader = StateLoader::new(7, options, &ostler_tree::snapshot::Sequential, on_restored);
+        let data = dir.recover_into(ExpectIdentity::OrCreate(identity), options, &mut loader).unwrap();
+        let Recovered { log, log_tail, snapshots, .. } = loader.finish(dir, data).unwrap();
         let resources = Arc::new(ResourceLimits::new(&config.listen, None, MonoTime::ZERO));
         let links = peers.as_ref().map(|(peers, _)| peers.clone());
         let budget = crate::disk::disk_budget::tests::budget(&log, snapshots);
